@@ -40,6 +40,7 @@ linters:
     - gochecknoinits # init does no work, save in generated files
     - godot # comments are sentences
     - intrange # for i := range n
+    - lll # comments of at most 120 columns; golines wraps the code
     - mirror # bytes and strings without a conversion between them
     - misspell
     - modernize # today's idioms of the language and the library
@@ -126,6 +127,9 @@ linters:
         - nilness
         # err in an inner scope is idiomatic.
         - shadow
+    lll:
+      line-length: 120
+      tab-width: 4
     nakedret:
       max-func-lines: 0
     nolintlint:
@@ -210,6 +214,9 @@ linters:
       # "Freed: the object is gone." reads better in a list of values than a sentence with a verb would.
       - text: comment on exported const \w+ should be of the form
         linters: [revive]
+      # Only prose can always be wrapped. A raw string, a directive or a code block in a comment cannot.
+      - source: ^\s*([^/\s]|//\S|//\t)
+        linters: [lll]
       # Programs print and end their process.
       - path: ^(cmd|codegen/cmd|examples|tests/bench)/
         linters: [forbidigo]
@@ -217,6 +224,12 @@ linters:
 formatters:
   enable:
     - gofmt
+    - golines
+  settings:
+    golines:
+      max-len: 120
+      tab-len: 4
+      reformat-tags: false
   exclusions:
     generated: strict
 

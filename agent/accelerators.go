@@ -39,7 +39,8 @@ func (a *Agent) accelerators(ctx context.Context) (count int, kind, variable str
 	if a.cfg.GPUs != nil {
 		count = *a.cfg.GPUs
 		if visible, set := os.LookupEnv(variable); set && count > len(found) && len(found) > 0 {
-			return 0, "", "", fmt.Errorf("%d GPUs were requested, but %s=%s leaves %d", count, variable, visible, len(found))
+			return 0, "", "", fmt.Errorf("%d GPUs were requested, but %s=%s leaves %d", count, variable,
+				visible, len(found))
 		}
 	}
 	if count > 0 && len(found) > 0 {
@@ -79,8 +80,8 @@ func (a *Agent) addAccelerators(ctx context.Context, c *capacity) error {
 	return nil
 }
 
-// labelsMax is the maximum number of labels that a user may give a node, and labelMax the maximum length of a name or value in bytes. The
-// control plane accepts 64 labels, including those that every node has.
+// labelsMax is the maximum number of labels that a user may give a node, and labelMax the maximum length of a name or
+// value in bytes. The control plane accepts 64 labels, including those that every node has.
 const labelsMax, labelMax = 56, 256
 
 // checkLabels rejects labels that would make the control plane reject the whole node.
@@ -90,14 +91,15 @@ func checkLabels(labels map[string]string) error {
 	}
 	for name, value := range labels {
 		if name == "" || len(name) > labelMax || len(value) > labelMax || !utf8.ValidString(name+value) {
-			return fmt.Errorf("label %.40q: want a name of 1 to %d bytes and a value of at most %d", name, labelMax, labelMax)
+			return fmt.Errorf("label %.40q: want a name of 1 to %d bytes and a value of at most %d",
+				name, labelMax, labelMax)
 		}
 	}
 	return nil
 }
 
-// memoryMonitor returns the memory threshold above which workers are killed. The configuration takes precedence over Mobula's and Ray's
-// environment variables.
+// memoryMonitor returns the memory threshold above which workers are killed. The configuration takes precedence over
+// Mobula's and Ray's environment variables.
 func (a *Agent) memoryMonitor() (oom.Config, error) {
 	m := oom.Config{Threshold: a.cfg.MemoryThreshold}
 	for _, name := range []string{"MOBULA_MEMORY_THRESHOLD", "RAY_memory_usage_threshold"} {

@@ -17,7 +17,8 @@ func TestANodeHasTheGPUsThatItIsSaidToHave(t *testing.T) {
 	for want, gpus := range map[int]*int{0: nil, 3: new(3)} {
 		h := newTestHead(Config{GPUs: gpus, Labels: map[string]string{"disk": "fast"}})
 		c := capacity{request: resource.Request{Custom: make(map[string]int64)}}
-		if err := h.addAccelerators(t.Context(), &c); err != nil || c.request.GPUs != int64(want)*resource.Unit || c.labels["disk"] != "fast" || len(c.request.Custom) > 0 {
+		if err := h.addAccelerators(t.Context(), &c); err != nil || c.request.GPUs != int64(want)*resource.Unit ||
+			c.labels["disk"] != "fast" || len(c.request.Custom) > 0 {
 			t.Errorf("%+v, error %v; want %d GPUs", c, err, want)
 		}
 	}
@@ -29,7 +30,9 @@ func TestLabelsThatTheControlPlaneWouldNotTakeAreRefusedAtTheStart(t *testing.T)
 	for i := range labelsMax + 1 {
 		many[strconv.Itoa(i)] = ""
 	}
-	for _, labels := range []map[string]string{many, {"": "a"}, {strings.Repeat("n", 300): "a"}, {"n": strings.Repeat("a", 300)}, {"n": "\xff"}} {
+	for _, labels := range []map[string]string{
+		many, {"": "a"}, {strings.Repeat("n", 300): "a"}, {"n": strings.Repeat("a", 300)}, {"n": "\xff"},
+	} {
 		if checkLabels(labels) == nil {
 			t.Errorf("%.60v are taken", labels)
 		}
@@ -39,15 +42,16 @@ func TestLabelsThatTheControlPlaneWouldNotTakeAreRefusedAtTheStart(t *testing.T)
 	}
 }
 
-func TestTheThresholdOfTheMemoryIsTheConfigurationsOrAVariables(t *testing.T) { //nolint:paralleltest // it sets variables
+//nolint:paralleltest // it sets variables
+func TestTheThresholdOfTheMemoryIsTheConfigurationsOrAVariables(t *testing.T) {
 	for _, c := range []struct {
 		configured  float64
 		mobula, ray string
 		refresh     string
 		want        float64
 	}{
-		{0, "", "", "", 0}, {0.5, "0.7", "0.8", "", 0.5}, {0, "0.7", "0.8", "", 0.7}, {0, "", "0.8", "250", 0.8}, {0, "0.7", "", "0", 1},
-		{0, "much", "", "", -1}, {0, "-1", "", "", -1}, {0, "NaN", "", "", -1},
+		{0, "", "", "", 0}, {0.5, "0.7", "0.8", "", 0.5}, {0, "0.7", "0.8", "", 0.7}, {0, "", "0.8", "250", 0.8},
+		{0, "0.7", "", "0", 1}, {0, "much", "", "", -1}, {0, "-1", "", "", -1}, {0, "NaN", "", "", -1},
 	} {
 		t.Setenv("MOBULA_MEMORY_THRESHOLD", c.mobula)
 		t.Setenv("RAY_memory_usage_threshold", c.ray)

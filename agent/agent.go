@@ -1,5 +1,5 @@
-// Package agent runs one node: a node manager and, on a server, the control plane, in one process. The mobula binary and the node that a
-// user's program embeds both run an Agent.
+// Package agent runs one node: a node manager and, on a server, the control plane, in one process. The mobula binary
+// and the node that a user's program embeds both run an Agent.
 //
 // Each node has its own directory:
 //
@@ -15,8 +15,8 @@
 //	logs/          the node's log (node.log) and worker output; see package logdir
 //	node, control/ the node's id and epoch, and the control plane's data; only on a durable node
 //
-// The node manager calls a local control plane over api.sock, just as it calls a remote one. A member is a node without a control plane.
-// Package cluster handles everything that involves other nodes, and adds more files to the directory.
+// The node manager calls a local control plane over api.sock, just as it calls a remote one. A member is a node without
+// a control plane. Package cluster handles everything that involves other nodes, and adds more files to the directory.
 package agent
 
 import (
@@ -51,17 +51,21 @@ import (
 
 // Config configures an Agent. Every field except Dir has a usable zero value.
 type Config struct {
-	// Dir is the node's directory. It is created if necessary, accessible only to its owner. Only one agent can use it at a time.
+	// Dir is the node's directory. It is created if necessary, accessible only to its owner. Only one agent can use it
+	// at a time.
 	Dir string
-	// DataDir holds the files that may be large, in case Dir is in memory: logs, and the files that jobs send to their workers. If it is
-	// empty, they go into Dir. A log directory that already exists in Dir stays there.
+	// DataDir holds the files that may be large, in case Dir is in memory: logs, and the files that jobs send to their
+	// workers. If it is empty, they go into Dir. A log directory that already exists in Dir stays there.
 	DataDir string
-	// Durable stores the control plane's data in Dir, so that it survives a restart. Otherwise the data is kept in memory.
+	// Durable stores the control plane's data in Dir, so that it survives a restart. Otherwise the data is kept in
+	// memory.
 	Durable bool
-	// Discoverable lets programs of this user on this machine find the node by the address of its cluster, or by "auto".
+	// Discoverable lets programs of this user on this machine find the node by the address of its cluster, or by
+	// "auto".
 	Discoverable bool
 	unlisted     bool // programs find the node only by the HOST:PORT of its cluster, as for a test cluster
-	// CPUs is the number of CPUs that tasks may use. 0 means the number that the machine or container allows this process.
+	// CPUs is the number of CPUs that tasks may use. 0 means the number that the machine or container allows this
+	// process.
 	CPUs float64
 	// NoCPUs gives the node no CPUs, so that tasks that need one run on other nodes.
 	NoCPUs bool
@@ -73,22 +77,23 @@ type Config struct {
 	Resources map[string]float64
 	// Labels let tasks and actors select this node.
 	Labels map[string]string
-	// MinimalWorkerEnv makes workers inherit only a short list of variables, instead of this process's whole environment.
+	// MinimalWorkerEnv makes workers inherit only a short list of variables, instead of this process's whole
+	// environment.
 	MinimalWorkerEnv bool
-	// MemoryThreshold is the fraction of memory in use above which workers are killed. 0 means MOBULA_MEMORY_THRESHOLD, or 0.95 if that is
-	// not set. 1 turns the memory monitor off.
+	// MemoryThreshold is the fraction of memory in use above which workers are killed. 0 means MOBULA_MEMORY_THRESHOLD,
+	// or 0.95 if that is not set. 1 turns the memory monitor off.
 	MemoryThreshold float64
 	// StoreBytes is the capacity of the object store. 0 means 30 % of the memory of the machine or container.
 	StoreBytes uint64
-	// SpillDir is where objects are spilled when the store is full. If it is empty, the node uses the first of DataDir, Dir and the
-	// system's temporary directories that is on a disk. SpillBytes limits the spilled bytes: 0 turns spilling off, and nil leaves 1 GiB or
-	// 5 % of the disk free, whichever is less.
+	// SpillDir is where objects are spilled when the store is full. If it is empty, the node uses the first of DataDir,
+	// Dir and the system's temporary directories that is on a disk. SpillBytes limits the spilled bytes: 0 turns
+	// spilling off, and nil leaves 1 GiB or 5 % of the disk free, whichever is less.
 	SpillDir   string
 	SpillBytes *uint64
 	// Limits are the limits of jobs and workers.
 	Limits Limits `json:",omitzero"`
-	// MetricsPort is the local port on which Metrics serves the metrics of the node and its programs. 0 picks a free port, and nil serves
-	// no metrics.
+	// MetricsPort is the local port on which Metrics serves the metrics of the node and its programs. 0 picks a free
+	// port, and nil serves no metrics.
 	MetricsPort *int
 	// Metrics is metrics.Serve. It is passed in so that Go programs that embed a node do not link an HTTP server.
 	Metrics func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) `json:"-"`
@@ -96,7 +101,8 @@ type Config struct {
 	Dashboard dashboardconfig.Settings `json:",omitzero"`
 	// OpenDashboard is dashboard.Open. It is passed in so that only the Go programs that want a dashboard link it.
 	OpenDashboard dashboardconfig.Open `json:"-"`
-	// Shards is the minimum number of Raft groups in the control plane. 0 keeps the current number, which is 1 for a new cluster.
+	// Shards is the minimum number of Raft groups in the control plane. 0 keeps the current number, which is 1 for a
+	// new cluster.
 	Shards int
 	// Faults injects faults for tests. It may be nil.
 	Faults Faults `json:"-"`
@@ -104,41 +110,45 @@ type Config struct {
 	Cluster OpenCluster `json:"-"`
 	// Alone is cluster.OpenAlone. A node without Listen and Join needs it for Durable, shards and backups.
 	Alone func(context.Context, Host) (ControlPlane, error) `json:"-"`
-	// Listen is the address on which the node listens for other nodes: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". If it is empty, a head
-	// runs standalone, and a member listens on the local address from which it reached its server.
+	// Listen is the address on which the node listens for other nodes: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". If it
+	// is empty, a head runs standalone, and a member listens on the local address from which it reached its server.
 	Listen string
 	// AnyPort makes the system pick the port if Listen names none. Otherwise the node prefers port 6380.
 	AnyPort bool `json:",omitzero"`
-	// Advertise is the address that other nodes should dial, "HOST" or "HOST:PORT", if it differs from the listening address.
+	// Advertise is the address that other nodes should dial, "HOST" or "HOST:PORT", if it differs from the listening
+	// address.
 	Advertise string
-	// Distant makes the node treat nodes on the same machine as remote, so that objects are transferred over the network too.
+	// Distant makes the node treat nodes on the same machine as remote, so that objects are transferred over the
+	// network too.
 	Distant bool
 	// Join makes the node join an existing cluster.
 	Join *Join
-	// SharedSecret makes a head also admit members that have this secret, and makes a member without a join token use it. It may be nil.
+	// SharedSecret makes a head also admit members that have this secret, and makes a member without a join token use
+	// it. It may be nil.
 	SharedSecret *SharedSecret `json:"-"`
-	// ServerSecret makes a server admit further servers that have this secret, and makes a new server without a join token use it. It may be
-	// empty.
+	// ServerSecret makes a server admit further servers that have this secret, and makes a new server without a join
+	// token use it. It may be empty.
 	ServerSecret string `json:"-"`
-	// Servers are the advertised addresses of the cluster's initial servers, including this node, in the same order on each of them. They
-	// need ServerSecret. If its directory is empty, the node joins the cluster that one of them has. The first of them creates a cluster
-	// only if all the others say that they have none.
+	// Servers are the advertised addresses of the cluster's initial servers, including this node, in the same order on
+	// each of them. They need ServerSecret. If its directory is empty, the node joins the cluster that one of them has.
+	// The first of them creates a cluster only if all the others say that they have none.
 	Servers []string `json:",omitempty"`
 	// JoinTimeout is how long the node keeps trying to join while no server can admit it. With 0 it tries once.
 	JoinTimeout time.Duration `json:",omitzero"`
-	// Rejoining says that this process ran the node's previous epoch. The node then also waits while a server still counts that epoch as running.
+	// Rejoining says that this process ran the node's previous epoch. The node then also waits while a server still
+	// counts that epoch as running.
 	Rejoining bool `json:"-"`
-	// Waiting is called with the reason each time an attempt to join has failed and will be repeated. If it returns an error, the node gives
-	// up. It may be nil.
+	// Waiting is called with the reason each time an attempt to join has failed and will be repeated. If it returns an
+	// error, the node gives up. It may be nil.
 	Waiting func(error) error `json:"-"`
-	// Lease is how long a server, and the nodes that it admits, keep their work during an outage. 0 means MOBULA_LEASE, or else the lease that the
-	// server had before or learns when it joins, or else 30 seconds.
+	// Lease is how long a server, and the nodes that it admits, keep their work during an outage. 0 means MOBULA_LEASE,
+	// or else the lease that the server had before or learns when it joins, or else 30 seconds.
 	Lease time.Duration `json:",omitzero"`
-	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they expire. 0 means one
-	// day.
+	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they
+	// expire. 0 means one day.
 	CertificateLifetime time.Duration
-	// OutageTimeout is how long the node keeps running while it is certain that a replicated control plane has no leader. 0 means five
-	// minutes.
+	// OutageTimeout is how long the node keeps running while it is certain that a replicated control plane has no
+	// leader. 0 means five minutes.
 	OutageTimeout time.Duration
 	// Lost is called once when the node has lost its cluster and must stop. It must not block.
 	Lost func(error) `json:"-"`
@@ -148,10 +158,12 @@ type Config struct {
 	Logger *slog.Logger `json:"-"`
 	// OwnerGone is called when the driver for which the node was started has exited.
 	OwnerGone func() `json:"-"`
-	// FinalOutput makes the node write to standard error the final worker output that its driver did not write before it exited.
+	// FinalOutput makes the node write to standard error the final worker output that its driver did not write before
+	// it exited.
 	FinalOutput bool `json:"FinalOutput"`
-	// Shutdown is called, possibly more than once, when an API client asks the node to stop. It must not block, and the caller of Open then
-	// closes the agent. If it is nil, such requests are refused: the node belongs to a driver and stops with it.
+	// Shutdown is called, possibly more than once, when an API client asks the node to stop. It must not block, and the
+	// caller of Open then closes the agent. If it is nil, such requests are refused: the node belongs to a driver and
+	// stops with it.
 	Shutdown func(reason string) `json:"-"`
 }
 
@@ -187,12 +199,12 @@ type Agent struct {
 // closeTimeout limits each step of Close that waits for another party.
 const closeTimeout = 2 * time.Second
 
-// ownRecordTimeout limits a standalone node's last write to its own control plane. The control plane reports a hung disk earlier by itself, so
-// only an overloaded machine takes this long.
+// ownRecordTimeout limits a standalone node's last write to its own control plane. The control plane reports a hung
+// disk earlier by itself, so only an overloaded machine takes this long.
 const ownRecordTimeout = 20 * time.Second
 
-// Open starts a node and returns when it is serving. It fails with a *LockedError if another agent uses the directory. ctx limits only the
-// start.
+// Open starts a node and returns when it is serving. It fails with a *LockedError if another agent uses the directory.
+// ctx limits only the start.
 func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
@@ -282,7 +294,8 @@ func (a *Agent) open(ctx context.Context) error {
 	return nil
 }
 
-// openControl opens the standalone control plane or the node's cluster membership. It serves that and the node's state on the API socket.
+// openControl opens the standalone control plane or the node's cluster membership. It serves that and the node's state
+// on the API socket.
 func (a *Agent) openControl(ctx context.Context) (_ *stateapi.Server, err error) {
 	control := controlplane.Config{Dir: filepath.Join(a.cfg.Dir, controlName), InMemory: !a.cfg.Durable, Logger: a.log}
 	host := Host{Config: a.cfg, Ref: a.refOf(), Control: control, Log: a.log, Registration: a.registration}
@@ -345,7 +358,8 @@ func (a *Agent) dropSnapshots() error {
 	for _, dir := range dirs {
 		old := filepath.Join(dir, "runtime.old")
 		err := os.Rename(filepath.Join(dir, snapshotsName), old)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // The node was killed before it finished the previous removal.
+		// The node was killed before it finished the previous removal.
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			err = errors.Join(os.RemoveAll(old), os.Rename(filepath.Join(dir, snapshotsName), old))
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -363,7 +377,9 @@ func (a *Agent) dropSnapshots() error {
 // openNode starts the node manager.
 func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	var err error
-	a.tracer, err = telemetry.Open(ctx, telemetry.Config{Service: "mobula", Version: a.cfg.Build, Role: "node", NodeID: a.dir.node})
+	a.tracer, err = telemetry.Open(ctx, telemetry.Config{
+		Service: "mobula", Version: a.cfg.Build, Role: "node", NodeID: a.dir.node,
+	})
 	if err != nil {
 		a.log.Warn("tracing is off", "error", err)
 	}
@@ -377,12 +393,58 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	}
 	spillDir, spillBytes := a.spilling()
 	cfg := service.Config{
-		NodeID: a.dir.node, Epoch: a.dir.epoch, Hostname: hostname, PID: os.Getpid(), Build: a.cfg.Build, Address: a.Address(),
-		Secret: a.dir.token, CPUs: runtime.GOMAXPROCS(0), Resources: capacity.request, StoreBytes: capacity.storeBytes,
-		Labels: capacity.labels, Memory: capacity.memory, Logs: a.logs, SpillDir: spillDir, SpillBytes: spillBytes,
-		Logger: a.log, Tracer: a.tracer, OwnerGone: a.cfg.OwnerGone, FinalOutput: finalOutput, ControlPlane: a.records, OwnProcess: true,
-		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable, PreviousEpoch: a.previousEpoch,
-		GPUVariable: capacity.gpuVariable, GPUMonitor: capacity.gpuMonitor, JobBytes: a.cfg.Limits.JobBytes, JobTasks: a.cfg.Limits.JobTasks,
+		NodeID: a.dir.node,
+
+		Epoch: a.dir.epoch,
+
+		Hostname: hostname,
+
+		PID: os.Getpid(),
+
+		Build: a.cfg.Build,
+
+		Address: a.Address(),
+		Secret:  a.dir.token,
+
+		CPUs: runtime.GOMAXPROCS(0),
+
+		Resources: capacity.request,
+
+		StoreBytes: capacity.storeBytes,
+		Labels:     capacity.labels,
+
+		Memory: capacity.memory,
+
+		Logs: a.logs,
+
+		SpillDir: spillDir,
+
+		SpillBytes: spillBytes,
+		Logger:     a.log,
+
+		Tracer: a.tracer,
+
+		OwnerGone: a.cfg.OwnerGone,
+
+		FinalOutput: finalOutput,
+
+		ControlPlane: a.records,
+
+		OwnProcess:       true,
+		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv,
+
+		Shutdown: a.cfg.Shutdown,
+
+		Persistent: a.cfg.Durable,
+
+		PreviousEpoch: a.previousEpoch,
+		GPUVariable:   capacity.gpuVariable,
+
+		GPUMonitor: capacity.gpuMonitor,
+
+		JobBytes: a.cfg.Limits.JobBytes,
+
+		JobTasks: a.cfg.Limits.JobTasks,
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	cfg.CollectHandles = true
@@ -442,11 +504,12 @@ func (a *Agent) capacity() (capacity, error) {
 // Address returns the address that drivers connect to.
 func (a *Agent) Address() string { return addressScheme + filepath.Join(a.cfg.Dir, nodeSocketName) }
 
-// ServeOwner serves the driver for which the node was started, on the connection between the two, until the driver exits.
+// ServeOwner serves the driver for which the node was started, on the connection between the two, until the driver
+// exits.
 func (a *Agent) ServeOwner(nc net.Conn) error { return a.node.ServeOwner(nc) }
 
-// Close stops everything that the agent started, workers first, and releases the directory. It is idempotent and may be called from any
-// goroutine.
+// Close stops everything that the agent started, workers first, and releases the directory. It is idempotent and may be
+// called from any goroutine.
 func (a *Agent) Close() error {
 	a.closeOnce.Do(func() { a.closeErr = a.close() })
 	return a.closeErr
@@ -470,7 +533,8 @@ func (a *Agent) close() error {
 	a.running.Wait()
 	if a.cluster != nil {
 		if lost := a.cluster.StopHeartbeats(); !lost && a.node != nil {
-			if err := a.recordShutdown(closeTimeout); err != nil { // This fails for the last servers of a cluster, which have no quorum.
+			// This fails for the last servers of a cluster, which have no quorum.
+			if err := a.recordShutdown(closeTimeout); err != nil {
 				a.log.Warn("cannot record the shutdown; the cluster will declare this node dead", "error", err)
 			}
 		}

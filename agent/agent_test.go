@@ -16,12 +16,21 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 )
 
-// The tests in this file do not run in parallel: an agent assumes that every child of its process is one of its workers, and kills the
-// others.
+// The tests in this file do not run in parallel: an agent assumes that every child of its process is one of its
+// workers, and kills the others.
 
 // small is a head that takes little of the machine.
 func small(dir string) agent.Config {
-	return agent.Config{Dir: dir, Durable: true, Alone: cluster.OpenAlone, CPUs: 1, Memory: 1 << 20, StoreBytes: 1 << 20, Build: "test", Logger: slog.New(slog.DiscardHandler)}
+	return agent.Config{
+		Dir:        dir,
+		Durable:    true,
+		Alone:      cluster.OpenAlone,
+		CPUs:       1,
+		Memory:     1 << 20,
+		StoreBytes: 1 << 20,
+		Build:      "test",
+		Logger:     slog.New(slog.DiscardHandler),
+	}
 }
 
 // shortDir is t.TempDir with a path that is short enough for sockets.
@@ -138,7 +147,8 @@ func TestDurableAgentKeepsItsNodeIDAcrossRestarts(t *testing.T) {
 				node = string(s.GetNodeId())
 			}
 			if s.GetEpoch() != epoch || string(s.GetNodeId()) != node || len(node) != 16 {
-				t.Errorf("start %d is node %x in epoch %d; the first was node %x", epoch, s.GetNodeId(), s.GetEpoch(), node)
+				t.Errorf("start %d is node %x in epoch %d; the first was node %x", epoch,
+					s.GetNodeId(), s.GetEpoch(), node)
 			}
 			last := token
 			var err error
@@ -168,7 +178,8 @@ func TestAgentThatIsNotDurableGetsANewNodeID(t *testing.T) {
 		closeHead(t, h)
 		second := nodeRef(t, openAgent(t, cfg))
 		if first.GetEpoch() != 1 || second.GetEpoch() != 1 || string(first.GetNodeId()) == string(second.GetNodeId()) {
-			t.Errorf("the lives are %x/%d and %x/%d", first.GetNodeId(), first.GetEpoch(), second.GetNodeId(), second.GetEpoch())
+			t.Errorf("the lives are %x/%d and %x/%d", first.GetNodeId(), first.GetEpoch(),
+				second.GetNodeId(), second.GetEpoch())
 		}
 		for _, name := range []string{"node", "control"} {
 			if _, err := os.Stat(filepath.Join(cfg.Dir, name)); !errors.Is(err, os.ErrNotExist) {
@@ -216,14 +227,16 @@ func TestAgentThatFailsToStartReleasesTheDirectory(t *testing.T) {
 			damaged, ok := errors.AsType[*shard.CorruptError](err)
 			return ok && strings.HasSuffix(damaged.Path, filepath.Join("control", "shard-0", "raft.db"))
 		}},
-		{"durable without the code for it", func(cfg *agent.Config) error { cfg.Alone = nil; return nil }, func(err error) bool {
-			return strings.Contains(err.Error(), "Config.Alone is nil")
-		}},
+		{"durable without the code for it",
+			func(cfg *agent.Config) error { cfg.Alone = nil; return nil }, func(err error) bool {
+				return strings.Contains(err.Error(), "Config.Alone is nil")
+			}},
 		{"CPUs below zero", func(cfg *agent.Config) error { cfg.CPUs = -1; return nil }, func(err error) bool {
 			return strings.Contains(err.Error(), "CPUs -1")
 		}},
 		{"no room for a control plane", func(cfg *agent.Config) error {
-			return errors.Join(os.RemoveAll(filepath.Join(cfg.Dir, "control")), os.WriteFile(filepath.Join(cfg.Dir, "control"), nil, 0o600))
+			return errors.Join(os.RemoveAll(filepath.Join(cfg.Dir, "control")),
+				os.WriteFile(filepath.Join(cfg.Dir, "control"), nil, 0o600))
 		}, func(err error) bool { return strings.Contains(err.Error(), "control") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -72,10 +72,17 @@ func TestTokensProveRoles(t *testing.T) {
 		// What the end of the node, the node's state, the control plane's reads and its writes answer.
 		end, state, reads, writes codes.Code
 	}{
-		{"the user's", a.userToken, codes.FailedPrecondition, codes.Unavailable, codes.OK, codes.PermissionDenied}, // it has not started, and has nobody who could end it
+		// It has not started, and has nobody who could end it.
+		{"the user's", a.userToken, codes.FailedPrecondition, codes.Unavailable, codes.OK, codes.PermissionDenied},
 		{"the node's", a.nodeToken, codes.PermissionDenied, codes.Unavailable, codes.OK, codes.OK},
-		{"a wrong", newToken(), codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated},
-		{"a part of a", a.userToken[:16], codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated},
+		{
+			"a wrong", newToken(), codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated,
+			codes.Unauthenticated,
+		},
+		{
+			"a part of a", a.userToken[:16], codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated,
+			codes.Unauthenticated,
+		},
 		{"an empty", nil, codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated, codes.Unauthenticated},
 	} {
 		conn, err := connect(filepath.Join(dir, apiSocketName), c.token)
@@ -95,7 +102,8 @@ func TestTokensProveRoles(t *testing.T) {
 		batch := &mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{{
 			Sequence: 1, Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: "k"}},
 		}}}
-		if _, err = control.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: batch}); status.Code(err) != c.writes {
+		if _, err = control.ApplyCommands(ctx,
+			&mobulav1.ApplyCommandsRequest{Batch: batch}); status.Code(err) != c.writes {
 			t.Errorf("ApplyCommands with %s token: %v, want %v", c.name, err, c.writes)
 		}
 		stream, err := control.WatchRecords(ctx, &mobulav1.WatchRecordsRequest{
@@ -123,7 +131,8 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = c.GetStatus(ctx, &mobulav1.GetStatusRequest{})
-		if answer, ok := asError[*APIError](err); !ok || answer.Code != codes.Unavailable || answer.Error() != "the node is starting" || answer.Refused() {
+		if answer, ok := asError[*APIError](err); !ok || answer.Code != codes.Unavailable ||
+			answer.Error() != "the node is starting" || answer.Refused() {
 			t.Errorf("%s: %v", address, err)
 		}
 		if c.Dir() != dir {
@@ -149,7 +158,8 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 		t.Errorf("dialed nowhere: %v", err)
 	}
 	left := filepath.Join(shortDir(t), apiSocketName)
-	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0) // It never listens, so no child that inherits it can accept.
+	// It never listens, so no child that inherits it can accept.
+	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// answerMax is the largest response that a client accepts: a list of 10,000 rows whose texts all have the maximum length.
+// answerMax is the largest response that a client accepts: a list of 10,000 rows whose texts all have the maximum
+// length.
 const answerMax = 64 << 20
 
 // NotRunningError says that no node answers at an address.
@@ -80,8 +81,8 @@ type Client struct {
 	dir  string
 }
 
-// Dial connects to the node at an address. The address is "unix:" followed by the path of the node's socket, as mobula up prints it, or of
-// its directory. Dial fails with a *NotRunningError if no node runs there.
+// Dial connects to the node at an address. The address is "unix:" followed by the path of the node's socket, as mobula
+// up prints it, or of its directory. Dial fails with a *NotRunningError if no node runs there.
 func Dial(ctx context.Context, address string) (*Client, error) {
 	dir := DirOf(address)
 	socket := filepath.Join(dir, apiSocketName)
@@ -104,8 +105,11 @@ func Dial(ctx context.Context, address string) (*Client, error) {
 		return nil, fmt.Errorf("connect to the node at %s: %w", address, err)
 	}
 	return &Client{
-		NodeServiceClient: mobulav1.NewNodeServiceClient(conn), conn: conn, dir: dir,
-		InspectServiceClient: mobulav1.NewInspectServiceClient(conn), ActivityServiceClient: mobulav1.NewActivityServiceClient(conn),
+		NodeServiceClient:     mobulav1.NewNodeServiceClient(conn),
+		conn:                  conn,
+		dir:                   dir,
+		InspectServiceClient:  mobulav1.NewInspectServiceClient(conn),
+		ActivityServiceClient: mobulav1.NewActivityServiceClient(conn),
 	}, nil
 }
 
@@ -162,7 +166,14 @@ func connect(socket string, token []byte, options ...grpc.DialOption) (*grpc.Cli
 }
 
 // plainErrors converts gRPC errors to APIErrors.
-func plainErrors(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func plainErrors(
+	ctx context.Context,
+	method string,
+	req, reply any,
+	cc *grpc.ClientConn,
+	call grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
 	err := call(ctx, method, req, reply, cc, opts...)
 	if err == nil {
 		return nil

@@ -26,26 +26,29 @@ type Join struct {
 	Control bool
 }
 
-// SharedSecret is a secret that a head and its members have before any of them starts. It admits members, but no servers.
+// SharedSecret is a secret that a head and its members have before any of them starts. It admits members, but no
+// servers.
 type SharedSecret struct {
 	// Value is the secret. It must have at least 22 characters.
 	Value string
-	// Disabled turns authentication off, in place of a Value: the head admits every machine, and the member trusts any such head.
+	// Disabled turns authentication off, in place of a Value: the head admits every machine, and the member trusts any
+	// such head.
 	Disabled bool
 }
 
-// Cluster is a node's membership in a cluster. Package cluster has the only implementation; the interface keeps it out of programs that
-// only embed a node. The agent calls the methods in this order, from one goroutine. After a failure it continues with StopHeartbeats.
+// Cluster is a node's membership in a cluster. Package cluster has the only implementation; the interface keeps it out
+// of programs that only embed a node. The agent calls the methods in this order, from one goroutine. After a failure it
+// continues with StopHeartbeats.
 type Cluster interface {
 	// Register adds the services of the control plane to the API's socket.
 	Register(grpc.ServiceRegistrar)
-	// Connect opens the cluster port and returns the node's connection to the control plane. local is the connection to the API socket.
-	// hasLeader is false if the control plane has no quorum yet.
+	// Connect opens the cluster port and returns the node's connection to the control plane. local is the connection to
+	// the API socket. hasLeader is false if the control plane has no quorum yet.
 	Connect(ctx context.Context, local *grpc.ClientConn) (control grpc.ClientConnInterface, hasLeader bool, err error)
 	// NewNode starts the node manager with its network.
 	NewNode(service.Config) (*service.Node, error)
-	// Serve lets other nodes reach the node manager, and starts the heartbeats. If hasLeader is true, it waits up to a few seconds for the
-	// first heartbeat.
+	// Serve lets other nodes reach the node manager, and starts the heartbeats. If hasLeader is true, it waits up to a
+	// few seconds for the first heartbeat.
 	Serve(node *service.Node, state *stateapi.Server, hasLeader bool)
 	// JoinInfo returns the address and token with which other nodes can join, or nil. Any goroutine may call it.
 	JoinInfo() *Join
@@ -132,7 +135,8 @@ func (c *Config) checkCluster() error {
 	return nil
 }
 
-// JoinInfo returns the address and token with which other nodes can join this node's cluster, or nil if this node cannot provide them.
+// JoinInfo returns the address and token with which other nodes can join this node's cluster, or nil if this node
+// cannot provide them.
 func (a *Agent) JoinInfo() *Join {
 	if a.cluster == nil {
 		return nil

@@ -14,11 +14,12 @@ import (
 // embeddedDashboard is the argument of EmbedDashboard.
 var embeddedDashboard dashboardconfig.Open
 
-// EmbedDashboard lets the nodes that this program spawns serve the dashboard and record jobs. Call it from an init function, because a
-// spawned node never reaches main.
+// EmbedDashboard lets the nodes that this program spawns serve the dashboard and record jobs. Call it from an init
+// function, because a spawned node never reaches main.
 func EmbedDashboard(open dashboardconfig.Open) { embeddedDashboard = open }
 
-// openDashboard starts the dashboard if the configuration asks for it. The dashboard calls the node's API like any other tool of the user.
+// openDashboard starts the dashboard if the configuration asks for it. The dashboard calls the node's API like any
+// other tool of the user.
 func (a *Agent) openDashboard() error {
 	err := os.Remove(filepath.Join(a.cfg.Dir, dashboardconfig.AccessFile)) // A previous epoch may have left it.
 	switch {

@@ -101,7 +101,8 @@ func CheckDir(path string) error {
 
 func checkLength(path string) error {
 	if n := len(filepath.Join(path, nodeSocketName)); n > socketPathMax {
-		return fmt.Errorf("its socket paths would be %d bytes long, but the limit is %d: choose a shorter directory", n, socketPathMax)
+		return fmt.Errorf("its socket paths would be %d bytes long, but the limit is %d: choose a shorter directory",
+			n, socketPathMax)
 	}
 	return nil
 }
@@ -124,7 +125,8 @@ func holdDirectory(path string) (*directory, error) {
 	return &directory{path: path, lock: lock}, nil
 }
 
-// linkData makes name in the node's directory a symbolic link to a directory in data, unless data is empty or name exists already.
+// linkData makes name in the node's directory a symbolic link to a directory in data, unless data is empty or name
+// exists already.
 func linkData(dir, data, name string) error {
 	if data == "" {
 		return nil
@@ -182,8 +184,8 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Offline calls work with the control plane's subdirectory of a node's directory. It creates the node's directory if necessary, and no node
-// can start there until work returns. It fails with a *LockedError if a node is running.
+// Offline calls work with the control plane's subdirectory of a node's directory. It creates the node's directory if
+// necessary, and no node can start there until work returns. It fails with a *LockedError if a node is running.
 func Offline(dir string, work func(control string) error) error {
 	d, err := holdDirectory(dir)
 	if err != nil {
@@ -230,8 +232,8 @@ func readPID(f *os.File) int {
 // LockPath returns the file that an agent locks in its directory.
 func LockPath(dir string) string { return filepath.Join(dir, pidName) }
 
-// Holder reports whether an agent has locked a directory, and returns its process id. The pid is 0 if it is not known. It may be a pid of
-// another machine, so send signals only with package lockholder.
+// Holder reports whether an agent has locked a directory, and returns its process id. The pid is 0 if it is not known.
+// It may be a pid of another machine, so send signals only with package lockholder.
 func Holder(dir string) (pid int, held bool, err error) {
 	f, err := os.OpenFile(filepath.Join(dir, pidName), os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -259,7 +261,8 @@ func (d *directory) prepare(durable bool) error {
 		}
 	}
 	d.token = newToken()
-	if err := file.Replace(filepath.Join(d.path, tokenName), []byte(hex.EncodeToString(d.token)+"\n"), false); err != nil {
+	if err := file.Replace(filepath.Join(d.path, tokenName), []byte(hex.EncodeToString(d.token)+"\n"),
+		false); err != nil {
 		return fmt.Errorf("write token: %w", err)
 	}
 	if !durable {
@@ -288,8 +291,8 @@ type identity struct {
 	Epoch uint64 `json:"epoch"`
 }
 
-// identify reads the node's id and starts its next epoch. It writes the file before anyone learns of the epoch, so that no epoch is used
-// twice.
+// identify reads the node's id and starts its next epoch. It writes the file before anyone learns of the epoch, so that
+// no epoch is used twice.
 func (d *directory) identify() error {
 	path := filepath.Join(d.path, nodeName)
 	var who identity
@@ -304,7 +307,8 @@ func (d *directory) identify() error {
 			d.node, err = id.Parse[id.Node](who.Node)
 		}
 		if err != nil || who.Epoch == 0 || d.node == (id.Node{}) {
-			return fmt.Errorf("%s does not hold a valid node identity: remove it, and %s beside it, to start over", path, controlName)
+			return fmt.Errorf("%s does not hold a valid node identity: remove it, and %s beside it, to start over",
+				path, controlName)
 		}
 	}
 	d.epoch = who.Epoch + 1

@@ -13,9 +13,10 @@ import (
 // drainPoll is how often a drain checks that its node still runs.
 const drainPoll = 250 * time.Millisecond
 
-// DrainOnSignal is like OnSignal for the process of the node in cfg.Dir. If timeout is above zero and the first signal is SIGTERM, it first
-// drains the node. A drained node calls cfg.Shutdown as usual. DrainOnSignal calls end when the timeout has passed, when the node cannot be
-// drained, or when another signal arrives. Only a signal after that exits at once.
+// DrainOnSignal is like OnSignal for the process of the node in cfg.Dir. If timeout is above zero and the first signal
+// is SIGTERM, it first drains the node. A drained node calls cfg.Shutdown as usual. DrainOnSignal calls end when the
+// timeout has passed, when the node cannot be drained, or when another signal arrives. Only a signal after that exits
+// at once.
 func DrainOnSignal(cfg *Config, timeout time.Duration, end func(os.Signal)) (stop func()) {
 	if timeout <= 0 {
 		return OnSignal(end)
@@ -36,8 +37,8 @@ func DrainOnSignal(cfg *Config, timeout time.Duration, end func(os.Signal)) (sto
 	}, end)
 }
 
-// drain starts to drain the node in a directory, and waits until the node has stopped or ctx is done. It returns the work that the node last
-// reported, or an error if the drain does not start.
+// drain starts to drain the node in a directory, and waits until the node has stopped or ctx is done. It returns the
+// work that the node last reported, or an error if the drain does not start.
 func drain(ctx context.Context, dir string) (remaining []string, err error) {
 	c, err := Dial(ctx, dir)
 	if err != nil {
@@ -48,12 +49,15 @@ func drain(ctx context.Context, dir string) (remaining []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	request := &mobulav1.DrainRequest{NodeId: self.GetNode().GetRecord().GetRef().GetNodeId(), Reason: "it received SIGTERM"}
+	request := &mobulav1.DrainRequest{
+		NodeId: self.GetNode().GetRecord().GetRef().GetNodeId(), Reason: "it received SIGTERM",
+	}
 	answer, err := c.Drain(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	for runs := true; runs; { // A node that loses its cluster stops without completing the drain, and must not start another epoch.
+	// A node that loses its cluster stops without completing the drain, and must not start another epoch.
+	for runs := true; runs; {
 		select {
 		case <-time.After(drainPoll):
 		case <-ctx.Done():

@@ -19,20 +19,22 @@ import (
 const (
 	// EmbeddedSetting is the key of the role setting that holds a node's Config as JSON.
 	EmbeddedSetting = "head"
-	// KeptSetting is the key of the role setting that makes a node serve no session on the role's descriptor, and stop when its parent
-	// closes the descriptor. A program starts the nodes of a test cluster this way, and connects to them like any other program.
+	// KeptSetting is the key of the role setting that makes a node serve no session on the role's descriptor, and stop
+	// when its parent closes the descriptor. A program starts the nodes of a test cluster this way, and connects to
+	// them like any other program.
 	KeptSetting = "kept"
 )
 
 // embeddedCluster is the argument of EmbedClusters.
 var embeddedCluster OpenCluster
 
-// EmbedClusters lets the nodes that this program spawns form clusters. Call it from an init function, because a spawned node never reaches
-// main.
+// EmbedClusters lets the nodes that this program spawns form clusters. Call it from an init function, because a spawned
+// node never reaches main.
 func EmbedClusters(open OpenCluster) { embeddedCluster = open }
 
-// ServeEmbedded runs a node that a driver has started for itself. The node serves the driver on the role's descriptor and stops when the
-// driver exits. A signal kills the node and its workers in the usual way, and the driver then removes the directory.
+// ServeEmbedded runs a node that a driver has started for itself. The node serves the driver on the role's descriptor
+// and stops when the driver exits. A signal kills the node and its workers in the usual way, and the driver then
+// removes the directory.
 //
 // cfg supplies the defaults and the function fields, which the driver's JSON settings cannot carry.
 func ServeEmbedded(child *takeover.Child, cfg Config) error {
@@ -60,7 +62,8 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	}
 	if child.Settings[KeptSetting] == "" {
 		a.registration = registry.NewEmbedded(a.cfg.Dir)
-		_ = a.registration.Publish(context.Background()) // Few programs need to be found, so a registry that cannot be written is not worth a warning.
+		// Few programs need to be found, so a registry that cannot be written is not worth a warning.
+		_ = a.registration.Publish(context.Background())
 	}
 	if err = a.serveStarter(child, gone); wire.HungUp(err) {
 		err = nil // The driver has left before its session was open, for example after Ctrl-C.
@@ -68,7 +71,8 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	return errors.Join(err, a.Close(), os.RemoveAll(cfg.Dir))
 }
 
-// serveStarter reports that the node is ready, and returns when the program that started the node has left or gone is closed.
+// serveStarter reports that the node is ready, and returns when the program that started the node has left or gone is
+// closed.
 func (a *Agent) serveStarter(child *takeover.Child, gone <-chan struct{}) error {
 	err := child.Ready()
 	if err != nil {

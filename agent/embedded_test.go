@@ -11,7 +11,17 @@ import (
 func TestAnEmbeddedNodeGetsItsConfigurationAsText(t *testing.T) {
 	t.Parallel()
 	gpus, port := 2, 0
-	want := agent.Config{Dir: "d", CPUs: 1.5, GPUs: &gpus, Memory: 3, Resources: map[string]float64{"r": 1}, StoreBytes: 4, Build: "b", FinalOutput: true, MetricsPort: &port}
+	want := agent.Config{
+		Dir:         "d",
+		CPUs:        1.5,
+		GPUs:        &gpus,
+		Memory:      3,
+		Resources:   map[string]float64{"r": 1},
+		StoreBytes:  4,
+		Build:       "b",
+		FinalOutput: true,
+		MetricsPort: &port,
+	}
 	text, err := json.Marshal(want)
 	if err != nil {
 		t.Fatal(err)

@@ -9,10 +9,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/bytesize"
 )
 
-// workersMax is the largest value of Limits.MaxWorkers. Linux has at most four million ids for processes and their threads.
+// workersMax is the largest value of Limits.MaxWorkers. Linux has at most four million ids for processes and their
+// threads.
 const workersMax = 1 << 20
 
-// Limits are the limits for which work may wait. A zero field takes its value from its environment variable, or else has its default.
+// Limits are the limits for which work may wait. A zero field takes its value from its environment variable, or else
+// has its default.
 type Limits struct {
 	// JobBytes is each job's budget for the specs of tasks and for inline values. Its variable is MOBULA_JOB_BYTES.
 	JobBytes uint64
@@ -35,7 +37,11 @@ func (l Limits) withEnvironment() (Limits, error) {
 		field          *int
 		flag, variable string
 		most           int
-	}{{&l.JobTasks, "--job-tasks", "MOBULA_JOB_TASKS", 1 << 30}, {&l.MaxWorkers, "--max-workers", "MOBULA_MAX_WORKERS", workersMax}} {
+	}{
+		{&l.JobTasks, "--job-tasks", "MOBULA_JOB_TASKS", 1 << 30}, {
+			&l.MaxWorkers, "--max-workers", "MOBULA_MAX_WORKERS", workersMax,
+		},
+	} {
 		source, text := c.flag, strconv.Itoa(*c.field)
 		if *c.field == 0 {
 			source, text = c.variable, cmp.Or(os.Getenv(c.variable), "0")

@@ -17,7 +17,9 @@ func TestAFlagOverridesTheVariableOfItsLimit(t *testing.T) {
 }
 
 func TestAnInvalidLimitIsRefusedByName(t *testing.T) {
-	for name, text := range map[string]string{"MOBULA_JOB_BYTES": "much", "MOBULA_JOB_TASKS": "-1", "MOBULA_MAX_WORKERS": "9999999"} {
+	for name, text := range map[string]string{
+		"MOBULA_JOB_BYTES": "much", "MOBULA_JOB_TASKS": "-1", "MOBULA_MAX_WORKERS": "9999999",
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, text)
 			if _, err := (Limits{}).withEnvironment(); err == nil || !strings.Contains(err.Error(), name) {

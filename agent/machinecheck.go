@@ -11,13 +11,16 @@ import (
 )
 
 const (
-	// diskReserve is the free space below which a disk counts as full. It is also where the control plane refuses writes.
+	// diskReserve is the free space below which a disk counts as full. It is also where the control plane refuses
+	// writes.
 	diskReserve = 32 << 20
-	// filesReserve is the number of free descriptors below which a node is near its limit. Four workers that start together need that many.
+	// filesReserve is the number of free descriptors below which a node is near its limit. Four workers that start
+	// together need that many.
 	filesReserve = 32
 )
 
-// machineCheck looks for limits of the machine that stop a node's work. It opens no file, so it also works when none can be opened.
+// machineCheck looks for limits of the machine that stop a node's work. It opens no file, so it also works when none
+// can be opened.
 type machineCheck struct {
 	control string   // the control plane's directory, which only a durable server has
 	dirs    []string // all directories that the node writes to
@@ -37,15 +40,20 @@ func (m machineCheck) problems() (found []*mobulav1.NodeProblem) {
 		}
 		if lack := diskLack(&fs, dir == m.control); lack != "" {
 			found = append(found, &mobulav1.NodeProblem{
-				Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL, Message: fmt.Sprintf("has a full disk: %s has %s. Free some space there.", dir, lack),
+				Kind:    mobulav1.EventKind_EVENT_KIND_DISK_FULL,
+				Message: fmt.Sprintf("has a full disk: %s has %s. Free some space there.", dir, lack),
 			})
 			break
 		}
 	}
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil && lacksFiles(limit.Cur) {
-		found = append(found, &mobulav1.NodeProblem{Kind: mobulav1.EventKind_EVENT_KIND_OPEN_FILES, Message: fmt.Sprintf(
-			"is at or near its limit of %d open files, so workers and connections can fail. Start it with a higher hard limit (ulimit -n).", limit.Cur)})
+		found = append(
+			found,
+			&mobulav1.NodeProblem{Kind: mobulav1.EventKind_EVENT_KIND_OPEN_FILES, Message: fmt.Sprintf(
+				"is at or near its limit of %d open files, so workers and connections can fail. "+
+					"Start it with a higher hard limit (ulimit -n).", limit.Cur)},
+		)
 	}
 	return found
 }
@@ -54,7 +62,8 @@ func (m machineCheck) problems() (found []*mobulav1.NodeProblem) {
 func diskLack(fs *unix.Statfs_t, hasControlPlane bool) string {
 	free, total := fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize)
 	switch {
-	case total > 0 && free < diskReserve && (hasControlPlane || free < total/20): // A runtime directory may be smaller than the reserve.
+	case total > 0 && free < diskReserve && (hasControlPlane || free < total/20):
+		// A runtime directory may be smaller than the reserve.
 		return bytesize.Format(free) + " free"
 	case fs.Files > 0 && fs.Ffree == 0:
 		return "no free inodes"
@@ -62,8 +71,8 @@ func diskLack(fs *unix.Statfs_t, hasControlPlane bool) string {
 	return ""
 }
 
-// lacksFiles reports whether few descriptors below the limit are free. The system uses the lowest numbers first, so a search from the top
-// usually ends after filesReserve steps.
+// lacksFiles reports whether few descriptors below the limit are free. The system uses the lowest numbers first, so a
+// search from the top usually ends after filesReserve steps.
 func lacksFiles(limit uint64) bool {
 	wanted := min(filesReserve, limit/2)
 	for fd := min(limit, 1<<30); fd > 0 && wanted > 0; fd-- {

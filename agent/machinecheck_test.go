@@ -19,7 +19,8 @@ func TestADiskIsFullBelowItsReserveOrWithoutInodes(t *testing.T) {
 		{unix.Statfs_t{Blocks: 1000, Bavail: 900, Files: 10}, true, true},
 	} {
 		c.fs.Bsize = 1 << 20
-		if member, server := diskLack(&c.fs, false), diskLack(&c.fs, true); (member != "") != c.member || (server != "") != c.server {
+		if member, server := diskLack(&c.fs, false), diskLack(&c.fs, true); (member != "") != c.member ||
+			(server != "") != c.server {
 			t.Errorf("%+v: %q and %q", c, member, server)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // metricsName is the directory in which programs publish their metrics while metrics are served.
 const metricsName = "metrics"
 
-// openMetrics serves metrics if a port is configured. It runs before the state is served, because programs cache the port of each node.
+// openMetrics serves metrics if a port is configured. It runs before the state is served, because programs cache the
+// port of each node.
 func (a *Agent) openMetrics(state *stateapi.Server) error {
 	dir := filepath.Join(a.cfg.Dir, metricsName)
 	switch {

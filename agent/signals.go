@@ -11,9 +11,10 @@ import (
 // stacksMax bounds the stacks that SIGQUIT prints, in bytes.
 const stacksMax = 4 << 20
 
-// OnSignal calls end on its own goroutine at the first SIGINT, SIGTERM, SIGHUP or SIGQUIT, so that the process can shut down gracefully. A
-// second signal exits at once, with status 128 plus the signal number. In both cases the system and the guard ensure that no worker
-// outlives the process. SIGQUIT also prints the stacks of all goroutines. stop restores the default handling and waits for end to return.
+// OnSignal calls end on its own goroutine at the first SIGINT, SIGTERM, SIGHUP or SIGQUIT, so that the process can shut
+// down gracefully. A second signal exits at once, with status 128 plus the signal number. In both cases the system and
+// the guard ensure that no worker outlives the process. SIGQUIT also prints the stacks of all goroutines. stop restores
+// the default handling and waits for end to return.
 func OnSignal(end func(os.Signal)) (stop func()) { return onSignal(nil, end) }
 
 // onSignal is OnSignal. If drain is not nil and the first signal is SIGTERM, end is called only after drain.
@@ -52,7 +53,8 @@ func onSignal(drain func(context.Context), end func(os.Signal)) (stop func()) {
 	}
 }
 
-// runUntilSignal calls work, and cancels it when a signal arrives or done is closed. It returns that signal, or else SIGTERM.
+// runUntilSignal calls work, and cancels it when a signal arrives or done is closed. It returns that signal, or else
+// SIGTERM.
 func runUntilSignal(work func(context.Context), signals <-chan os.Signal, done <-chan struct{}) os.Signal {
 	ctx, cancel := context.WithCancel(context.Background())
 	finished := make(chan struct{})

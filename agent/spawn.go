@@ -15,8 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
-// Spawned is a node in a child process that stops when this process exits. The child runs this program's executable and calls
-// ServeEmbedded.
+// Spawned is a node in a child process that stops when this process exits. The child runs this program's executable and
+// calls ServeEmbedded.
 type Spawned struct {
 	dir     string
 	starter *takeover.Starter
@@ -24,8 +24,8 @@ type Spawned struct {
 	ended   chan struct{}
 }
 
-// Spawn starts a node in a new temporary directory and returns when it is serving. If kept is true, the node serves any driver that
-// connects to its directory, until Close. Otherwise it serves one driver, on Conn.
+// Spawn starts a node in a new temporary directory and returns when it is serving. If kept is true, the node serves any
+// driver that connects to its directory, until Close. Otherwise it serves one driver, on Conn.
 func Spawn(ctx context.Context, cfg Config, kept bool) (_ *Spawned, err error) {
 	if cfg.Dir, err = os.MkdirTemp("", "mobula-node-"); err != nil {
 		return nil, fmt.Errorf("create the node's directory: %w", err)
@@ -43,12 +43,15 @@ func Spawn(ctx context.Context, cfg Config, kept bool) (_ *Spawned, err error) {
 	if kept {
 		settings[KeptSetting] = "1"
 	}
-	p := &Spawned{dir: cfg.Dir, cmd: exec.Command(platform.Executable()), ended: make(chan struct{})} // not CommandContext: the node must outlive ctx until Close
+	// Not CommandContext: the node must outlive ctx until Close.
+	p := &Spawned{dir: cfg.Dir, cmd: exec.Command(platform.Executable()), ended: make(chan struct{})}
 	p.cmd.Args = []string{os.Args[0]}
 	p.cmd.Stdout, p.cmd.Stderr = os.Stderr, os.Stderr
-	// A terminal signals a whole process group. The driver decides what Ctrl-C means, because it may want to finish its work.
+	// A terminal signals a whole process group. The driver decides what Ctrl-C means, because it may want to finish its
+	// work.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if p.starter, err = takeover.Prepare(p.cmd, takeover.Role{Kind: takeover.KindNode, Settings: settings}); err != nil {
+	if p.starter, err = takeover.Prepare(p.cmd,
+		takeover.Role{Kind: takeover.KindNode, Settings: settings}); err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
 	err = p.cmd.Start()

@@ -1,12 +1,12 @@
-// Package controlplane stores the cluster's metadata: nodes, jobs, actors, names, functions, keys, and the lineage from which lost tasks
-// are run again. This data survives when everything else restarts.
+// Package controlplane stores the cluster's metadata: nodes, jobs, actors, names, functions, keys, and the lineage from
+// which lost tasks are run again. This data survives when everything else restarts.
 //
-// The package wires the layers together. Package state is the pure state machine. Package shardcore applies log entries to it, and
-// package shard makes the log durable and replicates it with Raft. Package members tracks the nodes' heartbeats and, with package placement, selects nodes for work. Package service provides the gRPC
-// API.
+// The package wires the layers together. Package state is the pure state machine. Package shardcore applies log entries
+// to it, and package shard makes the log durable and replicates it with Raft. Package members tracks the nodes'
+// heartbeats and, with package placement, selects nodes for work. Package service provides the gRPC API.
 //
-// Open starts a standalone control plane in memory, which is what a program embeds. Package replica stores the data in a directory, and
-// supports several servers and shards.
+// Open starts a standalone control plane in memory, which is what a program embeds. Package replica stores the data in
+// a directory, and supports several servers and shards.
 package controlplane
 
 import (
@@ -28,15 +28,15 @@ import (
 
 // Config says how to run the control plane. The zero value needs a Dir or InMemory.
 type Config struct {
-	// Dir is where the control plane stores its data. It is created if necessary, and only one process may use it at a time. It is required
-	// unless InMemory is set.
+	// Dir is where the control plane stores its data. It is created if necessary, and only one process may use it at a
+	// time. It is required unless InMemory is set.
 	Dir string
 	// InMemory keeps everything in memory.
 	InMemory bool
 	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
-	// Limits bound the stored data. They are part of the state: nil keeps the stored limits, which start as state.DefaultLimits. Zero
-	// fields take their defaults.
+	// Limits bound the stored data. They are part of the state: nil keeps the stored limits, which start as
+	// state.DefaultLimits. Zero fields take their defaults.
 	Limits *mobulav1.StateLimits
 	// QueueBytes bounds the writes that wait for the disk; beyond it they are refused. 0 is 64 MiB.
 	QueueBytes int
@@ -46,11 +46,13 @@ type Config struct {
 	SnapshotBytes int
 	// DiskReserve is the free disk space below which writes are refused. 0 is 32 MiB.
 	DiskReserve uint64
-	// DiskTimeout is how long a caller waits for a stalled disk. After that, writes are refused until the disk responds. 0 is 3 s.
+	// DiskTimeout is how long a caller waits for a stalled disk. After that, writes are refused until the disk
+	// responds. 0 is 3 s.
 	DiskTimeout time.Duration
 	// MaxStreams bounds the watches that are open at a time. 0 is service.DefaultMaxStreams.
 	MaxStreams int
-	// Lease is how long a node may miss heartbeats before it is marked dead, unless its record has a lease. 0 means forever, for a standalone node.
+	// Lease is how long a node may miss heartbeats before it is marked dead, unless its record has a lease. 0 means
+	// forever, for a standalone node.
 	Lease time.Duration
 }
 
@@ -59,7 +61,8 @@ func (c Config) Validate() error {
 	if !c.InMemory && c.Dir == "" {
 		return errors.New("control plane config: Dir is empty")
 	}
-	if c.QueueBytes < 0 || c.HistoryBytes < 0 || c.SnapshotBytes < 0 || c.DiskTimeout < 0 || c.MaxStreams < 0 || c.Lease < 0 {
+	if c.QueueBytes < 0 || c.HistoryBytes < 0 || c.SnapshotBytes < 0 || c.DiskTimeout < 0 ||
+		c.MaxStreams < 0 || c.Lease < 0 {
 		return errors.New("control plane config: a bound is negative")
 	}
 	return nil

@@ -68,12 +68,15 @@ func serve(t *testing.T, cfg controlplane.Config) (mobulav1.ControlPlaneServiceC
 
 func id16(n int) []byte { return fmt.Appendf(nil, "%016d", n) }
 
-func apply(t *testing.T, c mobulav1.ControlPlaneServiceClient, client int, commands ...*mobulav1.Command) []*mobulav1.CommandResult {
+func apply(
+	t *testing.T, c mobulav1.ControlPlaneServiceClient, client int, commands ...*mobulav1.Command,
+) []*mobulav1.CommandResult {
 	t.Helper()
 	for i, command := range commands {
 		command.Sequence = uint64(i + 1)
 	}
-	resp, err := c.ApplyCommands(t.Context(), &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: id16(client), Commands: commands}})
+	resp, err := c.ApplyCommands(t.Context(),
+		&mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: id16(client), Commands: commands}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,22 +89,32 @@ func apply(t *testing.T, c mobulav1.ControlPlaneServiceClient, client int, comma
 }
 
 func register() *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(1)}}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{
+			RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(1)}},
+		},
+	}
 }
 
-// TestNodeThatStartsAgainOnItsDirectory is the promise to a user of one machine: what was stored is there, and what died is
-// reported.
+// TestNodeThatStartsAgainOnItsDirectory is the promise to a user of one machine: what was stored is there, and what
+// died is reported.
 func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	client, stop := serve(t, controlplane.Config{Dir: dir})
 	node := &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}
 	apply(t, client, 1, register(),
-		&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(2), Namespace: "ns", Program: "p", Node: node}}},
+		&mobulav1.Command{
+			Kind: &mobulav1.Command_StartJob{
+				StartJob: &mobulav1.StartJob{JobId: id16(2), Namespace: "ns", Program: "p", Node: node},
+			},
+		},
 		&mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: &mobulav1.CreateActor{
 			ActorId: id16(3), JobId: id16(2), Class: "C", Name: "store", Namespace: "ns", Detached: true, Node: node,
 		}}},
-		&mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: "k", Value: []byte("v")}}},
+		&mobulav1.Command{
+			Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: "k", Value: []byte("v")}},
+		},
 	)
 	stop()
 
@@ -119,10 +132,12 @@ func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	job, name, key := got.GetRecords()[0].GetJob(), got.GetRecords()[1].GetName(), got.GetRecords()[2].GetKey()
-	if job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_FAILED || job.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+	if job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_FAILED ||
+		job.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		t.Errorf("job: %v", job)
 	}
-	if a := name.GetActor(); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || a.GetCause().GetNode().GetEpoch() != 1 {
+	if a := name.GetActor(); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD ||
+		a.GetCause().GetNode().GetEpoch() != 1 {
 		t.Errorf("name: %v", name)
 	}
 	if string(key.GetValue()) != "v" {
@@ -143,7 +158,11 @@ func TestSecondControlPlaneOnADirectoryIsRefused(t *testing.T) {
 
 func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
-	for _, cfg := range []controlplane.Config{{}, {Dir: t.TempDir()}, {InMemory: true, MaxStreams: -1}, {InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}}} {
+	for _, cfg := range []controlplane.Config{
+		{}, {Dir: t.TempDir()}, {InMemory: true, MaxStreams: -1}, {
+			InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1},
+		},
+	} {
 		if s, err := controlplane.Open(t.Context(), cfg); err == nil {
 			t.Errorf("%+v was taken: %v", cfg, s.Close())
 		}

@@ -1,8 +1,9 @@
-// Package authority is the certificate authority of a cluster. It creates the root certificate, the certificates of nodes, and join tokens.
-// It does no I/O, and callers pass in the time.
+// Package authority is the certificate authority of a cluster. It creates the root certificate, the certificates of
+// nodes, and join tokens. It does no I/O, and callers pass in the time.
 //
-// A certificate names its node in a URI, and in a DNS name that a client verifies when it dials the node. Only servers also have the name
-// Control, so a member cannot impersonate the control plane. A second URI has the version of the node's protocol between nodes.
+// A certificate names its node in a URI, and in a DNS name that a client verifies when it dials the node. Only servers
+// also have the name Control, so a member cannot impersonate the control plane. A second URI has the version of the
+// node's protocol between nodes.
 package authority
 
 import (
@@ -86,7 +87,8 @@ func (a *Authority) Marshal() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the cluster's certificate authority: %w", err)
 	}
-	return append(pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: a.certificate.Raw}), pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: key})...), nil
+	return append(pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: a.certificate.Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: key})...), nil
 }
 
 // Unmarshal decodes the output of Marshal.
@@ -141,9 +143,11 @@ func Request(key crypto.Signer) ([]byte, error) {
 	return x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 }
 
-// Issue creates a node's certificate for the key in a signing request. control says that the node is a server, and protocol is the
-// version of its protocol between nodes.
-func (a *Authority) Issue(request []byte, node id.Node, control bool, protocol int, now time.Time, lifetime time.Duration) ([]byte, error) {
+// Issue creates a node's certificate for the key in a signing request. control says that the node is a server, and
+// protocol is the version of its protocol between nodes.
+func (a *Authority) Issue(
+	request []byte, node id.Node, control bool, protocol int, now time.Time, lifetime time.Duration,
+) ([]byte, error) {
 	if len(request) > requestMax {
 		return nil, fmt.Errorf("the signing request has %d bytes, but the limit is %d", len(request), requestMax)
 	}
@@ -155,12 +159,17 @@ func (a *Authority) Issue(request []byte, node id.Node, control bool, protocol i
 		return nil, fmt.Errorf("the signing request is not signed with its own key: %w", err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{CommonName: "Mobula node " + node.String()},
-		NotBefore: now.Add(min(0, lifetime) - skew), NotAfter: now.Add(lifetime),
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		DNSNames: []string{NameOf(node)},
+		SerialNumber: serial(),
+		Subject:      pkix.Name{CommonName: "Mobula node " + node.String()},
+		NotBefore:    now.Add(min(0, lifetime) - skew),
+		NotAfter:     now.Add(lifetime),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		DNSNames:     []string{NameOf(node)},
 		URIs: []*url.URL{
-			{Scheme: nodeScheme, Host: "node", Path: "/" + node.String()}, {Scheme: nodeScheme, Host: "protocol", Path: "/" + strconv.Itoa(protocol)},
+			{Scheme: nodeScheme, Host: "node", Path: "/" + node.String()}, {
+				Scheme: nodeScheme, Host: "protocol", Path: "/" + strconv.Itoa(protocol),
+			},
 		},
 	}
 	if control {
@@ -182,7 +191,8 @@ func NodeOf(c *x509.Certificate) (id.Node, error) {
 	return id.Node{}, errors.New("the certificate names no node")
 }
 
-// ProtocolOf returns the version of the protocol between nodes that a certificate names. The certificates of version 1 name none.
+// ProtocolOf returns the version of the protocol between nodes that a certificate names. The certificates of version 1
+// name none.
 func ProtocolOf(c *x509.Certificate) int {
 	for _, u := range c.URIs {
 		if u.Scheme == nodeScheme && u.Host == "protocol" {

@@ -46,7 +46,9 @@ func issue(t *testing.T, a *Authority, node id.Node, control bool, lifetime time
 func verify(a *Authority, c *x509.Certificate, name string, at time.Time) error {
 	roots := x509.NewCertPool()
 	roots.AddCert(a.Certificate())
-	_, err := c.Verify(x509.VerifyOptions{Roots: roots, DNSName: name, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	_, err := c.Verify(x509.VerifyOptions{
+		Roots: roots, DNSName: name, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 	return err
 }
 
@@ -112,7 +114,9 @@ func TestAuthorityIsTheSameAfterItWasStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	half := bytes.Index(text, []byte("-----BEGIN PRIVATE"))
-	for _, bad := range [][]byte{nil, []byte("garbage"), text[:half], text[half:], append(bytes.Clone(text[:half]), other[half:]...)} {
+	for _, bad := range [][]byte{
+		nil, []byte("garbage"), text[:half], text[half:], append(bytes.Clone(text[:half]), other[half:]...),
+	} {
 		if _, err := Unmarshal(bad); err == nil {
 			t.Errorf("%.40q… is an authority", bad)
 		}

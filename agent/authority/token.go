@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Token lets a machine join a cluster. The secret authenticates the machine, and the fingerprint authenticates the cluster.
+// Token lets a machine join a cluster. The secret authenticates the machine, and the fingerprint authenticates the
+// cluster.
 type Token struct {
 	// Secret is shared by the cluster and everyone who may join it.
 	Secret [16]byte
@@ -32,7 +33,8 @@ func (t Token) String() string {
 // ParseToken decodes the output of Token.String.
 func ParseToken(text string) (Token, error) {
 	if text == "" {
-		return Token{}, errors.New("invalid join token: none was given. Set MOBULA_JOIN_TOKEN or --token to the content of the file join-token in a server's directory")
+		return Token{}, errors.New("invalid join token: none was given. Set MOBULA_JOIN_TOKEN or --token to the " +
+			"content of the file join-token in a server's directory")
 	}
 	b, err := alphabet.DecodeString(strings.ToLower(strings.TrimSpace(text)))
 	if err != nil || len(b) != 32 {

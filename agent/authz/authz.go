@@ -1,4 +1,5 @@
-// Package authz decides who may call each RPC. No other package does, and a method that is not listed here is denied to everyone.
+// Package authz decides who may call each RPC. No other package does, and a method that is not listed here is denied to
+// everyone.
 package authz
 
 import (
@@ -16,8 +17,8 @@ import (
 type Role uint8
 
 const (
-	// Node is a node manager. The local one authenticates with a token that never leaves the process, and a remote one with its
-	// certificate.
+	// Node is a node manager. The local one authenticates with a token that never leaves the process, and a remote one
+	// with its certificate.
 	Node Role = 1 << iota
 	// User is anyone who can read the token in the node's directory: the command line, tools and drivers.
 	User
@@ -27,29 +28,72 @@ const (
 	SecretHolder
 )
 
-// declared lists the allowed roles by service and method. The names are written out so that a program links only the services that it
-// serves. A test compares them with the schemas.
+// declared lists the allowed roles by service and method. The names are written out so that a program links only the
+// services that it serves. A test compares them with the schemas.
 var declared = map[string]map[string]Role{
 	"/mobula.v1.NodeService/": {
-		"Shutdown": User, "Drain": Node | User | SecretHolder, "Explain": Node | User, "GetStatus": Node | User, "GetClock": Node | User,
-		"ListTasks": Node | User, "SummarizeTasks": Node | User, "ListActors": Node | User, "ListObjects": Node | User, "ListNodes": Node | User | SecretHolder,
-		"ListJobs": Node | User, "ListWorkers": Node | User, "ListRuntimeEnvs": Node | User, "ListPlacementGroups": Node | User,
-		"ListEvents": Node | User, "ListLogs": Node | User, "ReadLog": Node | User,
+		"Shutdown": User,
+
+		"Drain": Node | User | SecretHolder,
+
+		"Explain": Node | User,
+
+		"GetStatus": Node | User,
+
+		"GetClock":  Node | User,
+		"ListTasks": Node | User,
+
+		"SummarizeTasks": Node | User,
+
+		"ListActors": Node | User,
+
+		"ListObjects": Node | User,
+
+		"ListNodes": Node | User | SecretHolder,
+		"ListJobs":  Node | User,
+
+		"ListWorkers": Node | User,
+
+		"ListRuntimeEnvs": Node | User,
+
+		"ListPlacementGroups": Node | User,
+		"ListEvents":          Node | User,
+
+		"ListLogs": Node | User,
+
+		"ReadLog": Node | User,
 	},
 	"/mobula.v1.ActivityService/": {
-		"GetProgress": Node | User, "GetWaiting": Node | User | SecretHolder, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
-		"GetWaitGraph": Node | User,
+		"GetProgress":   Node | User,
+		"GetWaiting":    Node | User | SecretHolder,
+		"GetTaskStream": Node | User,
+		"GetTask":       Node | User,
+		"GetUsage":      Node | User,
+		"GetWaitGraph":  Node | User,
 	},
 	"/mobula.v1.InspectService/": {
-		"SearchLogs": Node | User, "SummarizeMemory": Node | User, "SampleStacks": Node | User, "ListLibraries": Node | User,
-		"Stop": Node | User, // It is a write, like Drain. A node passes it on to the node that has the work.
+		"SearchLogs":      Node | User,
+		"SummarizeMemory": Node | User,
+		"SampleStacks":    Node | User,
+		"ListLibraries":   Node | User,
+		"Stop":            Node | User, // It is a write, like Drain. A node passes it on to the node that has the work.
 	},
 	"/mobula.v1.ControlPlaneService/": {
-		"GetRecords": Node | User, "ListRecords": Node | User, "WatchRecords": Node | User, "GetShard": Node | User, "GetLoads": Node | User,
-		"ApplyCommands": Node, "WatchEffects": Node, "Beat": Node, "FindRoom": Node, "PlaceBundles": Node,
+		"GetRecords":    Node | User,
+		"ListRecords":   Node | User,
+		"WatchRecords":  Node | User,
+		"GetShard":      Node | User,
+		"GetLoads":      Node | User,
+		"ApplyCommands": Node,
+		"WatchEffects":  Node,
+		"Beat":          Node,
+		"FindRoom":      Node,
+		"PlaceBundles":  Node,
 	},
-	"/mobula.v1.ClusterService/":         {"Join": Anonymous | SecretHolder, "Renew": Node},
-	"/mobula.servers.v1.ServersService/": {"ListServers": Node | User, "RemoveServer": User, "SetShards": User, "Backup": User},
+	"/mobula.v1.ClusterService/": {"Join": Anonymous | SecretHolder, "Renew": Node},
+	"/mobula.servers.v1.ServersService/": {
+		"ListServers": Node | User, "RemoveServer": User, "SetShards": User, "Backup": User,
+	},
 	// KubeRay's autoscaler has only the shared secret. Anyone with that secret could also join, and then act as a node.
 	"/mobula.cluster.v1.AutoscalerService/": {
 		"ReportAutoscaler": User | SecretHolder, "GetResourceRequest": User | SecretHolder, "SetResourceRequest": User,
@@ -75,7 +119,8 @@ func Methods() []string {
 	return all
 }
 
-// Guard returns gRPC server options that deny every call that the caller's role does not allow. The checks run before other interceptors.
+// Guard returns gRPC server options that deny every call that the caller's role does not allow. The checks run before
+// other interceptors.
 func Guard(caller func(context.Context) (Role, error)) []grpc.ServerOption {
 	check := func(ctx context.Context, method string) error {
 		switch who, err := caller(ctx); {
@@ -88,13 +133,17 @@ func Guard(caller func(context.Context) (Role, error)) []grpc.ServerOption {
 		}
 	}
 	return []grpc.ServerOption{
-		grpc.UnaryInterceptor(func(ctx context.Context, req any, call *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		grpc.UnaryInterceptor(func(
+			ctx context.Context, req any, call *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+		) (any, error) {
 			if err := check(ctx, call.FullMethod); err != nil {
 				return nil, err
 			}
 			return handler(ctx, req)
 		}),
-		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, call *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		grpc.StreamInterceptor(func(
+			srv any, ss grpc.ServerStream, call *grpc.StreamServerInfo, handler grpc.StreamHandler,
+		) error {
 			if err := check(ss.Context(), call.FullMethod); err != nil {
 				return err
 			}

@@ -58,8 +58,11 @@ func TestAnonymousCallersMayOnlyCallJoin(t *testing.T) {
 func TestSecretHoldersMayOnlyJoinReadTheStatusAndAutoscale(t *testing.T) {
 	t.Parallel()
 	allowed := map[string]bool{
-		"/mobula.v1.ClusterService/Join": true, "/mobula.v1.NodeService/ListNodes": true, "/mobula.v1.ActivityService/GetWaiting": true,
-		"/mobula.v1.NodeService/Drain": true, "/mobula.cluster.v1.AutoscalerService/ReportAutoscaler": true,
+		"/mobula.v1.ClusterService/Join":                          true,
+		"/mobula.v1.NodeService/ListNodes":                        true,
+		"/mobula.v1.ActivityService/GetWaiting":                   true,
+		"/mobula.v1.NodeService/Drain":                            true,
+		"/mobula.cluster.v1.AutoscalerService/ReportAutoscaler":   true,
 		"/mobula.cluster.v1.AutoscalerService/GetResourceRequest": true,
 	}
 	for _, method := range methodsOfSchemas(t) {

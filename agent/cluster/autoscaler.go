@@ -33,7 +33,8 @@ const (
 type autoscalerKeys struct {
 	clusterv1.UnimplementedAutoscalerServiceServer
 	cluster *cluster
-	// client identifies this writer. A new id for each report would push other clients out of the control plane's table of requests.
+	// client identifies this writer. A new id for each report would push other clients out of the control plane's table
+	// of requests.
 	client []byte
 	// sequence has the number of the last command. A writer takes it out, so that one command is under way at a time.
 	sequence chan uint64
@@ -48,10 +49,13 @@ func newAutoscalerKeys(c *cluster) *autoscalerKeys {
 }
 
 // ReportAutoscaler implements clusterv1.AutoscalerServiceServer.
-func (k *autoscalerKeys) ReportAutoscaler(ctx context.Context, r *clusterv1.ReportAutoscalerRequest) (*clusterv1.ReportAutoscalerResponse, error) {
+func (k *autoscalerKeys) ReportAutoscaler(
+	ctx context.Context, r *clusterv1.ReportAutoscalerRequest,
+) (*clusterv1.ReportAutoscalerResponse, error) {
 	s := r.GetStatus()
 	if size := proto.Size(s); s.GetId() == "" || size > reportBytesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the status needs an id, and may have %d bytes; it has %d", reportBytesMax, size)
+		return nil, status.Errorf(codes.InvalidArgument, "the status needs an id, and may have %d bytes; it has %d",
+			reportBytesMax, size)
 	}
 	if err := k.cluster.awaitServed(ctx); err != nil {
 		return nil, err
@@ -61,9 +65,13 @@ func (k *autoscalerKeys) ReportAutoscaler(ctx context.Context, r *clusterv1.Repo
 		return nil, err
 	}
 	if last.GetState() == mobulav1.AutoscalerStatus_STATE_RUNNING && last.GetId() != s.GetId() {
-		return nil, status.Errorf(codes.AlreadyExists, "the cluster has another autoscaler, %s. Stop it, or wait %v if it was killed", last.GetId(), autoscaling.Lease)
+		return nil, status.Errorf(codes.AlreadyExists,
+			"the cluster has another autoscaler, %s. Stop it, or wait %v if it was killed",
+			last.GetId(), autoscaling.Lease)
 	}
-	put := &mobulav1.PutKey{Namespace: keyspace.AutoscalerStatus, Key: autoscaling.StatusKey, Condition: mobulav1.PutKey_CONDITION_ABSENT}
+	put := &mobulav1.PutKey{
+		Namespace: keyspace.AutoscalerStatus, Key: autoscaling.StatusKey, Condition: mobulav1.PutKey_CONDITION_ABSENT,
+	}
 	if version != 0 {
 		put.Condition, put.Version = mobulav1.PutKey_CONDITION_VERSION, version
 	}
@@ -71,7 +79,9 @@ func (k *autoscalerKeys) ReportAutoscaler(ctx context.Context, r *clusterv1.Repo
 	if put.Value, err = proto.Marshal(s); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	groups, err := protojson.Marshal(&clusterv1.NodeGroups{Version: groupsVersion, UpdatedUnixNs: s.GetUpdatedUnixNs(), Groups: r.GetGroups()})
+	groups, err := protojson.Marshal(&clusterv1.NodeGroups{
+		Version: groupsVersion, UpdatedUnixNs: s.GetUpdatedUnixNs(), Groups: r.GetGroups(),
+	})
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -83,7 +93,9 @@ func (k *autoscalerKeys) ReportAutoscaler(ctx context.Context, r *clusterv1.Repo
 }
 
 // SetResourceRequest implements clusterv1.AutoscalerServiceServer.
-func (k *autoscalerKeys) SetResourceRequest(ctx context.Context, r *clusterv1.SetResourceRequestRequest) (*clusterv1.SetResourceRequestResponse, error) {
+func (k *autoscalerKeys) SetResourceRequest(
+	ctx context.Context, r *clusterv1.SetResourceRequestRequest,
+) (*clusterv1.SetResourceRequestResponse, error) {
 	request := &clusterv1.ResourceRequest{Version: requestVersion, Bundles: r.GetRequest().GetBundles()}
 	value, err := protojson.Marshal(request)
 	if err := errors.Join(err, checkRequest(request)); err != nil {
@@ -92,16 +104,21 @@ func (k *autoscalerKeys) SetResourceRequest(ctx context.Context, r *clusterv1.Se
 	if err := k.cluster.awaitServed(ctx); err != nil {
 		return nil, err
 	}
-	return new(clusterv1.SetResourceRequestResponse), k.put(ctx, &mobulav1.PutKey{Namespace: keyspace.Autoscaler, Key: requestKey, Value: value})
+	return new(clusterv1.SetResourceRequestResponse), k.put(ctx,
+		&mobulav1.PutKey{Namespace: keyspace.Autoscaler, Key: requestKey, Value: value})
 }
 
 // GetResourceRequest implements clusterv1.AutoscalerServiceServer.
-func (k *autoscalerKeys) GetResourceRequest(ctx context.Context, _ *clusterv1.GetResourceRequestRequest) (*clusterv1.GetResourceRequestResponse, error) {
+func (k *autoscalerKeys) GetResourceRequest(
+	ctx context.Context, _ *clusterv1.GetResourceRequestRequest,
+) (*clusterv1.GetResourceRequestResponse, error) {
 	if err := k.cluster.awaitServed(ctx); err != nil {
 		return nil, err
 	}
 	got, err := k.cluster.records.GetRecords(ctx, &mobulav1.GetRecordsRequest{
-		Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.Autoscaler, Name: requestKey}},
+		Keys: []*mobulav1.RecordKey{
+			{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.Autoscaler, Name: requestKey},
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -116,7 +133,8 @@ func (k *autoscalerKeys) GetResourceRequest(ctx context.Context, _ *clusterv1.Ge
 	}
 	request, err := decodeRequest(key.GetValue())
 	if err != nil {
-		return nil, status.Errorf(codes.DataLoss, "the request for resources cannot be read, so it must be made again: %v", err)
+		return nil, status.Errorf(codes.DataLoss,
+			"the request for resources cannot be read, so it must be made again: %v", err)
 	}
 	return &clusterv1.GetResourceRequestResponse{Request: request, Demands: demands}, nil
 }
@@ -135,7 +153,8 @@ func checkRequest(r *clusterv1.ResourceRequest) error {
 	case r.GetVersion() != requestVersion:
 		return fmt.Errorf("it has version %d, and this node reads version %d", r.GetVersion(), requestVersion)
 	case len(r.GetBundles()) > requestBundlesMax:
-		return fmt.Errorf("the request has %d different bundles, but the limit is %d", len(r.GetBundles()), requestBundlesMax)
+		return fmt.Errorf("the request has %d different bundles, but the limit is %d",
+			len(r.GetBundles()), requestBundlesMax)
 	}
 	for _, b := range r.GetBundles() {
 		if b.GetCount() == 0 || b.GetCount() >= requestCountMax {
@@ -143,7 +162,8 @@ func checkRequest(r *clusterv1.ResourceRequest) error {
 		}
 		for name, units := range b.GetResources() {
 			if name == "" || units < 0 {
-				return fmt.Errorf("a bundle has %d units of %.40q: want a name, and an amount that is not negative", units, name)
+				return fmt.Errorf("a bundle has %d units of %.40q: want a name, and an amount that is not negative",
+					units, name)
 			}
 		}
 	}

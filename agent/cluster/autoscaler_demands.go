@@ -21,7 +21,8 @@ const (
 	deletionsMax = 16
 )
 
-// demandLeases finds the keys that are no longer renewed. It compares their versions, so the writers' clocks do not matter.
+// demandLeases finds the keys that are no longer renewed. It compares their versions, so the writers' clocks do not
+// matter.
 type demandLeases struct {
 	mu   sync.Mutex
 	seen map[demandWrite]time.Time // guarded by mu; when each write was first listed
@@ -46,7 +47,8 @@ func (l *demandLeases) read(records []*mobulav1.Record, now time.Time) (demands 
 		}
 		if l.seen[write] = since; now.Sub(since) > demandLease {
 			expired = append(expired, write.key)
-		} else if stated, err := decodeRequest(r.GetKey().GetValue()); err == nil && !slices.ContainsFunc(stated.GetBundles(), invalidDemand) {
+		} else if stated, err := decodeRequest(r.GetKey().GetValue()); err == nil &&
+			!slices.ContainsFunc(stated.GetBundles(), invalidDemand) {
 			demands = append(demands, stated.GetBundles()...)
 		}
 	}
@@ -65,7 +67,9 @@ func invalidDemand(d *mobulav1.Demand) bool {
 // statedDemands returns the demands in the first 1,000 keys, and deletes expired keys.
 func (k *autoscalerKeys) statedDemands(ctx context.Context) ([]*mobulav1.Demand, error) {
 	page, err := k.cluster.records.ListRecords(ctx, &mobulav1.ListRecordsRequest{
-		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.Autoscaler, Name: demandPrefix},
+		Prefix: &mobulav1.RecordKey{
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.Autoscaler, Name: demandPrefix,
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -73,7 +77,8 @@ func (k *autoscalerKeys) statedDemands(ctx context.Context) ([]*mobulav1.Demand,
 	demands, expired := k.leases.read(page.GetRecords(), time.Now())
 	for _, key := range expired[:min(len(expired), deletionsMax)] {
 		remove := &mobulav1.DeleteKey{Namespace: keyspace.Autoscaler, Key: key}
-		_ = k.apply(ctx, &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: remove}}) // The next call tries again.
+		// The next call tries again.
+		_ = k.apply(ctx, &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: remove}})
 	}
 	return demands, nil
 }

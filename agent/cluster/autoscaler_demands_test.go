@@ -28,7 +28,8 @@ func TestAStatedDemandCountsWhileItIsValidAndRenewed(t *testing.T) {
 		{50, 5, "{", 0, 1},
 	} {
 		key := &mobulav1.KeyRecord{Key: "demand/a", Version: step.version, Value: []byte(step.value)}
-		demands, expired := leases.read([]*mobulav1.Record{{Kind: &mobulav1.Record_Key{Key: key}}}, time.Unix(step.second, 0))
+		demands, expired := leases.read([]*mobulav1.Record{{Kind: &mobulav1.Record_Key{Key: key}}},
+			time.Unix(step.second, 0))
 		if len(demands) != step.demands || len(expired) != step.expired {
 			t.Errorf("%+v: the demands are %v, and the expired keys %v", step, demands, expired)
 		}

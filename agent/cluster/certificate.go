@@ -14,8 +14,8 @@ import (
 const (
 	// certificateLifetime is how long a node's certificate is valid. It is renewed after half of that time.
 	certificateLifetime = 24 * time.Hour
-	// renewCheck is how often a node checks whether renewal is due; a single timer would miss a jump of the clock. renewRetry is the
-	// longest delay after a failed renewal.
+	// renewCheck is how often a node checks whether renewal is due; a single timer would miss a jump of the clock.
+	// renewRetry is the longest delay after a failed renewal.
 	renewCheck, renewRetry = time.Second, 10 * time.Second
 )
 
@@ -30,7 +30,8 @@ func newRequest() (key crypto.Signer, request []byte, err error) {
 
 // issue creates a certificate. A server's certificate is only ever issued by that server itself.
 func (c *cluster) issue(a *authority.Authority, request []byte, node id.Node, server bool) ([]byte, error) {
-	return a.Issue(request, node, server, protocolVersion, time.Now(), cmp.Or(c.cfg.CertificateLifetime, certificateLifetime))
+	return a.Issue(request, node, server, protocolVersion, time.Now(),
+		cmp.Or(c.cfg.CertificateLifetime, certificateLifetime))
 }
 
 // keepCertified renews the node's certificate before it expires, until ctx is done.
@@ -47,7 +48,8 @@ func (c *cluster) keepCertified(ctx context.Context) {
 		if err := c.renew(ctx); err == nil {
 			c.log.Info("the node has a new key and certificate", "expires", c.identity.Expires())
 		} else if ctx.Err() == nil {
-			c.log.Warn("the certificate of the node was not renewed; trying again", "error", err, "expires", c.identity.Expires())
+			c.log.Warn("the certificate of the node was not renewed; trying again", "error", err, "expires",
+				c.identity.Expires())
 			pause = max(renewCheck, min(renewRetry, time.Until(c.identity.Expires())/4))
 		}
 	}
@@ -68,7 +70,8 @@ func (c *cluster) renew(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.lease)
 	defer cancel()
-	answer, err := mobulav1.NewClusterServiceClient(c.control).Renew(ctx, &mobulav1.RenewRequest{SigningRequest: request})
+	answer, err := mobulav1.NewClusterServiceClient(c.control).Renew(ctx,
+		&mobulav1.RenewRequest{SigningRequest: request})
 	if err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
-// Package cluster implements a node's membership in a cluster: joining, the port for other nodes, heartbeats and certificates. A server
-// also serves the control plane on that port, and lets other nodes join.
+// Package cluster implements a node's membership in a cluster: joining, the port for other nodes, heartbeats and
+// certificates. A server also serves the control plane on that port, and lets other nodes join.
 //
 // The package adds these files to the node's directory:
 //
@@ -7,8 +7,8 @@
 //	authority   on a server: the key and the root certificate of the cluster
 //	join-token  on a server: the cluster's first join token
 //
-// See package transport for the connections between nodes, package failover for how a node chooses a server, and package
-// heartbeat for the lease.
+// See package transport for the connections between nodes, package failover for how a node chooses a server, and
+// package heartbeat for the lease.
 package cluster
 
 import (
@@ -47,8 +47,8 @@ import (
 // DefaultPort is the port that a node prefers if its address names none.
 const DefaultPort = transport.DefaultPort
 
-// Every node of a cluster has these labels. The role is "head" for a server and "member" otherwise. The address is the host that other
-// nodes dial.
+// Every node of a cluster has these labels. The role is "head" for a server and "member" otherwise. The address is the
+// host that other nodes dial.
 const roleLabel, addressLabel = "mobula.dev/role", "mobula.dev/address"
 
 // cluster implements agent.Cluster.
@@ -101,7 +101,14 @@ func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
 			return nil, err
 		}
 	}
-	c := &cluster{cfg: host.Config, id: id.Node(host.Ref.GetNodeId()), ref: host.Ref, log: host.Log, served: make(chan struct{}), news: make(chan struct{}, 1)}
+	c := &cluster{
+		cfg:    host.Config,
+		id:     id.Node(host.Ref.GetNodeId()),
+		ref:    host.Ref,
+		log:    host.Log,
+		served: make(chan struct{}),
+		news:   make(chan struct{}, 1),
+	}
 	c.registration, c.cfg.Lease = host.Registration, configured
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	switch c.known, err = readAddresses(c.cfg.Dir); {
@@ -143,7 +150,8 @@ func (c *cluster) listen(ctx context.Context, where string) error {
 	}
 	place.AnyPort = c.cfg.AnyPort
 	name, loopback := place.Host, ownNameOnLoopback(place.Host)
-	if loopback != "" { // Other machines know this one by that name, and local programs will still dial the loopback address.
+	// Other machines know this one by that name, and local programs will still dial the loopback address.
+	if loopback != "" {
 		place.Host = ""
 	}
 	last, _ := transport.ParseListenAddress(c.known.Listen) // If this fails, no port is preferred.
@@ -157,7 +165,8 @@ func (c *cluster) listen(ctx context.Context, where string) error {
 		c.warn("Do not let other machines join this cluster, because " + oneMachine + ".")
 	}
 	if loopback != "" {
-		c.warn(fmt.Sprintf("The name %s resolves to %s here, which other machines cannot reach. So this node listens on all addresses, and advertises %s.",
+		c.warn(fmt.Sprintf("The name %s resolves to %s here, which other machines cannot reach. "+
+			"So this node listens on all addresses, and advertises %s.",
 			name, loopback, c.address))
 	}
 	return nil
@@ -183,7 +192,9 @@ func (c *cluster) Register(r grpc.ServiceRegistrar) {
 }
 
 // Connect implements agent.Cluster.
-func (c *cluster) Connect(ctx context.Context, local *grpc.ClientConn) (_ grpc.ClientConnInterface, hasLeader bool, err error) {
+func (c *cluster) Connect(
+	ctx context.Context, local *grpc.ClientConn,
+) (_ grpc.ClientConnInterface, hasLeader bool, err error) {
 	c.control, err = failover.Open(c.firstServer, func(address string) (failover.Server, error) {
 		if c.server != nil && address == c.address {
 			return ownServer{local, c.server.control}, nil
@@ -203,7 +214,8 @@ func (c *cluster) Connect(ctx context.Context, local *grpc.ClientConn) (_ grpc.C
 	return c.control, hasLeader, err
 }
 
-// fetchServers asks for the addresses of all servers before a member becomes ready. If that fails, the first heartbeat supplies them.
+// fetchServers asks for the addresses of all servers before a member becomes ready. If that fails, the first heartbeat
+// supplies them.
 func (c *cluster) fetchServers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeat.Timeout)
 	defer cancel()
@@ -237,8 +249,8 @@ func (c *cluster) accept() {
 	c.near = transport.Serve(near, c.identity, transport.BareProtocols(service.ProtocolBulk), c.handle, c.log)
 }
 
-// handle serves a connection from another node until it closes. The control plane serves before the node manager does, because the node
-// manager needs it.
+// handle serves a connection from another node until it closes. The control plane serves before the node manager does,
+// because the node manager needs it.
 func (c *cluster) handle(nc *transport.Conn) {
 	switch {
 	case nc.OtherVersion != nil:
@@ -335,8 +347,8 @@ func (c *cluster) learn(servers []string) {
 	}
 }
 
-// keepAddresses saves the addresses of the servers when they change. It runs on its own goroutine so that heartbeats never wait for the
-// disk.
+// keepAddresses saves the addresses of the servers when they change. It runs on its own goroutine so that heartbeats
+// never wait for the disk.
 func (c *cluster) keepAddresses() {
 	for {
 		select {
@@ -348,7 +360,8 @@ func (c *cluster) keepAddresses() {
 			continue
 		}
 		c.register()
-		c.known.Servers = slices.DeleteFunc(slices.Clone(c.control.Voters()), func(address string) bool { return address == c.address })
+		c.known.Servers = slices.DeleteFunc(slices.Clone(c.control.Voters()),
+			func(address string) bool { return address == c.address })
 		if err := c.known.write(c.cfg.Dir); err != nil {
 			c.log.Warn("cannot save the addresses of the servers for the next start", "error", err)
 		}

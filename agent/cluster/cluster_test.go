@@ -37,7 +37,10 @@ func openPart(t *testing.T, cfg agent.Config) *cluster {
 	cfg.Dir = t.TempDir()
 	node := authority.NewSecret()
 	opened, err := Open(t.Context(), agent.Host{
-		Config: cfg, Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Log: quiet, Control: controlplane.Config{Dir: filepath.Join(cfg.Dir, "control"), InMemory: true},
+		Config:  cfg,
+		Ref:     &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
+		Log:     quiet,
+		Control: controlplane.Config{Dir: filepath.Join(cfg.Dir, "control"), InMemory: true},
 	})
 	c, ok := opened.(*cluster)
 	if !ok {
@@ -47,7 +50,9 @@ func openPart(t *testing.T, cfg agent.Config) *cluster {
 	c.Register(api)
 	go func() { _ = api.Serve(socket) }() // until it is stopped
 	local, err := grpc.NewClient("passthrough:///api", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return socket.DialContext(ctx) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return socket.DialContext(ctx)
+		}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +74,9 @@ func apply(t *testing.T, c *cluster, command *mobulav1.Command) {
 	t.Helper()
 	client := authority.NewSecret()
 	command.Sequence = 1
-	if _, err := c.records.ApplyCommands(t.Context(), &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: client[:], Commands: []*mobulav1.Command{command}}}); err != nil {
+	if _, err := c.records.ApplyCommands(t.Context(), &mobulav1.ApplyCommandsRequest{
+		Batch: &mobulav1.Batch{ClientId: client[:], Commands: []*mobulav1.Command{command}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -86,7 +93,8 @@ func TestMemberReachesTheControlPlaneAsItself(t *testing.T) {
 		node id.Node
 		want codes.Code
 	}{{member.id, codes.NotFound}, {founder.id, codes.PermissionDenied}} { // NotFound: it has not registered
-		if _, err := cp.Beat(t.Context(), &mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: c.node[:], Epoch: 1}}); status.Code(err) != c.want {
+		if _, err := cp.Beat(t.Context(),
+			&mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: c.node[:], Epoch: 1}}); status.Code(err) != c.want {
 			t.Errorf("a heartbeat as %v: %v, want %v", c.node, err, c.want)
 		}
 	}
@@ -100,7 +108,9 @@ func TestCertificatesAreRenewedForNodesThatLive(t *testing.T) {
 		t.Errorf("a node that the cluster does not list: %v", err)
 	}
 	founder.cfg.CertificateLifetime = 2 * time.Hour
-	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: member.ref}}})
+	apply(t, member, &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: member.ref}},
+	})
 	for _, c := range []*cluster{member, founder} {
 		before := c.identity.Expires()
 		if err := c.renew(t.Context()); err != nil {
@@ -122,7 +132,13 @@ func TestCertificatesAreRenewedForNodesThatLive(t *testing.T) {
 func TestCertificateIsDueWhenTheClockJumpsOutOfIt(t *testing.T) {
 	t.Parallel()
 	c := openPart(t, agent.Config{Listen: "127.0.0.1", CertificateLifetime: 2 * time.Hour})
-	for jump, want := range map[time.Duration]bool{-2 * time.Hour: true, -50 * time.Minute: false, 50 * time.Minute: false, 70 * time.Minute: true, 1000 * time.Hour: true} {
+	for jump, want := range map[time.Duration]bool{
+		-2 * time.Hour:    true,
+		-50 * time.Minute: false,
+		50 * time.Minute:  false,
+		70 * time.Minute:  true,
+		1000 * time.Hour:  true,
+	} {
 		if got := c.identity.Due(time.Now().Round(0).Add(jump)); got != want {
 			t.Errorf("after a jump of %v: due %v", jump, got)
 		}
@@ -134,15 +150,21 @@ func TestMemberCannotMakeItselfAServer(t *testing.T) {
 	founder := openPart(t, agent.Config{Listen: "127.0.0.1"})
 	member := openPart(t, agent.Config{Join: founder.JoinInfo()})
 	access, secret := clusterv1.NewAccessServiceClient(member.control), authority.NewSecret()
-	if _, err := access.CreateToken(t.Context(), &clusterv1.CreateTokenRequest{LifetimeNs: 1e12, Control: true}); status.Code(err) != codes.PermissionDenied {
+	if _, err := access.CreateToken(t.Context(),
+		&clusterv1.CreateTokenRequest{LifetimeNs: 1e12, Control: true}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("it has made a token: %v", err)
 	}
 	unsealed, err := json.Marshal(grant{Hash: hashOf(secret[:]), Control: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: keyspace.JoinTokens, Key: firstToken, Value: unsealed}}})
-	if _, err := access.Enlist(t.Context(), &clusterv1.EnlistRequest{Secret: secret[:]}); status.Code(err) != codes.PermissionDenied {
+	apply(t, member, &mobulav1.Command{
+		Kind: &mobulav1.Command_PutKey{
+			PutKey: &mobulav1.PutKey{Namespace: keyspace.JoinTokens, Key: firstToken, Value: unsealed},
+		},
+	})
+	if _, err := access.Enlist(t.Context(),
+		&clusterv1.EnlistRequest{Secret: secret[:]}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("with a token that it has written itself: %v", err)
 	}
 }
@@ -155,7 +177,9 @@ func TestOnlyServersSpeakTheProtocolOfServers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	port := transport.Serve(l, founder.identity, []string{transport.ProtocolServers}, func(nc *transport.Conn) { _, _ = io.WriteString(nc, "welcome") }, quiet)
+	port := transport.Serve(l, founder.identity, []string{transport.ProtocolServers}, func(nc *transport.Conn) {
+		_, _ = io.WriteString(nc, "welcome")
+	}, quiet)
 	defer port.Close() //nolint:errcheck // all was said
 	for c, want := range map[*cluster]string{founder: "welcome", member: ""} {
 		nc, err := c.identity.DialServer(t.Context(), l.Addr().String())
@@ -172,7 +196,8 @@ func TestOnlyServersSpeakTheProtocolOfServers(t *testing.T) {
 func TestJoinReportsAnExpiredServerCertificate(t *testing.T) {
 	t.Parallel()
 	founder := openPart(t, agent.Config{Listen: "127.0.0.1", CertificateLifetime: -time.Second})
-	if err := tryJoin(t, founder.JoinInfo(), protocolVersion); err == nil || !strings.Contains(err.Error(), "is not valid now: it has expired") {
+	if err := tryJoin(t, founder.JoinInfo(), protocolVersion); err == nil ||
+		!strings.Contains(err.Error(), "is not valid now: it has expired") {
 		t.Errorf("joined: %v", err)
 	}
 }
@@ -181,7 +206,8 @@ func TestNodesOfOtherVersionsAreToldBoth(t *testing.T) {
 	t.Parallel()
 	founder := openPart(t, agent.Config{Listen: "127.0.0.1", Build: "v1.0.0"})
 	err := tryJoin(t, founder.JoinInfo(), protocolVersion+1)
-	want := "uses version 2 of the protocol between nodes (mobula v1.0.0), and this node version 3 (mobula v2.0.0): " + upgradeSteps
+	want := "uses version 2 of the protocol between nodes (mobula v1.0.0), and this node version 3 (mobula v2.0.0): " +
+		upgradeSteps
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("joined: %v, want %q", err, want)
 	}
@@ -196,7 +222,8 @@ func tryJoin(t *testing.T, to *agent.Join, version uint32) error {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, _, err = askToJoin(ctx, to.Address, credential{token: token}, &mobulav1.JoinRequest{Protocol: version, Secret: token.Secret[:], Build: "v2.0.0"})
+	_, _, err = askToJoin(ctx, to.Address, credential{token: token},
+		&mobulav1.JoinRequest{Protocol: version, Secret: token.Secret[:], Build: "v2.0.0"})
 	return err
 }
 

@@ -17,12 +17,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// An exit token proves that one epoch of a node has exited. A server gives it only to that node, and the node gives it only to its guard
-// process. If the node's process dies, the guard kills the workers, checks that they are gone, and sends the token to the servers. They then
-// declare the node dead without waiting for its lease.
+// An exit token proves that one epoch of a node has exited. A server gives it only to that node, and the node gives it
+// only to its guard process. If the node's process dies, the guard kills the workers, checks that they are gone, and
+// sends the token to the servers. They then declare the node dead without waiting for its lease.
 //
-// The token is the node's id, its epoch and an HMAC of both, in hexadecimal. The key derives from the cluster's authority, so every server can
-// check a token without storing it.
+// The token is the node's id, its epoch and an HMAC of both, in hexadecimal. The key derives from the cluster's
+// authority, so every server can check a token without storing it.
 const (
 	nodeIDBytes    = len(id.Node{})
 	exitTokenBytes = nodeIDBytes + 8 + sha256.Size
@@ -62,7 +62,8 @@ func readExitToken(a *authority.Authority, r io.Reader) (*mobulav1.NodeRef, erro
 func (c *cluster) updateExitNotice() {
 	servers := slices.Concat(c.control.Voters(), []string{c.firstServer})
 	slices.Sort(servers)
-	c.node.Membership().SetExitNotice(c.exitToken, slices.DeleteFunc(slices.Compact(servers), func(address string) bool { return address == c.address }))
+	c.node.Membership().SetExitNotice(c.exitToken,
+		slices.DeleteFunc(slices.Compact(servers), func(address string) bool { return address == c.address }))
 }
 
 // recordExit declares the node dead whose guard has connected. The port limits how long the connection may stay open.
@@ -73,8 +74,14 @@ func (s *server) recordExit(guard io.Reader) {
 		c.log.Info("a report of a node's exit was refused", "error", err)
 		return
 	}
-	dead := &mobulav1.MarkNodeDead{Ref: ref, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "its process has died", Node: ref}}
-	b := &mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}}}}
+	dead := &mobulav1.MarkNodeDead{
+		Ref:   ref,
+		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "its process has died", Node: ref},
+	}
+	b := &mobulav1.Batch{
+		ClientId: make([]byte, 16),
+		Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}}},
+	}
 	_, _ = rand.Read(b.GetClientId()) // never fails: crypto/rand ends the process instead
 	ctx, cancel := context.WithTimeout(c.ctx, c.lease)
 	defer cancel()
@@ -86,6 +93,7 @@ func (s *server) recordExit(guard io.Reader) {
 	}
 	c.log.Warn("a node is lost", "node", node, "epoch", ref.GetEpoch(), "cause", dead.GetCause().GetMessage())
 	if _, err := c.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b}); err != nil {
-		c.log.Warn("the exit of a node could not be recorded; it is declared dead after its lease", "node", node, "error", err)
+		c.log.Warn("the exit of a node could not be recorded; it is declared dead after its lease",
+			"node", node, "error", err)
 	}
 }

@@ -28,7 +28,8 @@ func FuzzOnlyTheIssuedExitTokenIsAccepted(f *testing.F) {
 	f.Add(issued[:len(issued)-1])
 	f.Fuzz(func(t *testing.T, token string) {
 		ref, err := readExitToken(own, strings.NewReader(token))
-		if (err == nil) != strings.HasPrefix(strings.ToLower(token), issued) || err == nil && (ref.GetEpoch() != 3 || ref.GetNodeId()[0] != 7) {
+		if (err == nil) != strings.HasPrefix(strings.ToLower(token), issued) ||
+			err == nil && (ref.GetEpoch() != 3 || ref.GetNodeId()[0] != 7) {
 			t.Errorf("%q: %v, %v", token, ref, err)
 		}
 	})

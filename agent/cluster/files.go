@@ -66,7 +66,10 @@ func readAuthority(path string) (*authority.Authority, error) {
 	if err == nil {
 		a, err := authority.Unmarshal(text)
 		if err != nil {
-			return nil, fmt.Errorf("read the cluster's certificate authority from %s: %w; removing the file starts a new cluster", path, err)
+			return nil, fmt.Errorf(
+				"read the cluster's certificate authority from %s: %w; removing the file starts a new cluster", path,
+				err,
+			)
 		}
 		return a, nil
 	}
@@ -83,7 +86,8 @@ func readAuthority(path string) (*authority.Authority, error) {
 	return a, file.Replace(path, text, true)
 }
 
-// readJoinToken reads the first join token from a file. It creates a new token if the file is missing or belongs to another authority.
+// readJoinToken reads the first join token from a file. It creates a new token if the file is missing or belongs to
+// another authority.
 func readJoinToken(path string, a *authority.Authority) (authority.Token, error) {
 	known := authority.FingerprintOf(a.Certificate())
 	text, err := os.ReadFile(path)

@@ -15,8 +15,9 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 )
 
-// The initial servers of a cluster all run the same command, with the same list of addresses. An empty directory does not tell a server
-// whether the cluster is new or its own disk is. So it asks the others, and answers their questions meanwhile:
+// The initial servers of a cluster all run the same command, with the same list of addresses. An empty directory does
+// not tell a server whether the cluster is new or its own disk is. So it asks the others, and answers their questions
+// meanwhile:
 //
 //   - If any of them has a cluster, the server joins that cluster.
 //   - If it is the first in the list, and every other server says that it has no cluster, it creates one.
@@ -34,7 +35,8 @@ type initialServer struct {
 	Servers []string `json:"servers"`
 }
 
-// formCluster prepares the empty directory of an initial server. It returns when the server has joined a cluster, or may create one.
+// formCluster prepares the empty directory of an initial server. It returns when the server has joined a cluster, or
+// may create one.
 func (c *cluster) formCluster(ctx context.Context, control string) (err error) {
 	if err := c.listen(ctx, c.cfg.Listen); err != nil {
 		return err
@@ -54,7 +56,8 @@ func (c *cluster) formCluster(ctx context.Context, control string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, port.Close()) }()
-	c.log.Info("the directory is empty: asking the other initial servers for their cluster", "listen", c.listener.Addr().String())
+	c.log.Info("the directory is empty: asking the other initial servers for their cluster", "listen",
+		c.listener.Addr().String())
 	return c.keepTrying(ctx, func() error {
 		joining.Store(false)
 		answers := c.askServers(ctx, self.others())
@@ -82,7 +85,10 @@ func newInitialServer(address string, list []string) (*initialServer, error) {
 		self.Servers = append(self.Servers, server)
 	}
 	if !slices.Contains(self.Servers, address) {
-		return nil, fmt.Errorf("this node advertises %s, which is not one of the initial servers (%s): set --advertise", address, strings.Join(self.Servers, ", "))
+		return nil, fmt.Errorf(
+			"this node advertises %s, which is not one of the initial servers (%s): set --advertise", address,
+			strings.Join(self.Servers, ", "),
+		)
 	}
 	return self, nil
 }
@@ -96,17 +102,19 @@ func (s *initialServer) mayCreate(answers []answer) (bool, error) {
 	create := s.Address == s.Servers[0]
 	for _, a := range answers {
 		switch other := a.NoCluster; {
-		case other == nil || other.Address != a.address: // An outdated DNS record can lead to another server of the list.
+		case other == nil || other.Address != a.address:
+			// An outdated DNS record can lead to another server of the list.
 			create = false
 		case !slices.Equal(other.Servers, s.Servers):
-			return false, fmt.Errorf("the server at %s has the list %s: %w", a.address, strings.Join(other.Servers, ","), errOtherList)
+			return false, fmt.Errorf("the server at %s has the list %s: %w", a.address,
+				strings.Join(other.Servers, ","), errOtherList)
 		}
 	}
 	return create, nil
 }
 
-// serveWithoutCluster answers other initial servers until the returned port is closed, which leaves the node's listener open. The port has
-// a certificate that nobody trusts. It disconnects members, which then try again.
+// serveWithoutCluster answers other initial servers until the returned port is closed, which leaves the node's listener
+// open. The port has a certificate that nobody trusts. It disconnects members, which then try again.
 func (c *cluster) serveWithoutCluster(invite func(context.Context) invitation) (*lentPort, error) {
 	temporary, err := authority.New(time.Now())
 	if err != nil {

@@ -21,14 +21,16 @@ func TestOnlyTheFirstServerCreatesAClusterAndOnlyIfAllOthersHaveNone(t *testing.
 		want    bool
 		err     error
 	}{
-		"all have none":       {"a:1", []answer{b, c}, true, nil},
-		"not the first":       {"b:1", []answer{a, c}, false, nil},
-		"one is down":         {"a:1", []answer{b, {address: "c:1", err: errors.New("refused")}}, false, nil},
-		"one has a cluster":   {"a:1", []answer{b, {address: "c:1", invitation: invitation{Token: "t"}}}, false, nil},
-		"one has no majority": {"a:1", []answer{b, {address: "c:1", invitation: invitation{Problem: "no majority"}}}, false, nil},
-		"an unknown answer":   {"a:1", []answer{b, {address: "c:1"}}, false, nil},
-		"one answers twice":   {"a:1", []answer{b, empty("c:1", "b:1", list...)}, false, nil},
-		"another order":       {"a:1", []answer{b, empty("c:1", "c:1", "c:1", "b:1", "a:1")}, false, errOtherList},
+		"all have none":     {"a:1", []answer{b, c}, true, nil},
+		"not the first":     {"b:1", []answer{a, c}, false, nil},
+		"one is down":       {"a:1", []answer{b, {address: "c:1", err: errors.New("refused")}}, false, nil},
+		"one has a cluster": {"a:1", []answer{b, {address: "c:1", invitation: invitation{Token: "t"}}}, false, nil},
+		"one has no majority": {
+			"a:1", []answer{b, {address: "c:1", invitation: invitation{Problem: "no majority"}}}, false, nil,
+		},
+		"an unknown answer": {"a:1", []answer{b, {address: "c:1"}}, false, nil},
+		"one answers twice": {"a:1", []answer{b, empty("c:1", "b:1", list...)}, false, nil},
+		"another order":     {"a:1", []answer{b, empty("c:1", "c:1", "c:1", "b:1", "a:1")}, false, errOtherList},
 	} {
 		self := &initialServer{Address: test.self, Servers: list}
 		if got, err := self.mayCreate(test.answers); got != test.want || !errors.Is(err, test.err) {

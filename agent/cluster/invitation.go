@@ -18,8 +18,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/raytoken"
 )
 
-// A new server that has the server secret needs no join token in advance. It proves the secret on transport.ProtocolServerSecret, and the
-// other side sends one invitation as JSON. With the token in that invitation, it joins like any other server.
+// A new server that has the server secret needs no join token in advance. It proves the secret on
+// transport.ProtocolServerSecret, and the other side sends one invitation as JSON. With the token in that invitation,
+// it joins like any other server.
 
 const (
 	// invitationLifetime is how long the token of an invitation is valid. The new server uses it at once.
@@ -55,14 +56,16 @@ func checkServerSecret(cfg *agent.Config) error {
 	case len(cfg.ServerSecret) < raytoken.MinLength:
 		return fmt.Errorf("the server secret has fewer than %d characters", raytoken.MinLength)
 	case cfg.SharedSecret != nil && cfg.SharedSecret.Value == cfg.ServerSecret:
-		return errors.New("the server secret must differ from the secret of the members, or any member could get the key of the certificate authority")
+		return errors.New("the server secret must differ from the secret of the members, " +
+			"or any member could get the key of the certificate authority")
 	}
 	return nil
 }
 
 // invite returns an invitation with a new token. That needs a majority.
 func (s *server) invite(ctx context.Context) invitation {
-	created, err := s.CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(invitationLifetime), Control: true})
+	created, err := s.CreateToken(ctx,
+		&clusterv1.CreateTokenRequest{LifetimeNs: int64(invitationLifetime), Control: true})
 	if err != nil {
 		return invitation{Problem: status.Convert(err).Message()}
 	}
@@ -101,8 +104,9 @@ func askServer(ctx context.Context, address, secret string) (got invitation, err
 	if err != nil {
 		return got, err
 	}
-	defer nc.Close()                                       //nolint:errcheck // it was only read
-	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout) // The server says within joinTimeout that it has no majority.
+	defer nc.Close() //nolint:errcheck // it was only read
+	// The server says within joinTimeout that it has no majority.
+	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = nc.Close() })() // That makes the pending read fail.
 	if err := json.NewDecoder(io.LimitReader(nc, invitationMax)).Decode(&got); err != nil {
@@ -111,7 +115,8 @@ func askServer(ctx context.Context, address, secret string) (got invitation, err
 	return got, nil
 }
 
-// acceptInvitation makes the node a server of the cluster of the first answer that has a token. Otherwise it says what each address answered.
+// acceptInvitation makes the node a server of the cluster of the first answer that has a token. Otherwise it says what
+// each address answered.
 func (c *cluster) acceptInvitation(ctx context.Context, answers []answer, control string) error {
 	var failures []error
 	for _, a := range answers {

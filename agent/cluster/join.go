@@ -24,8 +24,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
-// protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can share a cluster.
-// Version 0.2.0 and all earlier releases have protocol version 1.
+// protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can
+// share a cluster. Version 0.2.0 and all earlier releases have protocol version 1.
 const protocolVersion = 2
 
 // given returns the addresses at which the node was told to join.
@@ -36,7 +36,8 @@ func (c *cluster) given() (all []string) {
 	return all
 }
 
-// join obtains a certificate from the first reachable server. It tries the given addresses first, then those saved before the restart.
+// join obtains a certificate from the first reachable server. It tries the given addresses first, then those saved
+// before the restart.
 func (c *cluster) join(ctx context.Context, given []string, with credential) error {
 	var failures []error
 	all := slices.Concat(given, c.known.Servers)
@@ -89,7 +90,10 @@ func endsRetries(err error, rejoining bool) bool {
 
 // isFinal reports whether another attempt to join would fail in the same way, until the user changes something.
 func isFinal(err error) bool {
-	final := []error{transport.ErrWrongSecret, transport.ErrSecretRequired, transport.ErrHeadIsOpen, transport.ErrFalseHead, transport.ErrTokensOnly, errOtherList}
+	final := []error{
+		transport.ErrWrongSecret, transport.ErrSecretRequired, transport.ErrHeadIsOpen, transport.ErrFalseHead,
+		transport.ErrTokensOnly, errOtherList,
+	}
 	return isRefusal(err) || slices.ContainsFunc(final, func(f error) bool { return errors.Is(err, f) })
 }
 
@@ -125,7 +129,11 @@ func (c *cluster) joinAt(ctx context.Context, address string, with credential) e
 		return err
 	}
 	answer, via, err := askToJoin(ctx, address, with, &mobulav1.JoinRequest{
-		Protocol: protocolVersion, Secret: with.token.Secret[:], SigningRequest: request, Ref: c.ref, Build: c.cfg.Build,
+		Protocol:       protocolVersion,
+		Secret:         with.token.Secret[:],
+		SigningRequest: request,
+		Ref:            c.ref,
+		Build:          c.cfg.Build,
 	})
 	if err != nil {
 		return err
@@ -144,8 +152,8 @@ func (c *cluster) joinAt(ctx context.Context, address string, with credential) e
 	return c.learnLease(ctx)
 }
 
-// enlist turns the directory of a node that has joined into that of a server. It writes the authority last, because that file marks a
-// server.
+// enlist turns the directory of a node that has joined into that of a server. It writes the authority last, because
+// that file marks a server.
 func (c *cluster) enlist(ctx context.Context, token authority.Token, control string) error {
 	if err := listenAndCheck(ctx, c); err != nil {
 		return err
@@ -167,7 +175,8 @@ func (c *cluster) enlist(ctx context.Context, token authority.Token, control str
 		}
 	}
 	c.known = addresses{Listen: hostOf(c.via.String()), Servers: answer.GetServers()}
-	if err := errors.Join(c.known.write(c.cfg.Dir), file.Replace(c.path(joinTokenName), []byte(answer.GetFirstToken()+"\n"), true)); err != nil {
+	if err := errors.Join(c.known.write(c.cfg.Dir),
+		file.Replace(c.path(joinTokenName), []byte(answer.GetFirstToken()+"\n"), true)); err != nil {
 		return err
 	}
 	return file.Replace(c.path(authorityName), answer.GetAuthority(), true)
@@ -188,7 +197,9 @@ func withPort(address string) string {
 }
 
 // askToJoin asks the head at an address for a certificate.
-func askToJoin(ctx context.Context, address string, with credential, r *mobulav1.JoinRequest) (answer *mobulav1.JoinResponse, via net.Addr, err error) {
+func askToJoin(
+	ctx context.Context, address string, with credential, r *mobulav1.JoinRequest,
+) (answer *mobulav1.JoinResponse, via net.Addr, err error) {
 	nc, err := with.dial(ctx, address) // Dialing outside gRPC gives a clearer error.
 	if err != nil {
 		return nil, nil, err

@@ -44,7 +44,8 @@ func (c *cluster) learnLease(ctx context.Context) error {
 	defer cancel()
 	answer, err := clusterv1.NewAccessServiceClient(conn).Probe(ctx, &clusterv1.ProbeRequest{Epoch: c.ref.GetEpoch()})
 	if err != nil {
-		return errors.Join(&agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}, conn.Close())
+		return errors.Join(&agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()},
+			conn.Close())
 	}
 	c.lease, c.exitToken = time.Duration(answer.GetLeaseNs()), answer.GetExitToken()
 	return conn.Close()
@@ -55,11 +56,19 @@ func firstLease(leases ...time.Duration) time.Duration {
 	return min(max(cmp.Or(cmp.Or(leases...), lease.Default), lease.Shortest), lease.Longest)
 }
 
-// runHeartbeats sends heartbeats until ctx is done. It stops the node if the node was declared dead or its lease has expired.
+// runHeartbeats sends heartbeats until ctx is done. It stops the node if the node was declared dead or its lease has
+// expired.
 func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
 	sender := heartbeat.Sender{
-		Ref: c.ref, Node: c.node.Membership(), Control: c.control, Lease: c.lease, OutageTimeout: c.cfg.OutageTimeout, Server: c.server != nil,
-		Learn: c.learn, Replaced: c.replaced.Load, Log: c.log,
+		Ref:           c.ref,
+		Node:          c.node.Membership(),
+		Control:       c.control,
+		Lease:         c.lease,
+		OutageTimeout: c.cfg.OutageTimeout,
+		Server:        c.server != nil,
+		Learn:         c.learn,
+		Replaced:      c.replaced.Load,
+		Log:           c.log,
 	}
 	why := sender.Run(ctx, heard)
 	switch {
@@ -73,8 +82,8 @@ func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
 	c.lose(why)
 }
 
-// applyLease makes the connection of a link last as long as the lease, because the actors of a link stop with it. Other connections fail early
-// and are dialed again.
+// applyLease makes the connection of a link last as long as the lease, because the actors of a link stop with it. Other
+// connections fail early and are dialed again.
 func (c *cluster) applyLease(nc net.Conn, protocol string) {
 	if protocol != service.ProtocolSession {
 		return

@@ -19,7 +19,8 @@ import (
 // MaxShards is the maximum number of shards in a control plane.
 const MaxShards = replica.MaxShards
 
-// OpenAlone opens the control plane of a standalone node as a server, so that it supports storage on disk, shards and backups.
+// OpenAlone opens the control plane of a standalone node as a server, so that it supports storage on disk, shards and
+// backups.
 func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error) {
 	if len(replica.Peers(host.Control.Dir)) > 0 {
 		return nil, errors.New("the directory belongs to one of several servers: start it with --listen")
@@ -45,7 +46,8 @@ func replicaConfig(host agent.Host) replica.Config {
 	return cfg
 }
 
-// Recover makes the stopped server in dir the only server of its cluster, and reports what may be lost. With dryRun it changes nothing.
+// Recover makes the stopped server in dir the only server of its cluster, and reports what may be lost. With dryRun it
+// changes nothing.
 func Recover(dir string, dryRun bool) (report *replica.Recovery, err error) {
 	if !exists(filepath.Join(dir, authorityName)) {
 		return nil, fmt.Errorf("%s is not the directory of a server of a cluster", dir)
@@ -64,8 +66,8 @@ func Recover(dir string, dryRun bool) (report *replica.Recovery, err error) {
 	return report, err
 }
 
-// Backup writes the control plane's data to a file, replacing an existing one. The file appears only after it is complete and has been
-// verified.
+// Backup writes the control plane's data to a file, replacing an existing one. The file appears only after it is
+// complete and has been verified.
 func Backup(ctx context.Context, server *agent.Client, path string) (*replica.BackupInfo, error) {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
@@ -101,18 +103,21 @@ func receiveBackup(ctx context.Context, server *agent.Client, f *os.File) (*repl
 	return replica.CheckBackup(f)
 }
 
-// Restore prepares dir as the first server of a new cluster, with the data from a backup. The new cluster gets its own certificate
-// authority, so that nodes of the old cluster do not mistake it for theirs.
+// Restore prepares dir as the first server of a new cluster, with the data from a backup. The new cluster gets its own
+// certificate authority, so that nodes of the old cluster do not mistake it for theirs.
 func Restore(dir string, backup io.Reader) (info *replica.BackupInfo, err error) {
 	return restoreWith(replica.Restore, dir, backup)
 }
 
-// RestoreWithDetached is like Restore, but the new cluster restarts the detached actors and placement groups of the old one.
+// RestoreWithDetached is like Restore, but the new cluster restarts the detached actors and placement groups of the old
+// one.
 func RestoreWithDetached(dir string, backup io.Reader) (*replica.BackupInfo, error) {
 	return restoreWith(replica.RestoreWithDetached, dir, backup)
 }
 
-func restoreWith(restore func(string, io.Reader) (*replica.BackupInfo, error), dir string, backup io.Reader) (info *replica.BackupInfo, err error) {
+func restoreWith(
+	restore func(string, io.Reader) (*replica.BackupInfo, error), dir string, backup io.Reader,
+) (info *replica.BackupInfo, err error) {
 	err = agent.Offline(dir, func(control string) error {
 		if exists(filepath.Join(dir, "node")) || exists(filepath.Join(dir, authorityName)) {
 			return fmt.Errorf("a node has already run in %s: restore into an empty directory", dir)

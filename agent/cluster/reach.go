@@ -44,11 +44,12 @@ func (s *server) DialBack(ctx context.Context, r *clusterv1.DialBackRequest) (*c
 	return answer, nil
 }
 
-// listenAndCheck opens the port of a node that has just received its certificate, and has the server connect to it. The node has not
-// registered yet, so a failure leaves no record in the cluster.
+// listenAndCheck opens the port of a node that has just received its certificate, and has the server connect to it. The
+// node has not registered yet, so a failure leaves no record in the cluster.
 //
-// If the user has chosen the address to advertise, a failure is only a warning. A load balancer or a DNS record may lead to a node only after
-// that node is ready. It is also only a warning for a node that rejoins with a single attempt, and would otherwise exit.
+// If the user has chosen the address to advertise, a failure is only a warning. A load balancer or a DNS record may
+// lead to a node only after that node is ready. It is also only a warning for a node that rejoins with a single
+// attempt, and would otherwise exit.
 func listenAndCheck(ctx context.Context, c *cluster) (err error) {
 	if c.listener == nil {
 		if err := c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.via.String()))); err != nil {
@@ -60,7 +61,9 @@ func listenAndCheck(ctx context.Context, c *cluster) (err error) {
 		return nil
 	}
 	protocols, ignore := []string{service.ProtocolState}, func(*transport.Conn) {}
-	port := &lentPort{tcp, transport.Serve(lentListener{tcp}, c.identity, protocols, ignore, slog.New(slog.DiscardHandler))}
+	port := &lentPort{
+		tcp, transport.Serve(lentListener{tcp}, c.identity, protocols, ignore, slog.New(slog.DiscardHandler)),
+	}
 	defer func() { err = errors.Join(err, port.Close()) }()
 	conn, err := c.connect(c.firstServer)
 	if err != nil {
@@ -91,20 +94,23 @@ func askToDialBack(ctx context.Context, c *cluster, access clusterv1.AccessServi
 	if answer.GetFailure() == "" {
 		return nil
 	}
-	return fmt.Errorf("the server at %s cannot reach this node at %s (%s). Open that TCP port, or choose another address with --listen or "+
+	return fmt.Errorf("the server at %s cannot reach this node at %s (%s). Open that TCP port, "+
+		"or choose another address with --listen or "+
 		"--advertise (--node-ip-address for ray start)", c.firstServer, c.address, answer.GetFailure())
 }
 
-// warnOfLoopback warns a node that has a loopback address in a cluster that expects other machines. The check by a server on the same
-// machine does not find that.
+// warnOfLoopback warns a node that has a loopback address in a cluster that expects other machines. The check by a
+// server on the same machine does not find that.
 func warnOfLoopback(ctx context.Context, c *cluster, access clusterv1.AccessServiceClient) {
 	if !isLoopback(c.address) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	if answer, err := access.Probe(ctx, new(clusterv1.ProbeRequest)); err == nil && !slices.ContainsFunc(answer.GetServers(), isLoopback) {
-		c.warn(fmt.Sprintf("This node advertises %s, which other machines cannot reach. If the cluster has any, choose another address.", c.address))
+	if answer, err := access.Probe(ctx, new(clusterv1.ProbeRequest)); err == nil &&
+		!slices.ContainsFunc(answer.GetServers(), isLoopback) {
+		c.warn(fmt.Sprintf("This node advertises %s, which other machines cannot reach. If the cluster has any, "+
+			"choose another address.", c.address))
 	}
 }
 
@@ -113,7 +119,8 @@ func isLoopback(address string) bool {
 	return err == nil && ip.IsLoopback() || strings.EqualFold(hostOf(address), "localhost")
 }
 
-// ownNameOnLoopback returns the loopback address to which a host resolves if it is this machine's name, as on Debian. Otherwise it returns "".
+// ownNameOnLoopback returns the loopback address to which a host resolves if it is this machine's name, as on Debian.
+// Otherwise it returns "".
 func ownNameOnLoopback(host string) string {
 	own, err := os.Hostname()
 	if err != nil || !isOwnName(host, own) {
@@ -133,8 +140,8 @@ func isOwnName(host, own string) bool {
 	return notIP != nil && host == own && host != "localhost"
 }
 
-// listenAsServer opens the port of a server. Without an address from the user, it uses its previous one. If the machine no longer has that
-// address, it uses the one from which it reaches another server.
+// listenAsServer opens the port of a server. Without an address from the user, it uses its previous one. If the machine
+// no longer has that address, it uses the one from which it reaches another server.
 func listenAsServer(ctx context.Context, c *cluster) error {
 	previous := hostOf(c.known.Listen)
 	err := c.listen(ctx, cmp.Or(c.cfg.Listen, previous))
@@ -153,7 +160,8 @@ func listenAsServer(ctx context.Context, c *cluster) error {
 			if nc, err := c.identity.DialControl(ctx, address); err == nil {
 				c.via = nc.LocalAddr()
 				_ = nc.Close() // The handshake was enough.
-				c.warn(fmt.Sprintf("This machine no longer has the address %s, so the server moves to %s.", previous, hostOf(c.via.String())))
+				c.warn(fmt.Sprintf("This machine no longer has the address %s, so the server moves to %s.", previous,
+					hostOf(c.via.String())))
 				return c.listen(ctx, hostOf(c.via.String()))
 			}
 		}

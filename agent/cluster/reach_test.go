@@ -16,7 +16,9 @@ import (
 // olderServer does not know DialBack.
 type olderServer struct{ clusterv1.AccessServiceClient }
 
-func (olderServer) DialBack(context.Context, *clusterv1.DialBackRequest, ...grpc.CallOption) (*clusterv1.DialBackResponse, error) {
+func (olderServer) DialBack(
+	context.Context, *clusterv1.DialBackRequest, ...grpc.CallOption,
+) (*clusterv1.DialBackResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "unknown method")
 }
 
@@ -33,7 +35,8 @@ func TestAJoinNamesTheAddressThatDoesNotLeadToTheMember(t *testing.T) {
 	if err := askToDialBack(t.Context(), member, olderServer{}); err != nil {
 		t.Errorf("with an older server: %v", err)
 	}
-	if _, err := head.server.DialBack(t.Context(), new(clusterv1.DialBackRequest)); status.Code(err) != codes.InvalidArgument {
+	if _, err := head.server.DialBack(t.Context(),
+		new(clusterv1.DialBackRequest)); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("without an address: %v", err)
 	}
 }

@@ -16,10 +16,12 @@ func (c *cluster) register() {
 	if c.server != nil {
 		servers = append(servers, c.address)
 	}
-	if c.cfg.Join != nil { // The user may know the cluster by a name that no server advertises, such as that of a Kubernetes service.
+	// The user may know the cluster by a name that no server advertises, such as that of a Kubernetes service.
+	if c.cfg.Join != nil {
 		for text := range strings.SplitSeq(c.cfg.Join.Address, ",") {
 			if place, err := transport.ParseListenAddress(text); err == nil {
-				servers = append(servers, net.JoinHostPort(place.Host, strconv.Itoa(int(cmp.Or(place.First, transport.DefaultPort)))))
+				servers = append(servers,
+					net.JoinHostPort(place.Host, strconv.Itoa(int(cmp.Or(place.First, transport.DefaultPort)))))
 			}
 		}
 	}

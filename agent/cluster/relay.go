@@ -7,8 +7,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// relay forwards to a server the read-only cluster queries that tools send to a member. Requests that change the cluster must go to a
-// server directly, because the users of a member are not trusted with them.
+// relay forwards to a server the read-only cluster queries that tools send to a member. Requests that change the
+// cluster must go to a server directly, because the users of a member are not trusted with them.
 type relay struct {
 	mobulav1.UnimplementedControlPlaneServiceServer
 	serversv1.UnimplementedServersServiceServer
@@ -24,7 +24,9 @@ func (r relay) ListRecords(ctx context.Context, q *mobulav1.ListRecordsRequest) 
 }
 
 // ListServers implements serversv1.ServersServiceServer.
-func (r relay) ListServers(ctx context.Context, q *serversv1.ListServersRequest) (*serversv1.ListServersResponse, error) {
+func (r relay) ListServers(
+	ctx context.Context, q *serversv1.ListServersRequest,
+) (*serversv1.ListServersResponse, error) {
 	if err := r.cluster.awaitServed(ctx); err != nil {
 		return nil, err
 	}

@@ -25,8 +25,8 @@ import (
 const (
 	// answerMax is the largest response that a node accepts from a server, in bytes.
 	answerMax = 64 << 20
-	// callsMax limits the concurrent calls on one connection, and headerMax the metadata of each call in bytes. gRPC limits a request to 4
-	// MiB.
+	// callsMax limits the concurrent calls on one connection, and headerMax the metadata of each call in bytes. gRPC
+	// limits a request to 4 MiB.
 	callsMax, headerMax = 4096, 16 << 10
 )
 
@@ -39,7 +39,8 @@ type rpcServer struct {
 
 func (c *cluster) serveRPC(register func(grpc.ServiceRegistrar)) *rpcServer {
 	options := append(authz.Guard(c.caller),
-		grpc.Creds(transport.Credentials{}), grpc.MaxConcurrentStreams(callsMax), grpc.MaxHeaderListSize(headerMax), grpc.ChainUnaryInterceptor(checkHeartbeatSender))
+		grpc.Creds(transport.Credentials{}), grpc.MaxConcurrentStreams(callsMax), grpc.MaxHeaderListSize(headerMax),
+		grpc.ChainUnaryInterceptor(checkHeartbeatSender))
 	if c.cfg.Faults != nil {
 		options = append(options, c.cfg.Faults.ServerOptions()...)
 	}
@@ -77,7 +78,9 @@ func (c *cluster) caller(ctx context.Context) (authz.Role, error) {
 }
 
 // checkHeartbeatSender prevents a node from sending heartbeats for another node.
-func checkHeartbeatSender(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func checkHeartbeatSender(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	node, _ := transport.Caller(ctx)
 	if heartbeat, ok := req.(*mobulav1.BeatRequest); ok && string(heartbeat.GetRef().GetNodeId()) != string(node[:]) {
 		return nil, status.Errorf(codes.PermissionDenied, "node %v cannot send heartbeats for another node", node)
@@ -102,7 +105,9 @@ func (c *cluster) connect(address string) (otherServer, error) {
 		}),
 		grpc.WithTransportCredentials(transport.Credentials{}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}, MinConnectTimeout: lease.Shortest,
+			Backoff: backoff.Config{
+				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 500 * time.Millisecond,
+			}, MinConnectTimeout: lease.Shortest,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(answerMax)),
 	)
@@ -115,7 +120,8 @@ func (s otherServer) Probe(ctx context.Context) failover.Health {
 	if err == nil {
 		return healthOf(answer.GetLed())
 	}
-	if status.Code(err) == codes.Unavailable && transport.Refuses(ctx, s.address) { // Dial again, because gRPC repeats the error of its last attempt.
+	// Dial again, because gRPC repeats the error of its last attempt.
+	if status.Code(err) == codes.Unavailable && transport.Refuses(ctx, s.address) {
 		return failover.Down
 	}
 	return failover.Silent

@@ -13,8 +13,8 @@ import (
 // Forever is a timeout that does not expire.
 const Forever = 100 * 365 * 24 * time.Hour
 
-// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. A Runner then opens the
-// agent again.
+// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. A Runner
+// then opens the agent again.
 var ErrRestart = errors.New("the server continues, and its node restarts with a new epoch")
 
 // errDraining is part of the error of a node that was about to leave its cluster anyway.
@@ -38,13 +38,15 @@ type Runner struct {
 	Node agent.Config
 	// RejoinTimeout is how long a member that has lost its lease tries to join again. With 0 it does not try.
 	RejoinTimeout time.Duration
-	// Open is agent.Open, or a function that calls it. It must wait for the servers for the JoinTimeout of its argument.
+	// Open is agent.Open, or a function that calls it. It must wait for the servers for the JoinTimeout of its
+	// argument.
 	Open func(context.Context, agent.Config) (*agent.Agent, error)
 	// Ready is called once, when the node first serves. If it fails, the node stops.
 	Ready func(*agent.Agent) error
 }
 
-// Run returns nil once ctx is done and the node has stopped. It returns a *LostError if the node has lost its cluster and may not join again.
+// Run returns nil once ctx is done and the node has stopped. It returns a *LostError if the node has lost its cluster
+// and may not join again.
 func (r Runner) Run(ctx context.Context) error {
 	for {
 		err := r.runEpoch(ctx)
@@ -56,7 +58,8 @@ func (r Runner) Run(ctx context.Context) error {
 		case r.Node.Serves() || r.RejoinTimeout == 0 || errors.Is(err, errDraining):
 			return err
 		default:
-			r.Node.Logger.Warn("the node has stopped its work, and waits to join again", "reason", lost.Err, "timeout", DescribeTimeout(r.RejoinTimeout))
+			r.Node.Logger.Warn("the node has stopped its work, and waits to join again", "reason", lost.Err, "timeout",
+				DescribeTimeout(r.RejoinTimeout))
 			r.Node.JoinTimeout, r.Node.Rejoining = r.RejoinTimeout, true
 		}
 		r.Ready = func(*agent.Agent) error { return nil }
@@ -73,7 +76,8 @@ func (r Runner) runEpoch(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	log.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", r.Node.Build, "took", time.Since(start).Round(time.Millisecond))
+	log.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", r.Node.Build, "took",
+		time.Since(start).Round(time.Millisecond))
 	if err := r.Ready(node); err != nil {
 		return errors.Join(fmt.Errorf("report that the node is ready: %w", err), node.Close())
 	}
@@ -95,7 +99,8 @@ func DescribeTimeout(d time.Duration) string {
 	return d.String()
 }
 
-// HasJoined reports whether the member in a directory has joined at the same address before. Its servers then exist, and are worth waiting for.
+// HasJoined reports whether the member in a directory has joined at the same address before. Its servers then exist,
+// and are worth waiting for.
 func HasJoined(cfg *agent.Config) bool {
 	known, err := readAddresses(cfg.Dir)
 	return err == nil && !cfg.Serves() && known.Joined != "" && known.Joined == cfg.Join.Address

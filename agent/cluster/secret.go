@@ -33,7 +33,8 @@ func checkSecret(s *agent.SharedSecret) error {
 // acceptsSecret reports whether this node admits members by a shared secret.
 func (c *cluster) acceptsSecret() bool { return c.server != nil && c.cfg.SharedSecret != nil }
 
-// serveSecretHolders starts the gRPC server for the machines that have proved the shared secret. Package authz limits what they may call.
+// serveSecretHolders starts the gRPC server for the machines that have proved the shared secret. Package authz limits
+// what they may call.
 func (c *cluster) serveSecretHolders(state *stateapi.Server) {
 	if c.acceptsSecret() {
 		c.holders = c.serveRPC(func(r grpc.ServiceRegistrar) {
@@ -49,7 +50,8 @@ func (c *cluster) handleSecret(nc *transport.Conn) {
 	switch err := nc.AcceptSecret(c.cfg.SharedSecret.Value); {
 	case err == nil:
 		c.holders.queue.Put(nc)
-	case errors.Is(err, transport.ErrWrongSecret): // Other errors are normal, because a health check disconnects after the greeting.
+	case errors.Is(err, transport.ErrWrongSecret):
+		// Other errors are normal, because a health check disconnects after the greeting.
 		c.log.Warn("a machine with a wrong secret was refused", "from", nc.RemoteAddr())
 	}
 }
@@ -77,7 +79,8 @@ func (k credential) dial(ctx context.Context, address string) (net.Conn, error) 
 	return transport.DialBootstrap(ctx, address, k.token.Authority)
 }
 
-// DialHead connects to a head with the shared secret, without joining. For half a minute, the connection serves what package authz allows.
+// DialHead connects to a head with the shared secret, without joining. For half a minute, the connection serves what
+// package authz allows.
 func DialHead(ctx context.Context, address string, secret *agent.SharedSecret) (*grpc.ClientConn, error) {
 	if err := checkSecret(secret); err != nil {
 		return nil, err

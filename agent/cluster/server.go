@@ -23,11 +23,11 @@ import (
 )
 
 const (
-	// majorityWait is how long a restarted server waits for the other servers before it starts its node without them. They may be started
-	// later.
+	// majorityWait is how long a restarted server waits for the other servers before it starts its node without them.
+	// They may be started later.
 	majorityWait = 2 * time.Second
-	// catchUpWait is the same limit for a new server, which continues to catch up afterwards. A detached node must be ready within a
-	// minute.
+	// catchUpWait is the same limit for a new server, which continues to catch up afterwards. A detached node must be
+	// ready within a minute.
 	catchUpWait = 40 * time.Second
 	// lookTimeout limits the check whether a node is running at an address.
 	lookTimeout = time.Second
@@ -69,9 +69,12 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 	c.firstServer, c.known.Listen, c.known.Advertised = c.address, c.listener.Addr().String(), c.address
 	c.lease = firstLease(c.cfg.Lease, c.lease, c.known.Lease)
 	c.known.Lease, cfg.Lease = c.lease, lease.Shortest+lease.Margin
-	cfg.Network = &replica.Network{Name: c.id.String(), Address: c.address, Dial: c.identity.DialServer, Join: c.known.Servers}
+	cfg.Network = &replica.Network{
+		Name: c.id.String(), Address: c.address, Dial: c.identity.DialServer, Join: c.known.Servers,
+	}
 	s.control, err = replica.Open(ctx, cfg)
-	if errors.Is(err, replica.ErrDamaged) && len(c.known.Servers) > 1 { // A single other server is not a quorum and could not add this one again.
+	// A single other server is not a quorum and could not add this one again.
+	if errors.Is(err, replica.ErrDamaged) && len(c.known.Servers) > 1 {
 		if err := c.setAside(cfg.Dir, err.Error()); err != nil {
 			return err
 		}
@@ -93,7 +96,10 @@ func (c *cluster) prepareDirectory(ctx context.Context, control string) error {
 		c.known.Servers = replica.Peers(control)
 		return nil
 	case len(replica.Peers(control)) > 0:
-		return fmt.Errorf("the directory belongs to one of several servers, but lacks the file %q: copy it from another server", authorityName)
+		return fmt.Errorf(
+			"the directory belongs to one of several servers, but lacks the file %q: copy it from another server",
+			authorityName,
+		)
 	case len(c.cfg.Servers) > 0:
 		return c.formCluster(ctx, control)
 	case c.cfg.Join == nil:
@@ -153,18 +159,20 @@ func (c *cluster) serverIdentity(a *authority.Authority) (*transport.Identity, e
 // rejoinAdvice is appended to the errors of a server whose directory can no longer be used.
 const rejoinAdvice = "to be a server of the cluster, join with --control in an empty directory"
 
-// refuseCopy rejects a copied directory before it can do harm. It detects a copy of a running server's directory, and a copy that was made
-// while the server was the only one.
+// refuseCopy rejects a copied directory before it can do harm. It detects a copy of a running server's directory, and a
+// copy that was made while the server was the only one.
 func (c *cluster) refuseCopy(ctx context.Context, control string) error {
 	if c.runsAt(ctx, c.id, c.known.Advertised) {
-		return fmt.Errorf("server %v is already running at %s, and this directory is a copy of its directory: %s", c.id, c.known.Advertised, rejoinAdvice)
+		return fmt.Errorf("server %v is already running at %s, and this directory is a copy of its directory: %s",
+			c.id, c.known.Advertised, rejoinAdvice)
 	}
 	if c.cfg.Join == nil || len(c.known.Servers) > 0 || len(replica.Peers(control)) > 0 {
 		return nil
 	}
 	for _, address := range c.given() {
 		if nc, err := c.identity.DialControl(ctx, address); err == nil {
-			return errors.Join(fmt.Errorf("the directory is outdated and does not know the server at %s: %s", address, rejoinAdvice), nc.Close())
+			return errors.Join(fmt.Errorf("the directory is outdated and does not know the server at %s: %s", address,
+				rejoinAdvice), nc.Close())
 		}
 	}
 	return nil
@@ -188,7 +196,8 @@ func (c *cluster) runsAt(ctx context.Context, node id.Node, address string) bool
 func (c *cluster) setAside(control, why string) error {
 	to, err := replica.SetAside(control)
 	if err == nil {
-		c.log.Warn("moved the local control plane data aside; it will be copied from the other servers", "reason", why, "directory", to)
+		c.log.Warn("moved the local control plane data aside; it will be copied from the other servers", "reason",
+			why, "directory", to)
 	}
 	return err
 }
@@ -216,7 +225,8 @@ func (s *server) start(ctx context.Context) (hasLeader bool, err error) {
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	case <-time.After(wait):
-		c.log.Warn("this server waits for a majority of the others; its node starts meanwhile", "servers", c.known.Servers)
+		c.log.Warn("this server waits for a majority of the others; its node starts meanwhile",
+			"servers", c.known.Servers)
 		c.learn(append([]string{c.address}, c.known.Servers...))
 		return false, nil
 	}
@@ -252,7 +262,9 @@ func (s *server) watch(ready chan<- error) {
 
 // advise adds advice to the error of a failed server.
 func advise(err error) error {
-	for _, final := range []error{replica.ErrRemoved, replica.ErrOldDirectory, replica.ErrDuplicate, replica.ErrOtherCluster} {
+	for _, final := range []error{
+		replica.ErrRemoved, replica.ErrOldDirectory, replica.ErrDuplicate, replica.ErrOtherCluster,
+	} {
 		if errors.Is(err, final) {
 			return fmt.Errorf("%w; %s", err, rejoinAdvice)
 		}
@@ -260,8 +272,8 @@ func advise(err error) error {
 	return err
 }
 
-// awaitKnown waits until every node has sent a heartbeat, whose response names this server. Once this server reports that it is ready, the
-// cluster must survive the loss of another server.
+// awaitKnown waits until every node has sent a heartbeat, whose response names this server. Once this server reports
+// that it is ready, the cluster must survive the loss of another server.
 func (s *server) awaitKnown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*heartbeat.Interval)
 	defer cancel()
@@ -283,7 +295,8 @@ func (s *server) canLeave(ctx context.Context) error {
 	}
 	all, others := len(got.GetServers()), 0
 	for _, other := range got.GetServers() {
-		if r := other.GetRecord(); other.GetReachable() && r.GetStatus() == mobulav1.ServerStatus_SERVER_STATUS_VOTING && r.GetAddress() != s.cluster.address {
+		if r := other.GetRecord(); other.GetReachable() &&
+			r.GetStatus() == mobulav1.ServerStatus_SERVER_STATUS_VOTING && r.GetAddress() != s.cluster.address {
 			others++
 		}
 	}
@@ -291,14 +304,19 @@ func (s *server) canLeave(ctx context.Context) error {
 	case all < 2:
 		return errors.New(`this node is the only server of its cluster and cannot leave it: "mobula down" stops both`)
 	case others <= all/2:
-		return fmt.Errorf(`without this server %d of %d would answer, which is not a majority: see "mobula controlplane servers"`, others, all)
+		return fmt.Errorf(
+			`without this server %d of %d would answer, which is not a majority: see "mobula controlplane servers"`,
+			others, all,
+		)
 	}
 	return nil
 }
 
 // Probe implements clusterv1.AccessServiceServer.
 func (s *server) Probe(ctx context.Context, r *clusterv1.ProbeRequest) (_ *clusterv1.ProbeResponse, err error) {
-	answer := &clusterv1.ProbeResponse{Led: s.control.HasLeader(), Servers: s.control.Addresses(), LeaseNs: s.cluster.lease.Nanoseconds()}
+	answer := &clusterv1.ProbeResponse{
+		Led: s.control.HasLeader(), Servers: s.control.Addresses(), LeaseNs: s.cluster.lease.Nanoseconds(),
+	}
 	if node, ok := transport.Caller(ctx); ok && r.GetEpoch() > 0 {
 		answer.ExitToken, err = newExitToken(s.authority, node, r.GetEpoch())
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// Join tokens are stored as keys in the control plane, so that all servers agree on them. Every member can read and write keys. A key
-// therefore holds only the hash of the secret, and is valid only if the certificate authority has signed it.
+// Join tokens are stored as keys in the control plane, so that all servers agree on them. Every member can read and
+// write keys. A key therefore holds only the hash of the secret, and is valid only if the certificate authority has
+// signed it.
 
 const (
 	// firstToken is the id of the token that was created with the cluster.
@@ -86,11 +87,15 @@ func (s *server) putGrant(ctx context.Context, name string, g grant, spent ...st
 	if put.Value, err = json.Marshal(g); err != nil {
 		return err
 	}
-	b := &mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_PutKey{PutKey: put}}}}
+	b := &mobulav1.Batch{
+		ClientId: make([]byte, 16),
+		Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_PutKey{PutKey: put}}},
+	}
 	_, _ = rand.Read(b.ClientId) // never fails: crypto/rand ends the process instead
 	for i, key := range spent[:min(len(spent), tokensMax)] {
 		drop := &mobulav1.DeleteKey{Namespace: keyspace.JoinTokens, Key: key}
-		b.Commands = append(b.Commands, &mobulav1.Command{Sequence: uint64(i + 2), Kind: &mobulav1.Command_DeleteKey{DeleteKey: drop}})
+		b.Commands = append(b.Commands,
+			&mobulav1.Command{Sequence: uint64(i + 2), Kind: &mobulav1.Command_DeleteKey{DeleteKey: drop}})
 	}
 	got, err := s.cluster.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
 	if err != nil {
@@ -102,13 +107,15 @@ func (s *server) putGrant(ctx context.Context, name string, g grant, spent ...st
 	return nil
 }
 
-// listGrants returns the valid tokens, and the ids of the tokens that can be deleted. The first token is never deleted, because its file
-// would restore it.
+// listGrants returns the valid tokens, and the ids of the tokens that can be deleted. The first token is never deleted,
+// because its file would restore it.
 func (s *server) listGrants(ctx context.Context) (valid []*clusterv1.TokenInfo, spent []string, err error) {
 	if err := s.cluster.awaitServed(ctx); err != nil {
 		return nil, nil, err
 	}
-	r := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.JoinTokens}}
+	r := &mobulav1.ListRecordsRequest{
+		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.JoinTokens},
+	}
 	for {
 		page, err := s.cluster.records.ListRecords(ctx, r)
 		if err != nil {
@@ -127,7 +134,8 @@ func (s *server) listGrants(ctx context.Context) (valid []*clusterv1.TokenInfo, 
 	}
 }
 
-// keepFirstToken stores the token in a sole server's directory as the cluster's first token, unless it is stored already.
+// keepFirstToken stores the token in a sole server's directory as the cluster's first token, unless it is stored
+// already.
 func (s *server) keepFirstToken(ctx context.Context) error {
 	hash := hashOf(s.token.Secret[:])
 	if g, err := s.getGrant(ctx, firstToken); err != nil || bytes.Equal(g.Hash, hash) {
@@ -146,7 +154,8 @@ func (s *server) checkToken(ctx context.Context, secret []byte) (grant, error) {
 			return grant{}, err
 		case subtle.ConstantTimeCompare(g.Hash, hash) != 1 || g.Revoked:
 		case g.expired():
-			return grant{}, status.Errorf(codes.PermissionDenied, "the token expired at %s: %s", time.Unix(0, g.Expires).UTC().Format(time.RFC3339), advice)
+			return grant{}, status.Errorf(codes.PermissionDenied, "the token expired at %s: %s",
+				time.Unix(0, g.Expires).UTC().Format(time.RFC3339), advice)
 		default:
 			return g, nil
 		}
@@ -155,34 +164,44 @@ func (s *server) checkToken(ctx context.Context, secret []byte) (grant, error) {
 }
 
 // CreateToken implements clusterv1.AccessServiceServer.
-func (s *server) CreateToken(ctx context.Context, r *clusterv1.CreateTokenRequest) (*clusterv1.CreateTokenResponse, error) {
+func (s *server) CreateToken(
+	ctx context.Context, r *clusterv1.CreateTokenRequest,
+) (*clusterv1.CreateTokenResponse, error) {
 	lifetime := time.Duration(r.GetLifetimeNs())
 	if lifetime <= 0 || lifetime > tokenLifetimeMax {
-		return nil, status.Errorf(codes.InvalidArgument, "a token cannot be valid for %v: want a positive duration of at most ten years", lifetime)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"a token cannot be valid for %v: want a positive duration of at most ten years", lifetime)
 	}
 	valid, spent, err := s.listGrants(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(valid) >= tokensMax {
-		return nil, status.Errorf(codes.ResourceExhausted, "the limit of %d valid tokens is reached: revoke some", len(valid))
+		return nil, status.Errorf(codes.ResourceExhausted,
+			"the limit of %d valid tokens is reached: revoke some", len(valid))
 	}
 	token := authority.Token{Secret: authority.NewSecret(), Authority: s.token.Authority}
 	g := grant{Hash: hashOf(token.Secret[:]), Expires: time.Now().Add(lifetime).UnixNano(), Control: r.GetControl()}
 	if err := s.putGrant(ctx, idOf(g.Hash), g, spent...); err != nil {
 		return nil, err
 	}
-	return &clusterv1.CreateTokenResponse{Token: token.String(), Info: g.info(idOf(g.Hash)), Servers: s.control.Addresses()}, nil
+	return &clusterv1.CreateTokenResponse{
+		Token: token.String(), Info: g.info(idOf(g.Hash)), Servers: s.control.Addresses(),
+	}, nil
 }
 
 // ListTokens implements clusterv1.AccessServiceServer.
-func (s *server) ListTokens(ctx context.Context, _ *clusterv1.ListTokensRequest) (*clusterv1.ListTokensResponse, error) {
+func (s *server) ListTokens(
+	ctx context.Context, _ *clusterv1.ListTokensRequest,
+) (*clusterv1.ListTokensResponse, error) {
 	valid, _, err := s.listGrants(ctx)
 	return &clusterv1.ListTokensResponse{Tokens: valid}, err
 }
 
 // RevokeToken implements clusterv1.AccessServiceServer.
-func (s *server) RevokeToken(ctx context.Context, r *clusterv1.RevokeTokenRequest) (*clusterv1.RevokeTokenResponse, error) {
+func (s *server) RevokeToken(
+	ctx context.Context, r *clusterv1.RevokeTokenRequest,
+) (*clusterv1.RevokeTokenResponse, error) {
 	if err := s.cluster.awaitServed(ctx); err != nil {
 		return nil, err
 	}

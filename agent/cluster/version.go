@@ -11,7 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/peer"
 )
 
-// Nodes with different protocol versions never share a cluster. The node that arrives later is refused, with the steps of an upgrade:
+// Nodes with different protocol versions never share a cluster. The node that arrives later is refused, with the steps
+// of an upgrade:
 //
 //   - A node that joins is refused by the server.
 //   - A member that has kept running while its servers were replaced is refused at its next heartbeat.
@@ -24,7 +25,8 @@ import (
 const upgradeSteps = `nodes of these versions cannot share a cluster. To upgrade it, run "mobula backup FILE", stop all its nodes, ` +
 	`install the new version on every machine, and start the nodes again with their directories, the servers first`
 
-// withUpgradeSteps replaces the advice with which a server of protocol version 1 refuses a join. It leaves other messages unchanged.
+// withUpgradeSteps replaces the advice with which a server of protocol version 1 refuses a join. It leaves other
+// messages unchanged.
 func withUpgradeSteps(message string) string {
 	if versions, ok := strings.CutSuffix(message, ": run the same mobula on both"); ok {
 		return versions + ": " + upgradeSteps
@@ -32,9 +34,11 @@ func withUpgradeSteps(message string) string {
 	return message
 }
 
-// describeVersions returns the message for a peer that this node refuses. The peer shows it, so "this node" is the peer.
+// describeVersions returns the message for a peer that this node refuses. The peer shows it, so "this node" is the
+// peer.
 func (c *cluster) describeVersions(e *transport.VersionError) string {
-	return fmt.Sprintf("the node at %s uses version %d of the protocol between nodes (mobula %s), and this node version %d: %s",
+	return fmt.Sprintf("the node at %s uses version %d of the protocol between nodes (mobula %s), "+
+		"and this node version %d: %s",
 		c.address, e.Own, c.cfg.Build, e.Peer, upgradeSteps)
 }
 

@@ -46,7 +46,8 @@ func TestANodeConnectsToNoNodeOfAnotherVersion(t *testing.T) {
 			t.Errorf("%s: %v", protocol, err)
 		}
 	}
-	if err := member.checkServerVersions(t.Context()); err == nil || !strings.Contains(err.Error(), founder.address) || !strings.HasSuffix(err.Error(), upgradeSteps) {
+	if err := member.checkServerVersions(t.Context()); err == nil || !strings.Contains(err.Error(), founder.address) ||
+		!strings.HasSuffix(err.Error(), upgradeSteps) {
 		t.Errorf("the check of the servers returns %v", err)
 	}
 }
@@ -59,13 +60,16 @@ func TestANodeServesNoNodeOfAnotherVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	certificate, err := founder.server.authority.Issue(request, id.Node{1}, false, protocolVersion-1, time.Now(), time.Hour)
+	certificate, err := founder.server.authority.Issue(request, id.Node{1}, false, protocolVersion-1,
+		time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dial := func(protocol string) *tls.Conn {
 		nc, err := tls.Dial("tcp", founder.address, &tls.Config{
-			NextProtos: []string{protocol}, InsecureSkipVerify: true, Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}},
+			NextProtos:         []string{protocol},
+			InsecureSkipVerify: true,
+			Certificates:       []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -90,7 +94,8 @@ func TestANodeServesNoNodeOfAnotherVersion(t *testing.T) {
 
 func TestAServerOfVersion1RefusesAJoinWithTheStepsOfTheUpgrade(t *testing.T) {
 	t.Parallel()
-	const versions = "the head uses version 1 of the protocol between nodes (mobula v0.2.0), and this node version 2 (mobula v0.3.0): "
+	const versions = "the head uses version 1 of the protocol between nodes (mobula v0.2.0), " +
+		"and this node version 2 (mobula v0.3.0): "
 	if got := withUpgradeSteps(versions + "run the same mobula on both"); got != versions+upgradeSteps {
 		t.Errorf("the message is %q", got)
 	}

@@ -1,7 +1,8 @@
 // Package doctor checks whether a machine can run a node. It implements "mobula doctor".
 //
-// [Gather] reads the facts, and [Judge] turns them into findings without any I/O. Gather changes nothing on the machine, and contacts no other
-// machine. Each check stands for something that a node does, which the comment on its function names.
+// [Gather] reads the facts, and [Judge] turns them into findings without any I/O. Gather changes nothing on the
+// machine, and contacts no other machine. Each check stands for something that a node does, which the comment on its
+// function names.
 //
 // [GPUCheck] is separate from those checks. It runs a job on a cluster.
 package doctor
@@ -10,7 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/machine"
 )
 
-// Facts describe a machine as this process sees it. A node that is started in the same way has the same limits and environment.
+// Facts describe a machine as this process sees it. A node that is started in the same way has the same limits and
+// environment.
 type Facts struct {
 	// OS is the value of GOOS. If it is not "linux", only Python is filled in besides.
 	OS string
@@ -26,9 +28,11 @@ type Facts struct {
 	CPUs float64
 	// MemoryLimit is the memory in bytes that the machine or container allows.
 	MemoryLimit uint64
-	// FullestMemory is the memory of the machine or control group that is closest to its limit. It is zero if it is not known.
+	// FullestMemory is the memory of the machine or control group that is closest to its limit. It is zero if it is not
+	// known.
 	FullestMemory machine.Memory
-	// KillsWholeGroup is whether the kernel kills all processes of the control group when it kills one for lack of memory.
+	// KillsWholeGroup is whether the kernel kills all processes of the control group when it kills one for lack of
+	// memory.
 	KillsWholeGroup bool
 	// Dir is the node's directory, and TempDir the temporary directory.
 	Dir, TempDir Directory
@@ -85,7 +89,8 @@ type Directory struct {
 type Port struct {
 	// Number is the port.
 	Number uint16
-	// Use says what the port is for, and Flag names the flag that chooses another. Both are empty if the user has asked for this port.
+	// Use says what the port is for, and Flag names the flag that chooses another. Both are empty if the user has asked
+	// for this port.
 	Use, Flag string
 	// Err says why the port could not be bound.
 	Err error

@@ -31,8 +31,8 @@ func Gather(ctx context.Context, cfg Config) *Facts {
 // pythonTimeout allows for an interpreter on a slow network file system.
 const pythonTimeout = time.Minute
 
-// pythonProgram prints the fields of a Python as its last line. Old versions of Python can run it. It leaves the working directory off the
-// module path, because a clone of the repository there has the package's name.
+// pythonProgram prints the fields of a Python as its last line. Old versions of Python can run it. It leaves the
+// working directory off the module path, because a clone of the repository there has the package's name.
 const pythonProgram = `
 import sys
 sys.path = [entry for entry in sys.path if entry]

@@ -26,7 +26,10 @@ import (
 const longestNodeDir = "mobula-node-4294967295"
 
 // networkFileSystems are the magic numbers of NFS, SMB, Ceph, Lustre, GPFS and BeeGFS.
-var networkFileSystems = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, 0x0bd00bd0, 0x47504653, 0x19830326}
+var networkFileSystems = []uint32{
+	unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, 0x0bd00bd0,
+	0x47504653, 0x19830326,
+}
 
 func gatherSystem(ctx context.Context, cfg Config, f *Facts) {
 	var name unix.Utsname
@@ -76,7 +79,12 @@ func readLimits(m *machine.Machine) Limits {
 		_ = unix.Getrlimit(resource, &limit) // A limit that the kernel does not know is not enforced.
 		return limit
 	}
-	l := Limits{OpenFiles: read(unix.RLIMIT_NOFILE).Max, Threads: Unlimited, AddressSpace: read(unix.RLIMIT_AS).Cur, FileSize: read(unix.RLIMIT_FSIZE).Cur}
+	l := Limits{
+		OpenFiles:    read(unix.RLIMIT_NOFILE).Max,
+		Threads:      Unlimited,
+		AddressSpace: read(unix.RLIMIT_AS).Cur,
+		FileSize:     read(unix.RLIMIT_FSIZE).Cur,
+	}
 	if os.Getuid() != 0 { // The kernel exempts root.
 		l.Threads = read(unix.RLIMIT_NPROC).Cur
 	}
@@ -90,7 +98,8 @@ func readLimits(m *machine.Machine) Limits {
 func inspect(dir string) Directory {
 	d, existing := Directory{Path: dir}, dir
 	var system unix.Statfs_t
-	for d.Err = unix.Statfs(existing, &system); errors.Is(d.Err, fs.ErrNotExist) && existing != filepath.Dir(existing); {
+	for d.Err = unix.Statfs(existing, &system); errors.Is(d.Err, fs.ErrNotExist) &&
+		existing != filepath.Dir(existing); {
 		existing = filepath.Dir(existing)
 		d.Err = unix.Statfs(existing, &system)
 	}
@@ -110,7 +119,8 @@ func inspect(dir string) Directory {
 	return d
 }
 
-// tryPort binds a port on all IPv4 addresses. It never listens, so it accepts no connection, and keeps no server from starting meanwhile.
+// tryPort binds a port on all IPv4 addresses. It never listens, so it accepts no connection, and keeps no server from
+// starting meanwhile.
 func tryPort(port uint16) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

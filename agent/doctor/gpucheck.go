@@ -21,7 +21,8 @@ const (
 	gpuSteps = 4
 )
 
-// GPUCheck starts an actor on each free GPU of a cluster, compares their devices, and runs an all-reduce. A Python driver does that work.
+// GPUCheck starts an actor on each free GPU of a cluster, compares their devices, and runs an all-reduce. A Python
+// driver does that work.
 type GPUCheck struct {
 	// Python is the driver's interpreter. Empty means python3.
 	Python string
@@ -48,7 +49,9 @@ func (c GPUCheck) Run(ctx context.Context) []Finding {
 	}
 	if ctx.Err() != nil {
 		detail := fmt.Sprintf("The check was interrupted, or did not finish within %v.", gpuSteps*c.Timeout)
-		return append(findings, Finding{"cluster", Error, detail, "See whether `mobula status` answers, or raise --timeout."})
+		return append(findings, Finding{
+			"cluster", Error, detail, "See whether `mobula status` answers, or raise --timeout.",
+		})
 	}
 	reason := "it printed no result"
 	if failed, hasRun := errors.AsType[*exec.ExitError](err); hasRun {
@@ -57,7 +60,9 @@ func (c GPUCheck) Run(ctx context.Context) []Finding {
 		reason = err.Error()
 	}
 	detail := fmt.Sprintf("%s could not run the check: %.300s", python, reason)
-	return append(findings, Finding{"python", Error, detail, "Set MOBULA_PYTHON to a Python that has this version of the mobula package."})
+	return append(findings, Finding{
+		"python", Error, detail, "Set MOBULA_PYTHON to a Python that has this version of the mobula package.",
+	})
 }
 
 // parseFindings ignores the lines that are not findings, which libraries may have printed.

@@ -13,10 +13,26 @@ import (
 func healthy() *Facts {
 	disk := Directory{Path: "/var/lib/mobula", Free: spillReserve + 1}
 	return &Facts{
-		OS: "linux", Kernel: "5.13.0-1-generic", CPUs: 8, MemoryLimit: 10 << 30, FullestMemory: machine.Memory{Used: 94, Total: 100},
-		Limits: Limits{OpenFiles: 4096, Threads: 1024, AddressSpace: Unlimited, FileSize: 3 << 30},
-		Dir:    disk, TempDir: disk, Spill: disk,
-		Ports: []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}}, Addresses: []string{"192.0.2.1"}, Clock: Clock{Synchronized: true},
+		OS: "linux",
+
+		Kernel: "5.13.0-1-generic",
+
+		CPUs: 8,
+
+		MemoryLimit: 10 << 30,
+
+		FullestMemory: machine.Memory{Used: 94, Total: 100},
+		Limits:        Limits{OpenFiles: 4096, Threads: 1024, AddressSpace: Unlimited, FileSize: 3 << 30},
+		Dir:           disk,
+
+		TempDir: disk,
+
+		Spill: disk,
+		Ports: []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}},
+
+		Addresses: []string{"192.0.2.1"},
+
+		Clock:  Clock{Synchronized: true},
 		Python: Python{Command: "python3", Path: "/usr/bin/python3", Major: 3, Minor: 11, Package: "0.1.0"},
 	}
 }
@@ -64,17 +80,24 @@ func TestEachFaultGivesOneFindingWithAFix(t *testing.T) {
 		{func(f *Facts) { f.Python = Python{Command: "python3", Err: cause} }, "python", Warning, "the cause"},
 		{func(f *Facts) { f.Python.Minor = 10 }, "python", Warning, "too old"},
 		{func(f *Facts) { f.Python.Major, f.Python.Minor = 2, 17 }, "python", Warning, "too old"},
-		{func(f *Facts) { f.Python.ImportError, f.Python.Chosen = "no protobuf", true }, "python", Error, "no protobuf"},
+		{
+			func(f *Facts) { f.Python.ImportError, f.Python.Chosen = "no protobuf", true }, "python",
+			Error, "no protobuf",
+		},
 		{func(f *Facts) { f.GPUs.Err = cause }, "gpus", Warning, "the cause"},
 		{func(f *Facts) { f.GPUs = GPUs{OnBus: 2} }, "gpus", Warning, "driver is not loaded"},
 		{func(f *Facts) { f.GPUs = GPUs{OnBus: 2, Driver: true} }, "gpus", Warning, "/dev/nvidia"},
-		{func(f *Facts) { f.GPUs = GPUs{Openable: 2, Usable: two, Selection: new("0,1,2")} }, "gpus", Warning, "would have 2"},
+		{
+			func(f *Facts) { f.GPUs = GPUs{Openable: 2, Usable: two, Selection: new("0,1,2")} }, "gpus",
+			Warning, "would have 2",
+		},
 	} {
 		facts := healthy()
 		c.change(facts)
 		findings := Judge(facts)
 		got := problems(findings)
-		if len(got) != 1 || got[0].Check != c.check || got[0].Status != c.status || got[0].Fix == "" || !strings.Contains(got[0].Detail+got[0].Fix, c.says) {
+		if len(got) != 1 || got[0].Check != c.check || got[0].Status != c.status || got[0].Fix == "" ||
+			!strings.Contains(got[0].Detail+got[0].Fix, c.says) {
 			t.Errorf("want one %s of %q that says %q, got %+v", c.status, c.check, c.says, got)
 		}
 		if Passed(findings, false) != (c.status != Error) || Passed(findings, true) != (c.status == Unknown) {
@@ -101,7 +124,8 @@ func TestUsualSetupsHaveNoProblem(t *testing.T) {
 		facts := healthy()
 		change(facts)
 		findings := Judge(facts)
-		if len(problems(findings)) > 0 || !slices.ContainsFunc(findings, func(f Finding) bool { return strings.Contains(f.Detail, says) }) {
+		if len(problems(findings)) > 0 ||
+			!slices.ContainsFunc(findings, func(f Finding) bool { return strings.Contains(f.Detail, says) }) {
 			t.Errorf("want no problem and %q, got %+v", says, findings)
 		}
 	}

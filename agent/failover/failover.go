@@ -1,6 +1,7 @@
-// Package failover connects a node to the servers of its control plane. Any server can answer any call, so the node uses one server at a
-// time. While a call is slow or failing, the node probes all servers and switches to a healthier one if there is one. A switch retries the
-// calls in progress and closes the streams. Every control plane call is safe to repeat.
+// Package failover connects a node to the servers of its control plane. Any server can answer any call, so the node
+// uses one server at a time. While a call is slow or failing, the node probes all servers and switches to a healthier
+// one if there is one. A switch retries the calls in progress and closes the streams. Every control plane call is safe
+// to repeat.
 package failover
 
 import (
@@ -19,13 +20,13 @@ import (
 )
 
 const (
-	// slowAfter is how long a call may take before the servers are probed, and probeTimeout how long they have to respond. Their sum is the
-	// delay that a hung server causes, which is no more than the election that follows.
+	// slowAfter is how long a call may take before the servers are probed, and probeTimeout how long they have to
+	// respond. Their sum is the delay that a hung server causes, which is no more than the election that follows.
 	slowAfter, probeTimeout = 300 * time.Millisecond, 700 * time.Millisecond
 	// pause is the delay between two attempts of a call, and between two rounds of probes.
 	pause = 100 * time.Millisecond
-	// retryLimit is how long calls wait for a leader, counted from the start of the outage. After that, or with a single server, a call is
-	// retried for retryLeast.
+	// retryLimit is how long calls wait for a leader, counted from the start of the outage. After that, or with a
+	// single server, a call is retried for retryLeast.
 	retryLimit, retryLeast = 8 * time.Second, 2 * time.Second
 )
 
@@ -60,18 +61,21 @@ type selection struct {
 	server  Server
 	ctx     context.Context // canceled when another server is selected
 	end     context.CancelFunc
-	failed  atomic.Bool // a call has failed since the last probe; a server whose disk hangs knows a leader but is useless
+	// A call has failed since the last probe; a server whose disk hangs knows a leader but is useless.
+	failed atomic.Bool
 }
 
-// Open starts with the server at the address first. That address always remains a candidate, because it may be the only route through a
-// NAT. connect must not block.
+// Open starts with the server at the address first. That address always remains a candidate, because it may be the only
+// route through a NAT. connect must not block.
 func Open(first string, connect func(address string) (Server, error)) (*Conn, error) {
 	s, err := connect(first)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	c := &Conn{connect: connect, first: first, kick: make(chan struct{}, 1), stop: stop, servers: map[string]Server{first: s}}
+	c := &Conn{
+		connect: connect, first: first, kick: make(chan struct{}, 1), stop: stop, servers: map[string]Server{first: s},
+	}
 	c.use(first)
 	c.running.Go(func() { c.watch(ctx) })
 	return c, nil
@@ -133,7 +137,8 @@ func (c *Conn) Learn(voters []string) (news bool, err error) {
 	return true, nil
 }
 
-// Invoke implements grpc.ClientConnInterface. If no server or no leader is available, it retries the call for some seconds.
+// Invoke implements grpc.ClientConnInterface. If no server or no leader is available, it retries the call for some
+// seconds.
 func (c *Conn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
 	began := time.Now()
 	alarm := time.AfterFunc(slowAfter, c.alarm)
@@ -175,7 +180,8 @@ func (c *Conn) alarm() {
 	}
 }
 
-// shouldRetry reports whether a call should be tried again. A caller may ask to wait for longer, unless the cluster is known to have no majority.
+// shouldRetry reports whether a call should be tried again. A caller may ask to wait for longer, unless the cluster is
+// known to have no majority.
 func (c *Conn) shouldRetry(ctx context.Context, began time.Time) bool {
 	if backoff.IsUntilDeadline(ctx) && time.Since(c.Outage().Certain) > retryLeast {
 		return true
@@ -211,7 +217,9 @@ func (t *selection) within(ctx context.Context) (_ context.Context, release func
 }
 
 // NewStream implements grpc.ClientConnInterface. The stream is canceled when another server is selected.
-func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *Conn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	t := c.current()
 	ctx, release := t.within(ctx)
 	stream, err := t.server.NewStream(ctx, desc, method, append(options, grpc.OnFinish(func(error) { release() }))...)

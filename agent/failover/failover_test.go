@@ -96,7 +96,8 @@ func TestOutageIsCertainOnlyWhenTheSilentAreNoMajority(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := open(t, r.health...)
-			if _, err := call(t, c); err == nil || !strings.Contains(err.Error(), r.says) || c.Outage().Certain.IsZero() == r.certain {
+			if _, err := call(t, c); err == nil || !strings.Contains(err.Error(), r.says) ||
+				c.Outage().Certain.IsZero() == r.certain {
 				t.Errorf("%v, %+v; want %+v", err, c.Outage(), r)
 			}
 		})
@@ -121,7 +122,8 @@ func TestAMarkedCallWaitsUnlessThereIsCertainlyNoMajority(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(backoff.UntilDeadline(t.Context()), time.Minute)
 			defer cancel()
-			if err := open(t, health...).Invoke(ctx, "", nil, nil); err == nil || (ctx.Err() != nil) != (len(health) == 1) {
+			if err := open(t, health...).Invoke(ctx, "", nil, nil); err == nil ||
+				(ctx.Err() != nil) != (len(health) == 1) {
 				t.Errorf("servers %v: %v, and the context has %v", health, err, ctx.Err())
 			}
 		})

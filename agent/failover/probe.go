@@ -29,9 +29,9 @@ const (
 type Outage struct {
 	// Since is when the outage was noticed, or zero if there is no outage.
 	Since time.Time
-	// Certain is the last time at which there was certainly no leader, not even an unreachable one: so many servers were down or leaderless
-	// that the rest could not form a quorum. No node is declared dead within one lease of that time. Certain keeps its value after the
-	// outage. Zero means never.
+	// Certain is the last time at which there was certainly no leader, not even an unreachable one: so many servers
+	// were down or leaderless that the rest could not form a quorum. No node is declared dead within one lease of that
+	// time. Certain keeps its value after the outage. Zero means never.
 	Certain time.Time
 	// missing are the voters that do not answer.
 	missing []string
@@ -62,8 +62,8 @@ func (c *Conn) watch(ctx context.Context) {
 	}
 }
 
-// probeAll probes all servers at once and selects the healthiest. In a tie it keeps the current server, unless a call to that server has
-// failed. Otherwise it prefers the first to respond.
+// probeAll probes all servers at once and selects the healthiest. In a tie it keeps the current server, unless a call
+// to that server has failed. Otherwise it prefers the first to respond.
 func (c *Conn) probeAll(ctx context.Context) {
 	c.mu.Lock()
 	servers, used := maps.Clone(c.servers), c.selection
@@ -125,7 +125,9 @@ func (c *Conn) explain(err error) error {
 	if len(missing) == 0 || all-len(missing) > all/2 {
 		return err
 	}
-	return status.Error(codes.Unavailable, fmt.Sprintf("no majority of the %d servers answers (missing: %s). ", all, strings.Join(missing, ", "))+
-		"Existing tasks, objects and actors keep working; names, keys, lists and scheduling on more nodes need a majority: "+
+	return status.Error(codes.Unavailable, fmt.Sprintf("no majority of the %d servers answers (missing: %s). ", all,
+		strings.Join(missing, ", "))+
+		"Existing tasks, objects and actors keep working; names, keys, "+
+		"lists and scheduling on more nodes need a majority: "+
 		`start the servers again, or see "mobula controlplane recover"`)
 }

@@ -1,5 +1,6 @@
-// Package fault injects faults into the RPCs that a node serves: it drops requests and replies, and duplicates or delays requests. It can
-// also make the control plane's disk hang. It is for testing Mobula, and programs that must tolerate an unreliable network.
+// Package fault injects faults into the RPCs that a node serves: it drops requests and replies, and duplicates or
+// delays requests. It can also make the control plane's disk hang. It is for testing Mobula, and programs that must
+// tolerate an unreliable network.
 package fault
 
 import (
@@ -60,8 +61,8 @@ type Injector struct {
 	random *rand.Rand
 }
 
-// New parses rules of the forms METHOD:KIND[,rate=R][,times=N] and disk:hang-while=FILE. METHOD is the name of an RPC, or "*". The Injector
-// logs each fault that it injects.
+// New parses rules of the forms METHOD:KIND[,rate=R][,times=N] and disk:hang-while=FILE. METHOD is the name of an RPC,
+// or "*". The Injector logs each fault that it injects.
 func New(rules []string, seed uint64, log *slog.Logger) (*Injector, error) {
 	in := &Injector{log: log, random: rand.New(rand.NewPCG(seed, 0))} //nolint:gosec // The faults must be reproducible.
 	for _, text := range rules {
@@ -87,7 +88,8 @@ func parse(text string, methods []string) (rule, error) {
 		return rule{}, errors.New("want " + diskRule + "FILE, with an absolute path")
 	}
 	if method != anyMethod && !slices.Contains(methods, method) {
-		return rule{}, fmt.Errorf("there is no method %s: want %s or one of %s", method, anyMethod, strings.Join(methods, ", "))
+		return rule{}, fmt.Errorf("there is no method %s: want %s or one of %s", method, anyMethod,
+			strings.Join(methods, ", "))
 	}
 	words := strings.Split(rest, ",")
 	r := rule{method: method, kind: kind(words[0]), rate: 1, left: -1}
@@ -176,7 +178,9 @@ func (in *Injector) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(in.unary), grpc.ChainStreamInterceptor(in.stream)}
 }
 
-func (in *Injector) unary(ctx context.Context, req any, call *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (in *Injector) unary(
+	ctx context.Context, req any, call *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	if err := in.arrive(ctx, call.FullMethod); err != nil {
 		return nil, err
 	}
@@ -193,7 +197,9 @@ func (in *Injector) unary(ctx context.Context, req any, call *grpc.UnaryServerIn
 }
 
 // stream treats each message as a reply: it may be duplicated, and dropping it breaks the stream.
-func (in *Injector) stream(srv any, ss grpc.ServerStream, call *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (in *Injector) stream(
+	srv any, ss grpc.ServerStream, call *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	if err := in.arrive(ss.Context(), call.FullMethod); err != nil {
 		return err
 	}

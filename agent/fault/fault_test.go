@@ -43,7 +43,8 @@ func TestFaultsAreInjectedAsTheirRulesSay(t *testing.T) {
 				return req, nil
 			}
 			for range 10 {
-				if _, err := in.unary(t.Context(), new(mobulav1.BeatRequest), &grpc.UnaryServerInfo{FullMethod: "/a.Service/Beat"}, handler); err != nil {
+				if _, err := in.unary(t.Context(), new(mobulav1.BeatRequest),
+					&grpc.UnaryServerInfo{FullMethod: "/a.Service/Beat"}, handler); err != nil {
 					failed++
 				}
 			}

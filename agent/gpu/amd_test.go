@@ -12,7 +12,11 @@ func TestAMDGPUsAreThoseThatMayBeOpenedAndAreSelected(t *testing.T) {
 	const file = "sys/class/kfd/kfd/topology/nodes/%d/properties"
 	root := fstest.MapFS{fmt.Sprintf(file, 0): {Data: []byte("cpu_cores_count 64\nsimd_count 0\nvendor_id 0\n")}}
 	for i := 1; i <= 10; i++ {
-		root[fmt.Sprintf(file, i)] = &fstest.MapFile{Data: fmt.Appendf(nil, "simd_count 1216\nvendor_id 4098\ndevice_id 29857\ndrm_render_minor %d\nunique_id %d\n", 127+i, i)}
+		root[fmt.Sprintf(file, i)] = &fstest.MapFile{
+			Data: fmt.Appendf(
+				nil, "simd_count 1216\nvendor_id 4098\ndevice_id 29857\ndrm_render_minor %d\nunique_id %d\n", 127+i, i,
+			),
+		}
 	}
 	all := fromKFD(root, func(file string) bool { return file != "/dev/dri/renderD128" })
 	if len(all) != 9 || all[8].UUID != "GPU-000000000000000a" || Type(all[0].Name) != "AMD-Instinct-MI300X-OAM" {

@@ -1,7 +1,7 @@
 // Package gpu finds the NVIDIA and AMD GPUs that this process may use, and reads the load of NVIDIA's.
 //
-// It reads NVIDIA's directory in /proc, which takes microseconds. If that directory is hidden, it runs nvidia-smi with a timeout. It
-// loads no driver library. Like CUDA, it ignores the GPUs that CUDA_VISIBLE_DEVICES leaves out.
+// It reads NVIDIA's directory in /proc, which takes microseconds. If that directory is hidden, it runs nvidia-smi with
+// a timeout. It loads no driver library. Like CUDA, it ignores the GPUs that CUDA_VISIBLE_DEVICES leaves out.
 package gpu
 
 import (
@@ -33,11 +33,12 @@ type Device struct {
 // Environment is the variable that says which GPUs a process may use.
 const Environment = "CUDA_VISIBLE_DEVICES"
 
-// askTimeout limits nvidia-smi, which takes seconds if the driver has to initialize a GPU. The whole node must start within a minute.
+// askTimeout limits nvidia-smi, which takes seconds if the driver has to initialize a GPU. The whole node must start
+// within a minute.
 const askTimeout = 40 * time.Second
 
-// Detect returns the NVIDIA GPUs that this process may use, in the order of CUDA_VISIBLE_DEVICES, or else in bus order. On a machine without
-// NVIDIA's driver it returns no GPUs and no error.
+// Detect returns the NVIDIA GPUs that this process may use, in the order of CUDA_VISIBLE_DEVICES, or else in bus order.
+// On a machine without NVIDIA's driver it returns no GPUs and no error.
 func Detect(ctx context.Context) ([]Device, error) {
 	all, err := All(ctx)
 	if err != nil {
@@ -60,7 +61,8 @@ func Detect(ctx context.Context) ([]Device, error) {
 // lacksUUID reports whether the driver has not yet read a GPU's UUID, and shows question marks instead.
 func lacksUUID(d Device) bool { return strings.Contains(d.UUID, "?") }
 
-// withUUIDs returns the GPUs as nvidia-smi listed them, with their UUIDs, if it listed all of them. Both lists are in bus order.
+// withUUIDs returns the GPUs as nvidia-smi listed them, with their UUIDs, if it listed all of them. Both lists are in
+// bus order.
 func withUUIDs(all, named []Device) []Device {
 	if len(named) != len(all) {
 		return all
@@ -96,8 +98,8 @@ func ask(ctx context.Context) ([]Device, error) {
 	return parseList(out), nil
 }
 
-// Visible returns the devices that a value of CUDA_VISIBLE_DEVICES selects. The value lists indexes or UUID prefixes, and is read up to the
-// first entry that matches no device. A MIG instance counts as a device.
+// Visible returns the devices that a value of CUDA_VISIBLE_DEVICES selects. The value lists indexes or UUID prefixes,
+// and is read up to the first entry that matches no device. A MIG instance counts as a device.
 func Visible(all []Device, value string) []Device {
 	var out []Device
 	seen := make(map[int]bool)
@@ -109,7 +111,9 @@ func Visible(all []Device, value string) []Device {
 		}
 		i, err := strconv.Atoi(word)
 		if err != nil {
-			i = slices.IndexFunc(all, func(d Device) bool { return strings.HasPrefix(word, "GPU-") && strings.HasPrefix(d.UUID, word) })
+			i = slices.IndexFunc(all, func(d Device) bool {
+				return strings.HasPrefix(word, "GPU-") && strings.HasPrefix(d.UUID, word)
+			})
 		}
 		if i < 0 || i >= len(all) || seen[i] {
 			break
@@ -127,12 +131,13 @@ func mig(all []Device) string {
 	return ""
 }
 
-// mayOpen reports whether this process may open a device file. access(2) applies the same rules of the device control group as open(2).
-// Opening the file would initialize an idle GPU, which can take seconds.
+// mayOpen reports whether this process may open a device file. access(2) applies the same rules of the device control
+// group as open(2). Opening the file would initialize an idle GPU, which can take seconds.
 func mayOpen(file string) bool { return unix.Access(file, unix.R_OK|unix.W_OK) == nil }
 
-// fromProc reads the driver's directory, which lists all GPUs of the machine, and returns the GPUs whose device files may be opened. A
-// container lacks the files of other GPUs, and Slurm and LSF forbid opening them. CUDA numbers only the remaining GPUs, from 0.
+// fromProc reads the driver's directory, which lists all GPUs of the machine, and returns the GPUs whose device files
+// may be opened. A container lacks the files of other GPUs, and Slurm and LSF forbid opening them. CUDA numbers only
+// the remaining GPUs, from 0.
 func fromProc(root fs.FS, mayOpen func(file string) bool) []Device {
 	const dir = "proc/driver/nvidia/gpus"
 	entries, err := fs.ReadDir(root, dir) // sorted by bus address
@@ -172,7 +177,8 @@ func parseInformation(text []byte) (d Device, minor string) {
 	return d, minor
 }
 
-// parseList parses the output of nvidia-smi -L: "GPU 0: NVIDIA H200 (UUID: GPU-…)", and indented lines for MIG instances.
+// parseList parses the output of nvidia-smi -L: "GPU 0: NVIDIA H200 (UUID: GPU-…)", and indented lines for MIG
+// instances.
 func parseList(out []byte) []Device {
 	var devices []Device
 	for scan := bufio.NewScanner(bytes.NewReader(out)); scan.Scan(); {
@@ -186,7 +192,9 @@ func parseList(out []byte) []Device {
 			continue
 		}
 		name, uuid, _ := strings.Cut(rest, " (UUID: ")
-		devices = append(devices, Device{Name: strings.TrimSpace(name), UUID: strings.TrimSuffix(strings.TrimSpace(uuid), ")")})
+		devices = append(devices, Device{
+			Name: strings.TrimSpace(name), UUID: strings.TrimSuffix(strings.TrimSpace(uuid), ")"),
+		})
 	}
 	return devices
 }
@@ -194,8 +202,8 @@ func parseList(out []byte) []Device {
 // model finds the model in a product's name: the words in capitals up to the first with a digit.
 var model = regexp.MustCompile(`^\w+\s+((?:[A-Z]+\s+)*[A-Z0-9]*\d[A-Z0-9]*)`)
 
-// Type derives from a product name the accelerator type that programs request, such as "H200", "A100" or "RTX-PRO-6000". It gives the same
-// results as Ray. An empty name gives an empty type.
+// Type derives from a product name the accelerator type that programs request, such as "H200", "A100" or
+// "RTX-PRO-6000". It gives the same results as Ray. An empty name gives an empty type.
 func Type(name string) string {
 	if m := model.FindStringSubmatch(name); len(m) > 1 && len(m[1]) > 1 {
 		return strings.Join(strings.Split(m[1], " "), "-")

@@ -22,8 +22,12 @@ func TestTheDriversDirectoryTellsOfDevices(t *testing.T) {
 	t.Parallel()
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
 	root := fstest.MapFS{
-		"proc/driver/nvidia/gpus/0000:0a:00.0/information": file("Model: \t\t NVIDIA H200\nIRQ:   \t\t 16\nGPU UUID: \t GPU-aa\nDevice Minor: \t 3\n"),
-		"proc/driver/nvidia/gpus/0000:01:00.0/information": file("Model: NVIDIA A100-SXM4-80GB\nGPU UUID: GPU-bb\nDevice Minor: 0\n"),
+		"proc/driver/nvidia/gpus/0000:0a:00.0/information": file(
+			"Model: \t\t NVIDIA H200\nIRQ:   \t\t 16\nGPU UUID: \t GPU-aa\nDevice Minor: \t 3\n",
+		),
+		"proc/driver/nvidia/gpus/0000:01:00.0/information": file(
+			"Model: NVIDIA A100-SXM4-80GB\nGPU UUID: GPU-bb\nDevice Minor: 0\n",
+		),
 		"proc/driver/nvidia/gpus/0000:02:00.0/information": file("Model: of another container\nDevice Minor: 1\n"),
 		"proc/driver/nvidia/gpus/0000:03:00.0/information": file("nonsense\n"),
 	}
@@ -67,7 +71,10 @@ func TestDeviceFileMustBeReadableAndWritable(t *testing.T) {
 
 func TestTheListOfNvidiaSMIIsRead(t *testing.T) {
 	t.Parallel()
-	got := parseList([]byte("GPU 0: NVIDIA H200 (UUID: GPU-aa)\n  MIG 1g.18gb     Device  0: (UUID: MIG-cc)\nGPU 1: Tesla V100-SXM2-16GB (UUID: GPU-bb)\nnonsense\n"))
+	got := parseList(
+		[]byte("GPU 0: NVIDIA H200 (UUID: GPU-aa)\n  MIG 1g.18gb     Device  0: (UUID: MIG-cc)\n" +
+			"GPU 1: Tesla V100-SXM2-16GB (UUID: GPU-bb)\nnonsense\n"),
+	)
 	if want := []Device{{"NVIDIA H200", "GPU-aa"}, {"Tesla V100-SXM2-16GB", "GPU-bb"}}; !slices.Equal(got, want) {
 		t.Errorf("got %v", got)
 	}
@@ -77,8 +84,17 @@ func TestVisibleDevicesAreThoseThatTheVariableLeaves(t *testing.T) {
 	t.Parallel()
 	all := []Device{{"a", "GPU-aa1"}, {"b", "GPU-bb2"}, {"c", "GPU-cc3"}}
 	for value, want := range map[string][]string{
-		"": nil, "-1": nil, "NoDevFiles": nil, "0": {"a"}, "2, 0": {"c", "a"}, "0,9,1": {"a"}, "1,1": {"b"}, "GPU-cc,0": {"c", "a"}, "GPU-": {"a"},
-		"GPU-xx": nil, "MIG-1,MIG-2": {"a", "a"},
+		"":            nil,
+		"-1":          nil,
+		"NoDevFiles":  nil,
+		"0":           {"a"},
+		"2, 0":        {"c", "a"},
+		"0,9,1":       {"a"},
+		"1,1":         {"b"},
+		"GPU-cc,0":    {"c", "a"},
+		"GPU-":        {"a"},
+		"GPU-xx":      nil,
+		"MIG-1,MIG-2": {"a", "a"},
 	} {
 		if got := names(Visible(all, value)); !slices.Equal(got, want) {
 			t.Errorf("%q leaves %q, want %q", value, got, want)
@@ -89,8 +105,22 @@ func TestVisibleDevicesAreThoseThatTheVariableLeaves(t *testing.T) {
 func TestTypesAreNamedAsProgramsAskForThem(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
-		"Tesla V100-SXM2-16GB": "V100", "NVIDIA A100-SXM4-40GB": "A100", "NVIDIA H200": "H200", "NVIDIA H100 80GB HBM3": "H100", "Tesla T4": "T4",
-		"NVIDIA RTX PRO 6000 Blackwell Server Edition": "RTX-PRO-6000", "NVIDIA GeForce RTX 5090": "GeForce-RTX-5090", "": "", "NVIDIA L40S": "L40S",
+		"Tesla V100-SXM2-16GB": "V100",
+
+		"NVIDIA A100-SXM4-40GB": "A100",
+
+		"NVIDIA H200": "H200",
+
+		"NVIDIA H100 80GB HBM3": "H100",
+
+		"Tesla T4": "T4",
+		"NVIDIA RTX PRO 6000 Blackwell Server Edition": "RTX-PRO-6000",
+
+		"NVIDIA GeForce RTX 5090": "GeForce-RTX-5090",
+
+		"": "",
+
+		"NVIDIA L40S": "L40S",
 	} {
 		if got := Type(name); got != want {
 			t.Errorf("%q is of type %q, want %q", name, got, want)
@@ -142,7 +172,9 @@ func FuzzParse(f *testing.F) {
 // Until a GPU is first used the driver does not say its UUID, by which CUDA_VISIBLE_DEVICES may name it.
 func TestAGPUThatSleepsIsFoundByItsUUID(t *testing.T) {
 	t.Parallel()
-	all := []Device{{"a", "GPU-????????-????-????-????-????????????"}, {"b", "GPU-????????-????-????-????-????????????"}}
+	all := []Device{
+		{"a", "GPU-????????-????-????-????-????????????"}, {"b", "GPU-????????-????-????-????-????????????"},
+	}
 	if !slices.ContainsFunc(all, lacksUUID) {
 		t.Fatal("they seem to be awake")
 	}
@@ -168,7 +200,8 @@ func TestTheLoadIsThatOfTheNodesGPUs(t *testing.T) {
 		{Monitor{count: 1, visible: new("MIG-dd")}, 0, 0},
 		{Monitor{count: 1, visible: new("7")}, 0, 0},
 	} {
-		if got, known := c.monitor.Parse([]byte(output)); known != (c.busy > 0) || got.Busy != c.busy || got.MemoryBytes != c.mebibytes*(1<<20) {
+		if got, known := c.monitor.Parse([]byte(output)); known != (c.busy > 0) || got.Busy != c.busy ||
+			got.MemoryBytes != c.mebibytes*(1<<20) {
 			t.Errorf("%+v reads %+v, %t", c, got, known)
 		}
 	}

@@ -16,7 +16,8 @@ type Monitor struct {
 	visible *string // the value of CUDA_VISIBLE_DEVICES; nil if it is not set
 }
 
-// NewMonitor returns the monitor of the first count GPUs that this process may use. It returns false if nvidia-smi is not installed.
+// NewMonitor returns the monitor of the first count GPUs that this process may use. It returns false if nvidia-smi is
+// not installed.
 func NewMonitor(count int) (*Monitor, bool) {
 	program, err := exec.LookPath("nvidia-smi")
 	m := &Monitor{program: program, count: count}
@@ -26,9 +27,12 @@ func NewMonitor(count int) (*Monitor, bool) {
 	return m, err == nil
 }
 
-// Command returns the program and its arguments. It prints a line such as "GPU-…, 87, 1024, 81920" for each GPU, with the sizes in MiB.
+// Command returns the program and its arguments. It prints a line such as "GPU-…, 87, 1024, 81920" for each GPU, with
+// the sizes in MiB.
 func (m *Monitor) Command() (path string, args []string) {
-	return m.program, []string{"--query-gpu=uuid,utilization.gpu,memory.used,memory.total", "--format=csv,noheader,nounits"}
+	return m.program, []string{
+		"--query-gpu=uuid,utilization.gpu,memory.used,memory.total", "--format=csv,noheader,nounits",
+	}
 }
 
 // Parse sums the load of the node's GPUs. It returns false if a figure is missing, as it is for a MIG instance.
@@ -56,5 +60,7 @@ func (m *Monitor) Parse(output []byte) (activity.GPULoad, bool) {
 			sums[i] += float64(n)
 		}
 	}
-	return activity.GPULoad{Busy: sums[0] / 100, MemoryBytes: sums[1] * (1 << 20), MemoryCapacityBytes: sums[2] * (1 << 20)}, len(devices) > 0
+	return activity.GPULoad{
+		Busy: sums[0] / 100, MemoryBytes: sums[1] * (1 << 20), MemoryCapacityBytes: sums[2] * (1 << 20),
+	}, len(devices) > 0
 }

@@ -1,4 +1,5 @@
-// Package heartbeat sends a node's heartbeats, renews its lease, and decides when the node must stop. ADR 34 has the protocol.
+// Package heartbeat sends a node's heartbeats, renews its lease, and decides when the node must stop. ADR 34 has the
+// protocol.
 package heartbeat
 
 import (
@@ -27,11 +28,11 @@ const (
 	loadInterval = 50 * time.Millisecond
 	// Timeout limits one heartbeat call.
 	Timeout = 2 * time.Second
-	// workersMargin is how much longer than the lease workers keep running if the node is stopped or hangs. It is slightly longer than the
-	// node takes to kill them itself.
+	// workersMargin is how much longer than the lease workers keep running if the node is stopped or hangs. It is
+	// slightly longer than the node takes to kill them itself.
 	workersMargin = lease.Margin / 4
-	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's clock overflows
-	// after 24 days.
+	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's
+	// clock overflows after 24 days.
 	leaseOfSoleServer = 20 * 24 * time.Hour
 	// outageTimeout is the default of Sender.OutageTimeout.
 	outageTimeout = 5 * time.Minute
@@ -44,17 +45,20 @@ type load struct {
 }
 
 func (l load) same(m load) bool {
-	return l.queued == m.queued && slices.EqualFunc(l.free, m.free, func(a, b *mobulav1.Quantity) bool { return a.GetName() == b.GetName() && a.GetUnits() == b.GetUnits() })
+	return l.queued == m.queued && slices.EqualFunc(l.free, m.free, func(a, b *mobulav1.Quantity) bool {
+		return a.GetName() == b.GetName() && a.GetUnits() == b.GetUnits()
+	})
 }
 
-// near reports whether m is still a good approximation of l. That holds if no resource and no queue has become empty or non-empty, and no
-// resource has changed by more than an eighth of its total, which idle holds.
+// near reports whether m is still a good approximation of l. That holds if no resource and no queue has become empty or
+// non-empty, and no resource has changed by more than an eighth of its total, which idle holds.
 func (l load) near(m, idle load) bool {
-	return (l.queued > 0) == (m.queued > 0) && len(l.free) == len(m.free) && !slices.ContainsFunc(l.free, func(q *mobulav1.Quantity) bool {
-		before, all := m.units(q.GetName()), idle.units(q.GetName())
-		change := max(before-q.GetUnits(), q.GetUnits()-before)
-		return (q.GetUnits() > 0) != (before > 0) || change > all/8
-	})
+	return (l.queued > 0) == (m.queued > 0) && len(l.free) == len(m.free) &&
+		!slices.ContainsFunc(l.free, func(q *mobulav1.Quantity) bool {
+			before, all := m.units(q.GetName()), idle.units(q.GetName())
+			change := max(before-q.GetUnits(), q.GetUnits()-before)
+			return (q.GetUnits() > 0) != (before > 0) || change > all/8
+		})
 }
 
 func (l load) units(name string) int64 {
@@ -76,7 +80,8 @@ type Sender struct {
 	Control *failover.Conn
 	// Lease is the lease in the node's record.
 	Lease time.Duration
-	// OutageTimeout is how long the node keeps its lease while it is certain that there is no leader. 0 means five minutes.
+	// OutageTimeout is how long the node keeps its lease while it is certain that there is no leader. 0 means five
+	// minutes.
 	OutageTimeout time.Duration
 	// Server says that the node is a server of the control plane.
 	Server bool
@@ -88,16 +93,25 @@ type Sender struct {
 	Log *slog.Logger
 }
 
-// Configure enters a lease into the configuration of a node manager that will send heartbeats. cfg.Labels must not be nil.
+// Configure enters a lease into the configuration of a node manager that will send heartbeats. cfg.Labels must not be
+// nil.
 func Configure(cfg *service.Config, length time.Duration) {
 	cfg.Labels[lease.Label], cfg.ExtraLease, cfg.HeartbeatInterval = length.String(), length-lease.Shortest, Interval
 }
 
-// Run sends heartbeats with the node's free resources until ctx is done, and then returns nil. It returns an error if the node must stop,
-// because it was declared dead or its lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
-// After such an error, the node sends nothing more to its cluster. Once the control plane knows the node, Run calls heard repeatedly.
+// Run sends heartbeats with the node's free resources until ctx is done, and then returns nil. It returns an error if
+// the node must stop, because it was declared dead or its lease has expired. The lease expires before the servers
+// declare the node dead and reschedule its work. After such an error, the node sends nothing more to its cluster. Once
+// the control plane knows the node, Run calls heard repeatedly.
 func (s *Sender) Run(ctx context.Context, heard func()) error {
-	p := heartbeater{lease: lease.Shortest, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: !s.Server}
+	p := heartbeater{
+		lease:     lease.Shortest,
+		heard:     time.Now(),
+		answered:  time.Now(),
+		suspended: suspended(),
+		behind:    true,
+		bound:     !s.Server,
+	}
 	s.extend(&p, p.heard)
 	p.now.free, p.now.queued = s.Node.Load()
 	p.idle = p.now
@@ -146,11 +160,12 @@ func (s *Sender) extend(p *heartbeater, from time.Time) {
 	s.Node.RenewLease(length - time.Since(from))
 }
 
-// leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The
-// process was then paused: it sent no heartbeats, and its workers have been killed.
+// leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one
+// pause ago. The process was then paused: it sent no heartbeats, and its workers have been killed.
 func (p *heartbeater) leaseExpired(since time.Time) error {
 	if d := time.Since(since); d >= p.lease && p.bound {
-		return fmt.Errorf("its process was paused for %v (by SIGSTOP, a paused container or a debugger), and other nodes have taken over its work", d.Round(100*time.Millisecond))
+		return fmt.Errorf("its process was paused for %v (by SIGSTOP, a paused container or a debugger), "+
+			"and other nodes have taken over its work", d.Round(100*time.Millisecond))
 	}
 	return nil
 }
@@ -159,16 +174,17 @@ func (p *heartbeater) leaseExpired(since time.Time) error {
 type heartbeater struct {
 	lease               time.Duration // what the servers have granted, which is at most the lease in the node's record
 	idle, now, reported load
-	heard               time.Time     // when the current lease started
-	answered            time.Time     // when the last acknowledged heartbeat was sent
-	bound               bool          // the lease applies; false for a sole server, and for a server that the others do not know yet
-	known               bool          // the control plane knows the node
-	behind              bool          // the last heartbeat failed, or the next one is due at once
-	suspended           time.Duration // total time that the machine was suspended since boot
+	heard               time.Time // when the current lease started
+	answered            time.Time // when the last acknowledged heartbeat was sent
+	// The lease applies; false for a sole server, and for a server that the others do not know yet.
+	bound     bool
+	known     bool          // the control plane knows the node
+	behind    bool          // the last heartbeat failed, or the next one is due at once
+	suspended time.Duration // total time that the machine was suspended since boot
 }
 
-// wake records how long the machine has been suspended. Monotonic clocks stop during a suspend, so the node has noticed nothing, but a
-// server on another machine may have declared it dead. The node gets one margin to find out.
+// wake records how long the machine has been suspended. Monotonic clocks stop during a suspend, so the node has noticed
+// nothing, but a server on another machine may have declared it dead. The node gets one margin to find out.
 func (p *heartbeater) wake(suspended time.Duration) {
 	if slept := suspended - p.suspended; slept > 0 && time.Since(p.heard)+slept >= p.lease {
 		p.behind = true
@@ -200,7 +216,11 @@ func (s *Sender) send(ctx context.Context, p *heartbeater) error {
 	defer cancel()
 	handled, awaitsSettlement := s.Node.Deaths()
 	answer, err := mobulav1.NewControlPlaneServiceClient(s.Control).Beat(ctx, &mobulav1.BeatRequest{
-		Ref: s.Ref, Free: p.now.free, Queued: p.now.queued, HandledDeaths: uint64(handled), AwaitsSettlement: awaitsSettlement,
+		Ref:              s.Ref,
+		Free:             p.now.free,
+		Queued:           p.now.queued,
+		HandledDeaths:    uint64(handled),
+		AwaitsSettlement: awaitsSettlement,
 	})
 	p.behind = err != nil
 	switch result := status.Convert(err); result.Code() {
@@ -225,14 +245,15 @@ func (s *Sender) send(ctx context.Context, p *heartbeater) error {
 	return nil
 }
 
-// unanswered handles a failed heartbeat, and returns an error if the node must stop. While it is certain that there is no leader, nobody
-// can declare the node dead, so the node keeps its lease and its work.
+// unanswered handles a failed heartbeat, and returns an error if the node must stop. While it is certain that there is
+// no leader, nobody can declare the node dead, so the node keeps its lease and its work.
 func (s *Sender) unanswered(p *heartbeater, failure *status.Status) error {
 	if s.Replaced() && len(s.Control.Voters()) < 2 {
 		return fmt.Errorf("the head at %s has started a new cluster", s.Control.Address())
 	}
 	outage := s.Control.Outage()
-	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease && time.Since(p.answered) < cmp.Or(s.OutageTimeout, outageTimeout) {
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease &&
+		time.Since(p.answered) < cmp.Or(s.OutageTimeout, outageTimeout) {
 		s.extend(p, outage.Certain)
 	}
 	if !p.bound || time.Since(p.heard) < p.lease {

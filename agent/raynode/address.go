@@ -48,8 +48,8 @@ func ParseHeadAddress(text string) (HeadAddress, error) {
 // String returns "HOST:PORT".
 func (a HeadAddress) String() string { return net.JoinHostPort(a.Host, strconv.Itoa(a.Port)) }
 
-// IsThisNode reports whether this process is the one of several alike that must start the head. In a Slurm job that is the process on the
-// first node. Otherwise it is the process on the machine that has the address.
+// IsThisNode reports whether this process is the one of several alike that must start the head. In a Slurm job that is
+// the process on the first node. Otherwise it is the process on the machine that has the address.
 func (a HeadAddress) IsThisNode(ctx context.Context) (bool, error) {
 	index := os.Getenv("SLURM_NODEID")
 	if index != "" && index != "0" {
@@ -58,7 +58,9 @@ func (a HeadAddress) IsThisNode(ctx context.Context) (bool, error) {
 	ips, _ := resolve(ctx, a.Host) // The name of another machine may not resolve before its head has started.
 	local := registry.IsLocal(ips)
 	if index == "0" && !local {
-		return false, fmt.Errorf("the head runs on the first node of a Slurm job, but %s is not an address of that node", a.Host)
+		return false, fmt.Errorf(
+			"the head runs on the first node of a Slurm job, but %s is not an address of that node", a.Host,
+		)
 	}
 	return local, nil
 }
@@ -71,8 +73,9 @@ type Binding struct {
 	Advertise string
 }
 
-// Bind returns the binding of a node whose IP address or name is given, or is empty. A node with a loopback address listens only there. Any
-// other node listens on all addresses, because probes call it at localhost, and its own address may be that of a NAT.
+// Bind returns the binding of a node whose IP address or name is given, or is empty. A node with a loopback address
+// listens only there. Any other node listens on all addresses, because probes call it at localhost, and its own address
+// may be that of a NAT.
 func Bind(ctx context.Context, host string) (Binding, error) {
 	if host = strings.Trim(host, "[]"); host == "" {
 		return Binding{Host: allAddresses}, nil

@@ -28,9 +28,9 @@ type Client struct {
 	close func() error
 }
 
-// Dial connects to the cluster at an address: "HOST:PORT" of its head, "auto", or a node's directory. An empty address means
-// MOBULA_ADDRESS, or else RAY_ADDRESS, or else "auto". Dial uses this machine's node of the cluster. If there is none, it asks the head with
-// the shared secret, for which password may stand in.
+// Dial connects to the cluster at an address: "HOST:PORT" of its head, "auto", or a node's directory. An empty address
+// means MOBULA_ADDRESS, or else RAY_ADDRESS, or else "auto". Dial uses this machine's node of the cluster. If there is
+// none, it asks the head with the shared secret, for which password may stand in.
 func Dial(ctx context.Context, address, password string) (*Client, error) {
 	address = DefaultAddress(address)
 	if err := registry.RefuseList(address); err != nil {
@@ -79,7 +79,8 @@ func (c *Client) Conn() grpc.ClientConnInterface { return c.conn }
 // Close closes the connection.
 func (c *Client) Close() error { return c.close() }
 
-// Nodes returns the live and the dead nodes. With SCOPE_CLUSTER, each live node reports its own resources and object store.
+// Nodes returns the live and the dead nodes. With SCOPE_CLUSTER, each live node reports its own resources and object
+// store.
 func (c *Client) Nodes(ctx context.Context, scope mobulav1.Scope) (nodes []*mobulav1.NodeInfo, err error) {
 	r := &mobulav1.ListNodesRequest{Limit: nodesMax, Scope: scope, WithoutClocks: true}
 	for {
@@ -96,7 +97,8 @@ func (c *Client) Nodes(ctx context.Context, scope mobulav1.Scope) (nodes []*mobu
 
 // Waiting returns the work that waits, and the autoscaler's report.
 func (c *Client) Waiting(ctx context.Context) (*mobulav1.GetWaitingResponse, error) {
-	waiting, err := mobulav1.NewActivityServiceClient(c.conn).GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
+	waiting, err := mobulav1.NewActivityServiceClient(c.conn).GetWaiting(ctx,
+		&mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
 	if err != nil {
 		return nil, fmt.Errorf("list the waiting work: %w", err)
 	}
@@ -133,7 +135,8 @@ func (c *Client) AwaitNodes(ctx context.Context, want int, timeout time.Duration
 	}
 }
 
-// StopOthers tells all nodes to exit now, except the local node to which the client is connected. It does not wait for them.
+// StopOthers tells all nodes to exit now, except the local node to which the client is connected. It does not wait for
+// them.
 func (c *Client) StopOthers(ctx context.Context, reason string) error {
 	service := mobulav1.NewNodeServiceClient(c.conn)
 	self, err := service.GetStatus(ctx, new(mobulav1.GetStatusRequest))
@@ -170,7 +173,8 @@ func Label(n *mobulav1.NodeInfo, name string) string {
 	return ""
 }
 
-// FindHead returns the head that an address means. Unless the address is that of a head already, it asks this machine's node.
+// FindHead returns the head that an address means. Unless the address is that of a head already, it asks this machine's
+// node.
 func FindHead(ctx context.Context, address string) (HeadAddress, error) {
 	address = DefaultAddress(address)
 	head, notHead := ParseHeadAddress(address)

@@ -19,8 +19,9 @@ import (
 const (
 	// dirPrefix starts the name of each node's directory.
 	dirPrefix = "mobula-ray-"
-	// lockName is the file in a node's directory that the process of Run locks until it exits. The agent's own lock does not serve, because
-	// a member that waits for its head has no agent. This is a POSIX record lock, so the system tells others which process holds it.
+	// lockName is the file in a node's directory that the process of Run locks until it exits. The agent's own lock
+	// does not serve, because a member that waits for its head has no agent. This is a POSIX record lock, so the system
+	// tells others which process holds it.
 	lockName = "ray-start.lock"
 	// keptDirs is how many directories of stopped nodes are kept on a machine, for their logs.
 	keptDirs = 5
@@ -30,8 +31,8 @@ const (
 	exitingMax = 3 * time.Second
 )
 
-// NewDir creates the directory of a node below parent. If parent is empty, it uses RAY_TMPDIR or the system's temporary directory. No two
-// nodes get the same directory, even if machines share the file system.
+// NewDir creates the directory of a node below parent. If parent is empty, it uses RAY_TMPDIR or the system's temporary
+// directory. No two nodes get the same directory, even if machines share the file system.
 func NewDir(parent string) (string, error) {
 	parent, err := filepath.Abs(cmp.Or(parent, os.Getenv("RAY_TMPDIR"), os.TempDir()))
 	if err == nil {
@@ -65,7 +66,8 @@ func claim(dir string) error {
 	return nil
 }
 
-// holder reports whether a process has claimed a directory. pid is not positive if that process is in another PID namespace.
+// holder reports whether a process has claimed a directory. pid is not positive if that process is in another PID
+// namespace.
 func holder(dir string) (pid int, held bool, err error) {
 	fd, err := unix.Open(filepath.Join(dir, lockName), unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -95,15 +97,16 @@ func prune() {
 			start.Forget()
 		case err == nil && !held:
 			stopped++
-			if stopped > keptDirs && strings.HasPrefix(filepath.Base(start.Dir), dirPrefix) && os.RemoveAll(start.Dir) == nil {
+			if stopped > keptDirs && strings.HasPrefix(filepath.Base(start.Dir), dirPrefix) &&
+				os.RemoveAll(start.Dir) == nil {
 				start.Forget()
 			}
 		}
 	}
 }
 
-// Stop stops this user's nodes of Run on this machine, and returns their number once they have exited. In a Slurm job it stops only the
-// nodes of that job. A node that has not exited after the grace period is killed.
+// Stop stops this user's nodes of Run on this machine, and returns their number once they have exited. In a Slurm job
+// it stops only the nodes of that job. A node that has not exited after the grace period is killed.
 //
 // The newest node goes first, so that a member usually leaves while its head still answers.
 func Stop(ctx context.Context, grace time.Duration) (stopped int, err error) {
@@ -148,7 +151,8 @@ func signalHolder(ctx context.Context, dir string, signal unix.Signal, timeout t
 			return sent, lockholder.ErrElsewhere
 		case !sent:
 			err := lockholder.Signal(filepath.Join(dir, lockName), pid, signal)
-			if sent = err == nil; !sent && (!errors.Is(err, lockholder.ErrElsewhere) || time.Since(began) > exitingMax) {
+			if sent = err == nil; !sent &&
+				(!errors.Is(err, lockholder.ErrElsewhere) || time.Since(began) > exitingMax) {
 				return false, err
 			}
 		}

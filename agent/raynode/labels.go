@@ -15,14 +15,17 @@ import (
 // labelsFileMax is how many bytes a file of labels may have. That is far more than all labels of a node take.
 const labelsFileMax = 1 << 20
 
-// Labels returns a node's labels, from three sources of which the later ones take precedence. Each argument may be empty.
+// Labels returns a node's labels, from three sources of which the later ones take precedence. Each argument may be
+// empty.
 //
 //   - The variables in which KubeRay names the pod and its group, and the node's name.
 //   - A file with a YAML mapping.
 //   - A text that is "name=value,name=value" or a JSON object.
 func Labels(nodeName, file, text string) (map[string]string, error) {
 	labels := map[string]string{
-		"mobula.dev/node-name": nodeName, "ray.io/node-group": os.Getenv("RAY_NODE_TYPE_NAME"), "mobula.dev/instance": os.Getenv("RAY_CLOUD_INSTANCE_ID"),
+		"mobula.dev/node-name": nodeName,
+		"ray.io/node-group":    os.Getenv("RAY_NODE_TYPE_NAME"),
+		"mobula.dev/instance":  os.Getenv("RAY_CLOUD_INSTANCE_ID"),
 	}
 	maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
 	fromFile, err := readLabels(file)

@@ -1,11 +1,13 @@
-// Package raynode runs a node in the way that Ray's start scripts expect. It implements "ray start", "ray stop" and "ray status".
+// Package raynode runs a node in the way that Ray's start scripts expect. It implements "ray start", "ray stop" and
+// "ray status".
 //
 // Such a node differs from one of "mobula up" in these ways:
 //
-//   - It keeps nothing across starts. Each start has a new directory, and a head creates a new cluster with a new certificate authority.
-//     The exception is a head that was given a storage directory.
+//   - It keeps nothing across starts. Each start has a new directory, and a head creates a new cluster with a new
+//     certificate authority. The exception is a head that was given a storage directory.
 //   - Members join with a shared secret, which is Ray's authentication token.
-//   - A member waits for a head that is not up yet. If it loses its head, it stops its work, waits again, and joins as a new node.
+//   - A member waits for a head that is not up yet. If it loses its head, it stops its work, waits again, and joins as
+//     a new node.
 package raynode
 
 import (
@@ -32,13 +34,13 @@ const retryFirst, retryLimit = 50 * time.Millisecond, time.Second
 
 // Config configures Run.
 type Config struct {
-	// Node configures the node, whose directory must come from NewDir or HeadStorage. A head needs its SharedSecret. Run finds that of a
-	// member each time the member joins.
+	// Node configures the node, whose directory must come from NewDir or HeadStorage. A head needs its SharedSecret.
+	// Run finds that of a member each time the member joins.
 	Node agent.Config
 	// Password is the secret of a member that finds no token, or whose token the head refuses. It may be empty.
 	Password string
-	// JoinTimeout is how long a member waits for its head at the start, and RejoinTimeout how long after it has lost its head. If
-	// RejoinTimeout is 0, the member does not join again.
+	// JoinTimeout is how long a member waits for its head at the start, and RejoinTimeout how long after it has lost
+	// its head. If RejoinTimeout is 0, the member does not join again.
 	JoinTimeout, RejoinTimeout time.Duration
 	// DrainTimeout is how long SIGTERM drains the node before it stops. With 0, the node stops without a drain.
 	DrainTimeout time.Duration
@@ -46,8 +48,8 @@ type Config struct {
 	Ready func(*agent.Agent) error
 }
 
-// Run runs a node in this process. It returns nil if the node was asked to stop: by a signal, by Stop, through its API, or by ctx. A process
-// may call it once.
+// Run runs a node in this process. It returns nil if the node was asked to stop: by a signal, by Stop, through its API,
+// or by ctx. A process may call it once.
 func Run(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -83,7 +85,8 @@ func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agen
 		if err := transport.PingHead(ctx, address); err != nil {
 			return err
 		}
-		secret, err := FindSecret(cfg.Password) // A head that shares the home directory creates the token before it answers.
+		// A head that shares the home directory creates the token before it answers.
+		secret, err := FindSecret(cfg.Password)
 		if err != nil {
 			return err
 		}
@@ -106,11 +109,15 @@ func CheckHead(ctx context.Context, address string) error {
 
 // AwaitHead waits until a head answers at an address. If the first attempt fails, it calls waiting.
 func AwaitHead(ctx context.Context, address string, timeout time.Duration, waiting func()) error {
-	return advise(untilHeadAnswers(ctx, address, timeout, waiting, func() error { return transport.PingHead(ctx, address) }))
+	return advise(untilHeadAnswers(ctx, address, timeout, waiting, func() error {
+		return transport.PingHead(ctx, address)
+	}))
 }
 
 // untilHeadAnswers repeats an attempt while it fails for lack of a head, until the timeout has passed.
-func untilHeadAnswers(ctx context.Context, address string, timeout time.Duration, waiting func(), attempt func() error) error {
+func untilHeadAnswers(
+	ctx context.Context, address string, timeout time.Duration, waiting func(), attempt func() error,
+) error {
 	waiting = sync.OnceFunc(waiting)
 	deadline, retry := time.Now().Add(timeout), backoff.New(retryFirst, retryLimit)
 	for {
@@ -146,7 +153,8 @@ func headIsAbsent(err error) bool {
 // advise adds what a user of Ray's commands can do about an error.
 func advise(err error) error {
 	if taken, ok := errors.AsType[*transport.PortTakenError](err); ok {
-		return fmt.Errorf(`port %d is taken: stop the node that has it with "ray stop", or choose another port`, taken.Port)
+		return fmt.Errorf(`port %d is taken: stop the node that has it with "ray stop", or choose another port`,
+			taken.Port)
 	}
 	for _, known := range []struct {
 		err    error
@@ -155,7 +163,10 @@ func advise(err error) error {
 		{transport.ErrWrongSecret, tokenAdvice},
 		{transport.ErrSecretRequired, "Unset RAY_AUTH_MODE. " + tokenAdvice},
 		{transport.ErrHeadIsOpen, "Start the head with the token, or set RAY_AUTH_MODE=disabled here too"},
-		{transport.ErrTokensOnly, `Name the head of "ray start --head". A cluster of "mobula up" is joined with "mobula join"`},
+		{
+			transport.ErrTokensOnly,
+			`Name the head of "ray start --head". A cluster of "mobula up" is joined with "mobula join"`,
+		},
 	} {
 		if errors.Is(err, known.err) {
 			return fmt.Errorf("%w. %s", err, known.advice)

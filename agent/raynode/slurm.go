@@ -19,8 +19,8 @@ const jobLabel = "mobula.dev/slurm-job"
 // jobCheckTimeout bounds the questions to a head about its job.
 const jobCheckTimeout = 30 * time.Second
 
-// followAllocation adapts a node to the Slurm job in which it runs, if any. Not every site confines a job to its CPUs, so the machine's
-// own figure may be too high. GPUs need nothing here, because Slurm sets CUDA_VISIBLE_DEVICES.
+// followAllocation adapts a node to the Slurm job in which it runs, if any. Not every site confines a job to its CPUs,
+// so the machine's own figure may be too high. GPUs need nothing here, because Slurm sets CUDA_VISIBLE_DEVICES.
 func followAllocation(node *agent.Config) {
 	job := registry.SlurmJob()
 	if job == "" {
@@ -29,13 +29,15 @@ func followAllocation(node *agent.Config) {
 	labels := map[string]string{jobLabel: job}
 	maps.Copy(labels, node.Labels)
 	node.Labels = labels
-	if cpus, err := strconv.Atoi(os.Getenv("SLURM_CPUS_ON_NODE")); err == nil && cpus > 0 && node.CPUs == 0 && !node.NoCPUs {
+	if cpus, err := strconv.Atoi(os.Getenv("SLURM_CPUS_ON_NODE")); err == nil && cpus > 0 &&
+		node.CPUs == 0 && !node.NoCPUs {
 		node.CPUs = min(float64(cpus), machine.This().CPUs())
 	}
 }
 
-// CheckHeadsJob waits for a head, and fails if the head and this process are in different Slurm jobs. Jobs of one user have the same token,
-// so a member would otherwise join another job that has the same port on the same machine. Outside Slurm it does nothing.
+// CheckHeadsJob waits for a head, and fails if the head and this process are in different Slurm jobs. Jobs of one user
+// have the same token, so a member would otherwise join another job that has the same port on the same machine. Outside
+// Slurm it does nothing.
 func CheckHeadsJob(ctx context.Context, head HeadAddress, password string, timeout time.Duration) error {
 	own := registry.SlurmJob()
 	if own == "" {
@@ -45,12 +47,14 @@ func CheckHeadsJob(ctx context.Context, head HeadAddress, password string, timeo
 		return err
 	}
 	if job := headsJob(ctx, head, password); job != "" && job != own {
-		return fmt.Errorf("the head at %v belongs to Slurm job %s: give each job its own port, such as $((20000 + SLURM_JOB_ID %% 10000))", head, job)
+		return fmt.Errorf("the head at %v belongs to Slurm job %s: give each job its own port, "+
+			"such as $((20000 + SLURM_JOB_ID %% 10000))", head, job)
 	}
 	return nil
 }
 
-// headsJob returns the Slurm job of a head. It returns "" if the head has no job or cannot be asked, which the attempt to join then reports.
+// headsJob returns the Slurm job of a head. It returns "" if the head has no job or cannot be asked, which the attempt
+// to join then reports.
 func headsJob(ctx context.Context, head HeadAddress, password string) string {
 	ctx, cancel := context.WithTimeout(ctx, jobCheckTimeout)
 	defer cancel()

@@ -19,13 +19,15 @@ const DefaultPort = 6380
 type ListenAddress struct {
 	// Host is a name or an address of this machine; empty is all addresses.
 	Host string
-	// First and Last bound the port. If both are zero, the node uses DefaultPort if it is free, and any free port otherwise.
+	// First and Last bound the port. If both are zero, the node uses DefaultPort if it is free, and any free port
+	// otherwise.
 	First, Last uint16
 	// AnyPort leaves DefaultPort alone: if First is zero, the system picks a free port.
 	AnyPort bool
 }
 
-// ParseListenAddress parses "HOST", "HOST:PORT" or "HOST:FIRST-LAST". An IPv6 address must be in brackets if a port follows.
+// ParseListenAddress parses "HOST", "HOST:PORT" or "HOST:FIRST-LAST". An IPv6 address must be in brackets if a port
+// follows.
 func ParseListenAddress(text string) (ListenAddress, error) {
 	host, ports, err := split(text)
 	if err != nil {
@@ -110,7 +112,8 @@ type PortTakenError struct {
 
 // Error suggests a range.
 func (e *PortTakenError) Error() string {
-	return fmt.Sprintf("port %d of %s is taken: name another one, or a range such as %d-%d", e.Port, e.Host, e.Port, min(e.Port+10, 65535))
+	return fmt.Sprintf("port %d of %s is taken: name another one, or a range such as %d-%d", e.Port, e.Host, e.Port,
+		min(e.Port+10, 65535))
 }
 
 func (p ListenAddress) host() string {
@@ -120,8 +123,8 @@ func (p ListenAddress) host() string {
 	return p.Host
 }
 
-// Advertised returns the address that other nodes should dial to reach a node that listens on at. wanted is the user's choice, "HOST" or
-// "HOST:PORT", or empty. via is the local address of a connection to the cluster, or nil.
+// Advertised returns the address that other nodes should dial to reach a node that listens on at. wanted is the user's
+// choice, "HOST" or "HOST:PORT", or empty. via is the local address of a connection to the cluster, or nil.
 func Advertised(at net.Addr, wanted string, via net.Addr) (string, error) {
 	listening, ok := at.(*net.TCPAddr)
 	if !ok {
@@ -183,8 +186,9 @@ func listInterfaces() ([]networkInterface, error) {
 	return interfaces, nil
 }
 
-// defaultSources returns the source addresses of the default routes, IPv4 first. It sends no packet: connecting a UDP socket only looks up
-// the route. The destinations are reserved for documentation, so only a default route leads to them.
+// defaultSources returns the source addresses of the default routes, IPv4 first. It sends no packet: connecting a UDP
+// socket only looks up the route. The destinations are reserved for documentation, so only a default route leads to
+// them.
 func defaultSources() []net.IP {
 	var sources []net.IP
 	for _, destination := range []string{"192.0.2.1", "2001:db8::1"} {
@@ -200,8 +204,9 @@ func defaultSources() []net.IP {
 	return sources
 }
 
-// reachable returns the address that other machines can most likely reach. That is the source address of a default route. Without such a
-// route it is the first address of an interface that is up and is not loopback. Interfaces with a carrier come first, and IPv4 before IPv6.
+// reachable returns the address that other machines can most likely reach. That is the source address of a default
+// route. Without such a route it is the first address of an interface that is up and is not loopback. Interfaces with a
+// carrier come first, and IPv4 before IPv6.
 func reachable(sources []net.IP, interfaces []networkInterface) string {
 	candidates := slices.Clone(sources)
 	for _, wanted := range []net.Flags{net.FlagUp | net.FlagRunning, net.FlagUp} {

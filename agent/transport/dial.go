@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// dialTimeout bounds the TCP connection, which the peer's kernel accepts even if the peer is slow. It also bounds the handshake
-	// with a server of the control plane, because the caller can turn to another server.
+	// dialTimeout bounds the TCP connection, which the peer's kernel accepts even if the peer is slow. It also bounds
+	// the handshake with a server of the control plane, because the caller can turn to another server.
 	dialTimeout = 4 * time.Second
-	// bootstrapTimeout bounds the connection and the handshake of a node that joins. Its user learns of a wrong address within ten seconds.
+	// bootstrapTimeout bounds the connection and the handshake of a node that joins. Its user learns of a wrong address
+	// within ten seconds.
 	bootstrapTimeout = 8 * time.Second
 )
 
@@ -41,13 +42,14 @@ func (i *Identity) DialServer(ctx context.Context, address string) (net.Conn, er
 
 func (i *Identity) dial(ctx context.Context, name, address, protocol string, limit time.Duration) (net.Conn, error) {
 	if end := i.Expires(); time.Now().After(end) { // The peer would close the connection without a reason.
-		return nil, fmt.Errorf("the certificate of this node expired at %s: stop the node and join again", end.Format(time.RFC3339))
+		return nil, fmt.Errorf("the certificate of this node expired at %s: stop the node and join again",
+			end.Format(time.RFC3339))
 	}
 	return connect(ctx, address, limit, i.client(name, protocol))
 }
 
-// DialBootstrap connects to a server in order to join its cluster. The caller has no certificate yet, and knows only the fingerprint of the
-// root certificate.
+// DialBootstrap connects to a server in order to join its cluster. The caller has no certificate yet, and knows only
+// the fingerprint of the root certificate.
 func DialBootstrap(ctx context.Context, address string, known authority.Fingerprint) (net.Conn, error) {
 	return connect(ctx, address, bootstrapTimeout, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{ProtocolGRPC}, ServerName: authority.Control,
@@ -152,7 +154,10 @@ func explain(address string, err error) error {
 	}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return say("nothing is listening at %s: check that the node is running, and was started with --listen and that port", address)
+		return say(
+			"nothing is listening at %s: check that the node is running, and was started with --listen and that port",
+			address,
+		)
 	case isLookup:
 		return say("cannot resolve the host of %s: %s", address, lookup.Err)
 	case errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT):
@@ -164,7 +169,8 @@ func explain(address string, err error) error {
 	case isVersion:
 		return say("the node at %s runs another version of mobula: %v", address, version)
 	case isInvalid && invalid.Reason == x509.Expired:
-		return say("the certificate of the node at %s is not valid now: it has expired, or the clocks of the two machines differ (%s)", address, invalid.Detail)
+		return say("the certificate of the node at %s is not valid now: it has expired, "+
+			"or the clocks of the two machines differ (%s)", address, invalid.Detail)
 	case name:
 		return say("the node at %s is not the expected node", address)
 	case strings.Contains(alert, "no application protocol"):

@@ -21,8 +21,9 @@ import (
 // ahead is how many tasks are on their way in the benchmark.
 const ahead = 1000
 
-// BenchmarkTasksBetweenNodes compares ways to send tasks to another node and get their results: the frames of sessions, which nodes use, and a stream of
-// gRPC, one message for each or in batches of 100. All go over TLS on loopback, with up to a thousand tasks on their way.
+// BenchmarkTasksBetweenNodes compares ways to send tasks to another node and get their results: the frames of sessions,
+// which nodes use, and a stream of gRPC, one message for each or in batches of 100. All go over TLS on loopback, with
+// up to a thousand tasks on their way.
 func BenchmarkTasksBetweenNodes(b *testing.B) {
 	config := selfSigned(b)
 	b.Run("frames", func(b *testing.B) { benchFrames(b, config) })
@@ -40,13 +41,17 @@ func selfSigned(b *testing.B) *tls.Config {
 	if err != nil {
 		b.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"node"}, NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), DNSNames: []string{"node"}, NotAfter: time.Now().Add(time.Hour),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		b.Fatal(err)
 	}
 	return &tls.Config{
-		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, MinVersion: tls.VersionTLS13, ServerName: "node",
+		Certificates:       []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		MinVersion:         tls.VersionTLS13,
+		ServerName:         "node",
 		InsecureSkipVerify: true,
 	}
 }
@@ -78,7 +83,8 @@ func benchFrames(b *testing.B, config *tls.Config) {
 					break
 				}
 				var m mobulav1.Submit
-				if m.UnmarshalVT(payload) != nil || c.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Value: m.GetArgs()}) != nil {
+				if m.UnmarshalVT(payload) != nil || c.Send(mobulav1.FrameKind_FRAME_KIND_RESULT,
+					&mobulav1.Result{Sequence: m.GetSequence(), Value: m.GetArgs()}) != nil {
 					return
 				}
 			}
@@ -136,7 +142,10 @@ func benchGRPC(b *testing.B, config *tls.Config, batch int) {
 	l := listen(b)
 	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(config)))
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "bench", HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{{
-		StreamName: "tasks", ServerStreams: true, ClientStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+		StreamName:    "tasks",
+		ServerStreams: true,
+		ClientStreams: true,
+		Handler: func(_ any, stream grpc.ServerStream) error {
 			for {
 				var m mobulav1.Done // a list of encoded messages
 				if err := stream.RecvMsg(&m); err != nil {
@@ -162,7 +171,8 @@ func benchGRPC(b *testing.B, config *tls.Config, batch int) {
 	}}}, new(any))
 	go func() { _ = s.Serve(l) }()
 	defer s.Stop()
-	cc, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	cc, err := grpc.NewClient("passthrough:///"+l.Addr().String(),
+		grpc.WithTransportCredentials(credentials.NewTLS(config)))
 	if err != nil {
 		b.Fatal(err)
 	}

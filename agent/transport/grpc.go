@@ -67,7 +67,8 @@ func (q *Queue) Close() error {
 // Addr implements net.Listener.
 func (q *Queue) Addr() net.Addr { return q.address }
 
-// Credentials are gRPC transport credentials for connections on which this package has already completed the TLS handshake.
+// Credentials are gRPC transport credentials for connections on which this package has already completed the TLS
+// handshake.
 type Credentials struct{}
 
 // info identifies the peer to gRPC and to handlers.
@@ -115,8 +116,8 @@ func (s Credentials) Clone() credentials.TransportCredentials { return s }
 // OverrideServerName implements credentials.TransportCredentials.
 func (Credentials) OverrideServerName(string) error { return nil }
 
-// Caller returns the node that made a call, or the zero id for a caller without a certificate. ok is false if the call did not arrive
-// through a Port.
+// Caller returns the node that made a call, or the zero id for a caller without a certificate. ok is false if the call
+// did not arrive through a Port.
 func Caller(ctx context.Context) (node id.Node, ok bool) {
 	p, _ := peer.FromContext(ctx)
 	if p == nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Identity holds a node's certificate and the root certificate with which it verifies other nodes. It is safe for concurrent use.
+// Identity holds a node's certificate and the root certificate with which it verifies other nodes. It is safe for
+// concurrent use.
 type Identity struct {
 	node      id.Node
 	authority *x509.Certificate
@@ -63,7 +64,8 @@ func (i *Identity) Replace(key crypto.Signer, certificate []byte) error {
 	return nil
 }
 
-// Due reports whether the certificate should be renewed: half of its lifetime has passed, or the clock was set back to before its start.
+// Due reports whether the certificate should be renewed: half of its lifetime has passed, or the clock was set back to
+// before its start.
 func (i *Identity) Due(now time.Time) bool {
 	c := i.current.Load()
 	return now.After(c.renew) || now.Before(c.tls.Leaf.NotBefore)
@@ -72,14 +74,18 @@ func (i *Identity) Due(now time.Time) bool {
 // Expires returns when the certificate expires.
 func (i *Identity) Expires() time.Time { return i.current.Load().tls.Leaf.NotAfter }
 
-// client returns the TLS configuration for dialing a node whose certificate has the given name, and this node's protocol version.
+// client returns the TLS configuration for dialing a node whose certificate has the given name, and this node's
+// protocol version.
 func (i *Identity) client(name, protocol string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: i.roots, ServerName: name, NextProtos: []string{protocol},
 		DynamicRecordSizingDisabled: true, // The receiver reads whole messages, so small records gain nothing.
-		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &i.current.Load().tls, nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return &i.current.Load().tls, nil
+		},
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if e := i.versionError(s.PeerCertificates[0]); e != nil { // A nil *VersionError would be an error that is not nil.
+			// A nil *VersionError would be an error that is not nil.
+			if e := i.versionError(s.PeerCertificates[0]); e != nil {
 				return e
 			}
 			return nil
@@ -87,12 +93,17 @@ func (i *Identity) client(name, protocol string) *tls.Config {
 	}
 }
 
-// server returns the TLS configuration for serving protocols. A client without a certificate is admitted so that it can join. A client with
-// an invalid certificate is rejected.
+// server returns the TLS configuration for serving protocols. A client without a certificate is admitted so that it can
+// join. A client with an invalid certificate is rejected.
 func (i *Identity) server(protocols []string) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, ClientCAs: i.roots, ClientAuth: tls.VerifyClientCertIfGiven, NextProtos: protocols,
-		GetCertificate:              func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &i.current.Load().tls, nil },
+		MinVersion: tls.VersionTLS13,
+		ClientCAs:  i.roots,
+		ClientAuth: tls.VerifyClientCertIfGiven,
+		NextProtos: protocols,
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return &i.current.Load().tls, nil
+		},
 		SessionTicketsDisabled:      true, // Every connection must authenticate again.
 		DynamicRecordSizingDisabled: true,
 	}

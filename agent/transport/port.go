@@ -1,6 +1,6 @@
-// Package transport provides the connections between the nodes of a cluster. Each node has one TCP port, which speaks TLS 1.3 from the
-// first byte, and both sides present certificates from the cluster. The protocol that the handshake negotiates (ALPN) says what a
-// connection is for.
+// Package transport provides the connections between the nodes of a cluster. Each node has one TCP port, which speaks
+// TLS 1.3 from the first byte, and both sides present certificates from the cluster. The protocol that the handshake
+// negotiates (ALPN) says what a connection is for.
 package transport
 
 import (
@@ -32,14 +32,14 @@ const ProtocolServers = "mobula-servers"
 const ProtocolExit = guard.NoticeProtocol
 
 const (
-	// handshakeTimeout limits the handshake between two nodes, and allows for an overloaded machine. handshakesMax limits the concurrent
-	// handshakes of incoming connections. Further connections wait.
+	// handshakeTimeout limits the handshake between two nodes, and allows for an overloaded machine. handshakesMax
+	// limits the concurrent handshakes of incoming connections. Further connections wait.
 	handshakeTimeout = 15 * time.Second
 	handshakesMax    = 128
 	// connectionsMax bounds the connections that are open; more are closed at once.
 	connectionsMax = 16 << 10
-	// anonymousMax limits the connections without a certificate, and anonymousTimeout how long each stays open, so that they cannot crowd
-	// out the nodes.
+	// anonymousMax limits the connections without a certificate, and anonymousTimeout how long each stays open, so that
+	// they cannot crowd out the nodes.
 	anonymousMax, anonymousTimeout = 1024, 30 * time.Second
 	// refuseTimeout limits the time spent on telling a client that does not speak TLS what this port is.
 	refuseTimeout = time.Second
@@ -52,7 +52,8 @@ type Conn struct {
 	Node id.Node
 	// Protocol is the negotiated protocol.
 	Protocol string
-	// OtherVersion is set if the peer's certificate has another protocol version. The handler must then refuse the peer.
+	// OtherVersion is set if the peer's certificate has another protocol version. The handler must then refuse the
+	// peer.
 	OtherVersion *VersionError
 
 	beneath   net.Conn // the connection below TLS
@@ -61,7 +62,8 @@ type Conn struct {
 	once      sync.Once
 }
 
-// NetConn returns the connection below TLS, like tls.Conn.NetConn. For a same-host connection it is the connection itself.
+// NetConn returns the connection below TLS, like tls.Conn.NetConn. For a same-host connection it is the connection
+// itself.
 func (c *Conn) NetConn() net.Conn { return c.beneath }
 
 // Close closes the connection.
@@ -86,11 +88,18 @@ type Port struct {
 	nodes  map[id.Node]int       // the number of connections from each node
 }
 
-// Serve accepts connections for the given protocols. It calls handle for each on a new goroutine, and then closes the connection.
+// Serve accepts connections for the given protocols. It calls handle for each on a new goroutine, and then closes the
+// connection.
 func Serve(l net.Listener, i *Identity, protocols []string, handle func(*Conn), log *slog.Logger) *Port {
 	p := &Port{
-		listener: l, config: i.server(protocols), identity: i, log: log, handle: handle, slots: make(chan struct{}, handshakesMax),
-		open: make(map[net.Conn]struct{}), nodes: make(map[id.Node]int),
+		listener: l,
+		config:   i.server(protocols),
+		identity: i,
+		log:      log,
+		handle:   handle,
+		slots:    make(chan struct{}, handshakesMax),
+		open:     make(map[net.Conn]struct{}),
+		nodes:    make(map[id.Node]int),
 	}
 	p.serving.Go(p.accept)
 	return p
@@ -215,7 +224,8 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 			err = dropTLS(nc)
 		}
 		return c, err
-	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret && c.Protocol != ProtocolServerSecret && c.Protocol != ProtocolExit:
+	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret && c.Protocol != ProtocolServerSecret &&
+		c.Protocol != ProtocolExit:
 		return nil, errors.New("the peer has no certificate from the cluster")
 	}
 	return c, nil
@@ -223,7 +233,8 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 
 // plainText is the reply to a client that does not speak TLS. It is readable both in a browser and in a terminal.
 const plainText = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
-	"This is a port for the nodes of a Mobula cluster. It speaks TLS only; a machine joins with: mobula join ADDRESS --token TOKEN\n"
+	"This is a port for the nodes of a Mobula cluster. It speaks TLS only; " +
+	"a machine joins with: mobula join ADDRESS --token TOKEN\n"
 
 // refusePlain says in plain text what this port is.
 func refusePlain(nc net.Conn) {
@@ -234,7 +245,8 @@ func refusePlain(nc net.Conn) {
 		return
 	}
 	if tcp, ok := nc.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, nc, 64<<10) // Closing with unread input would reset the connection and discard the reply.
+		// Closing with unread input would reset the connection and discard the reply.
+		_, _ = io.CopyN(io.Discard, nc, 64<<10)
 	}
 }
 

@@ -15,16 +15,17 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// Nodes on the same host can connect through an abstract Unix socket, which has no file and disappears with its process. Both nodes present
-// their certificates as usual. After the handshake nothing is encrypted, because encryption is most of the cost of transferring a large
-// object.
+// Nodes on the same host can connect through an abstract Unix socket, which has no file and disappears with its
+// process. Both nodes present their certificates as usual. After the handshake nothing is encrypted, because encryption
+// is most of the cost of transferring a large object.
 //
-// Any user of the machine can connect to such a socket, or take a name that is free. The handshake does not protect the bytes that follow it, so a process
-// that relays the handshake could read and change them. Therefore each end first checks that the other end runs as the same user. If it does not, the
-// connection is closed, and the caller uses TLS over TCP.
+// Any user of the machine can connect to such a socket, or take a name that is free. The handshake does not protect the
+// bytes that follow it, so a process that relays the handshake could read and change them. Therefore each end first
+// checks that the other end runs as the same user. If it does not, the connection is closed, and the caller uses TLS
+// over TCP.
 
-// bare is the suffix of the protocol names on such connections. A TCP port does not offer these names, so a relayed handshake cannot get a
-// plaintext connection from it.
+// bare is the suffix of the protocol names on such connections. A TCP port does not offer these names, so a relayed
+// handshake cannot get a plaintext connection from it.
 const bare = "-bare"
 
 // sameHostSocket returns the name of a node's socket. The leading @ makes it an abstract socket.
@@ -42,7 +43,8 @@ func (i *Identity) ListenSameHost(ctx context.Context) (net.Listener, error) {
 	return l, nil
 }
 
-// BareProtocols returns the names that protocols have on a same-host connection. Conn.Protocol still holds the usual name.
+// BareProtocols returns the names that protocols have on a same-host connection. Conn.Protocol still holds the usual
+// name.
 func BareProtocols(protocols ...string) []string {
 	all := make([]string, len(protocols))
 	for i, p := range protocols {
@@ -71,8 +73,8 @@ func (i *Identity) DialSameHost(ctx context.Context, node id.Node, protocol stri
 	return nc, nil
 }
 
-// handshakeSameHost performs the TLS handshake and waits for the peer's confirmation. Until the peer confirms, its TLS layer would consume
-// any bytes that were sent.
+// handshakeSameHost performs the TLS handshake and waits for the peer's confirmation. Until the peer confirms, its TLS
+// layer would consume any bytes that were sent.
 func (i *Identity) handshakeSameHost(ctx context.Context, nc net.Conn, node id.Node, protocol string) error {
 	if err := peercred.Check(nc, i.user); err != nil {
 		return err

@@ -72,10 +72,12 @@ func TestOnlyNodesOfTheClusterAreSameHostPeers(t *testing.T) {
 	c, other := newCluster(t), newCluster(t)
 	server := node(t)
 	near(t, c.identity(server, false, time.Hour))
-	if _, err := other.identity(id.Node{0xbb}, false, time.Hour).DialSameHost(t.Context(), server, echo); err == nil || errors.Is(err, errNotSameHost) {
+	if _, err := other.identity(id.Node{0xbb}, false, time.Hour).DialSameHost(t.Context(), server, echo); err == nil ||
+		errors.Is(err, errNotSameHost) {
 		t.Errorf("a node of another cluster gets in: %v", err)
 	}
-	if _, err := c.identity(id.Node{0xbb}, false, time.Hour).DialSameHost(t.Context(), node(t), echo); !errors.Is(err, errNotSameHost) {
+	if _, err := c.identity(id.Node{0xbb}, false, time.Hour).DialSameHost(t.Context(), node(t), echo); !errors.Is(err,
+		errNotSameHost) {
 		t.Errorf("a node that is not here: %v", err)
 	}
 }
@@ -84,7 +86,9 @@ func TestEachEndRefusesASameHostPeerOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	for _, checking := range []string{"listener", "dialer"} {
 		c, name := newCluster(t), node(t)
-		ends := map[string]*Identity{"listener": c.identity(name, false, time.Hour), "dialer": c.identity(id.Node{0xbb}, false, time.Hour)}
+		ends := map[string]*Identity{
+			"listener": c.identity(name, false, time.Hour), "dialer": c.identity(id.Node{0xbb}, false, time.Hour),
+		}
 		ends[checking].user++ // This end sees a peer of another user. The other end sees its own user.
 		near(t, ends["listener"])
 		if nc, err := ends["dialer"].DialSameHost(t.Context(), name, echo); err == nil {

@@ -15,24 +15,25 @@ import (
 	"github.com/mobula-dev/mobula/agent/authority"
 )
 
-// ProtocolSecret is the protocol on which a machine without a certificate and a head prove to each other that they have the same secret.
-// See docs/adr/0020-shared-secret.md.
+// ProtocolSecret is the protocol on which a machine without a certificate and a head prove to each other that they have
+// the same secret. See docs/adr/0020-shared-secret.md.
 //
 // The client opens TLS 1.3 without verifying the head, whose authority it does not know yet. Then:
 //
-//  1. The head sends one byte, which says whether it requires a secret. If it does not, and the client has none, they skip to step 4.
+//  1. The head sends one byte, which says whether it requires a secret. If it does not, and the client has none, they
+//     skip to step 4.
 //  2. The client sends its proof.
 //  3. If that proof is right, the head sends verdictAccepted and its own proof. Otherwise it sends verdictRefused.
 //  4. The connection carries gRPC.
 //
-// A proof is an HMAC-SHA256 under the secret, of the sender's role and of keying material that is exported from the connection (RFC 8446,
-// section 7.5). The keying material makes a proof useless on any other connection, so a relay that terminates TLS cannot pass one on. The
-// role keeps a false head from sending the client's proof back. The client goes first, so that nobody can get a proof, against which to test
-// guesses, just by connecting to a head.
+// A proof is an HMAC-SHA256 under the secret, of the sender's role and of keying material that is exported from the
+// connection (RFC 8446, section 7.5). The keying material makes a proof useless on any other connection, so a relay
+// that terminates TLS cannot pass one on. The role keeps a false head from sending the client's proof back. The client
+// goes first, so that nobody can get a proof, against which to test guesses, just by connecting to a head.
 const ProtocolSecret = "mobula-secret/1"
 
-// ProtocolServerSecret has the steps 1 to 3 of ProtocolSecret, with the secret that only servers have. Package cluster defines what follows.
-// See docs/adr/0027-initial-servers.md.
+// ProtocolServerSecret has the steps 1 to 3 of ProtocolSecret, with the secret that only servers have. Package cluster
+// defines what follows. See docs/adr/0027-initial-servers.md.
 const ProtocolServerSecret = "mobula-server-secret/1"
 
 // The bytes that the head sends in steps 1 and 3.
@@ -96,8 +97,8 @@ func readByte(r io.Reader) (byte, error) {
 	return b[0], err
 }
 
-// AcceptSecret performs the head's part of ProtocolSecret. An empty secret admits every client. If it succeeds, HasSecret is true for the
-// calls on the connection. It returns ErrWrongSecret for a wrong proof.
+// AcceptSecret performs the head's part of ProtocolSecret. An empty secret admits every client. If it succeeds,
+// HasSecret is true for the calls on the connection. It returns ErrWrongSecret for a wrong proof.
 func (c *Conn) AcceptSecret(secret string) error {
 	tc, ok := c.Conn.(*tls.Conn)
 	if !ok {
@@ -134,8 +135,8 @@ func verifyClient(tc *tls.Conn, secret string) error {
 	return sendProof(tc, roleHead, secret, verdictAccepted)
 }
 
-// DialWithSecret connects to a head that has the same secret. An empty secret accepts only a head that has none either. If the error is a
-// *DialError, the head could not be reached.
+// DialWithSecret connects to a head that has the same secret. An empty secret accepts only a head that has none either.
+// If the error is a *DialError, the head could not be reached.
 func DialWithSecret(ctx context.Context, address, secret string) (net.Conn, error) {
 	return dialWithSecret(ctx, address, ProtocolSecret, secret)
 }
@@ -159,8 +160,8 @@ func dialWithSecret(ctx context.Context, address, protocol, secret string) (net.
 	})
 }
 
-// PingHead returns nil if a head that accepts a shared secret is serving at an address. It needs no secret, and does not authenticate the
-// head.
+// PingHead returns nil if a head that accepts a shared secret is serving at an address. It needs no secret, and does
+// not authenticate the head.
 func PingHead(ctx context.Context, address string) error {
 	nc, err := dialHead(ctx, address, ProtocolSecret, func(*tls.Conn, byte) error { return nil })
 	if err == nil {
@@ -170,7 +171,9 @@ func PingHead(ctx context.Context, address string) error {
 }
 
 // dialHead connects to a head, reads its greeting, and calls authenticate for the remaining steps.
-func dialHead(ctx context.Context, address, protocol string, authenticate func(tc *tls.Conn, greeting byte) error) (net.Conn, error) {
+func dialHead(
+	ctx context.Context, address, protocol string, authenticate func(tc *tls.Conn, greeting byte) error,
+) (net.Conn, error) {
 	nc, err := connect(ctx, address, bootstrapTimeout, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, ServerName: authority.Control,
 		InsecureSkipVerify: true, //nolint:gosec // The head's proof authenticates this connection.

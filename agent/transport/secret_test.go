@@ -21,7 +21,8 @@ func serveSecret(t *testing.T, handle func(*Conn)) (address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := Serve(l, newCluster(t).identity(id.Node{1}, true, time.Hour), []string{ProtocolSecret}, handle, slog.New(slog.DiscardHandler))
+	p := Serve(l, newCluster(t).identity(id.Node{1}, true, time.Hour), []string{ProtocolSecret}, handle,
+		slog.New(slog.DiscardHandler))
 	t.Cleanup(func() {
 		if err := p.Close(); err != nil {
 			t.Error(err)
@@ -50,7 +51,8 @@ func TestClientAndHeadMustHaveTheSameSecret(t *testing.T) {
 		want         error
 	}{
 		{testSecret, testSecret, nil}, {"", "", nil},
-		{testSecret, testSecret + "!", ErrWrongSecret}, {testSecret, "", ErrSecretRequired}, {"", testSecret, ErrHeadIsOpen},
+		{testSecret, testSecret + "!", ErrWrongSecret}, {testSecret, "", ErrSecretRequired},
+		{"", testSecret, ErrHeadIsOpen},
 	} {
 		address := serveHead(t, c.head)
 		if err := PingHead(t.Context(), address); err != nil {
@@ -74,7 +76,8 @@ func TestProofDoesNotPassThroughAProxyThatTerminatesTLS(t *testing.T) {
 	t.Parallel()
 	head := serveHead(t, testSecret)
 	proxy := serveSecret(t, func(in *Conn) {
-		out, err := connect(t.Context(), head, time.Minute, &tls.Config{NextProtos: []string{ProtocolSecret}, InsecureSkipVerify: true})
+		out, err := connect(t.Context(), head, time.Minute,
+			&tls.Config{NextProtos: []string{ProtocolSecret}, InsecureSkipVerify: true})
 		if err != nil {
 			t.Error(err)
 			return

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// silence is how long to wait for an unreachable machine to acknowledge data, or keep-alive probes on an idle connection. It suits a
-	// connection that can be replaced without a loss.
+	// silence is how long to wait for an unreachable machine to acknowledge data, or keep-alive probes on an idle
+	// connection. It suits a connection that can be replaced without a loss.
 	silence = 5 * time.Second
-	// probesPerOutage is how many probes or retransmissions are sent during the longest outage that a connection outlasts. Linux closes a
-	// connection after 15 unanswered probes, whatever its user timeout is.
+	// probesPerOutage is how many probes or retransmissions are sent during the longest outage that a connection
+	// outlasts. Linux closes a connection after 15 unanswered probes, whatever its user timeout is.
 	probesPerOutage = 8
 )
 
@@ -38,16 +38,20 @@ func Outlast(nc net.Conn, lease time.Duration) error {
 	}
 	interval := max(time.Second, lease/probesPerOutage)
 	if !limitRetransmissionDelay(tcp, interval) {
-		// The delay doubles each time. After an outage of two thirds of the lease, the next retransmission may take as long again.
+		// The delay doubles each time. After an outage of two thirds of the lease, the next retransmission may take as
+		// long again.
 		lease += lease / 2
 	}
 	return setSilence(tcp, lease, interval)
 }
 
-// setSilence closes a connection whose peer has acknowledged nothing for limit. An idle connection sends a probe at each interval.
+// setSilence closes a connection whose peer has acknowledged nothing for limit. An idle connection sends a probe at
+// each interval.
 func setSilence(tcp *net.TCPConn, limit, interval time.Duration) error {
 	const idle = 2 * time.Second
-	if err := tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: idle, Interval: interval, Count: int((limit - idle) / interval)}); err != nil {
+	if err := tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+		Enable: true, Idle: idle, Interval: interval, Count: int((limit - idle) / interval),
+	}); err != nil {
 		return fmt.Errorf("enable keep-alive probes: %w", err)
 	}
 	return setUserTimeout(tcp, limit)

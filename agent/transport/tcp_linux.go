@@ -33,6 +33,8 @@ func setMilliseconds(tcp *net.TCPConn, option int, d time.Duration) error {
 		return err
 	}
 	var set error
-	err = raw.Control(func(fd uintptr) { set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, int(d.Milliseconds())) })
+	err = raw.Control(func(fd uintptr) {
+		set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, int(d.Milliseconds()))
+	})
 	return errors.Join(err, set)
 }

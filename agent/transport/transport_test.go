@@ -126,12 +126,36 @@ func TestConnectionsThatDoNotProveWhoTheyAreAreRefused(t *testing.T) {
 		dial func() (net.Conn, error)
 		want string
 	}{
-		{"another node", func() (net.Conn, error) { return i.Dial(t.Context(), id.Node{0xcc}, address, echo) }, "is not the expected node"},
-		{"a protocol that it does not speak", func() (net.Conn, error) { return i.Dial(t.Context(), server, address, "other") }, "is not a server"},
-		{"a member in the place of the head", func() (net.Conn, error) { return i.DialControl(t.Context(), pretender) }, "is not the expected node"},
-		{"the same, for who joins", func() (net.Conn, error) { return DialBootstrap(t.Context(), pretender, known) }, "is not the expected node"},
-		{"an expired certificate there", func() (net.Conn, error) { return i.Dial(t.Context(), server, expired, echo) }, "has expired, or the clocks"},
-		{"the same, for who joins", func() (net.Conn, error) { return DialBootstrap(t.Context(), expired, known) }, "has expired, or the clocks"},
+		{
+			"another node", func() (net.Conn, error) {
+				return i.Dial(t.Context(), id.Node{0xcc}, address, echo)
+			}, "is not the expected node",
+		},
+		{
+			"a protocol that it does not speak", func() (net.Conn, error) {
+				return i.Dial(t.Context(), server, address, "other")
+			}, "is not a server",
+		},
+		{
+			"a member in the place of the head", func() (net.Conn, error) {
+				return i.DialControl(t.Context(), pretender)
+			}, "is not the expected node",
+		},
+		{
+			"the same, for who joins", func() (net.Conn, error) {
+				return DialBootstrap(t.Context(), pretender, known)
+			}, "is not the expected node",
+		},
+		{
+			"an expired certificate there", func() (net.Conn, error) {
+				return i.Dial(t.Context(), server, expired, echo)
+			}, "has expired, or the clocks",
+		},
+		{
+			"the same, for who joins", func() (net.Conn, error) {
+				return DialBootstrap(t.Context(), expired, known)
+			}, "has expired, or the clocks",
+		},
 		{"an expired certificate here", func() (net.Conn, error) {
 			return c.identity(id.Node{0xbb}, false, -time.Minute).Dial(t.Context(), server, address, echo)
 		}, "the certificate of this node expired at"},
@@ -193,14 +217,28 @@ func TestAnonymousPeersMayOnlyJoin(t *testing.T) {
 func TestPlacesToListen(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]ListenAddress{
-		"10.0.0.1": {Host: "10.0.0.1"}, "10.0.0.1:7000": {Host: "10.0.0.1", First: 7000, Last: 7000}, "0.0.0.0:7000-7010": {Host: "0.0.0.0", First: 7000, Last: 7010},
-		":6380": {Host: "", First: 6380, Last: 6380}, "::1": {Host: "::1"}, "[::1]": {Host: "::1"}, "[::1]:7000": {Host: "::1", First: 7000, Last: 7000}, "node.example": {Host: "node.example"},
+		"10.0.0.1": {Host: "10.0.0.1"},
+
+		"10.0.0.1:7000": {Host: "10.0.0.1", First: 7000, Last: 7000},
+
+		"0.0.0.0:7000-7010": {Host: "0.0.0.0", First: 7000, Last: 7010},
+		":6380":             {Host: "", First: 6380, Last: 6380},
+
+		"::1": {Host: "::1"},
+
+		"[::1]": {Host: "::1"},
+
+		"[::1]:7000": {Host: "::1", First: 7000, Last: 7000},
+
+		"node.example": {Host: "node.example"},
 	} {
 		if got, err := ParseListenAddress(text); err != nil || got != want {
 			t.Errorf("%q: %+v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", ":", "host:", "host:0", "host:65536", "host:x", "host:9-8", "host:1-", "host:1-2-3", "a:b:c", "[::1"} {
+	for _, text := range []string{
+		"", ":", "host:", "host:0", "host:65536", "host:x", "host:9-8", "host:1-", "host:1-2-3", "a:b:c", "[::1",
+	} {
 		if got, err := ParseListenAddress(text); err == nil {
 			t.Errorf("%q: %+v", text, got)
 		}
@@ -219,8 +257,11 @@ func TestAddressesThatOthersAreTold(t *testing.T) {
 	for _, c := range []struct {
 		listening, wanted, via, want string
 	}{
-		{"10.0.0.1:7000", "", "", "10.0.0.1:7000"}, {"0.0.0.0:7000", "", "10.0.0.5:99", "10.0.0.5:7000"}, {"10.0.0.1:7000", "nat.example", "", "nat.example:7000"},
-		{"10.0.0.1:7000", "192.0.2.1:80", "10.0.0.5:99", "192.0.2.1:80"}, {"[::1]:7000", "", "", "[::1]:7000"}, {"10.0.0.1:7000", "[2001:db8::1]:80", "", "[2001:db8::1]:80"},
+		{"10.0.0.1:7000", "", "", "10.0.0.1:7000"}, {"0.0.0.0:7000", "", "10.0.0.5:99", "10.0.0.5:7000"},
+		{"10.0.0.1:7000", "nat.example", "", "nat.example:7000"},
+		{"10.0.0.1:7000", "192.0.2.1:80", "10.0.0.5:99", "192.0.2.1:80"}, {"[::1]:7000", "", "", "[::1]:7000"}, {
+			"10.0.0.1:7000", "[2001:db8::1]:80", "", "[2001:db8::1]:80",
+		},
 	} {
 		var via net.Addr
 		if c.via != "" {

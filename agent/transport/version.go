@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/agent/authority"
 )
 
-// A node keeps its certificate while the servers restart, and a server issues its own. So a node can return to a cluster without joining
-// it, and both ends of every connection compare the protocol versions in their certificates.
+// A node keeps its certificate while the servers restart, and a server issues its own. So a node can return to a
+// cluster without joining it, and both ends of every connection compare the protocol versions in their certificates.
 
 // VersionError says that a peer has another version of the protocol between nodes.
 type VersionError struct {

@@ -1,18 +1,19 @@
 """Builds the mobula binary, and the client's inner loops in C, into the package.
 
-A wheel carries the binary of one platform. The extension keeps to the limited API, so it runs on the Python that builds it and on all
-later ones, and the tag is, for example, ``cp311-abi3-<platform>``. Without a C compiler or Python's headers, when
-building for another platform, and with MOBULA_PURE_PYTHON=1, there is no extension; the build says so, the package uses the same
-loops in Python, and the tag is ``py3-none-<platform>``.
+A wheel carries the binary of one platform. The extension keeps to the limited API, so it runs on the Python that builds
+it and on all later ones, and the tag is, for example, ``cp311-abi3-<platform>``. Without a C compiler or Python's
+headers, when building for another platform, and with MOBULA_PURE_PYTHON=1, there is no extension; the build says so,
+the package uses the same loops in Python, and the tag is ``py3-none-<platform>``.
 
-The binary is static (no cgo), and the extension asks for nothing newer of its C library than the tag does. Where it does not load,
-as beside musl when it was built beside glibc, the loops in Python serve as well.
+The binary is static (no cgo), and the extension asks for nothing newer of its C library than the tag does. Where it
+does not load, as beside musl when it was built beside glibc, the loops in Python serve as well.
 
-Where the Go sources are: two directories up in a checkout, ``_go`` in a source distribution, which carries exactly the files
-that the binary is built from. Both need ``go`` on PATH. Instead, MOBULA_BUILD_BINARY names a finished binary.
+Where the Go sources are: two directories up in a checkout, ``_go`` in a source distribution, which carries exactly the
+files that the binary is built from. Both need ``go`` on PATH. Instead, MOBULA_BUILD_BINARY names a finished binary.
 
 To build for another platform, set GOOS and GOARCH: the tag follows. MOBULA_BUILD_PLATFORM overrides the tag.
-MOBULA_BUILD_CC is the command of a C compiler for the wheel's platform. If it is set, the build fails instead of leaving the extension out.
+MOBULA_BUILD_CC is the command of a C compiler for the wheel's platform. If it is set, the build fails instead of
+leaving the extension out.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-# Wheel platform tags. The binary has no C library, so Linux tags name the oldest that pip accepts and musl's as well; Go 1.26 runs
-# on macOS 12 and newer.
+# Wheel platform tags. The binary has no C library, so Linux tags name the oldest that pip accepts and musl's as well;
+# Go 1.26 runs on macOS 12 and newer.
 _TAGS = {
     ("linux", "amd64"): "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64",
     ("linux", "arm64"): "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64",
@@ -51,7 +52,9 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Runs before a build; version is "standard" or "editable"."""
         if self.target_name == "sdist":
-            build_data["force_include"].update({str(file): f"_go/{file.relative_to(root)}" for root, file in self._go_sources()})
+            build_data["force_include"].update(
+                {str(file): f"_go/{file.relative_to(root)}" for root, file in self._go_sources()}
+            )
             return
         binary = Path(self.root, "src", "mobula", "_bin", "mobula")
         binary.parent.mkdir(exist_ok=True)
@@ -69,7 +72,8 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
             raise RuntimeError(f"MOBULA_BUILD_CC is set, but the extension cannot be built: {why}")
         if why:
             self.app.display_warning(f"mobula is built without its extension in C, which makes calls quicker: {why}")
-        # The headers of Python 3.12 do not count references to None, so an extension that is built with them crashes Python 3.11.
+        # The headers of Python 3.12 do not count references to None, so an extension that is built with them crashes
+        # Python 3.11.
         python = "py3-none" if why else f"cp3{sys.version_info.minor}-abi3"
         build_data["tag"] = f"{python}-{self._platform()}"
 
@@ -92,11 +96,23 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         compiler = shlex.split(cross_compiler or os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
         if shutil.which(compiler[0]) is None:
             return f"the C compiler {compiler[0]} is not on PATH"
-        flags = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", *shlex.split(os.environ.get("CFLAGS", "")), f"-I{sysconfig.get_path('include')}"]
+        flags = [
+            "-std=c11",
+            "-O2",
+            "-fPIC",
+            "-fvisibility=hidden",
+            *shlex.split(os.environ.get("CFLAGS", "")),
+            f"-I{sysconfig.get_path('include')}",
+        ]
         sources = map(str, sorted(package.joinpath("_c").glob("*.c")))
         # A new file, then a rename: another build may do the same.
         fresh = extension.with_name(f".fast.{os.getpid()}.new")
-        done = subprocess.run([*compiler, *flags, "-shared", "-o", str(fresh), *sources], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        done = subprocess.run(
+            [*compiler, *flags, "-shared", "-o", str(fresh), *sources],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
         if done.returncode:
             fresh.unlink(missing_ok=True)
             return f"the compiler refused it:\n{done.stdout}"
@@ -119,7 +135,9 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         root = self._go_root()
         files = {root / "go.mod", root / "go.sum", root / "LICENSE", root / "tools/version.sh"}
         for system, machine in _TAGS:
-            listed = self._go("list", "-deps", "-json=Dir,Module,GoFiles,EmbedFiles", "./cmd/mobula", GOOS=system, GOARCH=machine)
+            listed = self._go(
+                "list", "-deps", "-json=Dir,Module,GoFiles,EmbedFiles", "./cmd/mobula", GOOS=system, GOARCH=machine
+            )
             for package in _documents(listed):
                 if package.get("Module", {}).get("Main"):
                     names = [*package.get("GoFiles", ()), *package.get("EmbedFiles", ())]
@@ -131,7 +149,10 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         for root in (Path(self.root, "_go"), Path(self.root).parent.parent):
             if (root / "cmd" / "mobula" / "main.go").is_file():
                 return root
-        raise RuntimeError("the Go sources of mobula are not here: build from a checkout of the repository or from its source distribution")
+        raise RuntimeError(
+            "the Go sources of mobula are not here: build from a checkout of the repository or from its source "
+            "distribution"
+        )
 
     def _go(self, *args: str, **environment: str) -> str:
         """Runs go with args at the Go sources and returns its output."""

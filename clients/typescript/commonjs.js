@@ -1,7 +1,8 @@
 // Adds the entry point for `require` to the compiled package.
 //
-// Node.js can require the ES modules, and must do so, because a worker may have only one copy of the package. Jest has a loader of its own that cannot, so
-// its tests get a CommonJS copy. The workers of such a test run on Node.js's loader again.
+// Node.js can require the ES modules, and must do so, because a worker may have only one copy of the package. Jest has
+// a loader of its own that cannot, so its tests get a CommonJS copy. The workers of such a test run on Node.js's loader
+// again.
 import { writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 

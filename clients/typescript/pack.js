@@ -36,19 +36,25 @@ function pack(description, fill) {
   writeFileSync(join(folder, "package.json"), `${JSON.stringify(description, null, 2)}\n`);
   copyFileSync(join(root, "LICENSE"), join(folder, "LICENSE"));
   fill(folder);
-  execFileSync("npm", ["pack", folder, "--pack-destination", out, "--loglevel=error"], { stdio: ["ignore", "ignore", "inherit"] });
+  execFileSync("npm", ["pack", folder, "--pack-destination", out, "--loglevel=error"], {
+    stdio: ["ignore", "ignore", "inherit"],
+  });
   rmSync(folder, { recursive: true });
   console.log(join(out, `${description.name}-${version}.tgz`));
 }
 
 for (const [os, cpu, program] of programs) {
   const description = `The mobula program for ${os}-${cpu}.`;
-  pack({ name: `${own.name}-${os}-${cpu}`, version, description, license, os: [os], cpu: [cpu], preferUnplugged: true }, (folder) => {
-    copyFileSync(program, join(folder, "mobula"));
-    if (given.length > 0) copyFileSync(join(root, "LICENSE-THIRD-PARTY"), join(folder, "LICENSE-THIRD-PARTY"));
-  });
+  pack(
+    { name: `${own.name}-${os}-${cpu}`, version, description, license, os: [os], cpu: [cpu], preferUnplugged: true },
+    (folder) => {
+      copyFileSync(program, join(folder, "mobula"));
+      if (given.length > 0) copyFileSync(join(root, "LICENSE-THIRD-PARTY"), join(folder, "LICENSE-THIRD-PARTY"));
+    },
+  );
 }
-// The client names no platform package as a dependency. npm would look for it in the registry, where Mobula does not own its name.
+// The client names no platform package as a dependency. npm would look for it in the registry, where Mobula does not
+// own its name.
 pack(own, (folder) => {
   copyFileSync(join(here, "README.md"), join(folder, "README.md"));
   cpSync(join(here, "dist"), join(folder, "dist"), { recursive: true });

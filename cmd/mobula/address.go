@@ -21,7 +21,8 @@ const addressVariable = "MOBULA_ADDRESS"
 // callTimeout bounds a request to a node.
 const callTimeout = 30 * time.Second
 
-// defaultDir returns the directory of a node that is started without --dir. It is the same for all commands of one user on one machine.
+// defaultDir returns the directory of a node that is started without --dir. It is the same for all commands of one user
+// on one machine.
 func defaultDir() (string, error) {
 	dir, err := registry.DefaultDir()
 	if err != nil {
@@ -30,18 +31,20 @@ func defaultDir() (string, error) {
 	return dir, nil
 }
 
-// sharedHomeNote returns a paragraph for a node in its host's default directory, if the default directory of earlier versions has data too.
+// sharedHomeNote returns a paragraph for a node in its host's default directory, if the default directory of earlier
+// versions has data too.
 func sharedHomeNote(dir string) string {
 	old := filepath.Dir(dir)
 	if own, err := defaultDir(); err != nil || own != dir || !registry.HasNode(old) {
 		return ""
 	}
-	return fmt.Sprintf("This node uses %s. The data in %s was last used on %s.\n\n", dir, old, cmp.Or(registry.HostOf(old), "an unknown host"))
+	return fmt.Sprintf("This node uses %s. The data in %s was last used on %s.\n\n", dir, old,
+		cmp.Or(registry.HostOf(old), "an unknown host"))
 }
 
-// defaultDataDir returns where the node in the default directory stores large files, because a runtime directory is often small and in
-// memory. Each machine has its own, because machines may share a home directory. It is empty if no separate directory is needed or
-// available.
+// defaultDataDir returns where the node in the default directory stores large files, because a runtime directory is
+// often small and in memory. Each machine has its own, because machines may share a home directory. It is empty if no
+// separate directory is needed or available.
 func defaultDataDir() string {
 	if os.Getenv("XDG_RUNTIME_DIR") == "" {
 		return ""
@@ -61,11 +64,17 @@ node that a running program has started for itself. Programs find their node in 
 func newAddress() *cobra.Command {
 	var longRunning bool
 	command := &cobra.Command{
-		Use: "address [HOST:PORT]", Short: "Print the directory of this machine's node in a cluster", Long: addressHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "address [HOST:PORT]",
+		Short: "Print the directory of this machine's node in a cluster",
+		Long:  addressHelp,
+		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			address := cmp.Or(append(args, registry.Auto)...)
 			if address != registry.Auto && !registry.NeedsLookup(address) {
-				return &usageError{err: fmt.Errorf("%q is neither HOST:PORT nor %q", address, registry.Auto), command: cmd.CommandPath()}
+				return &usageError{
+					err:     fmt.Errorf("%q is neither HOST:PORT nor %q", address, registry.Auto),
+					command: cmd.CommandPath(),
+				}
 			}
 			node, err := findLocalNode(cmd.Context(), address, longRunning)
 			if err != nil {
@@ -75,7 +84,8 @@ func newAddress() *cobra.Command {
 			return err
 		},
 	}
-	command.Flags().BoolVar(&longRunning, "long-running", false, "ignore the nodes that programs have started for themselves")
+	command.Flags().BoolVar(&longRunning, "long-running", false,
+		"ignore the nodes that programs have started for themselves")
 	return command
 }
 
@@ -101,7 +111,8 @@ func (t *target) flags(cmd *cobra.Command) {
 		implicit = "the node in the default directory"
 	}
 	cmd.Flags().StringVar(&t.address, "address", "",
-		"node to connect to: its directory, its cluster's host:port, or auto (default: $"+addressVariable+", or else "+implicit+")")
+		"node to connect to: its directory, its cluster's host:port, or auto (default: $"+addressVariable+
+			", or else "+implicit+")")
 }
 
 // resolve returns the address of the node as a path.
@@ -118,13 +129,15 @@ func (t *target) resolve(ctx context.Context) (string, error) {
 	}
 	node, err := findLocalNode(ctx, address, t.exact)
 	if err == nil && node.Indirect && t.exact {
-		return "", fmt.Errorf("%s is another node's address: run this command on that node's machine, or name this machine's node with --address %s",
+		return "", fmt.Errorf("%s is another node's address: run this command on that node's machine, "+
+			"or name this machine's node with --address %s",
 			address, quote(node.Dir))
 	}
 	return "unix:" + node.Dir, err
 }
 
-// implicit returns the address of the node that is meant without an address: the default node if it runs, or else a node of "ray start".
+// implicit returns the address of the node that is meant without an address: the default node if it runs, or else a
+// node of "ray start".
 func (t *target) implicit(ctx context.Context) (string, error) {
 	if !t.exact {
 		if node, found, err := registry.FindImplicit(ctx); found || err != nil {
@@ -144,10 +157,12 @@ func (t *target) dial(ctx context.Context) (*agent.Client, error) {
 	c, err := agent.Dial(ctx, address)
 	if _, missing := errors.AsType[*agent.NotRunningError](err); missing {
 		if pid, held, _ := agent.Holder(agent.DirOf(address)); held { // Without an answer, the usual advice applies.
-			return nil, fmt.Errorf("%w\nProcess %d has that directory. It may be waiting to join its cluster: see its log, or stop it with %q",
+			return nil, fmt.Errorf("%w\nProcess %d has that directory. It may be waiting to join its cluster: see "+
+				"its log, or stop it with %q",
 				err, pid, "mobula down")
 		}
-		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s. The address \"auto\" finds your node in any directory",
+		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s. "+
+			"The address \"auto\" finds your node in any directory",
 			err, "mobula up", addressVariable)
 	}
 	return c, err

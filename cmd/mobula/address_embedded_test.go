@@ -9,7 +9,9 @@ import (
 
 func TestAutoFindsTheNodeOfAProgram(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	state := newDir(t)
-	env := []string{"XDG_STATE_HOME=" + state, "XDG_RUNTIME_DIR=" + state, "TMPDIR=" + state, addressVariable + "=", "RAY_ADDRESS="}
+	env := []string{
+		"XDG_STATE_HOME=" + state, "XDG_RUNTIME_DIR=" + state, "TMPDIR=" + state, addressVariable + "=", "RAY_ADDRESS=",
+	}
 	for _, kv := range env {
 		name, value, _ := strings.Cut(kv, "=")
 		t.Setenv(name, value)

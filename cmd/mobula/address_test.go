@@ -13,7 +13,8 @@ func TestAddressOfTheHeadFindsTheMemberOnThisMachine(t *testing.T) {
 	join := found(t, headDir)
 	address := join[1]
 	env := []string{"XDG_STATE_HOME=" + state, "XDG_RUNTIME_DIR=" + state, "TMPDIR=" + state}
-	if r := runIn(t, env, "status", "--address", address); r.code != 1 || !strings.Contains(r.stderr, "mobula join "+address) {
+	if r := runIn(t, env, "status", "--address", address); r.code != 1 ||
+		!strings.Contains(r.stderr, "mobula join "+address) {
 		t.Errorf("status without a node: exit status %d, %q", r.code, r.stderr)
 	}
 	if r := runIn(t, env, append(join, "--detach", "--dir", memberDir, "--cpus", "1")...); r.code != 0 {
@@ -60,7 +61,8 @@ func TestAddressOfTheHeadFindsTheMemberOnThisMachine(t *testing.T) {
 	}
 	stop()
 
-	if r := runIn(t, env, "down", "--address", address); r.code != 1 || !strings.Contains(r.stderr, "--address "+memberDir) {
+	if r := runIn(t, env, "down", "--address", address); r.code != 1 ||
+		!strings.Contains(r.stderr, "--address "+memberDir) {
 		t.Errorf("down with the address of the head: exit status %d, %q", r.code, r.stderr)
 	}
 	if out := must(t, "down", "--address", address); !strings.Contains(out, headDir) {

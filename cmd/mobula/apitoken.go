@@ -44,7 +44,8 @@ func (c *apiTokenCommand) ask(cmd *cobra.Command, call func(context.Context, htt
 	defer cancel()
 	access, dir, err := httpport.Find(ctx, c.address)
 	if errors.Is(err, httproute.ErrNotServed) {
-		return fmt.Errorf("no node with a dashboard runs in %s: run this command on the head, or give the dashboard's URL as --address", dir)
+		return fmt.Errorf("no node with a dashboard runs in %s: run this command on the head, "+
+			"or give the dashboard's URL as --address", dir)
 	}
 	if err != nil {
 		return err
@@ -68,7 +69,8 @@ func (c *apiTokenCommand) newCreate() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				cmd.PrintErrf("The token %s has the role %s until %s. It is shown only once.\n", created.ID, created.Role, created.Expires.Format(time.RFC3339))
+				cmd.PrintErrf("The token %s has the role %s until %s. It is shown only once.\n", created.ID,
+					created.Role, created.Expires.Format(time.RFC3339))
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), created.Secret)
 				return err
 			})
@@ -109,7 +111,9 @@ func (c *apiTokenCommand) newRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a token, and close the connections that use it", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.ask(cmd, func(ctx context.Context, tokens httpapi.TokenClient) error { return tokens.Revoke(ctx, args[0]) })
+			return c.ask(cmd, func(ctx context.Context, tokens httpapi.TokenClient) error {
+				return tokens.Revoke(ctx, args[0])
+			})
 		},
 	}
 }

@@ -41,13 +41,19 @@ type autoscaleOptions struct {
 func newAutoscale() *cobra.Command {
 	o := new(autoscaleOptions)
 	cmd := &cobra.Command{
-		Use: "autoscale --config FILE", Short: "Add nodes while work waits, and remove idle nodes", Long: autoscaleHelp, Args: cobra.NoArgs, RunE: o.run,
+		Use:   "autoscale --config FILE",
+		Short: "Add nodes while work waits, and remove idle nodes",
+		Long:  autoscaleHelp,
+		Args:  cobra.NoArgs,
+		RunE:  o.run,
 	}
 	o.target.flags(cmd)
 	cmd.Flags().StringVar(&o.config, "config", "", "YAML `file` with the provider and the node groups")
 	cmd.Flags().BoolVar(&o.check, "check", false, "only validate the file")
-	cmd.Flags().BoolVar(&o.remove, "remove-nodes", false, "drain and terminate all of the autoscaler's nodes, and then exit")
-	cmd.Flags().BoolVar(&o.adopt, "adopt-state", false, "use the state directory of a lost cluster; its instances are terminated without a drain")
+	cmd.Flags().BoolVar(&o.remove, "remove-nodes", false,
+		"drain and terminate all of the autoscaler's nodes, and then exit")
+	cmd.Flags().BoolVar(&o.adopt, "adopt-state", false,
+		"use the state directory of a lost cluster; its instances are terminated without a drain")
 	cmd.AddCommand(newAutoscaleRequest())
 	return cmd
 }
@@ -57,7 +63,9 @@ func (o *autoscaleOptions) run(cmd *cobra.Command, _ []string) error {
 		return &usageError{err: errors.New("name the configuration file with --config"), command: cmd.CommandPath()}
 	}
 	if o.check && o.remove {
-		return &usageError{err: errors.New("--check cannot be combined with --remove-nodes"), command: cmd.CommandPath()}
+		return &usageError{
+			err: errors.New("--check cannot be combined with --remove-nodes"), command: cmd.CommandPath(),
+		}
 	}
 	file, err := autoscaler.ReadFile(o.config)
 	if err != nil {
@@ -67,7 +75,9 @@ func (o *autoscaleOptions) run(cmd *cobra.Command, _ []string) error {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), o.config, "is valid")
 		return err
 	}
-	if err := o.target.ask(cmd, func(ctx context.Context, c *agent.Client) error { return autoscaler.CheckServer(ctx, c.Conn()) }); err != nil {
+	if err := o.target.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+		return autoscaler.CheckServer(ctx, c.Conn())
+	}); err != nil {
 		return err
 	}
 	dial := func(ctx context.Context) (autoscaler.Client, error) { return o.target.dial(ctx) }
@@ -79,7 +89,11 @@ func (o *autoscaleOptions) run(cmd *cobra.Command, _ []string) error {
 	defer cancel()
 	defer agent.OnSignal(func(os.Signal) { cancel() })()
 	err = autoscaler.Run(ctx, autoscaler.Config{
-		Dial: dial, Provider: provider, RemoveNodes: o.remove, AdoptState: o.adopt, Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+		Dial:        dial,
+		Provider:    provider,
+		RemoveNodes: o.remove,
+		AdoptState:  o.adopt,
+		Logger:      slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
 	})
 	if err == nil && o.remove && ctx.Err() != nil {
 		err = errors.New("the command was stopped, so some nodes may be left")
@@ -96,10 +110,13 @@ counts against the total resources of all nodes. It lasts until the next request
 
 func newAutoscaleRequest() *cobra.Command {
 	var t target
-	cmd := &cobra.Command{Use: "request", Short: "Set the minimum size of the cluster", Long: autoscaleRequestHelp, Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "request", Short: "Set the minimum size of the cluster", Long: autoscaleRequestHelp, Args: cobra.NoArgs,
+	}
 	t.flags(cmd)
 	cpus := cmd.Flags().Uint32("cpus", 0, "CPUs that the cluster must have; 0 without --bundles withdraws the request")
-	bundles := cmd.Flags().String("bundles", "", "`JSON` array of further resources, each of which must fit on one node; memory is in bytes")
+	bundles := cmd.Flags().String("bundles", "",
+		"`JSON` array of further resources, each of which must fit on one node; memory is in bytes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		request, err := autoscaler.ParseRequest(*cpus, *bundles)
 		switch {
@@ -121,9 +138,11 @@ func newAutoscaleRequest() *cobra.Command {
 	return cmd
 }
 
-// autoscalerStatus returns the report of the cluster's autoscaler. It returns nil if there is none, or if the node cannot tell.
+// autoscalerStatus returns the report of the cluster's autoscaler. It returns nil if there is none, or if the node
+// cannot tell.
 func autoscalerStatus(ctx context.Context, c *agent.Client) *mobulav1.AutoscalerStatus {
-	waiting, _ := c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{AutoscalerOnly: true}) // The command has something to show without it.
+	// The command has something to show without it.
+	waiting, _ := c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{AutoscalerOnly: true})
 	return waiting.GetAutoscaler()
 }
 
@@ -148,18 +167,23 @@ func autoscalerObject(s *mobulav1.AutoscalerStatus) object {
 	groups, demands, actions := []object{}, []object{}, []object{}
 	for _, g := range s.GetGroups() {
 		groups = append(groups, object{
-			{"name", g.GetName()}, {"min", g.GetMin()}, {"max", g.GetMax()}, {"running", g.GetRunning()}, {"idle", g.GetIdle()},
-			{"starting", g.GetStarting()}, {"leaving", g.GetLeaving()}, {"resources", g.GetResources()},
+			{"name", g.GetName()}, {"min", g.GetMin()}, {"max", g.GetMax()}, {"running", g.GetRunning()},
+			{"idle", g.GetIdle()}, {"starting", g.GetStarting()}, {"leaving", g.GetLeaving()},
+			{"resources", g.GetResources()},
 		})
 	}
 	for _, d := range s.GetDemands() {
-		demands = append(demands, object{{"demand", d.GetDemand()}, {"outlook", d.GetOutlook()}, {"blocked", d.GetBlocked()}, {"requested", d.GetRequested()}})
+		demands = append(demands, object{
+			{"demand", d.GetDemand()}, {"outlook", d.GetOutlook()}, {"blocked", d.GetBlocked()},
+			{"requested", d.GetRequested()},
+		})
 	}
 	for _, a := range s.GetActions() {
 		actions = append(actions, object{{"time", stamp(a.GetUnixNs())}, {"text", a.GetText()}})
 	}
 	return object{
 		{"provider", s.GetProvider()}, {"state", short(s.GetState())}, {"updated", stamp(s.GetUpdatedUnixNs())},
-		{"groups", groups}, {"demands", demands}, {"problems", append([]string{}, s.GetProblems()...)}, {"actions", actions},
+		{"groups", groups}, {"demands", demands}, {"problems", append([]string{}, s.GetProblems()...)},
+		{"actions", actions},
 	}
 }

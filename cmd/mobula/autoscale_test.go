@@ -29,7 +29,8 @@ func TestAutoscaleSaysWhatItCannotDo(t *testing.T) {
 	}
 	want(0, "is valid", "autoscale", "--check", "--config", "../../deploy/slurm/autoscaler.yaml")
 	want(2, "name the configuration file", "autoscale")
-	want(2, "cannot be combined", "autoscale", "--check", "--remove-nodes", "--config", "../../deploy/slurm/autoscaler.yaml")
+	want(2, "cannot be combined", "autoscale", "--check", "--remove-nodes", "--config",
+		"../../deploy/slurm/autoscaler.yaml")
 	want(2, "give --cpus or --bundles", "autoscale", "request")
 	want(2, "want a JSON array", "autoscale", "request", "--bundles", "GPU=1")
 	want(1, "this is not a pod", "ray", "kuberay-autoscaler", "--cluster-name=a", "--cluster-namespace=b")
@@ -55,17 +56,22 @@ func TestKubeRayAutoscalerNeedsOnlyTheToken(t *testing.T) {
 			}
 		}
 		_, _ = fmt.Fprintf(w, `{"spec": {"headGroupSpec": {"rayStartParams": {"port": %q}},
-			"workerGroupSpecs": [{"groupName": "g", "maxReplicas": 9, "rayStartParams": {"num-cpus": "2"}}]}}`, headPort)
+			"workerGroupSpecs": [{"groupName": "g", "maxReplicas": 9, "rayStartParams": {"num-cpus": "2"}}]}}`,
+			headPort)
 	}))
 	t.Cleanup(api.Close)
-	for name, text := range map[string][]byte{"token": []byte("t"), "ca.crt": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})} {
+	for name, text := range map[string][]byte{
+		"token":  []byte("t"),
+		"ca.crt": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}),
+	} {
 		if err := os.WriteFile(filepath.Join(container.home, name), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	host, port, _ := net.SplitHostPort(api.Listener.Addr().String())
 	p := container.with("KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port).spawn(
-		"kuberay-autoscaler", "--cluster-name", "c", "--cluster-namespace", "n", "--service-account-dir", container.home)
+		"kuberay-autoscaler", "--cluster-name", "c", "--cluster-namespace", "n",
+		"--service-account-dir", container.home)
 	select {
 	case patch := <-patches:
 		if !strings.Contains(patch, `/replicas","value":2}`) {

@@ -32,7 +32,12 @@ reserves its detached placement groups again.
   mobula up --dir /var/lib/mobula --listen 10.0.0.1`
 
 func newBackup() *cobra.Command {
-	cmd := &cobra.Command{Use: "backup FILE", Short: "Back up the control plane's data to a file", Long: backupHelp, Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "backup FILE",
+		Short: "Back up the control plane's data to a file",
+		Long:  backupHelp,
+		Args:  cobra.ExactArgs(1),
+	}
 	return atServer(cmd, changeTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -47,8 +52,14 @@ func newBackup() *cobra.Command {
 }
 
 func newRestore() *cobra.Command {
-	cmd := &cobra.Command{Use: "restore FILE", Short: "Create a node directory from a backup", Long: restoreHelp, Args: cobra.ExactArgs(1)}
-	restart := cmd.Flags().Bool("restart-detached", false, "restart the detached actors, placement groups and submissions of the old cluster")
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Create a node directory from a backup",
+		Long:  restoreHelp,
+		Args:  cobra.ExactArgs(1),
+	}
+	restart := cmd.Flags().Bool("restart-detached", false,
+		"restart the detached actors, placement groups and submissions of the old cluster")
 	return inDirectory(cmd, func(dir string, args []string) error {
 		f, err := os.Open(args[0])
 		if err != nil {

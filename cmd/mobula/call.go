@@ -82,13 +82,16 @@ If neither --address nor MOBULA_ADDRESS names a node, the command starts one for
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&at, "address", os.Getenv(addressVariable), "node to connect to: its directory, its cluster's host:port, or auto")
+	cmd.Flags().StringVar(&at, "address", os.Getenv(addressVariable),
+		"node to connect to: its directory, its cluster's host:port, or auto")
 	cmd.Flags().StringVar(&text, "json", "{}", "arguments, as a JSON object keyed by parameter name")
-	cmd.Flags().StringVar(&program, "program", "", "program that serves a Go function (default: build it from the package)")
+	cmd.Flags().StringVar(&program, "program", "",
+		"program that serves a Go function (default: build it from the package)")
 	return cmd
 }
 
-// sourceAndFunction parses the source and the function from two arguments, or from one argument in which a dot separates them.
+// sourceAndFunction parses the source and the function from two arguments, or from one argument in which a dot
+// separates them.
 func sourceAndFunction(args []string) (source, name string, err error) {
 	if len(args) == 2 {
 		return args[0], args[1], nil
@@ -105,11 +108,15 @@ func sourceAndFunction(args []string) (source, name string, err error) {
 type caller func(ctx context.Context, args []any) mobula.Ref[any]
 
 // functionOf returns a caller for f, and a function that removes any program that was built for it.
-func functionOf(ctx context.Context, s *schemav1.Schema, f *schemav1.Function, source, program string) (caller, func(), error) {
+func functionOf(
+	ctx context.Context, s *schemav1.Schema, f *schemav1.Function, source, program string,
+) (caller, func(), error) {
 	switch s.GetLanguage() {
 	case schemav1.Language_LANGUAGE_PYTHON:
 		python := mobula.PythonFunction[any](s.GetModule(), f.GetId())
-		return func(ctx context.Context, args []any) mobula.Ref[any] { return python.Remote(ctx, args...) }, func() {}, nil
+		return func(ctx context.Context, args []any) mobula.Ref[any] {
+			return python.Remote(ctx, args...)
+		}, func() {}, nil
 	case schemav1.Language_LANGUAGE_GO:
 		path, remove, err := programOf(ctx, source, program)
 		if err != nil {
@@ -119,11 +126,14 @@ func functionOf(ctx context.Context, s *schemav1.Schema, f *schemav1.Function, s
 		return func(ctx context.Context, args []any) mobula.Ref[any] { return served.Remote(ctx, args...) }, remove, nil
 	default:
 		node := mobula.TypeScriptFunction[any](s.GetModule(), f.GetId())
-		return func(ctx context.Context, args []any) mobula.Ref[any] { return node.Remote(ctx, args...) }, func() {}, nil
+		return func(ctx context.Context, args []any) mobula.Ref[any] {
+			return node.Remote(ctx, args...)
+		}, func() {}, nil
 	}
 }
 
-// programOf returns the program that serves a Go package: the given program, or else one that it builds from the package.
+// programOf returns the program that serves a Go package: the given program, or else one that it builds from the
+// package.
 func programOf(ctx context.Context, source, program string) (path string, remove func(), err error) {
 	if program != "" {
 		return program, func() {}, nil

@@ -29,7 +29,9 @@ func TestFunctionsAreDescribedAndCalled(t *testing.T) {
 	// What the commands build is built before their time runs.
 	dir := t.TempDir()
 	schema, program := filepath.Join(dir, "schema.json"), filepath.Join(dir, "hello")
-	for _, args := range [][]string{{"build", "-ldflags=-w", "-o", program, hello}, {"list", "-export", "../../codegen/cmd/mobula-gen"}} {
+	for _, args := range [][]string{
+		{"build", "-ldflags=-w", "-o", program, hello}, {"list", "-export", "../../codegen/cmd/mobula-gen"},
+	} {
 		if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -53,10 +55,16 @@ func TestFunctionsAreDescribedAndCalled(t *testing.T) {
 		{[]string{"call", hello}, exitUsage, "", "names no function"},
 		{[]string{"describe"}, exitUsage, "", "name either a source, or a job"},
 		{[]string{"call", schema, "Squre"}, exitUsage, "", "there is no function Squre: did you mean Square?"},
-		{[]string{"call", schema, "Add", "--json", `{"a": 3}`}, exitUsage, "", "the argument b is missing: Add takes a, b"},
+		{
+			[]string{"call", schema, "Add", "--json", `{"a": 3}`}, exitUsage, "",
+			"the argument b is missing: Add takes a, b",
+		},
 		{[]string{"call", schema, "Add", "--json", `{"a": 3, "b": 4.5}`}, exitUsage, "", "b is 4.5, and int is wanted"},
 		{[]string{"call", schema, "Add", "--json", `{"a": 3`}, exitUsage, "", "the arguments are not valid JSON"},
-		{[]string{"describe", "../../internal/id"}, exitFailed, "", "nothing in ../../internal/id can be called remotely"},
+		{
+			[]string{"describe", "../../internal/id"}, exitFailed, "",
+			"nothing in ../../internal/id can be called remotely",
+		},
 		{[]string{"describe", "missing.json"}, exitFailed, "", "read the schema: open missing.json"},
 	} {
 		r := runWithin(t, limit, env, c.args...)

@@ -36,7 +36,8 @@ func two(t *testing.T) (a, b string, end func()) {
 	_, end = startDriver(t, a, func() { // or the member's CPU is promised to that task too
 		wait.Until(t, "a task runs at each node", func() bool {
 			running := tasksAt(t, a, "--state", "running", "--function", "hold")
-			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
+			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" &&
+				running[0].Node != running[1].Node
 		})
 	})
 	wait.Until(t, "all tasks are there", func() bool { return len(tasksAt(t, a, "--function", "after")) == 2 })
@@ -53,9 +54,12 @@ func TestAnyNodeListsWhatAllHave(t *testing.T) {
 	if !slices.Contains(at, head) || !slices.Contains(at, other) || running[0].PID == running[1].PID {
 		t.Errorf("running tasks: %+v; the nodes are %s and %s", running, head, other)
 	}
-	for noun, count := range map[string]int{"tasks": 7, "actors": 1, "objects": 8, "jobs": 1, "workers": -1, "nodes": 2} {
+	for noun, count := range map[string]int{
+		"tasks": 7, "actors": 1, "objects": 8, "jobs": 1, "workers": -1, "nodes": 2,
+	} {
 		want, got := idsOf(t, noun, a), idsOf(t, noun, b)
-		if !slices.Equal(want, got) || len(want) != len(slices.Compact(slices.Clone(want))) || count >= 0 && len(want) != count {
+		if !slices.Equal(want, got) || len(want) != len(slices.Compact(slices.Clone(want))) ||
+			count >= 0 && len(want) != count {
 			t.Errorf("%s by the head: %v; by the member: %v; want %d", noun, want, got, count)
 		}
 	}
@@ -63,7 +67,8 @@ func TestAnyNodeListsWhatAllHave(t *testing.T) {
 		return regexp.MustCompile(`\(\w+ (int|text)\b`).MatchString(must(t, "list", "functions", "--address", b))
 	})
 	for _, noun := range []string{"tasks", "actors", "objects", "workers", "jobs"} {
-		if out := must(t, "list", noun, "--address", b); !strings.Contains(out, titleNode) || !strings.Contains(out, head[:8]) {
+		if out := must(t, "list", noun, "--address", b); !strings.Contains(out, titleNode) ||
+			!strings.Contains(out, head[:8]) {
 			t.Errorf("the list of %s does not say where they are:\n%s", noun, out)
 		}
 	}
@@ -86,7 +91,9 @@ func idsOf(t *testing.T, noun, dir string, flags ...string) []string {
 	t.Helper()
 	key := strings.TrimSuffix(noun, "s") + "_id"
 	var ids []string
-	for _, row := range jsonOf[map[string]any](t, append([]string{"list", noun, "--address", dir}, flags...)...)[noun].([]any) { //nolint:errcheck,forcetypeassert // it is a test
+	//nolint:errcheck,forcetypeassert // it is a test
+	for _, row := range jsonOf[map[string]any](t,
+		append([]string{"list", noun, "--address", dir}, flags...)...)[noun].([]any) {
 		ids = append(ids, row.(map[string]any)[key].(string)) //nolint:errcheck,forcetypeassert // likewise
 	}
 	return ids
@@ -108,7 +115,9 @@ func TestNodeThatDoesNotAnswerIsNamed(t *testing.T) {
 	if want := "the workers of node " + id + " are missing: "; r.code != 0 || !strings.Contains(r.stderr, want) {
 		t.Errorf("exit status %d, %q; want %q", r.code, r.stderr, want)
 	}
-	wait.Until(t, "it answers again", func() bool { return execute(t, "list", "workers", "--address", a).stderr == "no workers\n" })
+	wait.Until(t, "it answers again", func() bool {
+		return execute(t, "list", "workers", "--address", a).stderr == "no workers\n"
+	})
 }
 
 func TestLogsAndExplanationsAreFoundFromAnyNode(t *testing.T) {
@@ -117,7 +126,8 @@ func TestLogsAndExplanationsAreFoundFromAnyNode(t *testing.T) {
 	actor := idsOf(t, "actors", a)[0]
 	const both = "==> "
 	out := must(t, "logs", "--actor", actor, "--address", a)
-	if !strings.HasPrefix(out, both) || !strings.Contains(out, "a counter is made\n") || !strings.Contains(out, "out of luck\n") {
+	if !strings.HasPrefix(out, both) || !strings.Contains(out, "a counter is made\n") ||
+		!strings.Contains(out, "out of luck\n") {
 		t.Errorf("the log of the actor, by the head:\n%s", out)
 	}
 	running := tasksAt(t, a, "--state", "running", "--function", "hold")
@@ -134,23 +144,27 @@ func TestLogsAndExplanationsAreFoundFromAnyNode(t *testing.T) {
 				t.Errorf("the log of process %d: %s", task.PID, r.stderr)
 			}
 		}
-		if r := execute(t, "explain", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no node knows") {
+		if r := execute(t, "explain", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed ||
+			!strings.Contains(r.stderr, "no node knows") {
 			t.Errorf("explain of nothing: exit status %d, %q", r.code, r.stderr)
 		}
-		if r := execute(t, "logs", "--task", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "does not know task") {
+		if r := execute(t, "logs", "--task", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed ||
+			!strings.Contains(r.stderr, "does not know task") {
 			t.Errorf("the log of no task: exit status %d, %q", r.code, r.stderr)
 		}
 	}
 	nodes := nodesAt(t, a)
 	for _, pid := range []int{pidOf(t, a), pidOf(t, b)} {
-		if got := must(t, "logs", "node.log", "--node", nodes[pid].ID[:12], "--address", a); !strings.Contains(got, fmt.Sprintf("pid=%d ", pid)) {
+		if got := must(t, "logs", "node.log", "--node", nodes[pid].ID[:12], "--address", a); !strings.Contains(got,
+			fmt.Sprintf("pid=%d ", pid)) {
 			t.Errorf("the log of node %s is that of another:\n%s", nodes[pid].ID, got)
 		}
 	}
 	if list := must(t, "logs", "--address", b); strings.Count(list, "\nnode.log") != 2 {
 		t.Errorf("the logs of both nodes:\n%s", list)
 	}
-	if r := execute(t, "logs", "node.log", "--node", "xyz", "--address", a); r.code != exitFailed || !strings.Contains(r.stderr, "no node has an id") {
+	if r := execute(t, "logs", "node.log", "--node", "xyz", "--address", a); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "no node has an id") {
 		t.Errorf("the log of a node that is none: exit status %d, %q", r.code, r.stderr)
 	}
 	// The log of the actor has files, so a follower finds it even if it starts after the worker has ended.
@@ -170,14 +184,17 @@ func TestLogsOfANodeThatHasEndedAreSaidToBeOnItsMachine(t *testing.T) {
 	id := nodesAt(t, a)[pidOf(t, b)].ID
 	must(t, "logs", "node.log", "--node", id, "--address", a)
 	must(t, "down", "--address", b)
-	wait.Until(t, "the node has ended", func() bool { return strings.Contains(must(t, "list", "nodes", "--address", a), "dead") })
+	wait.Until(t, "the node has ended", func() bool {
+		return strings.Contains(must(t, "list", "nodes", "--address", a), "dead")
+	})
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, which := range [][]string{{"node.log", "--node", id}, {strings.Repeat("0", 32)}, {"99999999"}} {
 		r := execute(t, append([]string{"logs", "--address", a}, which...)...)
-		if want := "are on their machines, in their directories: node " + id + " on " + machine; r.code != exitFailed || !strings.Contains(r.stderr, want) {
+		if want := "are on their machines, in their directories: node " + id + " on " +
+			machine; r.code != exitFailed || !strings.Contains(r.stderr, want) {
 			t.Errorf("logs %v: exit status %d, %q; want %q", which, r.code, r.stderr, want)
 		}
 	}

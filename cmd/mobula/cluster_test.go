@@ -20,7 +20,10 @@ import (
 // found starts a head that others can join, and returns the arguments with which they do, as it prints them.
 func found(t *testing.T, dir string, flags ...string) (join []string) {
 	t.Helper()
-	out := must(t, append([]string{"up", "--detach", "--dir", dir, "--cpus", "2", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "64MiB", "--listen", "127.0.0.1"}, flags...)...)
+	out := must(t, append([]string{
+		"up", "--detach", "--dir", dir, "--cpus", "2", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "64MiB",
+		"--listen", "127.0.0.1",
+	}, flags...)...)
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	words := strings.Fields(lines[len(lines)-1])
 	if len(words) != 5 || words[0] != "mobula" || words[1] != "join" || words[3] != "--token" {
@@ -32,7 +35,9 @@ func found(t *testing.T, dir string, flags ...string) (join []string) {
 // member has a node join in the background.
 func member(t *testing.T, join []string, dir string, flags ...string) {
 	t.Helper()
-	must(t, append(append([]string{}, join...), append([]string{"--detach", "--dir", dir, "--cpus", "1", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "64MiB"}, flags...)...)...)
+	must(t, append(append([]string{}, join...), append([]string{
+		"--detach", "--dir", dir, "--cpus", "1", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "64MiB",
+	}, flags...)...)...)
 }
 
 // nodeRow is a row of a list of nodes.
@@ -66,7 +71,8 @@ func TestMachineJoinsAndBothNodesTellOfBoth(t *testing.T) {
 		wait.Until(t, "the loads of both are known", func() bool {
 			rows := nodesAt(t, dir)
 			head, other := rows[pidOf(t, a)], rows[pidOf(t, b)]
-			return len(rows) == 2 && head.State == "alive" && other.State == "alive" && head.Resources["CPU"].Free == 2 && other.Resources["disk"].Free == 3
+			return len(rows) == 2 && head.State == "alive" && other.State == "alive" &&
+				head.Resources["CPU"].Free == 2 && other.Resources["disk"].Free == 3
 		})
 		out := must(t, "status", "--address", dir)
 		golden(t, "status-cluster-"+map[string]string{a: "head", b: "member"}[dir], hosts(t, out), dir, "DIR")
@@ -153,16 +159,19 @@ func TestJoiningIsRefusedWithASentence(t *testing.T) {
 	} {
 		start := time.Now()
 		got := execute(t, "join", r.address, "--token", r.token, "--dir", r.dir, "--cpus", "1", "--gpus", "0")
-		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) || long.Enabled() && took > 10*time.Second {
+		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) ||
+			long.Enabled() && took > 10*time.Second {
 			t.Errorf("%s: exit status %d after %v, %q; want %q", r.what, got.code, took, got.stderr, r.want)
 		}
 	}
-	if r := execute(t, "up", "--dir", a, "--listen", "127.0.0.1"); r.code != exitFailed || !strings.Contains(r.stderr, "a node is already running there") {
+	if r := execute(t, "up", "--dir", a, "--listen", "127.0.0.1"); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "a node is already running there") {
 		t.Errorf("a second head: exit status %d, %q", r.code, r.stderr)
 	}
 }
 
-// refusingAddress returns an address at which nobody listens. It is the local end of a connection to a server, so no other test gets its port.
+// refusingAddress returns an address at which nobody listens. It is the local end of a connection to a server, so no
+// other test gets its port.
 func refusingAddress(t *testing.T, server string) string {
 	t.Helper()
 	nc, err := net.Dial("tcp", server)
@@ -225,7 +234,8 @@ func TestPlainTextIsAnsweredInPlainText(t *testing.T) {
 func workersAt(t *testing.T, dir string) (pids []int) {
 	t.Helper()
 	workers := func() bool {
-		for _, w := range jsonOf[struct{ Workers []struct{ PID int } }](t, "list", "workers", "--address", dir).Workers {
+		for _, w := range jsonOf[struct{ Workers []struct{ PID int } }](t, "list", "workers",
+			"--address", dir).Workers {
 			if w.PID != 0 {
 				pids = append(pids, w.PID)
 			}
@@ -280,7 +290,8 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the node that was declared dead stops", func() bool { return !alive(frozen) })
-	if log, err := os.ReadFile(filepath.Join(stopped, "log")); err != nil || !strings.Contains(string(log), "the node has stopped: its process was paused for ") {
+	if log, err := os.ReadFile(filepath.Join(stopped, "log")); err != nil ||
+		!strings.Contains(string(log), "the node has stopped: its process was paused for ") {
 		t.Errorf("its log: %s, %v", log, err)
 	}
 	member(t, join, killed) // the node's next epoch
@@ -314,7 +325,8 @@ func TestMemberEndsWhenItsHeadIsGoneForALease(t *testing.T) {
 	if took := time.Since(start); took < 4*time.Second || took > 12*time.Second {
 		t.Errorf("it ended after %v", took)
 	}
-	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || !strings.Contains(string(log), "the node has stopped: the head at "+join[1]+" has not answered for") {
+	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil ||
+		!strings.Contains(string(log), "the node has stopped: the head at "+join[1]+" has not answered for") {
 		t.Errorf("its log: %s, %v", log, err)
 	}
 }
@@ -332,15 +344,20 @@ func TestNodeListensAndIsReachedWhereItIsTold(t *testing.T) {
 	}
 	defer l.Close() //nolint:errcheck // nobody came
 	taken := l.Addr().String()
-	if r := execute(t, append(append([]string{}, join...), "--dir", b, "--listen", taken)...); r.code != exitFailed || !strings.Contains(r.stderr, "is taken: name another one") {
+	if r := execute(t, append(append([]string{}, join...), "--dir", b, "--listen", taken)...); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "is taken: name another one") {
 		t.Errorf("a port that is taken: exit status %d, %q", r.code, r.stderr)
 	}
 	member(t, join, b, "--listen", taken+"-65535", "--advertise", "127.0.0.2:7777")
 	if row := nodesAt(t, a)[pidOf(t, b)]; row.Address != "127.0.0.2:7777" {
 		t.Errorf("the member is at %s", row.Address)
 	}
-	for _, flags := range []string{"--listen :", "--listen 127.0.0.1:x", "--listen 127.0.0.1:9-8", "--listen 127.0.0.1 --advertise 0.0.0.0", "--advertise 127.0.0.1"} {
-		if r := execute(t, append([]string{"up", "--dir", filepath.Join(b, "none")}, strings.Fields(flags)...)...); r.code == 0 || r.stderr == "" {
+	for _, flags := range []string{
+		"--listen :", "--listen 127.0.0.1:x", "--listen 127.0.0.1:9-8", "--listen 127.0.0.1 --advertise 0.0.0.0",
+		"--advertise 127.0.0.1",
+	} {
+		if r := execute(t, append([]string{"up", "--dir", filepath.Join(b, "none")},
+			strings.Fields(flags)...)...); r.code == 0 || r.stderr == "" {
 			t.Errorf("up %s: exit status %d", flags, r.code)
 		}
 	}
@@ -373,7 +390,13 @@ func TestNodesInNetworksOfTheirOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("unshare", "-rnm", "sh", "-c", "mount -t tmpfs none /run && ip netns add far && nsenter --net=/run/netns/far true").CombinedOutput(); err != nil {
+	if out, err := exec.Command(
+		"unshare",
+		"-rnm",
+		"sh",
+		"-c",
+		"mount -t tmpfs none /run && ip netns add far && nsenter --net=/run/netns/far true",
+	).CombinedOutput(); err != nil {
 		t.Skipf("no network namespaces can be made here: %v: %s", err, out)
 	}
 	a, b := newDir(t), newDir(t)
@@ -384,10 +407,12 @@ func TestNodesInNetworksOfTheirOwn(t *testing.T) {
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	if err != nil || !strings.Contains(string(out), "10.77.0.1:6380") || !strings.Contains(string(out), "10.77.0.2:6380") {
+	if err != nil || !strings.Contains(string(out), "10.77.0.1:6380") ||
+		!strings.Contains(string(out), "10.77.0.2:6380") {
 		t.Errorf("%v\n%s%s", err, out, stderr.String())
 	}
-	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || long.Enabled() && !strings.Contains(string(log), "the head at 10.77.0.1:6380 has not answered for 5") {
+	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil ||
+		long.Enabled() && !strings.Contains(string(log), "the head at 10.77.0.1:6380 has not answered for 5") {
 		t.Errorf("log of the member: %s, %v", log, err)
 	}
 }
@@ -408,6 +433,7 @@ func TestAKilledMemberThatRejoinsAtOnceLeavesAnEvent(t *testing.T) {
 		PID            int
 	}
 	wait.Until(t, "the head lists the restart", func() bool {
-		return slices.Contains(jsonOf[struct{ Events []event }](t, "list", "events", "--address", a).Events, event{"node_restarted", "error", pid})
+		return slices.Contains(jsonOf[struct{ Events []event }](t, "list", "events", "--address", a).Events,
+			event{"node_restarted", "error", pid})
 	})
 }

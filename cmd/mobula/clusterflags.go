@@ -29,9 +29,13 @@ type clusterOptions struct {
 func (o *clusterOptions) flags(cmd *cobra.Command) {
 	leaseflags.AddLease(cmd)
 	f := cmd.Flags()
-	f.DurationVar(&o.certificate, "certificate-lifetime", 24*time.Hour, "how long the certificates that this server issues are valid; nodes renew them after half of that time")
-	f.DurationVar(&o.outage, "outage-timeout", 5*time.Minute, "how long the node keeps running while a majority of the servers is down")
-	f.StringArrayVar(&o.faults, "fault", nil, "for tests: inject a fault into an RPC that this node serves, with a `rule` such as Beat:lose-reply,rate=0.2; may be repeated")
+	f.DurationVar(&o.certificate, "certificate-lifetime", 24*time.Hour,
+		"how long the certificates that this server issues are valid; nodes renew them after half of that time")
+	f.DurationVar(&o.outage, "outage-timeout", 5*time.Minute,
+		"how long the node keeps running while a majority of the servers is down")
+	f.StringArrayVar(&o.faults, "fault", nil,
+		"for tests: inject a fault into an RPC that this node serves, "+
+			"with a `rule` such as Beat:lose-reply,rate=0.2; may be repeated")
 	f.Uint64Var(&o.seed, "fault-seed", 1, "seed for the random choice of injected faults")
 }
 
@@ -50,7 +54,9 @@ func (o *clusterOptions) apply(cmd *cobra.Command, cfg *agent.Config) (err error
 	case o.outage < 0:
 		return fmt.Errorf("--outage-timeout %v is negative", o.outage)
 	case given(cmd, "rejoin-timeout") && cfg.Serves():
-		return errors.New("--rejoin-timeout is for members: a server always continues, because the cluster needs its vote")
+		return errors.New(
+			"--rejoin-timeout is for members: a server always continues, because the cluster needs its vote",
+		)
 	}
 	if cfg.Lease, err = leaseflags.Lease(cmd, !alone && cfg.Serves()); err != nil {
 		return err

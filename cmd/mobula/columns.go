@@ -14,7 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// This file defines the columns of the lists. A value in a table also appears in the JSON output, in a machine-readable form.
+// This file defines the columns of the lists. A value in a table also appears in the JSON output, in a machine-readable
+// form.
 
 // titleNode is the title of the column that shows a row's node.
 const titleNode = "ON NODE"
@@ -45,7 +46,11 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"ATTEMPT", "attempt", func(t row) any { return t.GetAttempt() }},
 		{"AGE", "submitted", func(t row) any { return stamp(t.GetSubmittedUnixNs()) }},
 		{"WAITED", "", func(t row) any { return waitTime(t) }},
-		{"RAN", "", func(t row) any { return between(t.GetBegunUnixNs(), cmp.Or(t.GetEndedUnixNs(), time.Now().UnixNano())) }},
+		{
+			"RAN", "", func(t row) any {
+				return between(t.GetBegunUnixNs(), cmp.Or(t.GetEndedUnixNs(), time.Now().UnixNano()))
+			},
+		},
 		{"PID", "pid", func(t row) any { return process(t.GetPid()) }},
 		{titleNode, "node_id", func(t row) any { return nodeIDOf(t.GetNodeId()) }},
 		{"", "missing_args", func(t row) any { return t.GetMissingArgs() }},
@@ -60,7 +65,8 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 	}
 }
 
-// taskTitle returns a task's function. It adds the name that the program or a library has given the task, such as the name of a trial.
+// taskTitle returns a task's function. It adds the name that the program or a library has given the task, such as the
+// name of a trial.
 func taskTitle(t *mobulav1.TaskInfo) string {
 	if t.GetName() == "" || t.GetName() == t.GetFunction() || t.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		return t.GetFunction()
@@ -155,7 +161,9 @@ func holders(list []*mobulav1.ObjectHolder) holderList {
 		if len(h.GetNodeId()) > 0 {
 			role = "node"
 		}
-		objects = append(objects, object{{"role", role}, {"pid", h.GetPid()}, {"holds", h.GetHolds()}, {"node_id", nodeIDOf(h.GetNodeId())}})
+		objects = append(objects, object{
+			{"role", role}, {"pid", h.GetPid()}, {"holds", h.GetHolds()}, {"node_id", nodeIDOf(h.GetNodeId())},
+		})
 	}
 	return objects
 }
@@ -204,7 +212,8 @@ func nodeColumns() []column[*mobulav1.NodeInfo] {
 func free(n *mobulav1.NodeInfo) string {
 	var parts []string
 	for _, r := range n.GetResources() {
-		parts = append(parts, fmt.Sprintf("%s/%s %s", amount(r.GetName(), r.GetFree()), amount(r.GetName(), r.GetTotal()), r.GetName()))
+		parts = append(parts, fmt.Sprintf("%s/%s %s", amount(r.GetName(), r.GetFree()),
+			amount(r.GetName(), r.GetTotal()), r.GetName()))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -263,7 +272,11 @@ func workerColumns() []column[*mobulav1.WorkerInfo] {
 func groupColumns() []column[*mobulav1.PlacementGroupRow] {
 	type row = *mobulav1.PlacementGroupRow
 	return []column[row]{
-		{"GROUP", "placement_group_id", func(g row) any { return hex.EncodeToString(g.GetInfo().GetPlacementGroupId()) }},
+		{
+			"GROUP", "placement_group_id", func(g row) any {
+				return hex.EncodeToString(g.GetInfo().GetPlacementGroupId())
+			},
+		},
 		{"NAME", "name", func(g row) any { return g.GetInfo().GetName() }},
 		{"STATE", "state", func(g row) any { return short(g.GetInfo().GetState()) }},
 		{"STRATEGY", "strategy", func(g row) any {

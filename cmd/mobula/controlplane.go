@@ -48,19 +48,29 @@ const changeTimeout = 10 * time.Minute
 
 // newGroup returns a command that only groups subcommands.
 func newGroup(name, short, long string, below ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Long: long, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: short,
+		Long:  long,
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 	cmd.AddCommand(below...)
 	return cmd
 }
 
 // atServer makes a command call run with a connection to a node, which must be a server.
-func atServer(cmd *cobra.Command, timeout time.Duration, run func(ctx context.Context, c *agent.Client, args []string) error) *cobra.Command {
+func atServer(
+	cmd *cobra.Command, timeout time.Duration, run func(ctx context.Context, c *agent.Client, args []string) error,
+) *cobra.Command {
 	t := &target{timeout: timeout}
 	t.flags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := t.ask(cmd, func(ctx context.Context, c *agent.Client) error { return run(ctx, c, args) })
 		if answer, ok := errors.AsType[*agent.APIError](err); ok && answer.NotServed() {
-			return errors.New(`this node is not a server of a cluster, or is too old for this command: use a node that "mobula status" lists as a head`)
+			return errors.New(
+				`this node is not a server of a cluster, or is too old for this command: use a node that "mobula status" lists as a head`,
+			)
 		}
 		return err
 	}
@@ -68,7 +78,8 @@ func atServer(cmd *cobra.Command, timeout time.Duration, run func(ctx context.Co
 }
 
 func newControlPlane() *cobra.Command {
-	return newGroup("controlplane", "List and remove servers, add shards, and recover from quorum loss", controlPlaneHelp, newServers(), newRemove(), newShards(), newRecover())
+	return newGroup("controlplane", "List and remove servers, add shards, and recover from quorum loss",
+		controlPlaneHelp, newServers(), newRemove(), newShards(), newRecover())
 }
 
 func serversOf(c *agent.Client) serversv1.ServersServiceClient {
@@ -96,7 +107,8 @@ func serverColumns() []column[*serversv1.ServerHealth] {
 func newServers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "servers", Short: "List the servers and the shards that each one leads", Args: cobra.NoArgs,
-		Long: "List the servers and the shards that each one leads. Any node can answer, even without a quorum.\n\n  mobula controlplane servers --json | jq .majority",
+		Long: "List the servers and the shards that each one leads. Any node can answer, even without a quorum.\n\n" +
+			"  mobula controlplane servers --json | jq .majority",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
@@ -106,18 +118,25 @@ func newServers() *cobra.Command {
 		}
 		w := cmd.OutOrStdout()
 		if *asJSON {
-			return writeJSON(w, object{{"shards", got.GetShards()}, {"majority", got.GetMajority()}, {"servers", rowsOf(serverColumns(), got.GetServers())}})
+			return writeJSON(w, object{
+				{"shards", got.GetShards()}, {"majority", got.GetMajority()},
+				{"servers", rowsOf(serverColumns(), got.GetServers())},
+			})
 		}
 		if err := writeTable(w, serverColumns(), got.GetServers()); err != nil || got.GetMajority() {
 			return err
 		}
-		_, err = fmt.Fprintln(w, "\nNot every shard has a leader. If this persists, restart the silent servers, or see \"mobula controlplane recover --help\".")
+		_, err = fmt.Fprintln(w,
+			"\nNot every shard has a leader. If this persists, restart the silent servers, "+
+				"or see \"mobula controlplane recover --help\".")
 		return err
 	})
 }
 
 func newRemove() *cobra.Command {
-	cmd := &cobra.Command{Use: "remove SERVER", Short: "Remove a server permanently", Long: removeHelp, Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use: "remove SERVER", Short: "Remove a server permanently", Long: removeHelp, Args: cobra.ExactArgs(1),
+	}
 	return atServer(cmd, changeTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
 		got, err := serversOf(c).ListServers(ctx, new(serversv1.ListServersRequest))
 		if err != nil {
@@ -133,10 +152,12 @@ func newRemove() *cobra.Command {
 			return errors.New("a server cannot remove itself: run this command on a server that stays")
 		}
 		server := found[0].GetRecord()
-		if _, err := serversOf(c).RemoveServer(ctx, &serversv1.RemoveServerRequest{Server: server.GetId()}); err != nil {
+		if _, err := serversOf(c).RemoveServer(ctx,
+			&serversv1.RemoveServerRequest{Server: server.GetId()}); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "server %s at %s is removed\n", clean(server.GetName()), clean(server.GetAddress()))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "server %s at %s is removed\n", clean(server.GetName()),
+			clean(server.GetAddress()))
 		return err
 	})
 }
@@ -145,7 +166,8 @@ func newShards() *cobra.Command {
 	shards := 0
 	cmd := &cobra.Command{
 		Use: "shards NUMBER", Short: "Increase the number of shards",
-		Long: "Increase the number of shards while the cluster is running. The number cannot be decreased.\n\n  mobula controlplane shards 4",
+		Long: "Increase the number of shards while the cluster is running. The number cannot be decreased.\n\n" +
+			"  mobula controlplane shards 4",
 		Args: cobra.MatchAll(cobra.ExactArgs(1), func(_ *cobra.Command, args []string) error {
 			shards, _ = strconv.Atoi(args[0]) // Invalid text gives 0, which checkShards rejects.
 			return checkShards(shards)
@@ -168,8 +190,14 @@ func checkShards(n int) error {
 }
 
 func newRecover() *cobra.Command {
-	cmd := &cobra.Command{Use: "recover", Short: "Continue with one server after a majority is lost", Long: recoverHelp, Args: cobra.NoArgs}
-	yes, asJSON := cmd.Flags().Bool("yes", false, "perform the recovery instead of only reporting"), cmd.Flags().Bool("json", false, "print JSON")
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Continue with one server after a majority is lost",
+		Long:  recoverHelp,
+		Args:  cobra.NoArgs,
+	}
+	yes, asJSON := cmd.Flags().Bool("yes", false, "perform the recovery instead of only reporting"),
+		cmd.Flags().Bool("json", false, "print JSON")
 	return inDirectory(cmd, func(dir string, _ []string) error {
 		report, err := cluster.Recover(dir, !*yes)
 		if err != nil {
@@ -180,7 +208,8 @@ func newRecover() *cobra.Command {
 		}
 		next := "To continue with only this server, run this command again with --yes."
 		if *yes {
-			next = "This is the only server now. Start it as before, and let other servers join with --control in empty directories."
+			next = "This is the only server now. Start it as before, " +
+				"and let other servers join with --control in empty directories."
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n", cleanLines(strings.TrimSpace(report.String())), next)
 		return err

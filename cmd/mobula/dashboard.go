@@ -45,17 +45,23 @@ var listenFlags = []string{"dashboard-host", "dashboard-port", "dashboard-allow-
 
 func (o *dashboardOptions) addressFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.Host, "dashboard-host", "", "`address` to serve the dashboard on; 0.0.0.0 lets other machines log in, over plain HTTP (default: 127.0.0.1)")
-	f.IntVar(&o.Port, "dashboard-port", dashboardconfig.DefaultPort, "`port` of the dashboard; if it is taken or 0, a free port is used")
-	f.StringArrayVar(&o.AllowedHosts, "dashboard-allow-host", nil, "further host `name` by which browsers reach the dashboard, such as that of a proxy; may be repeated")
+	f.StringVar(&o.Host, "dashboard-host", "",
+		"`address` to serve the dashboard on; 0.0.0.0 lets other machines log in, over plain HTTP (default: 127.0.0.1)")
+	f.IntVar(&o.Port, "dashboard-port", dashboardconfig.DefaultPort,
+		"`port` of the dashboard; if it is taken or 0, a free port is used")
+	f.StringArrayVar(&o.AllowedHosts, "dashboard-allow-host", nil,
+		"further host `name` by which browsers reach the dashboard, such as that of a proxy; may be repeated")
 }
 
 // nodeFlags adds the flags of up and join.
 func (o *dashboardOptions) nodeFlags(cmd *cobra.Command) {
 	o.addressFlags(cmd)
 	httpport.TLSFlags(cmd, &o.api)
-	cmd.Flags().StringVar(&o.HealthAddress, "health-address", "", "`host:port` on which to answer health probes, without authentication (default: only on the dashboard's port)")
-	cmd.Flags().StringVar(&o.HistoryDir, "history-dir", "", "`directory` in which each job of the cluster leaves a record, for the dashboard and for reports (default: no records)")
+	cmd.Flags().StringVar(&o.HealthAddress, "health-address", "",
+		"`host:port` on which to answer health probes, without authentication (default: only on the dashboard's port)")
+	cmd.Flags().StringVar(&o.HistoryDir, "history-dir", "",
+		"`directory` in which each job of the cluster leaves a record, "+
+			"for the dashboard and for reports (default: no records)")
 }
 
 func (o *dashboardOptions) check() error {
@@ -78,7 +84,8 @@ func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) error {
 	if given(cmd, "health-address") {
 		colon := strings.LastIndex(o.HealthAddress, ":")
 		if _, err := strconv.ParseUint(o.HealthAddress[colon+1:], 10, 16); err != nil || colon < 0 {
-			return fmt.Errorf("--health-address %q: want host:port, such as 0.0.0.0:%d", o.HealthAddress, httpapi.DefaultHealthPort)
+			return fmt.Errorf("--health-address %q: want host:port, such as 0.0.0.0:%d", o.HealthAddress,
+				httpapi.DefaultHealthPort)
 		}
 	}
 	if cfg.SharedSecret != nil {
@@ -90,7 +97,8 @@ func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) error {
 		return err
 	}
 	var err error
-	cfg.Dashboard.HistoryDir, err = filepath.Abs(o.HistoryDir) // A detached node changes its working directory, and may then restart.
+	// A detached node changes its working directory, and may then restart.
+	cfg.Dashboard.HistoryDir, err = filepath.Abs(o.HistoryDir)
 	return err
 }
 
@@ -104,7 +112,10 @@ type dashboardCommand struct {
 func newDashboard() *cobra.Command {
 	var c dashboardCommand
 	cmd := &cobra.Command{
-		Use: "dashboard [DIR]", Short: "Open the dashboard of a cluster, or of a history directory", Long: dashboardHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "dashboard [DIR]",
+		Short: "Open the dashboard of a cluster, or of a history directory",
+		Long:  dashboardHelp,
+		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.check(cmd, args); err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
@@ -112,14 +123,17 @@ func newDashboard() *cobra.Command {
 			if len(args) == 1 {
 				return c.serveHistory(cmd, args[0])
 			}
-			return c.target.ask(cmd, func(_ context.Context, node *agent.Client) error { return c.openNode(cmd, node.Dir()) })
+			return c.target.ask(cmd, func(_ context.Context, node *agent.Client) error {
+				return c.openNode(cmd, node.Dir())
+			})
 		},
 	}
 	c.target.flags(cmd)
 	c.history.addressFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&c.noBrowser, "no-browser", false, "only print the link")
-	f.BoolVar(&c.readOnly, "read-only", false, "log in as a user who cannot stop jobs, cancel tasks, kill actors or drain nodes")
+	f.BoolVar(&c.readOnly, "read-only", false,
+		"log in as a user who cannot stop jobs, cancel tasks, kill actors or drain nodes")
 	f.BoolVar(&c.token, "token", false, "print a bearer token for scripts instead of a link")
 	return cmd
 }
@@ -140,7 +154,8 @@ func (c *dashboardCommand) openNode(cmd *cobra.Command, dir string) error {
 	access, err := dashboard.ReadAccess(dir)
 	switch {
 	case errors.Is(err, dashboard.ErrNotServed):
-		return fmt.Errorf("%w\n"+`Run this command on the machine of "mobula up", or start this node with --dashboard-port`, err)
+		return fmt.Errorf("%w\n"+
+			`Run this command on the machine of "mobula up", or start this node with --dashboard-port`, err)
 	case err != nil:
 		return err
 	case c.token && c.readOnly:
@@ -167,7 +182,8 @@ func (c *dashboardCommand) serveHistory(cmd *cobra.Command, dir string) error {
 	}
 	defer os.RemoveAll(private) //nolint:errcheck // it holds only a link that is no longer valid
 	c.history.HistoryDir = dir
-	server, err := dashboard.ServeHistory(c.history.Settings, buildVersion(), slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+	server, err := dashboard.ServeHistory(c.history.Settings, buildVersion(),
+		slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 	if err != nil {
 		return err
 	}
@@ -180,7 +196,8 @@ func (c *dashboardCommand) serveHistory(cmd *cobra.Command, dir string) error {
 	return errors.Join(err, server.Close())
 }
 
-// show prints a link, and opens another in a browser if there is one. privateDir is a directory that only this user can read.
+// show prints a link, and opens another in a browser if there is one. privateDir is a directory that only this user can
+// read.
 func (c *dashboardCommand) show(cmd *cobra.Command, access dashboard.Access, privateDir string) error {
 	if _, err := fmt.Fprintln(cmd.OutOrStdout(), access.Link(c.readOnly)); err != nil || c.noBrowser {
 		return err
@@ -191,8 +208,8 @@ func (c *dashboardCommand) show(cmd *cobra.Command, access dashboard.Access, pri
 	return nil
 }
 
-// openBrowser starts the user's browser on a link. Other users can read the arguments of a process, so the browser gets a private file that
-// redirects to the link.
+// openBrowser starts the user's browser on a link. Other users can read the arguments of a process, so the browser gets
+// a private file that redirects to the link.
 func openBrowser(link, privateDir string) error {
 	program := os.Getenv("BROWSER")
 	switch {

@@ -66,7 +66,8 @@ func TestDashboardPrintsALinkAndOpensABrowser(t *testing.T) {
 	url := wantLogin(t, r.stdout, `"role":"write"`)
 	wantLogin(t, must(t, "dashboard", "--address", head, "--read-only", "--no-browser"), `"role":"read"`)
 	token := strings.TrimSpace(must(t, "dashboard", "--address", head, "--token", "--read-only"))
-	if nodes := post(t, url+"api/rpc/ListNodes", token, `{"scope":"SCOPE_CLUSTER"}`); strings.Count(nodes, "NODE_STATUS_ALIVE") != 2 {
+	if nodes := post(t, url+"api/rpc/ListNodes", token, `{"scope":"SCOPE_CLUSTER"}`); strings.Count(nodes,
+		"NODE_STATUS_ALIVE") != 2 {
 		t.Errorf("the nodes are %s", nodes)
 	}
 
@@ -80,7 +81,8 @@ func TestDashboardPrintsALinkAndOpensABrowser(t *testing.T) {
 	page := wantFile(t, filepath.Join(head, "dashboard-login.html"), "refresh")
 	wantLogin(t, regexp.MustCompile(`http://[^"]+`).FindString(page), `"role":"write"`)
 
-	if r := execute(t, "dashboard", "--address", other); r.code != exitFailed || !strings.Contains(r.stderr, "serves no dashboard") {
+	if r := execute(t, "dashboard", "--address", other); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "serves no dashboard") {
 		t.Errorf("at a member: %+v", r)
 	}
 	if r := execute(t, "dashboard", head); r.code != exitFailed || !strings.Contains(r.stderr, "use --address") {
@@ -95,7 +97,8 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 	if r := execute(t, "dashboard", "--address", dir); r.code != exitFailed {
 		t.Errorf("with --no-dashboard: %+v", r)
 	}
-	if r := execute(t, "report", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "there is no job") {
+	if r := execute(t, "report", "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "there is no job") {
 		t.Errorf("without a job: %+v", r)
 	}
 	startDriver(t, dir)
@@ -119,7 +122,8 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 	wantFile(t, recorded, `"complete":false`)
 
 	up(t, dir, "--dashboard-port", "0", "--history-dir", history)
-	if r := execute(t, "report", "--address", dir, "-o", live); r.code != 0 || !strings.Contains(r.stderr, "was lost or restarted") {
+	if r := execute(t, "report", "--address", dir, "-o", live); r.code != 0 ||
+		!strings.Contains(r.stderr, "was lost or restarted") {
 		t.Errorf("after a restart: %+v", r)
 	}
 	wantFile(t, live, "no luck")
@@ -149,7 +153,8 @@ func TestDownLeavesNoRecordRunning(t *testing.T) {
 	startDriver(t, dir)
 	job := regexp.MustCompile(`[0-9a-f]{32}`).FindString(must(t, "list", "jobs", "--address", dir))
 	must(t, "down", "--address", dir)
-	if text := wantFile(t, filepath.Join(history, "job-"+job+".jsonl"), `"complete":true`); strings.Contains(text, "JOB_STATUS_RUNNING") {
+	if text := wantFile(t, filepath.Join(history, "job-"+job+".jsonl"), `"complete":true`); strings.Contains(text,
+		"JOB_STATUS_RUNNING") {
 		t.Errorf("the record is %.600s", text)
 	}
 }

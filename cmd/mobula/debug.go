@@ -14,8 +14,14 @@ The command uses the Python interpreter in MOBULA_PYTHON, or python3 by default.
   mobula debug`
 
 func newDebug() *cobra.Command {
-	cmd := &cobra.Command{Use: "debug [TASK | FILE]", Short: "Debug a paused or saved Python task with pdb", Long: debugHelp, Args: cobra.MaximumNArgs(1)}
-	address := cmd.Flags().String("address", "", "`address` of a node or gateway (default: $MOBULA_ADDRESS, or else this machine's node)")
+	cmd := &cobra.Command{
+		Use:   "debug [TASK | FILE]",
+		Short: "Debug a paused or saved Python task with pdb",
+		Long:  debugHelp,
+		Args:  cobra.MaximumNArgs(1),
+	}
+	address := cmd.Flags().String("address", "",
+		"`address` of a node or gateway (default: $MOBULA_ADDRESS, or else this machine's node)")
 	list := cmd.Flags().Bool("list", false, "list the paused tasks and exit")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		// With -P, a file in the working directory cannot hide a module that pdb imports.

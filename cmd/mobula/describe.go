@@ -46,7 +46,10 @@ func newDescribe() *cobra.Command {
 			case len(args) == 0 && job != "":
 				schemas, err = t.schemas(cmd, job)
 			default:
-				err = &usageError{err: errors.New("name either a source, or a job of a cluster with --job"), command: cmd.CommandPath()}
+				err = &usageError{
+					err:     errors.New("name either a source, or a job of a cluster with --job"),
+					command: cmd.CommandPath(),
+				}
 			}
 			if err != nil {
 				return err
@@ -74,7 +77,8 @@ func (t *target) schemas(cmd *cobra.Command, job string) (schemas []*schemav1.Sc
 		return err
 	})
 	if err == nil && len(schemas) == 0 {
-		err = fmt.Errorf("the cluster has no schema for job %s: it stores schemas only for annotated Go, and for modules that are called through generated stubs (TypeScript: after mobula-gen --beside)", job)
+		err = fmt.Errorf("the cluster has no schema for job %s: it stores schemas only for annotated Go, "+
+			"and for modules that are called through generated stubs (TypeScript: after mobula-gen --beside)", job)
 	}
 	return schemas, err
 }

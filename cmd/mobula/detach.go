@@ -73,8 +73,8 @@ func openLog(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 }
 
-// startDetached starts this program again with the same arguments, and sends its output to the log. The child reports on the pipe ready
-// when it is ready.
+// startDetached starts this program again with the same arguments, and sends its output to the log. The child reports
+// on the pipe ready when it is ready.
 func startDetached(log *os.File) (process *os.Process, ready *os.File, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -102,7 +102,8 @@ func startDetached(log *os.File) (process *os.Process, ready *os.File, err error
 	return process, ready, nil
 }
 
-// awaitReady waits for a detached node to report that it is ready. It stops the node if that takes too long or the user interrupts.
+// awaitReady waits for a detached node to report that it is ready. It stops the node if that takes too long or the user
+// interrupts.
 func awaitReady(process *os.Process, ready *os.File) (banner string, err error) {
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, syscall.SIGINT, syscall.SIGTERM)
@@ -158,7 +159,8 @@ func takeReadyPipe() *os.File {
 	return os.NewFile(readyFD, "ready")
 }
 
-// takeReporter returns the function with which this node must report that it is ready, or nil if the node is not detached.
+// takeReporter returns the function with which this node must report that it is ready, or nil if the node is not
+// detached.
 func takeReporter() func(banner string) error {
 	ready := takeReadyPipe()
 	if ready == nil {
@@ -174,7 +176,8 @@ func takeReporter() func(banner string) error {
 func serveDetached(cmd *cobra.Command, node standingNode, ready *os.File) error {
 	node.detached = true
 	return node.serve(cmd.Context(), func(banner string) error {
-		if err := os.Chdir(node.cfg.Dir); err != nil { // The old working directory could prevent a file system from being unmounted.
+		// The old working directory could prevent a file system from being unmounted.
+		if err := os.Chdir(node.cfg.Dir); err != nil {
 			return errors.Join(err, ready.Close())
 		}
 		_, err := io.WriteString(ready, readyMark+banner)

@@ -51,12 +51,14 @@ func newDoctor() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", `directory that the node will have (default: that of "mobula up")`)
-	f.UintSliceVar(&o.ports, "port", nil, "TCP `port` that must be free; may be repeated (default: warn of the default ports that are taken)")
+	f.UintSliceVar(&o.ports, "port", nil,
+		"TCP `port` that must be free; may be repeated (default: warn of the default ports that are taken)")
 	f.Lookup("port").DefValue = "" // no "default []"
 	f.BoolVar(&o.strict, "strict", false, "exit with status 1 after a warning too")
 	f.BoolVar(&o.asJSON, "json", false, "print JSON")
 	f.BoolVar(&o.gpus, "gpus", false, "test the GPUs of a cluster with torch and NCCL")
-	f.StringVar(&o.gpuCheck.Address, "address", "", "with --gpus: the cluster to test (default: the one that a Python program would use)")
+	f.StringVar(&o.gpuCheck.Address, "address", "",
+		"with --gpus: the cluster to test (default: the one that a Python program would use)")
 	f.DurationVar(&o.gpuCheck.Timeout, "timeout", 2*time.Minute, "with --gpus: time limit of each step")
 	return cmd
 }
@@ -115,8 +117,16 @@ func (o *doctorOptions) config() (cfg doctor.Config, err error) {
 			{Number: raynode.DefaultPort, Use: `the head of "ray start"`, Flag: "--port"},
 			{Number: cluster.DefaultPort, Use: `"mobula up" and "mobula join"`, Flag: "--listen"},
 			{Number: dashboardconfig.DefaultPort, Use: "the dashboard", Flag: "--dashboard-port"},
-			{Number: httpapi.DefaultDriverPort, Use: `ray:// addresses under "ray start"`, Flag: "--ray-client-server-port"},
-			{Number: httpapi.DefaultHealthPort, Use: `health probes under "ray start"`, Flag: "--dashboard-agent-listen-port"},
+			{
+				Number: httpapi.DefaultDriverPort,
+				Use:    `ray:// addresses under "ray start"`,
+				Flag:   "--ray-client-server-port",
+			},
+			{
+				Number: httpapi.DefaultHealthPort,
+				Use:    `health probes under "ray start"`,
+				Flag:   "--dashboard-agent-listen-port",
+			},
 		}
 	}
 	if o.dir != "" {

@@ -17,7 +17,8 @@ import (
 	"github.com/mobula-dev/mobula/agent/doctor"
 )
 
-// These tests cause the problems that they look for. They assume nothing about the other findings, which depend on the machine.
+// These tests cause the problems that they look for. They assume nothing about the other findings, which depend on the
+// machine.
 
 // takenPort returns a port on which the test listens.
 func takenPort(t *testing.T) string {
@@ -42,7 +43,8 @@ func doctorAfter(t *testing.T, commands string, flags ...string) []doctor.Findin
 		Findings []doctor.Finding
 	}
 	exit, _ := errors.AsType[*exec.ExitError](err)
-	if exit == nil || exit.ExitCode() != exitFailed || json.Unmarshal(out, &report) != nil || report.Passed == nil || *report.Passed {
+	if exit == nil || exit.ExitCode() != exitFailed || json.Unmarshal(out, &report) != nil ||
+		report.Passed == nil || *report.Passed {
 		t.Fatalf("want a report of a machine that has not passed, got %v\n%s", err, out)
 	}
 	return report.Findings
@@ -79,10 +81,12 @@ func TestDoctorAsksPythonAndCreatesNoDirectory(t *testing.T) {
 		t.Skip("it needs python3 on PATH")
 	}
 	modules := t.TempDir()
-	if err := os.WriteFile(filepath.Join(modules, "mobula.py"), []byte("print('noise', end='')\nraise ImportError('it is broken')\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(modules, "mobula.py"),
+		[]byte("print('noise', end='')\nraise ImportError('it is broken')\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	findings := doctorAfter(t, "export MOBULA_PYTHON=python3 PYTHONPATH="+quote(modules), "--dir", filepath.Join(modules, strings.Repeat("long/", 20)))
+	findings := doctorAfter(t, "export MOBULA_PYTHON=python3 PYTHONPATH="+quote(modules), "--dir",
+		filepath.Join(modules, strings.Repeat("long/", 20)))
 	wantFinding(t, findings, "python", doctor.Error, "is Python 3.")
 	wantFinding(t, findings, "directory", doctor.Error, "socket paths")
 	if files, err := os.ReadDir(modules); err != nil || len(files) != 1 {
@@ -94,7 +98,10 @@ func TestDoctorPrintsEachFixBelowItsProblem(t *testing.T) {
 	t.Parallel()
 	port := takenPort(t)
 	r := runIn(t, []string{"MOBULA_PYTHON=true"}, "doctor", "--port", port)
-	for _, want := range []string{`error +ports +Port ` + port + ` .*\n +Fix: Stop the program`, `error +python +true .* does not answer like Python\.\n +Fix: `} {
+	for _, want := range []string{
+		`error +ports +Port ` + port + ` .*\n +Fix: Stop the program`,
+		`error +python +true .* does not answer like Python\.\n +Fix: `,
+	} {
 		if r.code != exitFailed || !regexp.MustCompile(want).MatchString(r.stdout) {
 			t.Errorf("want status 1 and %s, got %+v", want, r)
 		}

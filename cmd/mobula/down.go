@@ -104,7 +104,8 @@ func signalNode(ctx context.Context, dir string, pid int, signal syscall.Signal)
 	if awaitEnd(ctx, dir) == nil { // The node was exiting.
 		return nil
 	}
-	return fmt.Errorf("stop the node in %s: %w: run this command on %s", dir, err, cmp.Or(registry.HostOf(dir), "that machine"))
+	return fmt.Errorf("stop the node in %s: %w: run this command on %s", dir, err,
+		cmp.Or(registry.HostOf(dir), "that machine"))
 }
 
 // shutdown asks the node to stop.

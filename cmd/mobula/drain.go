@@ -61,7 +61,8 @@ func newDrain() *cobra.Command {
 	}
 	o.target.flags(cmd)
 	f := cmd.Flags()
-	f.DurationVar(&o.timeout, "timeout", 0, "how long to wait; the node continues to drain after that (default: no limit)")
+	f.DurationVar(&o.timeout, "timeout", 0,
+		"how long to wait; the node continues to drain after that (default: no limit)")
 	f.BoolVar(&o.force, "force", false, "stop the node after --timeout, even if it still has work")
 	f.StringVar(&o.reason, "reason", "", "reason for draining, shown by mobula status")
 	return cmd
@@ -99,11 +100,13 @@ func (o *drainOptions) run(cmd *cobra.Command, c *agent.Client, digits string) e
 		held = now
 		if o.timeout > 0 && time.Since(begun) >= o.timeout {
 			if !o.force {
-				return fmt.Errorf("node %s has not left within %v: %s\nIt accepts no new work, and leaves when it is empty; --force stops it at once",
+				return fmt.Errorf("node %s has not left within %v: %s\nIt accepts no new work, "+
+					"and leaves when it is empty; --force stops it at once",
 					nodeIDOf(ref.GetNodeId()), o.timeout, whyNotLeft(held))
 			}
 			o.timeout = 0
-			if _, err := c.Drain(cmd.Context(), &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason, Force: true}); err != nil {
+			if _, err := c.Drain(cmd.Context(),
+				&mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason, Force: true}); err != nil {
 				return err
 			}
 		}
@@ -123,9 +126,11 @@ func whyNotLeft(held []string) string {
 	return "it still has " + clean(strings.Join(held, "; "))
 }
 
-// ask asks the node what it still holds, and reports whether it has left. If asked is true, the drain has started, so a failed call may
-// mean that the node has stopped.
-func (o *drainOptions) ask(ctx context.Context, c *agent.Client, ref *mobulav1.NodeRef, asked bool) (left bool, held []string, err error) {
+// ask asks the node what it still holds, and reports whether it has left. If asked is true, the drain has started, so a
+// failed call may mean that the node has stopped.
+func (o *drainOptions) ask(
+	ctx context.Context, c *agent.Client, ref *mobulav1.NodeRef, asked bool,
+) (left bool, held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r, err := c.Drain(ctx, &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason})
@@ -134,14 +139,16 @@ func (o *drainOptions) ask(ctx context.Context, c *agent.Client, ref *mobulav1.N
 	}
 	nodes, unknown := listNodes(ctx, c, &query{limit: limitMax})
 	if unknown != nil {
-		if _, running, held := agent.Holder(c.Dir()); !running && held == nil { // The command was connected to the drained node itself.
+		// The command was connected to the drained node itself.
+		if _, running, held := agent.Holder(c.Dir()); !running && held == nil {
 			return true, nil, nil
 		}
 		return false, nil, nil // The node is about to stop.
 	}
 	for _, n := range nodes.rows {
 		if is := n.GetRecord(); string(is.GetRef().GetNodeId()) == string(ref.GetNodeId()) {
-			return is.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD || is.GetRef().GetEpoch() > ref.GetEpoch(), nil, nil
+			return is.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD ||
+				is.GetRef().GetEpoch() > ref.GetEpoch(), nil, nil
 		}
 	}
 	return true, nil, nil

@@ -59,12 +59,14 @@ func TestDrainSaysWhatItCannotDo(t *testing.T) {
 		{nil, exitUsage, "name the node"},
 		{[]string{other, "--force"}, exitUsage, "give a timeout"},
 	} {
-		if r := execute(t, append([]string{"drain", "--address", a}, c.args...)...); r.code != c.code || !strings.Contains(r.stderr, c.want) {
+		if r := execute(t, append([]string{"drain", "--address", a}, c.args...)...); r.code != c.code ||
+			!strings.Contains(r.stderr, c.want) {
 			t.Errorf("drain %v: exit status %d, %q; want %d and %q", c.args, r.code, r.stderr, c.code, c.want)
 		}
 	}
 	start := time.Now()
-	if out := must(t, "drain", other, "--address", b); !strings.Contains(out, "has left the cluster") { // it is asked itself
+	// It is asked itself.
+	if out := must(t, "drain", other, "--address", b); !strings.Contains(out, "has left the cluster") {
 		t.Errorf("an idle node: %q", out)
 	}
 	t.Logf("it has left after %v", time.Since(start))
@@ -74,7 +76,8 @@ func TestForcedDrainEndsANodeThatIsBusy(t *testing.T) {
 	t.Parallel()
 	a, b, _ := two(t)
 	pid := pidOf(t, b)
-	if out := must(t, "drain", nodesAt(t, a)[pid].ID, "--timeout", "500ms", "--force", "--address", a); !strings.Contains(out, "has left the cluster") {
+	if out := must(t, "drain", nodesAt(t, a)[pid].ID, "--timeout", "500ms", "--force", "--address",
+		a); !strings.Contains(out, "has left the cluster") {
 		t.Errorf("it says %q", out)
 	}
 	wait.Until(t, "the node exits", func() bool { return !alive(pid) }) // It leaves the cluster first.

@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
 )
 
-// This file is a user's program: the tests start their own executable as a driver, and the node starts it as a worker. Its stubs are
-// written by hand, as short as they can be.
+// This file is a user's program: the tests start their own executable as a driver, and the node starts it as a worker.
+// Its stubs are written by hand, as short as they can be.
 
 // envDriver makes this executable the driver.
 const envDriver = "MOBULA_TEST_DRIVER"
@@ -59,7 +59,8 @@ func function(name string, handler func(context.Context, *stub.Args, *stub.Resul
 
 // drive is the driver's main: it submits something of everything, says so, and ends with its standard input.
 func drive() error {
-	ctx, stop, err := mobula.Init(context.Background(), mobula.WithNamespace("tests"), mobula.WithOutput(nil), mobula.WithReconnect(false))
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithNamespace("tests"), mobula.WithOutput(nil),
+		mobula.WithReconnect(false))
 	if err != nil {
 		return err
 	}

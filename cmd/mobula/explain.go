@@ -34,7 +34,8 @@ dependencies, across nodes if necessary, and shows the source location of each c
 			}
 			id, err := hex.DecodeString(args[0])
 			if !ofSubmission && (err != nil || len(id) != 16 && len(id) != 20) {
-				return fmt.Errorf("%q is not an id: a task or an actor has 32 hexadecimal digits, an object 40; for a submission, add --submission", args[0])
+				return fmt.Errorf("%q is not an id: a task or an actor has 32 hexadecimal digits, an object 40; "+
+					"for a submission, add --submission", args[0])
 			}
 			return nil
 		},
@@ -53,7 +54,9 @@ dependencies, across nodes if necessary, and shows the source location of each c
 				}
 				text := r.GetText() + explainScaling(ctx, c, r.GetSteps())
 				if asJSON {
-					return writeJSON(cmd.OutOrStdout(), object{{"id", hex.EncodeToString(id)}, {"text", text}, {"steps", rowsOf(stepColumns(), r.GetSteps())}})
+					return writeJSON(cmd.OutOrStdout(), object{
+						{"id", hex.EncodeToString(id)}, {"text", text}, {"steps", rowsOf(stepColumns(), r.GetSteps())},
+					})
 				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), cleanLines(text))
 				return err
@@ -62,7 +65,8 @@ dependencies, across nodes if necessary, and shows the source location of each c
 	}
 	t.flags(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the depth, the task and the reason of each line")
-	cmd.Flags().BoolVar(&ofSubmission, "submission", false, "take ID as that of a submission, and show what is ahead of it")
+	cmd.Flags().BoolVar(&ofSubmission, "submission", false,
+		"take ID as that of a submission, and show what is ahead of it")
 	return cmd
 }
 
@@ -78,11 +82,13 @@ func explainSubmission(cmd *cobra.Command, address, id string, asJSON bool) erro
 	return err
 }
 
-// explainScaling returns the lines that say what an autoscaler does about the steps that lack resources. Each begins with a line break.
+// explainScaling returns the lines that say what an autoscaler does about the steps that lack resources. Each begins
+// with a line break.
 func explainScaling(ctx context.Context, c *agent.Client, steps []*mobulav1.ExplanationStep) string {
 	if !slices.ContainsFunc(steps, autoscaler.LacksResources) || autoscalerStatus(ctx, c) == nil {
 		return ""
 	}
-	waiting, _ := c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER}) // The explanation stands without it.
+	// The explanation stands without it.
+	waiting, _ := c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
 	return strings.Join(append([]string{""}, autoscaler.Explain(steps, waiting)...), "\nautoscaler: ")
 }

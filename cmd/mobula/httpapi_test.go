@@ -20,7 +20,8 @@ func TestAPITokensAndRaysStateCommands(t *testing.T) {
 	}
 	created := execute(t, "api-token", "create", "--address", dir, "--note", "the monitor")
 	secret, id := strings.TrimSpace(created.stdout), strings.Fields(created.stderr)[2]
-	if list := must(t, "api-token", "list", "--address", dir); !strings.Contains(list, id) || !strings.Contains(list, "the monitor") || strings.Contains(list, secret) {
+	if list := must(t, "api-token", "list", "--address", dir); !strings.Contains(list, id) ||
+		!strings.Contains(list, "the monitor") || strings.Contains(list, secret) {
 		t.Errorf("the list is:\n%s", list)
 	}
 	remote := []string{"RAY_ADDRESS=" + access.URL, "RAY_AUTH_TOKEN=" + secret}
@@ -36,7 +37,8 @@ func TestAPITokensAndRaysStateCommands(t *testing.T) {
 		ID        string             `json:"node_id"`
 		Resources map[string]float64 `json:"resources_total"`
 	}
-	if err := json.Unmarshal([]byte(want(remote, 0, `"state":"ALIVE"`, "ray list nodes --format json")), &nodes); err != nil || len(nodes) != 1 || nodes[0].Resources["CPU"] != 2 {
+	if err := json.Unmarshal([]byte(want(remote, 0, `"state":"ALIVE"`, "ray list nodes --format json")),
+		&nodes); err != nil || len(nodes) != 1 || nodes[0].Resources["CPU"] != 2 {
 		t.Fatalf("got %v and %v", nodes, err)
 	}
 	want(remote, 0, "is_head_node: true", "ray get nodes "+nodes[0].ID)
@@ -60,7 +62,8 @@ func TestRaysStateCommandsWorkAtANodeWithoutADashboard(t *testing.T) {
 	t.Parallel()
 	dir := newDir(t)
 	up(t, dir, "--no-dashboard")
-	if table := must(t, "ray", "list", "nodes", "--address", dir); !strings.Contains(table, "Total: 1\n") || !strings.Contains(table, "ALIVE") {
+	if table := must(t, "ray", "list", "nodes", "--address", dir); !strings.Contains(table, "Total: 1\n") ||
+		!strings.Contains(table, "ALIVE") {
 		t.Errorf("the table is:\n%s", table)
 	}
 	for _, args := range [][]string{{"ray", "list", "jobs"}, {"ray", "serve", "status"}, {"api-token", "list"}} {
@@ -81,10 +84,12 @@ echo '{"error": "it has survived"}'`
 	if err := os.WriteFile(python, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if r := runIn(t, []string{"MOBULA_PYTHON=" + python}, "up", "--detach", "--dir", dir, "--cpus=1", "--gpus=0", "--dashboard-port=0"); r.code != 0 {
+	if r := runIn(t, []string{"MOBULA_PYTHON=" + python}, "up", "--detach", "--dir", dir, "--cpus=1", "--gpus=0",
+		"--dashboard-port=0"); r.code != 0 {
 		t.Fatalf("up: %+v", r)
 	}
-	if r := execute(t, "ray", "serve", "deploy", "shop:app", "--address", dir); !strings.Contains(r.stderr, "it has survived") {
+	if r := execute(t, "ray", "serve", "deploy", "shop:app", "--address", dir); !strings.Contains(r.stderr,
+		"it has survived") {
 		t.Errorf("got %+v", r)
 	}
 }

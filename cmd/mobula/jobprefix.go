@@ -23,7 +23,8 @@ func parseJobPrefix(what, text string) (jobPrefix, error) {
 	return jobPrefix(digits), nil
 }
 
-// resolve returns the id of the only job that has the prefix. A whole id and an empty prefix are returned without asking the node.
+// resolve returns the id of the only job that has the prefix. A whole id and an empty prefix are returned without
+// asking the node.
 func (p jobPrefix) resolve(ctx context.Context, c *agent.Client) ([]byte, error) {
 	if len(p) == 0 || len(p) == 2*idSize {
 		return hex.DecodeString(string(p))

@@ -51,7 +51,9 @@ func newJoin() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&token, "token", "", "join token that the head printed (default: $"+tokenVariable+")")
-	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: the local address that reaches the head)")
+	cmd.Flags().StringVar(&o.listen, "listen", "",
+		"address to listen on for other nodes, `host[:port]` or host:first-last (default: the local address that "+
+			"reaches the head)")
 	cmd.Flags().BoolVar(&control, "control", false, "join as an additional server of the control plane")
 	leaseflags.AddRejoinTimeout(cmd)
 	o.flags(cmd)

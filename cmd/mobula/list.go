@@ -43,7 +43,11 @@ type query struct {
 
 func newList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List tasks, actors, objects, nodes, jobs, workers, placement groups, runtime environments or events", Long: listHelp, Args: cobra.NoArgs,
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List tasks, actors, objects, nodes, jobs, workers, placement groups, runtime environments or events",
+		Long:    listHelp,
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &usageError{err: errors.New("name the kind of item to list"), command: cmd.CommandPath()}
 		},
@@ -51,16 +55,25 @@ func newList() *cobra.Command {
 	cmd.AddCommand(
 		newListOf("tasks", "List unfinished tasks and the last 10,000 finished ones", taskColumns(), listTasks,
 			mobulav1.TaskState_name, "job", "function", "actor", "worker", "parent", "node", "newest"),
-		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class", "newest"),
-		newListOf("objects", "List objects, largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
+		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name,
+			"job", "class", "newest"),
+		newListOf("objects", "List objects, largest first", objectColumns(), listObjects,
+			mobulav1.ObjectState_name, "job", "min-size"),
 		newListOf("nodes", "List nodes, including dead ones", nodeColumns(), listNodes, nil),
-		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs, mobulav1.JobStatus_name, "internal"),
-		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures", functionColumns(), listFunctions, nil, "job"),
-		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
-		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
-		newListOf("events", "List the events of nodes, jobs, workers, actors and failed tasks, newest first", eventColumns(), listEvents, nil, "job", "problems"),
-		newListOf("libraries", "List the latest status of Serve, Tune, Train and Data; --json has the details", libraryColumns(), listLibraries, nil, "job"),
-		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
+		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs,
+			mobulav1.JobStatus_name, "internal"),
+		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures",
+			functionColumns(), listFunctions, nil, "job"),
+		newListOf("groups", "List placement groups", groupColumns(), listGroups,
+			mobulav1.PlacementGroupInfo_State_name, "job"),
+		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(),
+			listRuntimeEnvs, nil),
+		newListOf("events", "List the events of nodes, jobs, workers, actors and failed tasks, newest first",
+			eventColumns(), listEvents, nil, "job", "problems"),
+		newListOf("libraries", "List the latest status of Serve, Tune, Train and Data; --json has the details",
+			libraryColumns(), listLibraries, nil, "job"),
+		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers,
+			mobulav1.WorkerState_name, "job"),
 	)
 	return cmd
 }
@@ -104,22 +117,30 @@ func (f *listing[T]) tellMissing(cmd *cobra.Command, noun string) error {
 		if node == "" {
 			who = "other nodes"
 		}
-		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "mobula: the %s of %s are missing: %s\n", noun, who, clean(f.missing[node])); err != nil {
+		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "mobula: the %s of %s are missing: %s\n", noun, who,
+			clean(f.missing[node])); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// newListOf returns the command for one list. states are the values of its --state filter, and extra names its other filters.
-func newListOf[T any](noun, short string, columns []column[T], list lister[T], states map[int32]string, extra ...string) *cobra.Command {
+// newListOf returns the command for one list. states are the values of its --state filter, and extra names its other
+// filters.
+func newListOf[T any](
+	noun, short string, columns []column[T], list lister[T], states map[int32]string, extra ...string,
+) *cobra.Command {
 	var t target
 	q := query{scope: mobulav1.Scope_SCOPE_CLUSTER}
 	var state string
 	var filters listFilters
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: noun, Short: short, Long: short + ".", Args: cobra.NoArgs, Aliases: []string{strings.TrimSuffix(strings.Replace(noun, "ies", "y", 1), "s")},
+		Use:     noun,
+		Short:   short,
+		Long:    short + ".",
+		Args:    cobra.NoArgs,
+		Aliases: []string{strings.TrimSuffix(strings.Replace(noun, "ies", "y", 1), "s")},
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if q.state, err = parseState(state, states); err == nil {
 				err = filters.parse(&q)
@@ -143,7 +164,8 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 				}
 				if asJSON {
 					return writeJSON(cmd.OutOrStdout(), object{
-						{noun, rowsOf(columns, f.rows)}, {"total", f.total}, {"truncated", f.total > uint64(len(f.rows))}, {"missing", f.missingObjects()},
+						{noun, rowsOf(columns, f.rows)}, {"total", f.total},
+						{"truncated", f.total > uint64(len(f.rows))}, {"missing", f.missingObjects()},
 					})
 				}
 				return printList(cmd, noun, columns, f)
@@ -174,7 +196,8 @@ func printList[T any](cmd *cobra.Command, noun string, columns []column[T], f *l
 		return err
 	}
 	if f.total > uint64(len(f.rows)) {
-		_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%d of %d %s are shown; --limit shows more, up to %d\n", len(f.rows), f.total, noun, limitMax)
+		_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%d of %d %s are shown; --limit shows more, up to %d\n", len(f.rows),
+			f.total, noun, limitMax)
 		return err
 	}
 	return nil
@@ -210,7 +233,9 @@ func short(value fmt.Stringer) state { return state(shortName(value.String())) }
 // shortName removes the enum's prefix from the name of a value, and converts it to lower case.
 func shortName(name string) string {
 	name = strings.TrimPrefix(name, "STATE_") // an enum within a message
-	for _, mark := range []string{"_STATE_", "_STATUS_", "_KIND_", "LANGUAGE_", "ISOLATION_", "_SEVERITY_", "_SOURCE_", "EXIT_TYPE_"} {
+	for _, mark := range []string{
+		"_STATE_", "_STATUS_", "_KIND_", "LANGUAGE_", "ISOLATION_", "_SEVERITY_", "_SOURCE_", "EXIT_TYPE_",
+	} {
 		if i := strings.Index(name, mark); i >= 0 {
 			name = name[i+len(mark):]
 			break
@@ -243,8 +268,17 @@ func pages[T any, R interface {
 func listTasks(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.TaskInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListTasksResponse, error) {
 		return c.ListTasks(ctx, &mobulav1.ListTasksRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.TaskState(q.state), JobId: q.job, Function: q.function,
-			ActorId: q.actor, WorkerId: q.worker, ParentTaskId: q.parent, NodeId: q.node, NewestFirst: q.newest,
+			Limit:        limit,
+			PageToken:    token,
+			Scope:        q.scope,
+			State:        mobulav1.TaskState(q.state),
+			JobId:        q.job,
+			Function:     q.function,
+			ActorId:      q.actor,
+			WorkerId:     q.worker,
+			ParentTaskId: q.parent,
+			NodeId:       q.node,
+			NewestFirst:  q.newest,
 		})
 	}, (*mobulav1.ListTasksResponse).GetTasks)
 }
@@ -252,7 +286,13 @@ func listTasks(ctx context.Context, c *agent.Client, q *query) (*listing[*mobula
 func listActors(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.ActorInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListActorsResponse, error) {
 		return c.ListActors(ctx, &mobulav1.ListActorsRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.ActorStatus(q.state), JobId: q.job, Class: q.class, NewestFirst: q.newest,
+			Limit:       limit,
+			PageToken:   token,
+			Scope:       q.scope,
+			Status:      mobulav1.ActorStatus(q.state),
+			JobId:       q.job,
+			Class:       q.class,
+			NewestFirst: q.newest,
 		})
 	}, (*mobulav1.ListActorsResponse).GetActors)
 }
@@ -260,7 +300,12 @@ func listActors(ctx context.Context, c *agent.Client, q *query) (*listing[*mobul
 func listObjects(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.ObjectInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListObjectsResponse, error) {
 		return c.ListObjects(ctx, &mobulav1.ListObjectsRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.ObjectState(q.state), JobId: q.job, MinSizeBytes: uint64(q.minSize),
+			Limit:        limit,
+			PageToken:    token,
+			Scope:        q.scope,
+			State:        mobulav1.ObjectState(q.state),
+			JobId:        q.job,
+			MinSizeBytes: uint64(q.minSize),
 		})
 	}, (*mobulav1.ListObjectsResponse).GetObjects)
 }
@@ -279,7 +324,8 @@ func findNode(ctx context.Context, c *agent.Client, digits string) (*mobulav1.No
 		return nil, err
 	}
 	others := func(n *mobulav1.NodeInfo) bool {
-		return digits == "" || !strings.HasPrefix(string(nodeIDOf(n.GetRecord().GetRef().GetNodeId())), strings.ToLower(digits))
+		return digits == "" || !strings.HasPrefix(string(nodeIDOf(n.GetRecord().GetRef().GetNodeId())),
+			strings.ToLower(digits))
 	}
 	dead := func(n *mobulav1.NodeInfo) bool {
 		return n.GetRecord().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD
@@ -301,21 +347,31 @@ func findNode(ctx context.Context, c *agent.Client, digits string) (*mobulav1.No
 func listJobs(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.JobInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListJobsResponse, error) {
 		return c.ListJobs(ctx, &mobulav1.ListJobsRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.JobStatus(q.state), HideInternal: !q.internal,
+			Limit:        limit,
+			PageToken:    token,
+			Scope:        q.scope,
+			Status:       mobulav1.JobStatus(q.state),
+			HideInternal: !q.internal,
 		})
 	}, (*mobulav1.ListJobsResponse).GetJobs)
 }
 
 func listWorkers(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.WorkerInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListWorkersResponse, error) {
-		return c.ListWorkers(ctx, &mobulav1.ListWorkersRequest{Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.WorkerState(q.state), JobId: q.job})
+		return c.ListWorkers(ctx, &mobulav1.ListWorkersRequest{
+			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.WorkerState(q.state), JobId: q.job,
+		})
 	}, (*mobulav1.ListWorkersResponse).GetWorkers)
 }
 
 func listGroups(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.PlacementGroupRow], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListPlacementGroupsResponse, error) {
 		return c.ListPlacementGroups(ctx, &mobulav1.ListPlacementGroupsRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.PlacementGroupInfo_State(q.state), JobId: q.job,
+			Limit:     limit,
+			PageToken: token,
+			Scope:     q.scope,
+			State:     mobulav1.PlacementGroupInfo_State(q.state),
+			JobId:     q.job,
 		})
 	}, (*mobulav1.ListPlacementGroupsResponse).GetGroups)
 }
@@ -328,7 +384,8 @@ func listRuntimeEnvs(ctx context.Context, c *agent.Client, q *query) (*listing[*
 }
 
 func listEvents(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.EventInfo], error) {
-	r, err := c.ListEvents(ctx, &mobulav1.ListEventsRequest{Limit: q.limit, Scope: q.scope, JobId: q.job, ProblemsOnly: q.problems})
+	r, err := c.ListEvents(ctx,
+		&mobulav1.ListEventsRequest{Limit: q.limit, Scope: q.scope, JobId: q.job, ProblemsOnly: q.problems})
 	f := &listing[*mobulav1.EventInfo]{rows: r.GetEvents(), total: r.GetTotal()}
 	f.cover(r.GetCoverage())
 	return f, err

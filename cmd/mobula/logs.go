@@ -52,7 +52,8 @@ type logsOptions struct {
 	tail                int
 	follow              bool
 	json                bool
-	// guess is an id from the arguments, which may belong to a worker, an actor or a task. It is empty if there was none.
+	// guess is an id from the arguments, which may belong to a worker, an actor or a task. It is empty if there was
+	// none.
 	guess []byte
 }
 
@@ -65,7 +66,10 @@ const logsPause = 200 * time.Millisecond
 func newLogs() *cobra.Command {
 	o := new(logsOptions)
 	cmd := &cobra.Command{
-		Use: "logs [FILE | PID | ID]", Short: "Show worker output and node logs", Long: logsHelp, Args: cobra.ArbitraryArgs,
+		Use:   "logs [FILE | PID | ID]",
+		Short: "Show worker output and node logs",
+		Long:  logsHelp,
+		Args:  cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var requests []*mobulav1.ReadLogRequest
 			var search *mobulav1.SearchLogsRequest
@@ -103,11 +107,13 @@ func newLogs() *cobra.Command {
 	f.StringVar(&o.task, "task", "", "show the output of the latest attempt of the task with this id")
 	f.StringVar(&o.grep, "grep", "", "search for lines that contain this `text`, in any case")
 	f.StringVar(&o.job, "job", "", "search the output of the job with this id or id prefix")
-	f.StringVar(&o.function, "function", "", "search the output of functions and actor classes whose name contains this `text`")
+	f.StringVar(&o.function, "function", "",
+		"search the output of functions and actor classes whose name contains this `text`")
 	f.StringVar(&o.stream, "stream", "both", "worker stream to show: out, err or both")
 	f.IntVarP(&o.tail, "tail", "n", -1, "show only this many `lines` from the end (default: all)")
 	f.Lookup("tail").DefValue = "0" // Hide the -1 that means all lines.
-	f.BoolVarP(&o.follow, "follow", "f", false, "keep printing new output until the worker exits, or in a search until interrupted")
+	f.BoolVarP(&o.follow, "follow", "f", false,
+		"keep printing new output until the worker exits, or in a search until interrupted")
 	f.StringVar(&o.node, "node", "", "show only the logs of the node with this id or id prefix")
 	f.StringVar(&o.glob, "glob", "", `list only files that match a pattern, such as "worker-*.err"`)
 	f.BoolVar(&o.json, "json", false, "print the list as JSON, or each line of a search as a JSON object")
@@ -143,7 +149,12 @@ func (o *logsOptions) requests(args []string) ([]*mobulav1.ReadLogRequest, error
 	var requests []*mobulav1.ReadLogRequest
 	for _, stream := range streams {
 		r := &mobulav1.ReadLogRequest{
-			Name: named.GetName(), WorkerId: named.GetWorkerId(), ActorId: named.GetActorId(), TaskId: named.GetTaskId(), Pid: named.GetPid(), Stream: stream,
+			Name:     named.GetName(),
+			WorkerId: named.GetWorkerId(),
+			ActorId:  named.GetActorId(),
+			TaskId:   named.GetTaskId(),
+			Pid:      named.GetPid(),
+			Stream:   stream,
 		}
 		if o.tail >= 0 {
 			tail := uint32(o.tail)
@@ -198,7 +209,8 @@ func (o *logsOptions) check(named bool) error {
 	case !named && (o.follow || o.tail >= 0):
 		return errors.New("name a log: a file, a process or an id")
 	case named && (o.json || o.glob != ""):
-		return errors.New("--json and --glob are for the list of all logs; for the lines of a worker, an actor or a task as JSON, name it with a flag")
+		return errors.New("--json and --glob are for the list of all logs; for the lines of a worker, " +
+			"an actor or a task as JSON, name it with a flag")
 	}
 	return nil
 }
@@ -248,7 +260,8 @@ func nodeNamed(ctx context.Context, c *agent.Client, digits string) ([]byte, err
 func (o *logsOptions) list(cmd *cobra.Command, c *agent.Client, node []byte) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
 	defer cancel()
-	r, err := c.ListLogs(ctx, &mobulav1.ListLogsRequest{Glob: o.glob, Scope: mobulav1.Scope_SCOPE_CLUSTER, NodeId: node})
+	r, err := c.ListLogs(ctx,
+		&mobulav1.ListLogsRequest{Glob: o.glob, Scope: mobulav1.Scope_SCOPE_CLUSTER, NodeId: node})
 	if err != nil {
 		return err
 	}
@@ -258,7 +271,9 @@ func (o *logsOptions) list(cmd *cobra.Command, c *agent.Client, node []byte) err
 		return err
 	}
 	if o.json {
-		return writeJSON(cmd.OutOrStdout(), object{{"logs", rowsOf(logColumns(), l.rows)}, {"missing", l.missingObjects()}})
+		return writeJSON(cmd.OutOrStdout(), object{
+			{"logs", rowsOf(logColumns(), l.rows)}, {"missing", l.missingObjects()},
+		})
 	}
 	return printList(cmd, "logs", logColumns(), l)
 }
@@ -271,7 +286,9 @@ type feed struct {
 }
 
 // show prints the logs one after another. With --follow it keeps polling all of them.
-func (o *logsOptions) show(cmd *cobra.Command, c *agent.Client, requests []*mobulav1.ReadLogRequest, node []byte) error {
+func (o *logsOptions) show(
+	cmd *cobra.Command, c *agent.Client, requests []*mobulav1.ReadLogRequest, node []byte,
+) error {
 	var feeds []*feed
 	for _, r := range requests {
 		r.Scope, r.NodeId = mobulav1.Scope_SCOPE_CLUSTER, node
@@ -312,7 +329,11 @@ func (o *logsOptions) advance(ctx context.Context, c *agent.Client, f *feed, p *
 		f.request.NodeId = page.GetNodeId()
 		if page.GetNextOffset() > 0 { // Otherwise the log has no file yet.
 			f.request = &mobulav1.ReadLogRequest{
-				Name: f.name, TaskId: f.request.GetTaskId(), Offset: page.GetNextOffset(), Inside: page.GetInside(), NodeId: page.GetNodeId(),
+				Name:   f.name,
+				TaskId: f.request.GetTaskId(),
+				Offset: page.GetNextOffset(),
+				Inside: page.GetInside(),
+				NodeId: page.GetNodeId(),
 			}
 		}
 		if page.GetEnd() {
@@ -323,7 +344,9 @@ func (o *logsOptions) advance(ctx context.Context, c *agent.Client, f *feed, p *
 }
 
 // read fetches a part of a log. If the argument was a bare id, it tries the id as a worker, an actor and a task.
-func (o *logsOptions) read(ctx context.Context, c *agent.Client, r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, error) {
+func (o *logsOptions) read(
+	ctx context.Context, c *agent.Client, r *mobulav1.ReadLogRequest,
+) (*mobulav1.ReadLogResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	page, err := c.ReadLog(ctx, r)
@@ -340,7 +363,8 @@ func (o *logsOptions) read(ctx context.Context, c *agent.Client, r *mobulav1.Rea
 		if more {
 			elsewhere += "\n"
 		}
-		return nil, fmt.Errorf("the node knows no worker, actor or task with the id %x\n%s%s", o.guess, elsewhere, logsHint)
+		return nil, fmt.Errorf("the node knows no worker, actor or task with the id %x\n%s%s", o.guess,
+			elsewhere, logsHint)
 	}
 	if isNotFound(err) {
 		return nil, fmt.Errorf("%w\n%s", err, logsHint)
@@ -363,7 +387,8 @@ type feedPrinter struct {
 
 func (p *feedPrinter) print(f *feed, page *mobulav1.ReadLogResponse) error {
 	if lost := page.GetLostBytes(); lost > 0 {
-		if _, err := fmt.Fprintf(p.err, "%d earlier bytes were dropped when %s was rotated\n", lost, f.name); err != nil {
+		if _, err := fmt.Fprintf(p.err, "%d earlier bytes were dropped when %s was rotated\n", lost,
+			f.name); err != nil {
 			return err
 		}
 	}
@@ -387,7 +412,8 @@ func (p *feedPrinter) finish(f *feed) error {
 	}
 	note := "nothing was printed to " + f.name
 	if len(f.request.GetTaskId()) > 0 {
-		note = "found no output of this task. For the output of native code, run: mobula logs " + strings.TrimSuffix(f.name, filepath.Ext(f.name)) + ".err"
+		note = "found no output of this task. For the output of native code, run: mobula logs " +
+			strings.TrimSuffix(f.name, filepath.Ext(f.name)) + ".err"
 	}
 	_, err := fmt.Fprintln(p.err, note)
 	return err

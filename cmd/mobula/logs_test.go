@@ -30,18 +30,25 @@ func TestWhatWorkersPrintIsShown(t *testing.T) {
 	type list struct{ Logs, Workers []row }
 	workers := jsonOf[list](t, "list", "workers", "--address", dir).Workers
 	worker := workers[slices.IndexFunc(workers, func(r row) bool { return r.Actors == 1 })]
-	out, err := fmt.Sprintf("worker-%s-%d.out", worker.ID, worker.PID), fmt.Sprintf("worker-%s-%d.err", worker.ID, worker.PID)
+	out, err := fmt.Sprintf("worker-%s-%d.out", worker.ID, worker.PID),
+		fmt.Sprintf("worker-%s-%d.err", worker.ID, worker.PID)
 	files := jsonOf[list](t, "logs", "--address", dir).Logs
-	if len(files) != 3 || files[0] != (row{Name: "node.log", Kind: "node", Live: true}) || files[1].Name != err || files[2].Name != out || files[2].Kind != "worker_out" {
+	if len(files) != 3 || files[0] != (row{Name: "node.log", Kind: "node", Live: true}) || files[1].Name != err ||
+		files[2].Name != out || files[2].Kind != "worker_out" {
 		t.Fatalf("the files are %+v", files)
 	}
-	if table := logs("--glob", "worker-*.out"); !strings.Contains(table, out) || strings.Contains(table, err) || strings.Contains(table, "node.log") {
+	if table := logs("--glob", "worker-*.out"); !strings.Contains(table, out) || strings.Contains(table, err) ||
+		strings.Contains(table, "node.log") {
 		t.Errorf("files of standard outputs:\n%s", table)
 	}
 	both := fmt.Sprintf("==> %s <==\na counter is made\n==> %s <==\nout of luck\n", out, err)
-	actor := regexp.MustCompile(`"actor_id": "([0-9a-f]{32})"`).FindStringSubmatch(must(t, "list", "actors", "--address", dir, "--json"))[1]
+	actor := regexp.MustCompile(`"actor_id": "([0-9a-f]{32})"`).FindStringSubmatch(must(t, "list", "actors",
+		"--address", dir, "--json"))[1]
 	for want, ways := range map[string][][]string{
-		both:                  {{fmt.Sprint(worker.PID)}, {worker.ID}, {"--worker", worker.ID}, {"--actor", actor}, {actor}, {actor, "--tail", "3"}},
+		both: {
+			{fmt.Sprint(worker.PID)}, {worker.ID}, {"--worker", worker.ID}, {"--actor", actor}, {actor},
+			{actor, "--tail", "3"},
+		},
 		"a counter is made\n": {{out}, {"--stream", "out", worker.ID}},
 		"out of luck\n":       {{err, "-n", "1"}, {"--stream", "err", "--actor", actor}},
 	} {
@@ -51,7 +58,8 @@ func TestWhatWorkersPrintIsShown(t *testing.T) {
 			}
 		}
 	}
-	if lines := logs("node.log", "--tail", "1"); strings.Count(lines, "\n") != 1 || !strings.Contains(lines, "level=INFO") {
+	if lines := logs("node.log", "--tail", "1"); strings.Count(lines, "\n") != 1 ||
+		!strings.Contains(lines, "level=INFO") {
 		t.Errorf("the node's log ends with\n%s", lines)
 	}
 	follower := followLog(t, dir, worker.ID)
@@ -63,7 +71,8 @@ func TestWhatWorkersPrintIsShown(t *testing.T) {
 		t.Errorf("after the worker's end there is\n%s", got)
 	}
 	must(t, "down", "--address", dir)
-	if r := execute(t, "logs", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, filepath.Join(dir, "logs")) {
+	if r := execute(t, "logs", "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, filepath.Join(dir, "logs")) {
 		t.Errorf("logs of a node that does not run: exit status %d, %q", r.code, r.stderr)
 	}
 }

@@ -23,13 +23,16 @@ func (o *logsOptions) searches(cmd *cobra.Command) bool {
 	return f.Changed("grep") || f.Changed("job") || f.Changed("function") || o.json && o.worker+o.actor+o.task != ""
 }
 
-// searchRequest returns the first request of the search that the flags describe. It lacks the job and the node, which may be prefixes.
+// searchRequest returns the first request of the search that the flags describe. It lacks the job and the node, which
+// may be prefixes.
 func (o *logsOptions) searchRequest(args []string) (*mobulav1.SearchLogsRequest, error) {
 	_, badJob := parseJobPrefix("--job", o.job)
 	worker, badWorker := parseID("--worker", o.worker)
 	actor, badActor := parseID("--actor", o.actor)
 	task, badTask := parseID("--task", o.task)
-	r := &mobulav1.SearchLogsRequest{Text: o.grep, Function: o.function, WorkerId: worker, ActorId: actor, TaskId: task, Limit: limitMax}
+	r := &mobulav1.SearchLogsRequest{
+		Text: o.grep, Function: o.function, WorkerId: worker, ActorId: actor, TaskId: task, Limit: limitMax,
+	}
 	switch streams := logStreams[o.stream]; {
 	case len(args) > 0 || o.glob != "":
 		return nil, errors.New("a search takes no argument and no --glob: narrow it with --worker, --actor or --task")
@@ -65,7 +68,8 @@ func (o *logsOptions) search(cmd *cobra.Command, c *agent.Client, r *mobulav1.Se
 			err = o.printLines(cmd.OutOrStdout(), found.GetLines())
 		}
 		if err == nil && r.GetTail() && found.GetMore() && len(found.GetLines()) < o.tail {
-			_, err = fmt.Fprintln(cmd.ErrOrStderr(), "mobula: the search stopped at its limit; without --tail it covers all logs")
+			_, err = fmt.Fprintln(cmd.ErrOrStderr(),
+				"mobula: the search stopped at its limit; without --tail it covers all logs")
 		}
 		caughtUp := r.GetTail() || !found.GetMore()
 		if err != nil || caughtUp && !o.follow {
@@ -89,13 +93,18 @@ func (o *logsOptions) printLines(out io.Writer, lines []*mobulav1.LogLine) error
 	for _, l := range lines {
 		if !o.json {
 			source := strings.TrimSpace(fmt.Sprintf("%s pid=%d", clean(l.GetFunction()), l.GetPid()))
-			fmt.Fprintf(&b, "%s (%s node=%v) %s\n", time.Unix(0, l.GetUnixNs()).Format("2006-01-02 15:04:05.000"), source, nodeIDOf(l.GetNodeId()), clean(l.GetText()))
+			fmt.Fprintf(&b, "%s (%s node=%v) %s\n", time.Unix(0, l.GetUnixNs()).Format("2006-01-02 15:04:05.000"),
+				source, nodeIDOf(l.GetNodeId()), clean(l.GetText()))
 			continue
 		}
 		if err := e.Encode(object{
-			{"time", stamp(l.GetUnixNs())}, {"node_id", nodeIDOf(l.GetNodeId())}, {"job_id", hex.EncodeToString(l.GetJobId())},
-			{"worker_id", hex.EncodeToString(l.GetWorkerId())}, {"pid", l.GetPid()}, {"task_id", hex.EncodeToString(l.GetTaskId())},
-			{"function", l.GetFunction()}, {"stream", strings.ToLower(strings.TrimPrefix(l.GetStream().String(), "LOG_STREAM_"))}, {"text", l.GetText()},
+			{"time", stamp(l.GetUnixNs())}, {"node_id", nodeIDOf(l.GetNodeId())},
+			{"job_id", hex.EncodeToString(l.GetJobId())},
+			{"worker_id", hex.EncodeToString(l.GetWorkerId())}, {"pid", l.GetPid()},
+			{"task_id", hex.EncodeToString(l.GetTaskId())},
+			{"function", l.GetFunction()}, {
+				"stream", strings.ToLower(strings.TrimPrefix(l.GetStream().String(), "LOG_STREAM_")),
+			}, {"text", l.GetText()},
 		}); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 // Mobula runs nodes and shows their state. See docs/reference/cli.md.
 //
-// This package converts flags to configurations and requests, and prints the responses. The packages that it calls do everything else.
+// This package converts flags to configurations and requests, and prints the responses. The packages that it calls do
+// everything else.
 package main
 
 import (
@@ -56,9 +57,12 @@ func runInit() int {
 // embedded runs this process as the node of a Python or TypeScript driver, which cannot embed a node itself.
 func embedded(child *takeover.Child) int {
 	if child.Kind != takeover.KindNode {
-		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind), child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
+		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind),
+			child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
 	}
-	cfg := agent.Config{Build: buildVersion(), Metrics: metrics.Serve, Cluster: cluster.Open, OpenDashboard: dashboard.Open}
+	cfg := agent.Config{
+		Build: buildVersion(), Metrics: metrics.Serve, Cluster: cluster.Open, OpenDashboard: dashboard.Open,
+	}
 	if err := agent.ServeEmbedded(child, cfg); err != nil {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		return exitFailed
@@ -128,7 +132,9 @@ func newRoot() *cobra.Command {
 	root.SetVersionTemplate("mobula {{.Version}}\n")
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
-	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "Inspect nodes and their work:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
+	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"},
+		&cobra.Group{ID: "state", Title: "Inspect nodes and their work:"},
+		&cobra.Group{ID: "call", Title: "Call functions:"})
 	root.AddGroup(&cobra.Group{ID: "submit", Title: "Run commands on a cluster:"})
 	root.AddGroup(&cobra.Group{ID: "stop", Title: "Stop work:"}, &cobra.Group{ID: "care", Title: "Manage a cluster:"})
 	add := func(group string, commands ...*cobra.Command) {
@@ -138,7 +144,8 @@ func newRoot() *cobra.Command {
 		root.AddCommand(commands...)
 	}
 	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress(), newDoctor())
-	add("state", newStatus(), newSummary(), newList(), newTask(), newLogs(), newExplain(), newMemory(), newStack(), newDebug())
+	add("state", newStatus(), newSummary(), newList(), newTask(), newLogs(), newExplain(), newMemory(),
+		newStack(), newDebug())
 	add("state", newUsage(), newTaskStream(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
@@ -147,7 +154,9 @@ func newRoot() *cobra.Command {
 	ray := raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter})
 	ray.AddCommand(jobcmd.NewRayJob(), newRayDebug())
 	root.AddCommand(ray, newTune(), newVersion(), newRelay())
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return &usageError{err: err, command: cmd.CommandPath()}
+	})
 	markUsage(root)
 	return root
 }

@@ -80,7 +80,10 @@ func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = []string{"HOME=" + filepath.Join(scratch, "home"), "PATH=" + os.Getenv("PATH"), fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable)}
+	cmd.Env = []string{
+		"HOME=" + filepath.Join(scratch, "home"), "PATH=" + os.Getenv("PATH"),
+		fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable),
+	}
 	return cmd
 }
 
@@ -145,7 +148,8 @@ func jsonOf[T any](t *testing.T, args ...string) T {
 	return v
 }
 
-// newDir returns a directory for a node, with a path that is short enough for sockets; a node that is left in it is ended.
+// newDir returns a directory for a node, with a path that is short enough for sockets; a node that is left in it is
+// ended.
 func newDir(t *testing.T) string {
 	t.Helper()
 	dir := fixture.Dir(t)
@@ -160,7 +164,9 @@ func newDir(t *testing.T) string {
 // up starts a node in the background.
 func up(t *testing.T, dir string, flags ...string) {
 	t.Helper()
-	must(t, append([]string{"up", "--detach", "--dir", dir, "--cpus", "2", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "256MiB"}, flags...)...)
+	must(t, append([]string{
+		"up", "--detach", "--dir", dir, "--cpus", "2", "--gpus", "0", "--memory", "1GiB", "--store-bytes", "256MiB",
+	}, flags...)...)
 }
 
 // pidOf reads which process a node is.
@@ -177,8 +183,8 @@ func pidOf(t *testing.T, dir string) int {
 	return pid
 }
 
-// startDriver starts the driver on the node in a directory and returns when it has submitted its work. end ends it in order, kill at once.
-// Its last task, which is to queue, is submitted when beforeLast has returned.
+// startDriver starts the driver on the node in a directory and returns when it has submitted its work. end ends it in
+// order, kill at once. Its last task, which is to queue, is submitted when beforeLast has returned.
 func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd, end func()) {
 	t.Helper()
 	cmd = exec.Command(os.Args[0])
@@ -220,7 +226,8 @@ func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd,
 	return cmd, end
 }
 
-// awaitActor waits until the driver's actor is recorded as alive, and its output is in the log. The driver waits for neither.
+// awaitActor waits until the driver's actor is recorded as alive, and its output is in the log. The driver waits for
+// neither.
 func awaitActor(t *testing.T, dir string) {
 	t.Helper()
 	wait.Until(t, "the actor is alive, and its output is in the log", func() bool {
@@ -233,8 +240,8 @@ func awaitActor(t *testing.T, dir string) {
 	})
 }
 
-// alive reports whether a process has a thread that has not exited. The first thread of a killed process may be a zombie while the others
-// still hold its files and locks.
+// alive reports whether a process has a thread that has not exited. The first thread of a killed process may be a
+// zombie while the others still hold its files and locks.
 func alive(pid int) bool {
 	if syscall.Kill(pid, 0) != nil {
 		return false

@@ -29,7 +29,10 @@ func newMemory() *cobra.Command {
 	var limit int
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "memory", Short: "Show what occupies memory, by call site and by holder", Long: memoryHelp, Args: cobra.NoArgs,
+		Use:   "memory",
+		Short: "Show what occupies memory, by call site and by holder",
+		Long:  memoryHelp,
+		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			prefix, err := parseJobPrefix("--job", job)
 			if limit < 1 || limit > limitMax {
@@ -73,22 +76,29 @@ func printMemory(cmd *cobra.Command, r *mobulav1.SummarizeMemoryResponse, asJSON
 	out, total := cmd.OutOrStdout(), r.GetTotal()
 	if asJSON {
 		return writeJSON(out, object{
-			{"total", rowsOf(sizeColumns(), []*mobulav1.MemoryGroup{total})[0]}, {"call_sites", rowsOf(callSiteColumns(), r.GetCallSites())},
+			{"total", rowsOf(sizeColumns(), []*mobulav1.MemoryGroup{total})[0]}, {
+				"call_sites", rowsOf(callSiteColumns(), r.GetCallSites()),
+			},
 			{"holders", rowsOf(holderColumns(), r.GetHolders())}, {"truncated", r.GetTruncated()}, {"missing", missing},
 		})
 	}
-	_, err = fmt.Fprintf(out, "Objects: %d, with %s (%s inline, %s stored, of which %s on disk)\n", total.GetObjects(), formatBytes(total.GetSizeBytes()),
-		formatBytes(total.GetSizeBytes()-total.GetStoredBytes()), formatBytes(total.GetStoredBytes()), formatBytes(total.GetDiskBytes()))
+	_, err = fmt.Fprintf(out, "Objects: %d, with %s (%s inline, %s stored, of which %s on disk)\n", total.GetObjects(),
+		formatBytes(total.GetSizeBytes()),
+		formatBytes(total.GetSizeBytes()-total.GetStoredBytes()), formatBytes(total.GetStoredBytes()),
+		formatBytes(total.GetDiskBytes()))
 	if err != nil || total.GetObjects() == 0 {
 		return err
 	}
 	section := func(title string, columns []column[*mobulav1.MemoryGroup], rows []*mobulav1.MemoryGroup) error {
 		_, err := fmt.Fprintf(out, "\n%s\n", title)
-		return errors.Join(err, printList(cmd, "objects", columns, &listing[*mobulav1.MemoryGroup]{rows: rows, nodes: r.GetCoverage().GetNodes()}))
+		return errors.Join(err, printList(cmd, "objects", columns,
+			&listing[*mobulav1.MemoryGroup]{rows: rows, nodes: r.GetCoverage().GetNodes()}))
 	}
-	err = errors.Join(section("By call site:", callSiteColumns(), r.GetCallSites()), section("By holder:", holderColumns(), r.GetHolders()))
+	err = errors.Join(section("By call site:", callSiteColumns(), r.GetCallSites()),
+		section("By holder:", holderColumns(), r.GetHolders()))
 	if err == nil && r.GetTruncated() {
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "only the largest rows are shown; --limit shows more, up to %d\n", limitMax)
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(),
+			"only the largest rows are shown; --limit shows more, up to %d\n", limitMax)
 	}
 	return err
 }
@@ -123,7 +133,8 @@ func describeSite(g memoryGroup) string {
 	return cmp.Or(g.GetCallSite(), "(not recorded)")
 }
 
-// describeHolder returns the program or the class of a holder that is a process, and otherwise says what the holder stands for.
+// describeHolder returns the program or the class of a holder that is a process, and otherwise says what the holder
+// stands for.
 func describeHolder(g memoryGroup) string {
 	switch g.GetHolder() {
 	case "node":

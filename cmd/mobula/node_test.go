@@ -16,12 +16,36 @@ import (
 func TestHelpTeaches(t *testing.T) {
 	t.Parallel()
 	for name, args := range map[string][]string{
-		"help": {"--help"}, "help-up": {"up", "--help"}, "help-list": {"list", "--help"}, "help-list-tasks": {"list", "tasks", "--help"},
-		"help-logs": {"logs", "--help"}, "help-dashboard": {"dashboard", "--help"}, "help-report": {"report", "--help"},
-		"help-memory": {"memory", "--help"}, "help-doctor": {"doctor", "--help"}, "help-stack": {"stack", "--help"},
-		"help-stop": {"stop", "--help"}, "help-cancel": {"cancel", "--help"}, "help-kill": {"kill", "--help"},
-		"help-summary": {"summary", "--help"}, "version": {"version"},
-		"help-task": {"task", "--help"}, "help-task-stream": {"task-stream", "--help"}, "help-usage": {"usage", "--help"},
+		"help": {"--help"},
+
+		"help-up": {"up", "--help"},
+
+		"help-list": {"list", "--help"},
+
+		"help-list-tasks": {"list", "tasks", "--help"},
+		"help-logs":       {"logs", "--help"},
+
+		"help-dashboard": {"dashboard", "--help"},
+
+		"help-report": {"report", "--help"},
+		"help-memory": {"memory", "--help"},
+
+		"help-doctor": {"doctor", "--help"},
+
+		"help-stack": {"stack", "--help"},
+		"help-stop":  {"stop", "--help"},
+
+		"help-cancel": {"cancel", "--help"},
+
+		"help-kill":    {"kill", "--help"},
+		"help-summary": {"summary", "--help"},
+
+		"version":   {"version"},
+		"help-task": {"task", "--help"},
+
+		"help-task-stream": {"task-stream", "--help"},
+
+		"help-usage": {"usage", "--help"},
 	} {
 		golden(t, name, must(t, args...))
 	}
@@ -65,8 +89,10 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 		{"explain abcd", "is not an id"},
 	} {
 		r := execute(t, strings.Fields(c.args)...)
-		if r.code != exitUsage || !strings.Contains(r.stderr, c.want) || !strings.Contains(r.stderr, "--help") || r.stdout != "" {
-			t.Errorf("mobula %s: exit status %d, printed %q and %q; want %q", c.args, r.code, r.stdout, r.stderr, c.want)
+		if r.code != exitUsage || !strings.Contains(r.stderr, c.want) ||
+			!strings.Contains(r.stderr, "--help") || r.stdout != "" {
+			t.Errorf("mobula %s: exit status %d, printed %q and %q; want %q", c.args, r.code,
+				r.stdout, r.stderr, c.want)
 		}
 	}
 }
@@ -82,7 +108,8 @@ func TestCommandsSayThatANodeWithoutASocketMayBeWaiting(t *testing.T) {
 	if err := unix.Flock(lock, unix.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "status", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "waiting to join its cluster") {
+	if r := execute(t, "status", "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "waiting to join its cluster") {
 		t.Errorf("exit status %d, %q", r.code, r.stderr)
 	}
 }
@@ -92,11 +119,12 @@ func TestCommandsSayThatThereIsNoNode(t *testing.T) {
 	dir := newDir(t)
 	for _, args := range []string{"status", "list jobs", "explain " + strings.Repeat("0", 32)} {
 		for _, c := range []struct{ env, flags string }{
-			{"", "--address " + dir}, {"", "--address unix:" + dir + "/node.sock"}, {addressVariable + "=unix:" + dir, ""},
-			{"XDG_RUNTIME_DIR=" + dir, ""}, {"", "--address /nowhere"},
+			{"", "--address " + dir}, {"", "--address unix:" + dir + "/node.sock"},
+			{addressVariable + "=unix:" + dir, ""}, {"XDG_RUNTIME_DIR=" + dir, ""}, {"", "--address /nowhere"},
 		} {
 			r := runIn(t, []string{c.env}, strings.Fields(args+" "+c.flags)...)
-			if r.code != exitFailed || !strings.HasPrefix(r.stderr, "mobula: no node runs at ") || !strings.Contains(r.stderr, "mobula up") {
+			if r.code != exitFailed || !strings.HasPrefix(r.stderr, "mobula: no node runs at ") ||
+				!strings.Contains(r.stderr, "mobula up") {
 				t.Errorf("mobula %s %s (%s): exit status %d, %q", args, c.flags, c.env, r.code, r.stderr)
 			}
 		}
@@ -120,7 +148,8 @@ func TestUpServesUntilASignalAndLeavesNothingBehind(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.CopyN(&stdout, pipe, 1); err != nil { // The node answers before it is ready, and a signal would then abort its start.
+		// The node answers before it is ready, and a signal would then abort its start.
+		if _, err := io.CopyN(&stdout, pipe, 1); err != nil {
 			t.Fatalf("the node prints nothing: %v", err)
 		}
 		must(t, "status", "--address", dir)
@@ -166,9 +195,11 @@ func TestDetachedNodeRunsUntilDown(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(newDir(t), "made")
 	t.Cleanup(func() { must(t, "down", "--address", dir) })
-	golden(t, "up-detached", must(t, "up", "-d", "--dir", dir, "--resource", "disk=2", "--resource", "camera=0.5"), dir, "DIR")
+	golden(t, "up-detached", must(t, "up", "-d", "--dir", dir, "--resource", "disk=2", "--resource", "camera=0.5"),
+		dir, "DIR")
 	pid := pidOf(t, dir)
-	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || !strings.Contains(string(log), "node is ready") {
+	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil ||
+		!strings.Contains(string(log), "node is ready") {
 		t.Errorf("log: %s, %v", log, err)
 	}
 	if sid, err := unix.Getsid(pid); err != nil || sid != pid {
@@ -187,7 +218,9 @@ func TestDetachTellsWhyTheNodeDidNotStart(t *testing.T) {
 		{"--resource CPU=1", "invalid name for a custom resource"},
 	} {
 		r := execute(t, append([]string{"up", "--detach", "--dir", dir}, strings.Fields(c.flags)...)...)
-		if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "the node did not start: exit status 1") || !strings.Contains(r.stderr, c.want) {
+		if r.code != exitFailed || r.stdout != "" ||
+			!strings.Contains(r.stderr, "the node did not start: exit status 1") ||
+			!strings.Contains(r.stderr, c.want) {
 			t.Errorf("%s: exit status %d, %q, %q", c.flags, r.code, r.stdout, r.stderr)
 		}
 	}
@@ -198,14 +231,16 @@ func TestNodeUsesTheDirectoryOfItsUser(t *testing.T) {
 	run, state := newDir(t), newDir(t)
 	env := []string{"XDG_RUNTIME_DIR=" + run, "XDG_STATE_HOME=" + state}
 	t.Cleanup(func() { runIn(t, env, "down") })
-	if r := runIn(t, env, "up", "-d"); r.code != 0 || !strings.Contains(r.stdout, run+"/mobula/node.sock") || strings.Contains(r.stdout, "down --address") {
+	if r := runIn(t, env, "up", "-d"); r.code != 0 || !strings.Contains(r.stdout, run+"/mobula/node.sock") ||
+		strings.Contains(r.stdout, "down --address") {
 		t.Fatalf("up: exit status %d\n%s%s", r.code, r.stdout, r.stderr)
 	}
 	if r := runIn(t, env, "status"); r.code != 0 {
 		t.Errorf("status: %s", r.stderr)
 	}
 	for _, name := range []string{"logs", "runtime"} { // the runtime directory may be a small one in memory
-		if at, err := filepath.EvalSymlinks(filepath.Join(run, "mobula", name)); err != nil || !strings.HasPrefix(at, state) {
+		if at, err := filepath.EvalSymlinks(filepath.Join(run, "mobula", name)); err != nil ||
+			!strings.HasPrefix(at, state) {
 			t.Errorf("%s lies in %s, %v", name, at, err)
 		}
 	}
@@ -227,13 +262,15 @@ func TestNodeLetsInOnlyWhoHasItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ token, want string }{
-		{strings.Repeat("0", 64), "does not match this node's token"}, {"", "does not match this node's token"}, {"xyz", "read the node's token"},
+		{strings.Repeat("0", 64), "does not match this node's token"}, {"", "does not match this node's token"},
+		{"xyz", "read the node's token"},
 	} {
 		if err := os.WriteFile(token, []byte(c.token), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		for _, args := range [][]string{{"status"}, {"list", "tasks"}} {
-			if r := execute(t, append(args, "--address", dir)...); r.code != exitFailed || !strings.Contains(r.stderr, c.want) {
+			if r := execute(t, append(args, "--address", dir)...); r.code != exitFailed ||
+				!strings.Contains(r.stderr, c.want) {
 				t.Errorf("%v with token %q: exit status %d, %q", args, c.token, r.code, r.stderr)
 			}
 		}
@@ -253,7 +290,8 @@ func TestDownEndsANodeThatDoesNotAnswer(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "down", "--address", dir, "--timeout", "200ms"); r.code != exitFailed || !strings.Contains(r.stderr, "down --force") {
+	if r := execute(t, "down", "--address", dir, "--timeout", "200ms"); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "down --force") {
 		t.Errorf("without force: exit status %d, %q", r.code, r.stderr)
 	}
 	must(t, "down", "--address", dir, "--timeout", "200ms", "--force")
@@ -304,7 +342,8 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	}
 	wait.Until(t, "node ends", func() bool { return !alive(pid) })
 	end()
-	if r := execute(t, "status", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no node answers") {
+	if r := execute(t, "status", "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "no node answers") {
 		t.Errorf("status of the killed node: exit status %d, %q", r.code, r.stderr)
 	}
 
@@ -324,7 +363,8 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(log), "did not shut down cleanly") || !strings.Contains(string(log), "jobs=1 actors=1") {
+	if !strings.Contains(string(log), "did not shut down cleanly") ||
+		!strings.Contains(string(log), "jobs=1 actors=1") {
 		t.Errorf("log:\n%s", log)
 	}
 	restarted := func() bool {
@@ -339,7 +379,8 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if restarted() {
 		t.Error("a clean shutdown is an event of a lost node")
 	}
-	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || strings.Count(string(log), "did not shut down cleanly") != 1 {
+	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil ||
+		strings.Count(string(log), "did not shut down cleanly") != 1 {
 		t.Errorf("a clean shutdown is reported: %v\n%s", err, log)
 	}
 }
@@ -350,10 +391,12 @@ func TestDirectoryThatOthersMayWriteToIsRefused(t *testing.T) {
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "up", "--dir", dir); r.code != exitFailed || !strings.Contains(r.stderr, "other users can write") {
+	if r := execute(t, "up", "--dir", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "other users can write") {
 		t.Errorf("exit status %d, %q", r.code, r.stderr)
 	}
-	if r := execute(t, "up", "--dir", "/"+strings.Repeat("x", 200)); r.code != exitFailed || !strings.Contains(r.stderr, "choose a shorter directory") {
+	if r := execute(t, "up", "--dir", "/"+strings.Repeat("x", 200)); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "choose a shorter directory") {
 		t.Errorf("exit status %d, %q", r.code, r.stderr)
 	}
 }

@@ -53,7 +53,8 @@ func TestANodeListensOnlyOnLoopbackByDefault(t *testing.T) {
 		dir := newDir(t)
 		up(t, dir, flags...)
 		wait.UntilMet(t, func() string { // The table may also skip a socket.
-			if got := listeningHosts(t, pidOf(t, dir)); !slices.Equal(got, slices.Repeat([]string{loopback}, len(flags))) {
+			if got := listeningHosts(t, pidOf(t, dir)); !slices.Equal(got,
+				slices.Repeat([]string{loopback}, len(flags))) {
 				return fmt.Sprintf("with %v, the node listens on %v, want one loopback port for each flag", flags, got)
 			}
 			return ""

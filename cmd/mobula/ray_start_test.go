@@ -78,11 +78,12 @@ func (m rayMachine) refuses(status int, message string, args ...string) {
 	}
 }
 
-// smallRayNode returns a command with the flags that keep a node small, on loopback and on free ports. Later flags take precedence.
+// smallRayNode returns a command with the flags that keep a node small, on loopback and on free ports. Later flags take
+// precedence.
 func smallRayNode(command string, flags ...string) []string {
 	return append([]string{
-		command, "--node-ip-address=127.0.0.1", "--dashboard-port=0", "--dashboard-agent-listen-port=0", "--num-cpus=1", "--num-gpus=0",
-		"--memory=1073741824", "--object-store-memory=104857600",
+		command, "--node-ip-address=127.0.0.1", "--dashboard-port=0", "--dashboard-agent-listen-port=0",
+		"--num-cpus=1", "--num-gpus=0", "--memory=1073741824", "--object-store-memory=104857600",
 	}, flags...)
 }
 
@@ -170,7 +171,8 @@ func (p *rayProcess) exitsWith(status int) {
 	}
 }
 
-// headService forwards a port to whichever head is current, as a Kubernetes service does. A test thus knows the address before a head runs.
+// headService forwards a port to whichever head is current, as a Kubernetes service does. A test thus knows the address
+// before a head runs.
 type headService struct {
 	address string
 	called  chan struct{} // receives when a connection found no head
@@ -247,13 +249,16 @@ func TestRayStartFormsAClusterWithTheTokenThatTheHeadCreates(t *testing.T) {
 	head.refuses(exitFailed, "--generate", "get-auth-token")
 	head.refuses(exitFailed, "could not find any running", "status")
 	address, banner := head.startHead("--head", "--num-cpus", "2", "--resources", `{"disk": 1.5}`,
-		"--include-dashboard", "True", "--disable-usage-stats", "--min-worker-port=10002", "--temp-dir", filepath.Join(head.home, "elsewhere"))
+		"--include-dashboard", "True", "--disable-usage-stats", "--min-worker-port=10002", "--temp-dir",
+		filepath.Join(head.home, "elsewhere"))
 	token := strings.TrimSpace(head.must("get-auth-token"))
-	if info, err := os.Stat(filepath.Join(head.home, ".ray", "auth_token")); err != nil || info.Mode().Perm() != 0o600 || strings.Contains(banner, token) {
+	if info, err := os.Stat(filepath.Join(head.home, ".ray", "auth_token")); err != nil ||
+		info.Mode().Perm() != 0o600 || strings.Contains(banner, token) {
 		t.Errorf("the token is not private: %v, %v\n%s", info, err, banner)
 	}
 	version := submatch(t, `dashboard at (\S+),`, banner) + "/api/version"
-	if with, without := httpStatus(t, version, token), httpStatus(t, version, ""); with != http.StatusOK || without != http.StatusUnauthorized {
+	if with, without := httpStatus(t, version, token), httpStatus(t, version, ""); with != http.StatusOK ||
+		without != http.StatusUnauthorized {
 		t.Errorf("the HTTP port answers %d with the token and %d without", with, without)
 	}
 
@@ -276,7 +281,8 @@ func TestRayStartFormsAClusterWithTheTokenThatTheHeadCreates(t *testing.T) {
 	other.must(join...)
 	for _, m := range []rayMachine{head, other.with("RAY_ADDRESS=" + address)} {
 		var status string
-		wait.Until(t, "both nodes have reported their object store", func() bool { // A node that answers late is listed without it.
+		// A node that answers late is listed without it.
+		wait.Until(t, "both nodes have reported their object store", func() bool {
 			status = m.must("status")
 			return strings.Contains(status, " 0B/200.00MiB object_store_memory\n")
 		})
@@ -319,7 +325,8 @@ func TestRayStartRefusesBadInput(t *testing.T) {
 	m.refuses(exitFailed, "no cluster launcher", "up", "-y", "cluster.yaml")
 	m.with("RAY_AUTH_TOKEN=short").refuses(exitFailed, "fewer than 22 characters", head()...)
 	m.with("RAY_AUTH_MODE=off").refuses(exitFailed, "want token or disabled", head()...)
-	m.with("RAY_AUTH_TOKEN_PATH="+filepath.Join(m.home, "missing")).refuses(exitFailed, "RAY_AUTH_TOKEN_PATH", head()...)
+	m.with("RAY_AUTH_TOKEN_PATH="+filepath.Join(m.home, "missing")).refuses(exitFailed,
+		"RAY_AUTH_TOKEN_PATH", head()...)
 	m.with("KUBERAY_GEN_RAY_START_CMD=ray start").refuses(exitFailed, "authOptions", head()...)
 	m.with("RAY_ENABLE_K8S_TOKEN_AUTH=true").refuses(exitFailed, "service accounts", head()...)
 	m.with("RAY_REDIS_ADDRESS=redis:6379").refuses(exitFailed, "cannot keep its state in Redis", head()...)
@@ -333,7 +340,8 @@ func TestRayStartRefusesBadInput(t *testing.T) {
 
 	absent := newHeadService(t).address
 	m.refuses(exitFailed, "no head answers at "+absent, "health-check", "--address", absent)
-	m.refuses(exitFailed, "no head has answered at "+absent, smallRayNode("start", "--address", absent, "--join-timeout=100ms")...)
+	m.refuses(exitFailed, "no head has answered at "+absent,
+		smallRayNode("start", "--address", absent, "--join-timeout=100ms")...)
 	if got := m.must("stop"); !strings.Contains(got, "Did not find") {
 		t.Errorf("a refused start has left a node: %q", got)
 	}
@@ -347,7 +355,8 @@ func TestRayStartDisablesAuthenticationOnlyWhenBothSidesSaySo(t *testing.T) {
 	m := newRayMachine(t)
 	open := m.with("RAY_AUTH_MODE=disabled")
 	r := open.run(smallRayNode("start", "--head", "--port=0", "--include-dashboard=false", "--system-config={}")...)
-	if !strings.Contains(r.stderr, "Authentication is off") || !strings.Contains(r.stderr, "--system-config does nothing") || strings.Contains(r.stdout, "dashboard") {
+	if !strings.Contains(r.stderr, "Authentication is off") ||
+		!strings.Contains(r.stderr, "--system-config does nothing") || strings.Contains(r.stdout, "dashboard") {
 		t.Errorf("the head said %+v", r)
 	}
 	join := smallRayNode("start", "--address", submatch(t, headInBanner, r.stdout))
@@ -372,7 +381,9 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 	t.Parallel()
 	m := newRayMachine(t, rayTestToken)
 	dir := newDir(t)
-	standing := submatch(t, `mobula join (\S+)`, runIn(t, m.env, "up", "--detach", "--dir", dir, "--listen=127.0.0.1", "--no-dashboard", "--cpus=1", "--gpus=0").stdout)
+	standing := submatch(t,
+		`mobula join (\S+)`, runIn(t, m.env, "up", "--detach", "--dir", dir, "--listen=127.0.0.1", "--no-dashboard",
+			"--cpus=1", "--gpus=0").stdout)
 	m.refuses(exitFailed, `is joined with "mobula join"`, smallRayNode("start", "--address", standing)...)
 	first, second := m.with("SLURM_JOB_ID=1"), m.with("SLURM_JOB_ID=2")
 	blocked := first.spawn(smallRayNode("start", "--head", "--port=0", "--block")...)
@@ -383,7 +394,10 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 	for _, c := range []struct {
 		m    rayMachine
 		says string
-	}{{second, fmt.Sprintf(`"pid": %d,`, hung)}, {m, "several clusters"}, {m.with("SLURM_JOB_ID=3"), `Start one with "mobula up"`}} {
+	}{
+		{second, fmt.Sprintf(`"pid": %d,`, hung)}, {m, "several clusters"},
+		{m.with("SLURM_JOB_ID=3"), `Start one with "mobula up"`},
+	} {
 		if r := runIn(t, c.m.env, "list", "nodes", "--json"); !strings.Contains(r.stdout+r.stderr, c.says) {
 			t.Errorf("a command without an address, with %v: want %q, got %+v", c.m.env, c.says, r)
 		}
@@ -456,7 +470,8 @@ func TestRaySymmetricRunRunsTheCommandOnTheWholeCluster(t *testing.T) {
 	}
 	line := func(address string) []string {
 		const script = `echo "nodes: $("$0" ray status | grep -c node_) at $RAY_ADDRESS with $1"; exit 7`
-		return smallRayNode("symmetric-run", "--address", address, "--min-nodes", "2", "--", "sh", "-c", script, path, "$HOME && b")
+		return smallRayNode("symmetric-run", "--address", address, "--min-nodes", "2", "--", "sh", "-c",
+			script, path, "$HOME && b")
 	}
 	head := m.with("SLURM_NODEID=0").spawn(line("127.0.0.1:0")...)
 	address := head.await(headInBanner)
@@ -474,12 +489,17 @@ func TestRaySymmetricRunRunsTheCommandOnTheWholeCluster(t *testing.T) {
 func TestRaySymmetricRunLeavesNoHeadBehind(t *testing.T) {
 	t.Parallel()
 	m := newRayMachine(t, rayTestToken)
-	r := m.run(smallRayNode("symmetric-run", "--address=127.0.0.1:0", "--min-nodes=2", "--join-timeout=10ms", "--", "echo", "has run")...)
-	if r.code != exitFailed || !strings.Contains(r.stderr, "only 1 of 2 nodes") || strings.Contains(r.stdout, "has run") || m.countNodes() != 0 {
+	r := m.run(smallRayNode("symmetric-run", "--address=127.0.0.1:0", "--min-nodes=2", "--join-timeout=10ms", "--",
+		"echo", "has run")...)
+	if r.code != exitFailed || !strings.Contains(r.stderr, "only 1 of 2 nodes") ||
+		strings.Contains(r.stdout, "has run") || m.countNodes() != 0 {
 		t.Errorf("with too few nodes: %+v", r)
 	}
-	for signal, status := range map[syscall.Signal]int{syscall.SIGTERM: 128 + int(syscall.SIGTERM), syscall.SIGKILL: -1} {
-		p := m.spawn(smallRayNode("symmetric-run", "--address=127.0.0.1:0", "--", "sh", "-c", "echo running; exec cat")...)
+	for signal, status := range map[syscall.Signal]int{
+		syscall.SIGTERM: 128 + int(syscall.SIGTERM), syscall.SIGKILL: -1,
+	} {
+		p := m.spawn(smallRayNode("symmetric-run", "--address=127.0.0.1:0", "--", "sh", "-c",
+			"echo running; exec cat")...)
 		pid, _ := strconv.Atoi(p.await(pidInBanner))
 		p.await(`^(running)`)
 		if err := p.cmd.Process.Signal(signal); err != nil {
@@ -502,7 +522,8 @@ func TestRayStartKeepsTheDirectoriesOfFiveStoppedNodes(t *testing.T) {
 		short.must("stop")
 	}
 	for i, dir := range dirs {
-		if _, err := os.Stat(dir); (err != nil) != (i == 1) { // The first still runs, and the last start found six stopped nodes.
+		// The first still runs, and the last start found six stopped nodes.
+		if _, err := os.Stat(dir); (err != nil) != (i == 1) {
 			t.Errorf("directory %d: %v", i, err)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/relay"
 )
 
-// newRelay returns the command that the clients start for an address such as mobula://host. docs/internals/protocol/remote-drivers.md describes it.
+// newRelay returns the command that the clients start for an address such as mobula://host.
+// docs/internals/protocol/remote-drivers.md describes it.
 func newRelay() *cobra.Command {
 	return &cobra.Command{
 		Use:    "relay ADDRESS",

@@ -48,13 +48,16 @@ func TestAHeadServesRemoteDriversOnTwoPorts(t *testing.T) {
 	t.Parallel()
 	m := newRayMachine(t, rayTestToken)
 	_, banner := m.startHead()
-	for _, address := range []string{submatch(t, `(mobula://\S+)`, banner), "ray://127.0.0.1:" + submatch(t, `Port (\d+) serves`, banner)} {
+	for _, address := range []string{
+		submatch(t, `(mobula://\S+)`, banner), "ray://127.0.0.1:" + submatch(t, `Port (\d+) serves`, banner),
+	} {
 		line, status := runRelay(t, m.env, address)
 		if _, err := os.Stat(line.Dir); status != 0 || line.Dir == "" || line.OS != runtime.GOOS || err == nil {
 			t.Errorf("%s: got %+v and the status %d, or the directory is left", address, line, status)
 		}
 		line, status = runRelay(t, m.with("RAY_AUTH_TOKEN=wrong").env, address)
-		if status != 1 || line.Error.Kind != "PERMISSION_DENIED" || !strings.Contains(line.Error.Message, "does not belong") {
+		if status != 1 || line.Error.Kind != "PERMISSION_DENIED" ||
+			!strings.Contains(line.Error.Message, "does not belong") {
 			t.Errorf("%s: got %+v and the status %d", address, line, status)
 		}
 	}
@@ -69,5 +72,6 @@ func TestATakenPortForRemoteDriversIsAnError(t *testing.T) {
 	defer taken.Close() //nolint:errcheck // It has no connections.
 	_, port, _ := net.SplitHostPort(taken.Addr().String())
 	m := newRayMachine(t, rayTestToken)
-	m.refuses(1, "choose another port with --ray-client-server-port", smallRayNode("start", "--head", "--port=0", fmt.Sprint("--ray-client-server-port=", port))...)
+	m.refuses(1, "choose another port with --ray-client-server-port",
+		smallRayNode("start", "--head", "--port=0", fmt.Sprint("--ray-client-server-port=", port))...)
 }

@@ -36,20 +36,27 @@ func newReport() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch prefix := cmp.Or(args...); {
 			case given(cmd, "history-dir") && (historyDir == "" || given(cmd, "address")):
-				return &usageError{err: errors.New("--history-dir needs a directory, and cannot be combined with --address"), command: cmd.CommandPath()}
+				return &usageError{
+					err:     errors.New("--history-dir needs a directory, and cannot be combined with --address"),
+					command: cmd.CommandPath(),
+				}
 			case historyDir != "":
 				return writeReport(cmd.Context(), cmd, dashboard.RecordedJobs(historyDir), prefix, output)
 			default:
 				return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
-					access, _ := dashboard.ReadAccess(c.Dir()) // Without a dashboard, the report has what the nodes remember.
-					return writeReport(ctx, cmd, dashboard.NodeJobs(c.Conn(), access.HistoryDir, buildVersion()), prefix, output)
+					// Without a dashboard, the report has what the nodes remember.
+					access, _ := dashboard.ReadAccess(c.Dir())
+					return writeReport(ctx, cmd,
+						dashboard.NodeJobs(c.Conn(), access.HistoryDir, buildVersion()), prefix, output)
 				})
 			}
 		},
 	}
 	t.flags(cmd)
-	cmd.Flags().StringVarP(&output, "output", "o", "", "`file` to write to (default: mobula-job-ID.html in the current directory)")
-	cmd.Flags().StringVar(&historyDir, "history-dir", "", "read the job's record from this `directory`, instead of asking a node")
+	cmd.Flags().StringVarP(&output, "output", "o", "",
+		"`file` to write to (default: mobula-job-ID.html in the current directory)")
+	cmd.Flags().StringVar(&historyDir, "history-dir", "",
+		"read the job's record from this `directory`, instead of asking a node")
 	return cmd
 }
 

@@ -16,7 +16,8 @@ import (
 // serversTimeout is the default of --join-timeout for an initial server, which always has to wait for the others.
 const serversTimeout = time.Minute
 
-// secretOptions are the flags of up and join with which all nodes of a cluster can start at the same time, before a join token exists.
+// secretOptions are the flags of up and join with which all nodes of a cluster can start at the same time, before a
+// join token exists.
 type secretOptions struct {
 	file, serverFile string
 	servers          []string
@@ -25,14 +26,19 @@ type secretOptions struct {
 
 func (o *secretOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.file, "secret-file", "", "`file` with a secret that admits members instead of a join token, and is a token of the HTTP API")
-	f.StringVar(&o.serverFile, "server-secret-file", "", "`file` with another secret, which admits servers instead of a join token")
-	f.DurationVar(&o.timeout, "join-timeout", 0, "how long to wait for servers that cannot admit the node yet (default: 1m with --servers, --rejoin-timeout for a member that has joined before, and otherwise no wait)")
+	f.StringVar(&o.file, "secret-file", "",
+		"`file` with a secret that admits members instead of a join token, and is a token of the HTTP API")
+	f.StringVar(&o.serverFile, "server-secret-file", "",
+		"`file` with another secret, which admits servers instead of a join token")
+	f.DurationVar(&o.timeout, "join-timeout", 0,
+		"how long to wait for servers that cannot admit the node yet (default: 1m with --servers, "+
+			"--rejoin-timeout for a member that has joined before, and otherwise no wait)")
 }
 
 // serversFlag adds the flag that only up has.
 func (o *secretOptions) serversFlag(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&o.servers, "servers", nil, "comma-separated `addresses` of all initial servers, including this one, in the same order on each")
+	cmd.Flags().StringSliceVar(&o.servers, "servers", nil,
+		"comma-separated `addresses` of all initial servers, including this one, in the same order on each")
 }
 
 // apply adds the flags to a configuration that has its role in the cluster.
@@ -82,8 +88,12 @@ func readSecret(path string) (string, error) {
 		return "", err
 	}
 	secret := strings.TrimSpace(string(b))
-	if len(secret) < raytoken.MinLength || strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", fmt.Errorf(`%s must have one word of at least %d ASCII characters: "openssl rand -hex 32" prints a good one`, path, raytoken.MinLength)
+	if len(secret) < raytoken.MinLength ||
+		strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", fmt.Errorf(
+			`%s must have one word of at least %d ASCII characters: "openssl rand -hex 32" prints a good one`,
+			path, raytoken.MinLength,
+		)
 	}
 	return secret, nil
 }

@@ -46,7 +46,9 @@ func servedByPython(name, short string) *cobra.Command {
 		Short:              short,
 		DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
-			return execPython(append([]string{"-m", "mobula.ray", "--libraries=mobula", "-m", "mobula.serve", name}, args...))
+			return execPython(append([]string{
+				"-m", "mobula.ray", "--libraries=mobula", "-m", "mobula.serve", name,
+			}, args...))
 		},
 	}
 }

@@ -40,7 +40,8 @@ func startPod(t *testing.T, dir string, args ...string) *pod {
 	}
 	defer log.Close() //nolint:errcheck // only the node writes to it
 	ctx, cancel := context.WithCancel(t.Context())
-	cmd := command(ctx, t, append(args, "--dir", dir, "--cpus", "1", "--gpus", "0", "--store-bytes", "64MiB", "--join-timeout", "10m", "--health-address", "127.0.0.1:0")...)
+	cmd := command(ctx, t, append(args, "--dir", dir, "--cpus", "1", "--gpus", "0", "--store-bytes", "64MiB",
+		"--join-timeout", "10m", "--health-address", "127.0.0.1:0")...)
 	cmd.Stdout, cmd.Stderr = log, log
 	p := &pod{t: t, dir: dir, log: log.Name()}
 	p.kill = sync.OnceFunc(func() {
@@ -112,7 +113,8 @@ func newStatefulSet(t *testing.T, servers int) *statefulSet {
 // start starts a server in an empty directory.
 func (s *statefulSet) start(i int) *pod {
 	s.t.Helper()
-	p := startPod(s.t, newDir(s.t), "up", "--listen", "127.0.0.1", "--advertise", s.names[i].address, "--servers", s.list, "--dashboard-port", "0",
+	p := startPod(s.t, newDir(s.t), "up", "--listen", "127.0.0.1", "--advertise", s.names[i].address, "--servers",
+		s.list, "--dashboard-port", "0",
 		"--secret-file", secretFile(s.t, testSecret), "--server-secret-file", secretFile(s.t, testServerSecret))
 	s.names[i].set(p.await(`listen=(\S+)\n`))
 	kill := p.kill
@@ -154,13 +156,16 @@ func TestInitialServersFormOneClusterEvenIfTheFirstLosesItsDirectory(t *testing.
 			t.Errorf("server %d has another cluster", i)
 		}
 		jobs := p.await(`Dashboard: +(\S+)`) + "/api/jobs/"
-		wait.Until(t, "the secret is a token of the HTTP API", func() bool { return httpStatus(t, jobs, testSecret) == http.StatusOK })
+		wait.Until(t, "the secret is a token of the HTTP API", func() bool {
+			return httpStatus(t, jobs, testSecret) == http.StatusOK
+		})
 		if strings.Contains(p.output(), "--token") {
 			t.Errorf("server %d has printed a join token", i)
 		}
 	}
 	wait.Until(t, "the new server has replaced the old one", func() bool {
-		return len(jsonOf[struct{ Servers []struct{} }](t, "controlplane", "servers", "--address", servers[1].dir).Servers) == 3
+		return len(jsonOf[struct{ Servers []struct{} }](t, "controlplane", "servers", "--address",
+			servers[1].dir).Servers) == 3
 	})
 }
 
@@ -173,12 +178,15 @@ func TestServerSecretAdmitsAServerAndTheMembersSecretDoesNot(t *testing.T) {
 		"invalid join token": {"--control", "--secret-file", secretFile(t, testSecret)},
 		"a different secret": {"--secret-file", secretFile(t, testServerSecret)},
 	} {
-		r := execute(t, append([]string{"join", set.list, "--dir", newDir(t), "--gpus", "0", "--join-timeout", "1h"}, flags...)...)
+		r := execute(t, append([]string{
+			"join", set.list, "--dir", newDir(t), "--gpus", "0", "--join-timeout", "1h",
+		}, flags...)...)
 		if r.code != exitFailed || !strings.Contains(r.stderr, want) {
 			t.Errorf("%v: exit status %d, %q; want %q", flags, r.code, r.stderr, want)
 		}
 	}
-	startPod(t, newDir(t), "join", set.list, "--control", "--server-secret-file", secretFile(t, testServerSecret)).awaitVoting()
+	startPod(t, newDir(t), "join", set.list, "--control", "--server-secret-file",
+		secretFile(t, testServerSecret)).awaitVoting()
 }
 
 func TestJoinFlagsAreChecked(t *testing.T) {
@@ -198,10 +206,17 @@ func TestJoinFlagsAreChecked(t *testing.T) {
 		{[]string{"up", "--secret-file", secretFile(t, "short")}, exitUsage, "at least 22"},
 		{[]string{"up", "--secret-file", ""}, exitUsage, "--secret-file"},
 		{[]string{"up", "--health-address", "8080"}, exitUsage, "want host:port"},
-		{[]string{"up", "--servers", nobody, "--listen", "127.0.0.1", "--server-secret-file", secret}, exitFailed, "set --advertise"},
-		{[]string{"join", nobody, "--secret-file", secret, "--join-timeout", "1ms"}, exitFailed, "could not join within 1ms"},
+		{
+			[]string{"up", "--servers", nobody, "--listen", "127.0.0.1", "--server-secret-file", secret},
+			exitFailed, "set --advertise",
+		},
+		{
+			[]string{"join", nobody, "--secret-file", secret, "--join-timeout", "1ms"}, exitFailed,
+			"could not join within 1ms",
+		},
 	} {
-		if r := execute(t, append(c.args, "--dir", dir, "--gpus", "0")...); r.code != c.code || !strings.Contains(r.stderr, c.want) {
+		if r := execute(t, append(c.args, "--dir", dir, "--gpus", "0")...); r.code != c.code ||
+			!strings.Contains(r.stderr, c.want) {
 			t.Errorf("%v: exit status %d, %q; want %d and %q", c.args, r.code, r.stderr, c.code, c.want)
 		}
 	}

@@ -11,8 +11,19 @@ import (
 func TestSizesAreReadAsPeopleWriteThem(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]size{
-		"0": 0, "1024": 1024, "10b": 10, "1k": 1 << 10, "1K": 1 << 10, "1KiB": 1 << 10, "1kb": 1000, "512MiB": 512 << 20, "2 GB": 2e9,
-		"1.5g": 3 << 29, " 4GiB ": 4 << 30, "1t": 1 << 40, "0.5TB": 5e11,
+		"0":      0,
+		"1024":   1024,
+		"10b":    10,
+		"1k":     1 << 10,
+		"1K":     1 << 10,
+		"1KiB":   1 << 10,
+		"1kb":    1000,
+		"512MiB": 512 << 20,
+		"2 GB":   2e9,
+		"1.5g":   3 << 29,
+		" 4GiB ": 4 << 30,
+		"1t":     1 << 40,
+		"0.5TB":  5e11,
 	} {
 		var s size
 		if err := s.Set(text); err != nil || s != want {
@@ -46,7 +57,9 @@ func TestTextOfProgramsCannotMoveTheCursor(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.String().Draw(t, "text")
-		if got := clean(text); strings.ContainsFunc(got, func(r rune) bool { return r < 0x20 || r >= 0x7f && r < 0xa0 }) {
+		if got := clean(text); strings.ContainsFunc(got, func(r rune) bool {
+			return r < 0x20 || r >= 0x7f && r < 0xa0
+		}) {
 			t.Errorf("%q became %q", text, got)
 		}
 	})
@@ -76,7 +89,8 @@ func TestTablesAreAligned(t *testing.T) {
 	if err := table.writeTo(&b); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(b.String(), green+"alive"+plain+"  -\n") || !strings.Contains(b.String(), red+"dead"+plain+"   a b\n") {
+	if !strings.Contains(b.String(), green+"alive"+plain+"  -\n") ||
+		!strings.Contains(b.String(), red+"dead"+plain+"   a b\n") {
 		t.Errorf("in colour:\n%q", b.String())
 	}
 }
@@ -95,7 +109,9 @@ func TestAgesHaveTwoPlaces(t *testing.T) {
 
 func TestWordsAreQuotedForShells(t *testing.T) {
 	t.Parallel()
-	for word, want := range map[string]string{"unix:/a/b.sock": "unix:/a/b.sock", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'"} {
+	for word, want := range map[string]string{
+		"unix:/a/b.sock": "unix:/a/b.sock", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'",
+	} {
 		if got := quote(word); got != want {
 			t.Errorf("%q is quoted %s, want %s", word, got, want)
 		}

@@ -54,7 +54,10 @@ type stackOptions struct {
 func newStack() *cobra.Command {
 	o := new(stackOptions)
 	cmd := &cobra.Command{
-		Use: "stack [ID]", Short: "Show the stacks of workers, or take a profile", Long: stackHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "stack [ID]",
+		Short: "Show the stacks of workers, or take a profile",
+		Long:  stackHelp,
+		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, badID := parseID("argument", strings.Join(args, ""))
 			job, badJob := parseJobPrefix("--job", o.job)
@@ -79,7 +82,8 @@ func newStack() *cobra.Command {
 	f.StringVar(&o.job, "job", "", "show only the workers of the job with this id or id prefix")
 	f.StringVar(&o.node, "node", "", "show only the workers of the node with this id or id prefix")
 	f.StringVar(&o.function, "function", "", "show only tasks whose function name contains this `text`")
-	f.DurationVar(&o.duration, "duration", 0, "take a profile of this length, at most 1m (default: show the current stacks)")
+	f.DurationVar(&o.duration, "duration", 0,
+		"take a profile of this length, at most 1m (default: show the current stacks)")
 	f.BoolVar(&o.folded, "folded", false, "print the profile as folded stacks")
 	f.StringVar(&o.pprof, "pprof", "", "merge the Go workers' profiles of this `kind`, cpu or heap")
 	f.StringVarP(&o.output, "output", "o", "", "the `file` that --pprof writes")
@@ -98,7 +102,9 @@ func (o *stackOptions) check() error {
 }
 
 // sample asks for the stacks. It tries an id as an actor first, because an actor has the id of its constructor's task.
-func (o *stackOptions) sample(ctx context.Context, c *agent.Client, id []byte, prefix jobPrefix) (r *mobulav1.SampleStacksResponse, err error) {
+func (o *stackOptions) sample(
+	ctx context.Context, c *agent.Client, id []byte, prefix jobPrefix,
+) (r *mobulav1.SampleStacksResponse, err error) {
 	job, err := prefix.resolve(ctx, c)
 	if err != nil {
 		return nil, err
@@ -135,7 +141,8 @@ func (o *stackOptions) print(cmd *cobra.Command, r *mobulav1.SampleStacksRespons
 	switch {
 	case o.json:
 		err = writeJSON(&out, object{
-			{"workers", rowsOf(sampledWorkerColumns(), r.GetWorkers())}, {"profile", rowsOf(profileColumns(), r.GetProfile())},
+			{"workers", rowsOf(sampledWorkerColumns(), r.GetWorkers())},
+			{"profile", rowsOf(profileColumns(), r.GetProfile())},
 			{"truncated", r.GetTruncated()}, {"missing", missing},
 		})
 	case o.folded:
@@ -159,14 +166,17 @@ func (o *stackOptions) print(cmd *cobra.Command, r *mobulav1.SampleStacksRespons
 	return errors.Join(err, outErr, notesErr)
 }
 
-// writeStacks writes the current stacks, innermost frame first. Unless all is set, a worker with tasks shows only those.
+// writeStacks writes the current stacks, innermost frame first. Unless all is set, a worker with tasks shows only
+// those.
 func writeStacks(out *strings.Builder, workers []*mobulav1.SampledWorker, all bool) {
 	for _, w := range workers {
 		for i, s := range w.GetStacks() {
 			if i == 0 {
-				fmt.Fprintf(out, "Worker %x (pid %d on node %v)\n", w.GetWorkerId(), w.GetPid(), nodeIDOf(w.GetNodeId()))
+				fmt.Fprintf(out, "Worker %x (pid %d on node %v)\n", w.GetWorkerId(), w.GetPid(),
+					nodeIDOf(w.GetNodeId()))
 			} else if !all && s.GetFunction() == "" {
-				fmt.Fprintf(out, "  Other threads: %d; \"mobula stack %x\" shows them.\n\n", len(w.GetStacks())-i, w.GetWorkerId())
+				fmt.Fprintf(out, "  Other threads: %d; \"mobula stack %x\" shows them.\n\n",
+					len(w.GetStacks())-i, w.GetWorkerId())
 				break
 			}
 			title := s.GetThread()
@@ -193,7 +203,8 @@ func writeFolded(out *strings.Builder, profile []*mobulav1.Stack) {
 	}
 }
 
-// writeProfile writes the functions in which the most time was spent, with the time in the function itself and with its callees.
+// writeProfile writes the functions in which the most time was spent, with the time in the function itself and with its
+// callees.
 func writeProfile(out io.Writer, profile []*mobulav1.Stack) error {
 	own, total := make(map[string]int64), make(map[string]int64)
 	var frames []string
@@ -212,7 +223,9 @@ func writeProfile(out io.Writer, profile []*mobulav1.Stack) error {
 			}
 		}
 	}
-	slices.SortStableFunc(frames, func(a, b string) int { return cmp.Or(cmp.Compare(own[b], own[a]), cmp.Compare(total[b], total[a])) })
+	slices.SortStableFunc(frames, func(a, b string) int {
+		return cmp.Or(cmp.Compare(own[b], own[a]), cmp.Compare(total[b], total[a]))
+	})
 	percent := func(ns int64) any { return float64(1000*ns/max(sum, 1)) / 10 }
 	return writeTable(out, []column[string]{
 		{"OWN %", "", func(frame string) any { return percent(own[frame]) }},

@@ -14,7 +14,9 @@ import (
 )
 
 // pprofKinds are the values of --pprof.
-var pprofKinds = map[string]mobulav1.PprofKind{"cpu": mobulav1.PprofKind_PPROF_KIND_CPU, "heap": mobulav1.PprofKind_PPROF_KIND_HEAP}
+var pprofKinds = map[string]mobulav1.PprofKind{
+	"cpu": mobulav1.PprofKind_PPROF_KIND_CPU, "heap": mobulav1.PprofKind_PPROF_KIND_HEAP,
+}
 
 func (o *stackOptions) checkPprof() error {
 	switch _, known := pprofKinds[o.pprof]; {
@@ -52,6 +54,8 @@ func (o *stackOptions) writePprof(cmd *cobra.Command, r *mobulav1.SampleStacksRe
 		return err
 	}
 	all := len(r.GetWorkers())
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Merged the profiles of %d of %d workers. To read them, run: go tool pprof %s\n", all-len(leftOut), all, o.output)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(),
+		"Merged the profiles of %d of %d workers. To read them, run: go tool pprof %s\n",
+		all-len(leftOut), all, o.output)
 	return err
 }

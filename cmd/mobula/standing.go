@@ -20,8 +20,8 @@ type standingNode struct {
 	detached       bool
 }
 
-// serve runs the node until it is told to stop. It calls report at most once: with the banner when the node is serving, or with a note
-// when a detached member has to wait for its servers.
+// serve runs the node until it is told to stop. It calls report at most once: with the banner when the node is serving,
+// or with a note when a detached member has to wait for its servers.
 func (n standingNode) serve(ctx context.Context, report func(text string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -43,7 +43,10 @@ func (n standingNode) serve(ctx context.Context, report func(text string) error)
 			case cluster.IsOtherCluster(why):
 				return why
 			case n.detached:
-				return reportOnce(fmt.Sprintf("The node waits for its cluster in process %d, and joins when a server answers.\n%v\n", os.Getpid(), why))
+				return reportOnce(
+					fmt.Sprintf("The node waits for its cluster in process %d, and joins when a server answers.\n%v\n",
+						os.Getpid(), why),
+				)
 			default:
 				return nil
 			}

@@ -38,7 +38,9 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	words := []string{dir, "DIR", host, "HOST", strconv.Itoa(driver.Process.Pid), "DRIVER", strconv.Itoa(pidOf(t, dir)), "NODE"}
+	words := []string{
+		dir, "DIR", host, "HOST", strconv.Itoa(driver.Process.Pid), "DRIVER", strconv.Itoa(pidOf(t, dir)), "NODE",
+	}
 	for _, w := range jsonOf[struct{ Workers []struct{ PID int } }](t, "list", "workers", "--address", dir).Workers {
 		words = append(words, strconv.Itoa(w.PID), "WORKER")
 	}
@@ -48,10 +50,12 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 	}
 	golden(t, "status", must(t, "status", "--address", dir), words...)
 
-	if got := jsonOf[tasks](t, "list", "tasks", "--address", dir, "--limit", "2"); len(got.Tasks) != 2 || got.Total != 7 || !got.Truncated {
+	if got := jsonOf[tasks](t, "list", "tasks", "--address", dir, "--limit", "2"); len(got.Tasks) != 2 ||
+		got.Total != 7 || !got.Truncated {
 		t.Errorf("two of the tasks: %+v", got)
 	}
-	if r := execute(t, "list", "tasks", "--address", dir, "--limit", "2"); !strings.Contains(r.stderr, "2 of 7 tasks are shown") {
+	if r := execute(t, "list", "tasks", "--address", dir, "--limit", "2"); !strings.Contains(r.stderr,
+		"2 of 7 tasks are shown") {
 		t.Errorf("a list that is cut says %q", r.stderr)
 	}
 	if got := jsonOf[tasks](t, "list", "tasks", "--address", dir, "--function", "hold"); got.Total != 2 {
@@ -73,7 +77,8 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 		}
 		golden(t, "explain-"+state, must(t, "explain", all[i].ID, "--address", dir), words...)
 	}
-	if r := execute(t, "explain", strings.Repeat("0", 40), "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "does not know") {
+	if r := execute(t, "explain", strings.Repeat("0", 40), "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "does not know") {
 		t.Errorf("explain of nothing: exit status %d, %q", r.code, r.stderr)
 	}
 

@@ -40,7 +40,8 @@ Any node can answer.
 				known, err := listNodes(ctx, c, &query{limit: limitMax})
 				if err != nil { // The status of this node is still shown.
 					known = new(listing[*mobulav1.NodeInfo])
-					if _, err := fmt.Fprintln(cmd.ErrOrStderr(), "mobula: cannot list the other nodes:", err); err != nil {
+					if _, err := fmt.Fprintln(cmd.ErrOrStderr(),
+						"mobula: cannot list the other nodes:", err); err != nil {
 						return err
 					}
 				}
@@ -74,7 +75,8 @@ const lostFor = time.Hour
 func present(nodes []*mobulav1.NodeInfo) []*mobulav1.NodeInfo {
 	return slices.DeleteFunc(nodes, func(n *mobulav1.NodeInfo) bool {
 		r := n.GetRecord()
-		lost := r.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_EXITED && time.Since(time.Unix(0, r.GetEndedUnixNs())) < lostFor
+		lost := r.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_EXITED &&
+			time.Since(time.Unix(0, r.GetEndedUnixNs())) < lostFor
 		return r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD && !lost
 	})
 }
@@ -85,13 +87,15 @@ func printNodes(w io.Writer, nodes []*mobulav1.NodeInfo) error {
 		return err
 	}
 	t := newTable(w)
-	t.add(heading("NODE"), heading("ROLE"), heading("STATE"), heading("HOST"), heading("ADDRESS"), heading("QUEUED"), heading("FREE"))
+	t.add(heading("NODE"), heading("ROLE"), heading("STATE"), heading("HOST"), heading("ADDRESS"),
+		heading("QUEUED"), heading("FREE"))
 	for _, n := range nodes {
 		r, what := n.GetRecord(), free(n)
 		if why := r.GetCause().GetMessage(); why != "" {
 			what = why
 		}
-		t.add(hex.EncodeToString(r.GetRef().GetNodeId()), role(r), short(r.GetStatus()), r.GetHostname(), r.GetAddress(), n.GetQueued(), what)
+		t.add(hex.EncodeToString(r.GetRef().GetNodeId()), role(r), short(r.GetStatus()), r.GetHostname(),
+			r.GetAddress(), n.GetQueued(), what)
 	}
 	return t.writeTo(w)
 }
@@ -111,7 +115,8 @@ func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	t := newTable(w)
 	add := func(name, format string, args ...any) { t.add(heading(name), fmt.Sprintf(format, args...)) }
 	node, tasks, workers, store := s.GetNode().GetRecord(), s.GetTasks(), s.GetWorkers(), s.GetNode().GetStore()
-	add("node", "%s, pid %d on %s, up %s", hex.EncodeToString(node.GetRef().GetNodeId()), node.GetPid(), node.GetHostname(),
+	add("node", "%s, pid %d on %s, up %s", hex.EncodeToString(node.GetRef().GetNodeId()),
+		node.GetPid(), node.GetHostname(),
 		age(time.Since(time.Unix(0, s.GetStartedUnixNs()))))
 	add("address", "%s", node.GetAddress())
 	add("version", "%s", node.GetBuild())
@@ -128,11 +133,14 @@ func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	for _, r := range s.GetNode().GetResources() {
 		add(r.GetName(), "%s of %s free", amount(r.GetName(), r.GetFree()), amount(r.GetName(), r.GetTotal()))
 	}
-	add("objects", "%d; %d of them in the store, %s", s.GetObjects(), store.GetObjects(), formatBytes(store.GetObjectBytes()))
-	add("store", "%s of %s in use, %s mapped by readers", formatBytes(store.GetUsedBytes()), formatBytes(store.GetCapacityBytes()),
+	add("objects", "%d; %d of them in the store, %s", s.GetObjects(), store.GetObjects(),
+		formatBytes(store.GetObjectBytes()))
+	add("store", "%s of %s in use, %s mapped by readers", formatBytes(store.GetUsedBytes()),
+		formatBytes(store.GetCapacityBytes()),
 		formatBytes(store.GetPinnedBytes()))
 	if store.GetSpilledBytes() > 0 {
-		add("", "%s on disk in %s, %s spilled in total", formatBytes(store.GetDiskBytes()), store.GetSpillDir(), formatBytes(store.GetSpilledBytes()))
+		add("", "%s on disk in %s, %s spilled in total", formatBytes(store.GetDiskBytes()), store.GetSpillDir(),
+			formatBytes(store.GetSpilledBytes()))
 	}
 	if store.GetWaiting() > 0 {
 		add("", "%d writers are waiting for space", store.GetWaiting())
@@ -179,8 +187,16 @@ func statusObject(s *mobulav1.GetStatusResponse) object {
 		{"jobs", s.GetJobs()},
 		{"actors", s.GetActors()},
 		{"objects", s.GetObjects()},
-		{"tasks", object{{"waiting", tasks.GetWaiting()}, {"queued", tasks.GetQueued()}, {"running", tasks.GetRunning()}}},
-		{"workers", object{{"starting", workers.GetStarting()}, {"idle", workers.GetIdle()}, {"busy", workers.GetBusy()}}},
+		{
+			"tasks", object{
+				{"waiting", tasks.GetWaiting()}, {"queued", tasks.GetQueued()}, {"running", tasks.GetRunning()},
+			},
+		},
+		{
+			"workers", object{
+				{"starting", workers.GetStarting()}, {"idle", workers.GetIdle()}, {"busy", workers.GetBusy()},
+			},
+		},
 		{"resources", resourceObjects(s.GetNode().GetResources())},
 		{"store", storeObject(s.GetNode().GetStore())},
 	}
@@ -189,7 +205,11 @@ func statusObject(s *mobulav1.GetStatusResponse) object {
 func resourceObjects(resources []*mobulav1.ResourceUse) object {
 	o := object{}
 	for _, r := range resources {
-		o = append(o, field{r.GetName(), object{{"total", quantity(r.GetName(), r.GetTotal())}, {"free", quantity(r.GetName(), r.GetFree())}}})
+		o = append(o, field{
+			r.GetName(), object{
+				{"total", quantity(r.GetName(), r.GetTotal())}, {"free", quantity(r.GetName(), r.GetFree())},
+			},
+		})
 	}
 	return o
 }
@@ -199,8 +219,10 @@ func storeObject(s *mobulav1.StoreUse) any {
 		return nil
 	}
 	return object{
-		{"capacity_bytes", s.GetCapacityBytes()}, {"used_bytes", s.GetUsedBytes()}, {"object_bytes", s.GetObjectBytes()},
-		{"pinned_bytes", s.GetPinnedBytes()}, {"segments", s.GetSegments()}, {"objects", s.GetObjects()}, {"waiting", s.GetWaiting()},
-		{"disk_bytes", s.GetDiskBytes()}, {"spilled_bytes", s.GetSpilledBytes()}, {"spill_dir", s.GetSpillDir()},
+		{"capacity_bytes", s.GetCapacityBytes()}, {"used_bytes", s.GetUsedBytes()},
+		{"object_bytes", s.GetObjectBytes()},
+		{"pinned_bytes", s.GetPinnedBytes()}, {"segments", s.GetSegments()}, {"objects", s.GetObjects()},
+		{"waiting", s.GetWaiting()}, {"disk_bytes", s.GetDiskBytes()}, {"spilled_bytes", s.GetSpilledBytes()},
+		{"spill_dir", s.GetSpillDir()},
 	}
 }

@@ -35,24 +35,28 @@ const killHelp = `Kill an actor. Its calls fail with an ActorDied error that nam
 
 func newStop() *cobra.Command {
 	r := new(mobulav1.StopRequest)
-	return stopCommand(&cobra.Command{Use: "stop JOB", Short: "Stop a job", Long: stopHelp}, "job", "Stopped", r, &r.JobId)
+	return stopCommand(&cobra.Command{Use: "stop JOB", Short: "Stop a job", Long: stopHelp}, "job",
+		"Stopped", r, &r.JobId)
 }
 
 func newCancel() *cobra.Command {
 	r := new(mobulav1.StopRequest)
-	cmd := stopCommand(&cobra.Command{Use: "cancel TASK", Short: "Cancel a task", Long: cancelHelp}, "task", "Cancelled", r, &r.TaskId)
+	cmd := stopCommand(&cobra.Command{Use: "cancel TASK", Short: "Cancel a task", Long: cancelHelp}, "task",
+		"Cancelled", r, &r.TaskId)
 	cmd.Flags().BoolVar(&r.Force, "force", false, "kill the task's worker; not allowed for an actor call")
 	return cmd
 }
 
 func newKill() *cobra.Command {
 	r := new(mobulav1.StopRequest)
-	cmd := stopCommand(&cobra.Command{Use: "kill ACTOR", Short: "Kill an actor", Long: killHelp}, "actor", "Killed", r, &r.ActorId)
+	cmd := stopCommand(&cobra.Command{Use: "kill ACTOR", Short: "Kill an actor", Long: killHelp}, "actor",
+		"Killed", r, &r.ActorId)
 	cmd.Flags().BoolVar(&r.AllowRestart, "restart", false, "let the actor restart if it has restarts left")
 	return cmd
 }
 
-// stopCommand completes a command that sends r. Its argument is an id, which goes into the field of r to which id points.
+// stopCommand completes a command that sends r. Its argument is an id, which goes into the field of r to which id
+// points.
 func stopCommand(cmd *cobra.Command, noun, done string, r *mobulav1.StopRequest, id *[]byte) *cobra.Command {
 	var t target
 	var asJSON bool
@@ -78,7 +82,9 @@ func stopCommand(cmd *cobra.Command, noun, done string, r *mobulav1.StopRequest,
 			switch {
 			case err != nil:
 			case asJSON:
-				err = writeJSON(cmd.OutOrStdout(), object{{noun + "_id", hex.EncodeToString(*id)}, {"name", stopped.GetName()}})
+				err = writeJSON(cmd.OutOrStdout(), object{
+					{noun + "_id", hex.EncodeToString(*id)}, {"name", stopped.GetName()},
+				})
 			default:
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s %x (%s).\n", done, noun, *id, clean(stopped.GetName()))
 			}

@@ -42,12 +42,20 @@ func newSummary() *cobra.Command {
 	var t target
 	var asJSON, all bool
 	cmd := &cobra.Command{
-		Use: "summary [JOB]", Short: "Show the progress, the failures and the waiting work of a job", Long: summaryHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "summary [JOB]",
+		Short: "Show the progress, the failures and the waiting work of a job",
+		Long:  summaryHelp,
+		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix, err := parseJobPrefix("JOB", strings.Join(args, ""))
 			switch {
 			case err != nil:
-				return &usageError{err: fmt.Errorf("%q is not the id of a job, which has 32 hexadecimal digits, or the start of one", args[0]), command: cmd.CommandPath()}
+				return &usageError{
+					err: fmt.Errorf(
+						"%q is not the id of a job, which has 32 hexadecimal digits, or the start of one", args[0],
+					),
+					command: cmd.CommandPath(),
+				}
 			case all && len(args) > 0:
 				return &usageError{err: errors.New("--all cannot be combined with JOB"), command: cmd.CommandPath()}
 			}
@@ -76,7 +84,8 @@ func newSummary() *cobra.Command {
 	return cmd
 }
 
-// fetchSummary asks for the summary of a job, or of the newest job if job is empty. Even after an error, the summary names the missing nodes.
+// fetchSummary asks for the summary of a job, or of the newest job if job is empty. Even after an error, the summary
+// names the missing nodes.
 func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, error) {
 	s := new(summary)
 	progress, err := c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, JobId: job})
@@ -87,7 +96,8 @@ func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, e
 	case len(progress.GetJobs()) == 0 && len(job) == 0:
 		return s, errNoJob
 	case len(progress.GetJobs()) == 0:
-		return s, fmt.Errorf("no node has the counts of job %x: it never existed, or they are no longer kept\n\"mobula list jobs\" lists the jobs", job)
+		return s, fmt.Errorf("no node has the counts of job %x: it never existed, or they are no longer kept\n"+
+			"\"mobula list jobs\" lists the jobs", job)
 	case len(job) == 0:
 		return fetchSummary(ctx, c, progress.GetJobs()[0].GetJobId())
 	}
@@ -100,15 +110,19 @@ func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, e
 // explainOldNode replaces the error of a node that does not serve ActivityService.
 func explainOldNode(err error) error {
 	if api, _ := errors.AsType[*agent.APIError](err); api != nil && api.NotServed() {
-		return errors.New("the node runs an older version of Mobula, which keeps no summaries: restart it with this version")
+		return errors.New(
+			"the node runs an older version of Mobula, which keeps no summaries: restart it with this version",
+		)
 	}
 	return err
 }
 
 func (s *summary) object() object {
 	return slices.Concat(object{
-		{"job_id", hex.EncodeToString(s.job.GetJobId())}, {"entrypoint", s.job.GetEntrypoint()}, {"started", stamp(s.job.GetStartedUnixNs())},
-		{"total", rowsOf(progressColumns(), []*mobulav1.FunctionProgress{s.job.GetTotal()})[0]},
+		{"job_id", hex.EncodeToString(s.job.GetJobId())}, {"entrypoint", s.job.GetEntrypoint()},
+		{"started", stamp(s.job.GetStartedUnixNs())}, {
+			"total", rowsOf(progressColumns(), []*mobulav1.FunctionProgress{s.job.GetTotal()})[0],
+		},
 		{"functions", rowsOf(progressColumns(), s.job.GetFunctions())},
 		{"edges", rowsOf(edgeColumns(), s.job.GetEdges())}, {"arguments_omitted", s.job.GetArgumentsOmitted()},
 		{"failures", rowsOf(failureColumns(), s.job.GetFailures())}, {"failures_omitted", s.job.GetFailuresOmitted()},

@@ -75,7 +75,8 @@ func TestSummaryCountsAMillionTasksExactly(t *testing.T) {
 		Total    counts
 		Failures []struct{ Count int }
 	}](t, "summary", "--address", dir)
-	if failed := tasks / failsEvery; got.Total != (counts{tasks, tasks - failed, failed}) || len(got.Failures) != 1 || got.Failures[0].Count != failed {
+	if failed := tasks / failsEvery; got.Total != (counts{tasks, tasks - failed, failed}) || len(got.Failures) != 1 ||
+		got.Failures[0].Count != failed {
 		t.Errorf("the summary is %+v", got)
 	}
 }
@@ -84,7 +85,8 @@ func TestSummaryShowsProgressFailuresAndWaitingWork(t *testing.T) {
 	t.Parallel()
 	dir := newDir(t)
 	up(t, dir)
-	if r := execute(t, "summary", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no job has run") {
+	if r := execute(t, "summary", "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "no job has run") {
 		t.Errorf("without a job: exit status %d, %q", r.code, r.stderr)
 	}
 	_, end := startDriver(t, dir)
@@ -104,9 +106,12 @@ func TestSummaryShowsProgressFailuresAndWaitingWork(t *testing.T) {
 
 	end()
 	wait.Until(t, "the counts of the finished job add up", func() bool {
-		return jsonOf[answer](t, "summary", got.JobID, "--address", dir).Total == counts{Submitted: 7, Finished: 2, Failed: 5}
+		return jsonOf[answer](t, "summary", got.JobID, "--address", dir).Total == counts{
+			Submitted: 7, Finished: 2, Failed: 5,
+		}
 	})
-	if r := execute(t, "summary", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no node has the counts") {
+	if r := execute(t, "summary", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "no node has the counts") {
 		t.Errorf("an unknown job: exit status %d, %q", r.code, r.stderr)
 	}
 	if r := execute(t, "summary", "xyz"); r.code != exitUsage || !strings.Contains(r.stderr, "not the id of a job") {

@@ -54,7 +54,11 @@ func briefJobColumns() []column[*mobulav1.JobProgress] {
 		{"FINISHED", "", func(j row) any { return j.GetTotal().GetFinished() }},
 		{"FAILED", "", func(j row) any { return j.GetTotal().GetFailed() }},
 		{"COMMAND", "entrypoint", func(j row) any { return j.GetEntrypoint() }},
-		{"", "total", func(j row) any { return rowsOf(progressColumns(), []*mobulav1.FunctionProgress{j.GetTotal()})[0] }},
+		{
+			"", "total", func(j row) any {
+				return rowsOf(progressColumns(), []*mobulav1.FunctionProgress{j.GetTotal()})[0]
+			},
+		},
 		{"", "failures", func(j row) any { return rowsOf(failureColumns(), j.GetFailures()) }},
 		{"", "failures_omitted", func(j row) any { return j.GetFailuresOmitted() }},
 	}

@@ -139,7 +139,8 @@ func colourful(w io.Writer) bool {
 	if !ok || os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" {
 		return false
 	}
-	terminal, _ := descriptor.Get(f, func(fd int) (bool, error) { return term.IsTerminal(fd), nil }) // A closed file is not a terminal.
+	// A closed file is not a terminal.
+	terminal, _ := descriptor.Get(f, func(fd int) (bool, error) { return term.IsTerminal(fd), nil })
 	return terminal
 }
 
@@ -194,7 +195,8 @@ func colourOf(s state) string {
 	switch s {
 	case "alive", "running", "ready", "busy", "voting", "ok":
 		return green
-	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building", "joining", "leaving", "warning":
+	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building",
+		"joining", "leaving", "warning":
 		return yellow
 	case "failed", "dead", "error", "silent", "infeasible":
 		return red

@@ -62,8 +62,8 @@ func newTask() *cobra.Command {
 func taskObject(r *mobulav1.GetTaskResponse) object {
 	t := []*mobulav1.TaskInfo{r.GetTask()}
 	return slices.Concat(rowsOf(taskColumns(), t)[0], rowsOf(phaseColumns(), t)[0], object{
-		{"args_ready", stamp(t[0].GetArgsReadyUnixNs())}, {"resources", needsOf(t[0].GetResources())}, {"stack", stackOf(r.GetError())},
-		{"failed_attempts", rowsOf(attemptColumns(), r.GetFailedAttempts())},
+		{"args_ready", stamp(t[0].GetArgsReadyUnixNs())}, {"resources", needsOf(t[0].GetResources())},
+		{"stack", stackOf(r.GetError())}, {"failed_attempts", rowsOf(attemptColumns(), r.GetFailedAttempts())},
 		{"inputs", rowsOf(argumentColumns(), r.GetInputs())}, {"inputs_omitted", r.GetInputsOmitted()},
 		{"consumers", rowsOf(argumentColumns(), r.GetConsumers())}, {"consumers_omitted", r.GetConsumersOmitted()},
 	})
@@ -75,7 +75,8 @@ func stackOf(e *mobulav1.ErrorValue) string { return cmp.Or(e.GetStack(), e.GetC
 // printTask writes a task as tables. It leaves out the tables that have no rows.
 func printTask(w io.Writer, r *mobulav1.GetTaskResponse) error {
 	out, t := &textWriter{w: w}, []*mobulav1.TaskInfo{r.GetTask()}
-	out.keep(writeTable(w, slices.DeleteFunc(taskColumns(), func(c column[*mobulav1.TaskInfo]) bool { return c.key == "error" }), t))
+	out.keep(writeTable(w, slices.DeleteFunc(taskColumns(),
+		func(c column[*mobulav1.TaskInfo]) bool { return c.key == "error" }), t))
 	if t[0].GetEndedUnixNs() > 0 || t[0].GetBegunUnixNs() > 0 {
 		out.printf("\nPhases:\n")
 		out.keep(writeTable(w, phaseColumns(), t))
@@ -93,7 +94,8 @@ func printTask(w io.Writer, r *mobulav1.GetTaskResponse) error {
 	printArguments(out, "Inputs", r.GetInputs(), r.GetInputsOmitted())
 	printArguments(out, "Consumers", r.GetConsumers(), r.GetConsumersOmitted())
 	switch t[0].GetState() {
-	case mobulav1.TaskState_TASK_STATE_WAITING, mobulav1.TaskState_TASK_STATE_QUEUED, mobulav1.TaskState_TASK_STATE_BLOCKED:
+	case mobulav1.TaskState_TASK_STATE_WAITING, mobulav1.TaskState_TASK_STATE_QUEUED,
+		mobulav1.TaskState_TASK_STATE_BLOCKED:
 		out.printf("\nTo see what the task waits for, run: mobula explain %x\n", t[0].GetTaskId())
 	default: // The task waits for nothing.
 	}
@@ -122,7 +124,11 @@ func between(from, to int64) runTime {
 func phaseColumns() []column[*mobulav1.TaskInfo] {
 	type row = *mobulav1.TaskInfo
 	return []column[row]{
-		{"ARGUMENTS", "arguments_seconds", func(t row) any { return between(t.GetSubmittedUnixNs(), t.GetArgsReadyUnixNs()) }},
+		{
+			"ARGUMENTS", "arguments_seconds", func(t row) any {
+				return between(t.GetSubmittedUnixNs(), t.GetArgsReadyUnixNs())
+			},
+		},
 		{"QUEUE", "queue_seconds", func(t row) any {
 			return between(cmp.Or(t.GetArgsReadyUnixNs(), t.GetSubmittedUnixNs()), t.GetBegunUnixNs())
 		}},

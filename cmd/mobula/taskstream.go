@@ -36,7 +36,10 @@ func newTaskStream() *cobra.Command {
 	var last time.Duration
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: "task-stream [JOB]", Short: "Show when a job's tasks ran in which worker", Long: taskStreamHelp, Args: cobra.MaximumNArgs(1),
+		Use:   "task-stream [JOB]",
+		Short: "Show when a job's tasks ran in which worker",
+		Long:  taskStreamHelp,
+		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix, err := parseJobPrefix("JOB", strings.Join(args, ""))
 			if last < 0 {
@@ -75,10 +78,12 @@ func printTaskStream(cmd *cobra.Command, job []byte, r *mobulav1.GetTaskStreamRe
 	if asJSON {
 		return writeJSON(cmd.OutOrStdout(), object{
 			{"job_id", hex.EncodeToString(job)}, {"from", stamp(r.GetFromUnixNs())}, {"to", stamp(r.GetToUnixNs())},
-			{"lanes", rowsOf(laneColumns(r), r.GetLanes())}, {"tasks_omitted", r.GetTasksOmitted()}, {"missing", missing},
+			{"lanes", rowsOf(laneColumns(r), r.GetLanes())}, {"tasks_omitted", r.GetTasksOmitted()},
+			{"missing", missing},
 		})
 	}
-	err = printList(cmd, "tasks in this time", laneColumns(r), &listing[*mobulav1.TaskLane]{rows: r.GetLanes(), nodes: r.GetCoverage().GetNodes()})
+	err = printList(cmd, "tasks in this time", laneColumns(r),
+		&listing[*mobulav1.TaskLane]{rows: r.GetLanes(), nodes: r.GetCoverage().GetNodes()})
 	if omitted := r.GetTasksOmitted(); err == nil && omitted > 0 {
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%d attempts are left out\n", omitted)
 	}
@@ -93,7 +98,12 @@ func laneColumns(r *mobulav1.GetTaskStreamResponse) []column[*mobulav1.TaskLane]
 		{"", "worker_id", func(l row) any { return hex.EncodeToString(l.GetWorkerId()) }},
 		{"PID", "pid", func(l row) any { return process(l.GetPid()) }},
 		{"LANE", "lane", func(l row) any { return l.GetLane() }},
-		{fmt.Sprintf("%v FROM %s", between(from, to), time.Unix(0, from).Format(time.TimeOnly)), "", func(l row) any { return drawLane(l, from, to) }},
+		{
+			fmt.Sprintf("%v FROM %s", between(from, to), time.Unix(0, from).Format(time.TimeOnly)),
+			"", func(l row) any {
+				return drawLane(l, from, to)
+			},
+		},
 		{"", "spans", func(l row) any { return rowsOf(spanColumns(), l.GetSpans()) }},
 	}
 }

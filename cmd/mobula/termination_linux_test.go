@@ -20,8 +20,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// container is the binary as process 1 of a new PID namespace. Process 1 also has a child that it did not start, as it does after a
-// "kubectl exec" has left a process behind. That orphan exits when its input is closed.
+// container is the binary as process 1 of a new PID namespace. Process 1 also has a child that it did not start, as it
+// does after a "kubectl exec" has left a process behind. That orphan exits when its input is closed.
 type container struct {
 	unshare     *exec.Cmd
 	orphanInput io.Closer
@@ -30,7 +30,8 @@ type container struct {
 	wait        func() int      // returns the exit status
 }
 
-// namespaceFlags returns the flags with which unshare creates a PID namespace. It skips the test if the system allows none.
+// namespaceFlags returns the flags with which unshare creates a PID namespace. It skips the test if the system allows
+// none.
 func namespaceFlags(t *testing.T) []string {
 	t.Helper()
 	flags := []string{"--pid", "--fork", "--kill-child", "--mount-proc"}
@@ -45,7 +46,9 @@ func startContainer(t *testing.T, args ...string) *container {
 	inner := command(t.Context(), t, args...)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*waitLimit)
 	script := []string{"sh", "-c", `exec 3<&0; cat <&3 >/dev/null & exec "$@" 3<&-`, "sh"}
-	c := &container{unshare: exec.CommandContext(ctx, "unshare", slices.Concat(namespaceFlags(t), script, inner.Args)...)}
+	c := &container{
+		unshare: exec.CommandContext(ctx, "unshare", slices.Concat(namespaceFlags(t), script, inner.Args)...),
+	}
 	c.unshare.Env, c.unshare.Stderr, c.unshare.WaitDelay = inner.Env, &c.stderr, waitLimit
 	stdout, err := c.unshare.StdoutPipe()
 	if err == nil {
@@ -96,7 +99,8 @@ func TestProcessOneReapsOrphansAndDrainsOnSIGTERM(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	var c *container
 	head, end := busyMember(t, func(join []string) {
-		c = startContainer(t, append(join, "--dir", dir, "--cpus", "1", "--gpus", "0", "--store-bytes", "64MiB", "--drain-timeout", "1h")...)
+		c = startContainer(t, append(join, "--dir", dir, "--cpus", "1", "--gpus", "0", "--store-bytes", "64MiB",
+			"--drain-timeout", "1h")...)
 		if _, err := c.stdout.ReadString('\n'); err != nil {
 			t.Fatalf("the node has exited with status %d: %s", c.wait(), &c.stderr)
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// busyMember starts a head, and a member that runs a task until end is called. start starts the member in its directory.
+// busyMember starts a head, and a member that runs a task until end is called. start starts the member in its
+// directory.
 func busyMember(t *testing.T, start func(join []string)) (head string, end func()) {
 	t.Helper()
 	head = newDir(t)
@@ -18,7 +19,8 @@ func busyMember(t *testing.T, start func(join []string)) (head string, end func(
 	_, end = startDriver(t, head, func() {
 		wait.Until(t, "a task runs at each node", func() bool {
 			running := tasksAt(t, head, "--state", "running", "--function", "hold")
-			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
+			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" &&
+				running[0].Node != running[1].Node
 		})
 	})
 	return head, end

@@ -65,7 +65,8 @@ func finishedTasks(ctx context.Context, cmd *cobra.Command, c *agent.Client) ([]
 	var bars []timeline.Bar
 	var token []byte
 	for more := true; more && len(bars) < timelineMax; more = token != nil {
-		r, err := c.ListTasks(ctx, &mobulav1.ListTasksRequest{Limit: limitMax, PageToken: token, Scope: mobulav1.Scope_SCOPE_CLUSTER})
+		r, err := c.ListTasks(ctx,
+			&mobulav1.ListTasksRequest{Limit: limitMax, PageToken: token, Scope: mobulav1.Scope_SCOPE_CLUSTER})
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +75,8 @@ func finishedTasks(ctx context.Context, cmd *cobra.Command, c *agent.Client) ([]
 		for _, t := range r.GetTasks() {
 			if t.GetBegunUnixNs() > 0 && t.GetEndedUnixNs() > 0 {
 				node := places[string(t.GetNodeId())]
-				bars = append(bars, timeline.BarOf(t, node, fmt.Sprintf("%s %v", node.GetRecord().GetHostname(), nodeIDOf(t.GetNodeId()))))
+				bars = append(bars, timeline.BarOf(t, node,
+					fmt.Sprintf("%s %v", node.GetRecord().GetHostname(), nodeIDOf(t.GetNodeId()))))
 			}
 		}
 	}

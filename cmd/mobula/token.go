@@ -22,7 +22,8 @@ revoked.
   mobula token revoke first`
 
 func newToken() *cobra.Command {
-	return newGroup("token", "Create, list and revoke join tokens", tokenHelp, newTokenCreate(), newTokenList(), newTokenRevoke())
+	return newGroup("token", "Create, list and revoke join tokens", tokenHelp, newTokenCreate(),
+		newTokenList(), newTokenRevoke())
 }
 
 func tokenColumns() []column[*clusterv1.TokenInfo] {
@@ -43,23 +44,30 @@ func expiry(t *clusterv1.TokenInfo) string {
 }
 
 func newTokenCreate() *cobra.Command {
-	cmd := &cobra.Command{Use: "create", Short: "Create an expiring token and print the join command", Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "create", Short: "Create an expiring token and print the join command", Args: cobra.NoArgs,
+	}
 	lifetime := cmd.Flags().Duration("lifetime", 24*time.Hour, "how long the token is valid")
-	control := cmd.Flags().Bool("control", false, "also admit servers, which receive the key of the cluster's certificate authority")
+	control := cmd.Flags().Bool("control", false,
+		"also admit servers, which receive the key of the cluster's certificate authority")
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
-		got, err := clusterv1.NewAccessServiceClient(c.Conn()).CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(*lifetime), Control: *control})
+		got, err := clusterv1.NewAccessServiceClient(c.Conn()).CreateToken(ctx,
+			&clusterv1.CreateTokenRequest{LifetimeNs: int64(*lifetime), Control: *control})
 		if err != nil {
 			return err
 		}
 		if *asJSON {
 			info := rowsOf(tokenColumns(), []*clusterv1.TokenInfo{got.GetInfo()})[0]
-			return writeJSON(cmd.OutOrStdout(), append(info, field{"token", got.GetToken()}, field{"servers", got.GetServers()}))
+			return writeJSON(cmd.OutOrStdout(),
+				append(info, field{"token", got.GetToken()}, field{"servers", got.GetServers()}))
 		}
-		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "token %s is valid until %s\n", got.GetInfo().GetId(), expiry(got.GetInfo())); err != nil {
+		if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "token %s is valid until %s\n", got.GetInfo().GetId(),
+			expiry(got.GetInfo())); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "mobula join %s --token %s\n", strings.Join(got.GetServers(), ","), got.GetToken())
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "mobula join %s --token %s\n",
+			strings.Join(got.GetServers(), ","), got.GetToken())
 		return err
 	})
 }
@@ -82,7 +90,8 @@ func newTokenList() *cobra.Command {
 func newTokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke ID", Short: "Revoke a token", Args: cobra.ExactArgs(1)}
 	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
-		if _, err := clusterv1.NewAccessServiceClient(c.Conn()).RevokeToken(ctx, &clusterv1.RevokeTokenRequest{Id: args[0]}); err != nil {
+		if _, err := clusterv1.NewAccessServiceClient(c.Conn()).RevokeToken(ctx,
+			&clusterv1.RevokeTokenRequest{Id: args[0]}); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintf(cmd.OutOrStdout(), "token %s is revoked\n", args[0])

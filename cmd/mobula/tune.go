@@ -29,7 +29,10 @@ func newTune() *cobra.Command {
 func newTuneReport() *cobra.Command {
 	var output, metric, mode string
 	cmd := &cobra.Command{
-		Use: "report DIR", Short: "Write an HTML report of an experiment's trials", Long: tuneReportHelp, Args: cobra.ExactArgs(1),
+		Use:   "report DIR",
+		Short: "Write an HTML report of an experiment's trials",
+		Long:  tuneReportHelp,
+		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if mode != "" && mode != "min" && mode != "max" {
 				return &usageError{err: fmt.Errorf("--mode is min or max, not %q", mode), command: cmd.CommandPath()}
@@ -53,7 +56,9 @@ func newTuneReport() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "", "`file` to write to (default: report.html in DIR)")
-	cmd.Flags().StringVar(&metric, "metric", "", "`name` of the metric to show first (default: the experiment's metric)")
-	cmd.Flags().StringVar(&mode, "mode", "", "whether the best value of the metric is its min or its max (default: the experiment's mode)")
+	cmd.Flags().StringVar(&metric, "metric", "",
+		"`name` of the metric to show first (default: the experiment's metric)")
+	cmd.Flags().StringVar(&mode, "mode", "",
+		"whether the best value of the metric is its min or its max (default: the experiment's mode)")
 	return cmd
 }

@@ -11,7 +11,9 @@ import (
 func TestTuneReportWritesAPageOrSaysWhyNot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, fstest.MapFS{"a/params.json": {Data: []byte(`{"lr": 1}`)}, "a/result.json": {Data: []byte(`{"acc": 1, "loss": 2}`)}}); err != nil {
+	if err := os.CopyFS(dir, fstest.MapFS{
+		"a/params.json": {Data: []byte(`{"lr": 1}`)}, "a/result.json": {Data: []byte(`{"acc": 1, "loss": 2}`)},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(strings.TrimSpace(must(t, "tune", "report", dir, "--metric", "loss", "--mode", "min")))
@@ -30,7 +32,8 @@ func TestTuneReportWritesAPageOrSaysWhyNot(t *testing.T) {
 		{[]string{filepath.Join(dir, "b")}, exitFailed, "no such file"},
 		{[]string{dir, "-o", dir}, exitFailed, "is a directory"},
 	} {
-		if got := execute(t, append([]string{"tune", "report"}, c.args...)...); got.code != c.code || !strings.Contains(got.stderr, c.want) {
+		if got := execute(t, append([]string{"tune", "report"}, c.args...)...); got.code != c.code ||
+			!strings.Contains(got.stderr, c.want) {
 			t.Errorf("%v: %+v, want status %d and %q", c.args, got, c.code, c.want)
 		}
 	}

@@ -73,8 +73,11 @@ func newUpFlags(o *upOptions) *cobra.Command {
 		Use: "up", Short: "Start a node", Long: upHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
-	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: no node can join)")
-	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "minimum number of Raft groups in the control plane; can be increased later (default: the current number; 1 for a new cluster)")
+	cmd.Flags().StringVar(&o.listen, "listen", "",
+		"address to listen on for other nodes, `host[:port]` or host:first-last (default: no node can join)")
+	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0,
+		"minimum number of Raft groups in the control plane; can be increased later (default: the current number; "+
+			"1 for a new cluster)")
 	cmd.Flags().BoolVar(&o.dashboard.off, "no-dashboard", false, "do not serve the dashboard")
 	o.secrets.serversFlag(cmd)
 	o.flags(cmd)
@@ -119,24 +122,44 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	o.dashboard.nodeFlags(cmd)
 	termination.AddDrainFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula/host-NAME in the user's cache directory)")
-	f.StringVar(&o.advertise, "advertise", "", "address that other nodes dial, `host[:port]`, if it differs from the listening address")
-	f.Float64Var(&o.cpus, "cpus", 0, "CPUs that tasks may use; with 0, tasks that need a CPU run on other nodes (default: all CPUs of the machine or container)")
-	f.IntVar(&o.gpus, "gpus", 0, "GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
-	f.Var(&o.memory, "memory", "memory that tasks may request, such as 16GiB (default: 70 % of the memory of the machine or container)")
-	f.Var(&o.store, "store-bytes", "capacity of the object store, such as 4GiB (default: 30 % of the memory of the machine or container)")
-	f.StringVar(&o.spillDir, "spill-dir", "", "directory to spill objects to when the object store is full (default: beside the node's logs, or the temporary directory)")
-	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 1 GiB or 5 % of the disk is free, whichever is less)")
-	f.Var((*size)(&o.limits.JobBytes), "job-bytes", "memory for each job's unfinished tasks and small values; further values move to the object store (default: $MOBULA_JOB_BYTES, or 512MiB)")
+	f.StringVar(&o.dir, "dir", "",
+		"directory of the node (default: $XDG_RUNTIME_DIR/mobula, "+
+			"or else mobula/host-NAME in the user's cache directory)")
+	f.StringVar(&o.advertise, "advertise", "",
+		"address that other nodes dial, `host[:port]`, if it differs from the listening address")
+	f.Float64Var(&o.cpus, "cpus", 0,
+		"CPUs that tasks may use; with 0, tasks that need a CPU run on other nodes (default: all CPUs of the "+
+			"machine or container)")
+	f.IntVar(&o.gpus, "gpus", 0,
+		"GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
+	f.Var(&o.memory, "memory",
+		"memory that tasks may request, such as 16GiB (default: 70 % of the memory of the machine or container)")
+	f.Var(&o.store, "store-bytes",
+		"capacity of the object store, such as 4GiB (default: 30 % of the memory of the machine or container)")
+	f.StringVar(&o.spillDir, "spill-dir", "",
+		"directory to spill objects to when the object store is full (default: beside the node's logs, "+
+			"or the temporary directory)")
+	f.Var(&o.spill, "spill-bytes",
+		"limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 1 GiB or 5 % of the disk is "+
+			"free, whichever is less)")
+	f.Var((*size)(&o.limits.JobBytes), "job-bytes",
+		"memory for each job's unfinished tasks and small values; "+
+			"further values move to the object store (default: $MOBULA_JOB_BYTES, or 512MiB)")
 	f.IntVar(&o.limits.JobTasks, "job-tasks", 0,
-		"limit on each job's unfinished tasks; a driver may exceed it by as many again, from 128 to 131072 (default: $MOBULA_JOB_TASKS, or 4194304)")
-	f.IntVar(&o.limits.MaxWorkers, "max-workers", 0, "limit on worker processes that are not blocked in a get (default: $MOBULA_MAX_WORKERS, or at least 1024, and more on a large machine)")
+		"limit on each job's unfinished tasks; a driver may exceed it by as many again, "+
+			"from 128 to 131072 (default: $MOBULA_JOB_TASKS, or 4194304)")
+	f.IntVar(&o.limits.MaxWorkers, "max-workers", 0,
+		"limit on worker processes that are not blocked in a get (default: $MOBULA_MAX_WORKERS, or at least 1024, "+
+			"and more on a large machine)")
 	f.StringArrayVar(&o.resources, "resource", nil, "custom resource, `name=quantity`; may be repeated")
-	f.StringToStringVar(&o.labels, "labels", nil, "node labels that tasks and actors can select, as comma-separated `name=value` pairs")
+	f.StringToStringVar(&o.labels, "labels", nil,
+		"node labels that tasks and actors can select, as comma-separated `name=value` pairs")
 	f.Lookup("labels").DefValue = "" // no "default []"
 	f.IntVar(&o.metrics, "metrics-port", 0, "port for Prometheus metrics; 0 picks a free port (default: no metrics)")
-	f.BoolVar(&o.bareEnv, "minimal-worker-env", false, "workers inherit only paths, locale, proxies and device settings, not the node's whole environment")
-	f.StringVar(&o.metricsAt, "metrics-host", "127.0.0.1", "`address` to serve metrics on; 0.0.0.0 lets other machines read them, without authentication")
+	f.BoolVar(&o.bareEnv, "minimal-worker-env", false,
+		"workers inherit only paths, locale, proxies and device settings, not the node's whole environment")
+	f.StringVar(&o.metricsAt, "metrics-host", "127.0.0.1",
+		"`address` to serve metrics on; 0.0.0.0 lets other machines read them, without authentication")
 	f.StringVar(&o.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "log format: text or json")
 	f.BoolVarP(&o.detach, "detach", "d", false, "run the node in the background, and return when it is ready")
@@ -156,8 +179,34 @@ func given(cmd *cobra.Command, names ...string) bool {
 // config converts the flags to a configuration, with defaults for those that were not given.
 func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 	cfg := agent.Config{
-		Dir: o.dir, Durable: true, Discoverable: true, CPUs: o.cpus, Labels: o.labels, Memory: int64(o.memory), StoreBytes: uint64(o.store), SpillDir: o.spillDir, Build: buildVersion(),
-		Resources: make(map[string]float64), Listen: o.listen, Advertise: o.advertise, Join: o.join, MinimalWorkerEnv: o.bareEnv, Limits: o.limits,
+		Dir: o.dir,
+
+		Durable: true,
+
+		Discoverable: true,
+
+		CPUs: o.cpus,
+
+		Labels: o.labels,
+
+		Memory: int64(o.memory),
+
+		StoreBytes: uint64(o.store),
+
+		SpillDir: o.spillDir,
+
+		Build:     buildVersion(),
+		Resources: make(map[string]float64),
+
+		Listen: o.listen,
+
+		Advertise: o.advertise,
+
+		Join: o.join,
+
+		MinimalWorkerEnv: o.bareEnv,
+
+		Limits: o.limits,
 	}
 	for _, text := range o.resources {
 		name, quantity, _ := strings.Cut(text, "=")
@@ -235,7 +284,8 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 	if extra != "" {
 		extra = " with" + extra
 	}
-	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\nShow its status:        mobula status\nStop it:                %s\n",
+	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\n"+
+		"Show its status:        mobula status\nStop it:                %s\n",
 		extra, os.Getpid(), addressVariable, quote(node.Address()), "mobula down"+address)
 	if access, err := dashboard.ReadAccess(cfg.Dir); err == nil {
 		lines := []string{"Dashboard:              " + access.URL, "Log in to it:           mobula dashboard" + address}
@@ -246,7 +296,8 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 	case cfg.SharedSecret != nil: // A token that is not needed stays out of the logs of a container.
 		text += "\nTo add a machine, copy the file with the secret to it, and run this command there.\n\nmobula join " + join.Address + " --secret-file FILE\n"
 	default:
-		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + node.JoinCommand() + "\n"
+		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" +
+			node.JoinCommand() + "\n"
 	}
 	return sharedHomeNote(cfg.Dir) + node.Warnings() + text
 }
@@ -254,7 +305,8 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 // quote quotes a word for a shell, if necessary.
 func quote(word string) string {
 	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/:._-+@%,=", r)
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' ||
+			strings.ContainsRune("/:._-+@%,=", r)
 	}
 	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !plain(r) }) < 0 {
 		return word

@@ -28,7 +28,10 @@ func newUsage() *cobra.Command {
 	var asJSON bool
 	request := &mobulav1.GetUsageRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER}
 	cmd := &cobra.Command{
-		Use: "usage", Short: "Show the use of CPUs, GPUs, memory and object stores over time", Long: usageHelp, Args: cobra.NoArgs,
+		Use:   "usage",
+		Short: "Show the use of CPUs, GPUs, memory and object stores over time",
+		Long:  usageHelp,
+		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
 				only, err := nodeNamed(ctx, c, node)
@@ -39,7 +42,9 @@ func newUsage() *cobra.Command {
 				if err != nil {
 					return explainOldNode(err)
 				}
-				r.Nodes = slices.DeleteFunc(r.Nodes, func(u *mobulav1.NodeUsage) bool { return only != nil && !slices.Equal(u.GetNodeId(), only) })
+				r.Nodes = slices.DeleteFunc(r.Nodes, func(u *mobulav1.NodeUsage) bool {
+					return only != nil && !slices.Equal(u.GetNodeId(), only)
+				})
 				return printUsage(cmd, r, asJSON)
 			})
 		},
@@ -61,7 +66,8 @@ type series struct {
 	isBytes    bool
 }
 
-// seriesOf returns the measurements of a node. It leaves out those of GPUs that the node does not have or cannot measure.
+// seriesOf returns the measurements of a node. It leaves out those of GPUs that the node does not have or cannot
+// measure.
 func seriesOf(u *mobulav1.NodeUsage) []series {
 	all := []series{
 		{"tasks per second", "tasks_per_second", u.GetTasksPerSecond(), 0, false},
@@ -102,7 +108,8 @@ func printUsage(cmd *cobra.Command, r *mobulav1.GetUsageResponse, asJSON bool) e
 			out.printf("Node %x has no samples yet.\n", u.GetNodeId())
 		} else {
 			out.printf("Node %x\n", u.GetNodeId())
-			out.keep(writeTable(out.w, seriesColumns(), slices.DeleteFunc(seriesOf(u), func(s series) bool { return len(s.values) == 0 })))
+			out.keep(writeTable(out.w, seriesColumns(),
+				slices.DeleteFunc(seriesOf(u), func(s series) bool { return len(s.values) == 0 })))
 		}
 		if len(u.GetWorkers()) > 0 {
 			out.printf("\n")
@@ -129,7 +136,11 @@ func usageObject(u *mobulav1.NodeUsage) object {
 			samples[i] = append(samples[i], field{s.key, value})
 		}
 	}
-	return object{{"node_id", nodeIDOf(u.GetNodeId())}, {"capacity", capacity}, {"samples", samples}, {"workers", rowsOf(workerUsageColumns(), u.GetWorkers())}}
+	return object{
+		{"node_id", nodeIDOf(u.GetNodeId())}, {"capacity", capacity}, {"samples", samples}, {
+			"workers", rowsOf(workerUsageColumns(), u.GetWorkers()),
+		},
+	}
 }
 
 // cell returns a value of the series for a table.

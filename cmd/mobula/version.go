@@ -10,7 +10,8 @@ import (
 	release "github.com/mobula-dev/mobula/internal/version"
 )
 
-// version is set by the linker (-X main.version=…) to the output of tools/version.sh. A plain `go build` leaves it empty.
+// version is set by the linker (-X main.version=…) to the output of tools/version.sh. A plain `go build` leaves it
+// empty.
 var version string
 
 // buildVersion returns the version of this binary.
@@ -25,9 +26,12 @@ func newVersion() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			platform := runtime.GOOS + "/" + runtime.GOARCH
 			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), object{{"version", buildVersion()}, {"go", runtime.Version()}, {"platform", platform}})
+				return writeJSON(cmd.OutOrStdout(), object{
+					{"version", buildVersion()}, {"go", runtime.Version()}, {"platform", platform},
+				})
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mobula %s (%s, %s)\n", buildVersion(), runtime.Version(), platform)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mobula %s (%s, %s)\n", buildVersion(),
+				runtime.Version(), platform)
 			return err
 		},
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// TestEveryViewOfTheDashboardHasACommand looks at the driver of this package through the commands that print the views of a job's pages.
+// TestEveryViewOfTheDashboardHasACommand looks at the driver of this package through the commands that print the views
+// of a job's pages.
 func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 	t.Parallel()
 	dir := newDir(t)
@@ -54,21 +55,27 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 	if got := slices.Concat(list("--parent", failed.ID), list("--worker", failed.ID)); len(got) != 0 {
 		t.Errorf("filters that match nothing list %+v", got)
 	}
-	if got := jsonOf[task](t, at("task", waiting.ID)...); len(got.Inputs) != 1 || got.Inputs[0].Function != "example.hold" || !got.Inputs[0].Pending {
+	if got := jsonOf[task](t, at("task", waiting.ID)...); len(got.Inputs) != 1 ||
+		got.Inputs[0].Function != "example.hold" || !got.Inputs[0].Pending {
 		t.Errorf("the waiting task is %+v", got)
 	}
 	if got := jsonOf[task](t, at("task", failed.ID)...); !strings.Contains(got.Error, "no luck") || got.Run <= 0 {
 		t.Errorf("the failed task is %+v", got)
 	}
-	if text := must(t, at("task", failed.ID)...); !strings.Contains(text, "Phases:") || !strings.Contains(text, "no luck?[31m") {
+	if text := must(t, at("task", failed.ID)...); !strings.Contains(text, "Phases:") ||
+		!strings.Contains(text, "no luck?[31m") {
 		t.Errorf("the failed task is printed as\n%s", text)
 	}
 	for _, c := range []struct {
 		command []string
 		want    string
 	}{
-		{[]string{"task", waiting.ID}, "mobula explain " + waiting.ID}, {[]string{"explain", waiting.ID}, "task " + waiting.ID + ": example.after"},
-		{[]string{"list", "events", "--problems"}, failed.ID}, {[]string{"list", "events", "--problems"}, "1 task of example.fail failed: "},
+		{[]string{"task", waiting.ID}, "mobula explain " + waiting.ID}, {
+			[]string{"explain", waiting.ID}, "task " + waiting.ID + ": example.after",
+		},
+		{[]string{"list", "events", "--problems"}, failed.ID}, {
+			[]string{"list", "events", "--problems"}, "1 task of example.fail failed: ",
+		},
 		{[]string{"list", "jobs"}, "UNFINISHED TASKS"},
 	} {
 		if text := must(t, at(c.command...)...); !strings.Contains(text, c.want) {
@@ -82,7 +89,8 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 		Depth            int
 		Function, Reason string
 	}
-	if got := jsonOf[struct{ Steps []step }](t, at("explain", waiting.ID)...).Steps; len(got) < 2 || got[0] != (step{0, "example.after", "arguments"}) || got[1].Depth != 1 {
+	if got := jsonOf[struct{ Steps []step }](t, at("explain", waiting.ID)...).Steps; len(got) < 2 ||
+		got[0] != (step{0, "example.after", "arguments"}) || got[1].Depth != 1 {
 		t.Errorf("the explanation is %+v", got)
 	}
 	wait.Until(t, "the task stream has three returned attempts and two running ones", func() bool {
@@ -100,19 +108,26 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 		type sample struct {
 			Reserved float64 `json:"cpus_reserved"`
 		}
-		return slices.Contains(jsonOf[struct{ Nodes []struct{ Samples []sample } }](t, at("usage")...).Nodes[0].Samples, sample{2})
+		return slices.Contains(
+			jsonOf[struct{ Nodes []struct{ Samples []sample } }](t, at("usage")...).Nodes[0].Samples, sample{2},
+		)
 	})
-	for _, command := range [][]string{{"usage", "--workers", "CPUs reserved"}, {"task-stream", job[:4], "LANE"}, {"summary", "--all", "no luck"}, {"summary", job[:4], job}} {
+	for _, command := range [][]string{
+		{"usage", "--workers", "CPUs reserved"}, {"task-stream", job[:4], "LANE"}, {"summary", "--all", "no luck"},
+		{"summary", job[:4], job},
+	} {
 		if text := must(t, at(command[0], command[1])...); !strings.Contains(text, command[2]) {
 			t.Errorf("%v prints\n%s", command[:2], text)
 		}
 	}
 	wait.Until(t, "the actor's line is found", func() bool {
-		return strings.Contains(must(t, at("logs", "--actor", constructor.Actor, "--json")...), `"text":"a counter is made"`) &&
+		return strings.Contains(must(t, at("logs", "--actor", constructor.Actor, "--json")...),
+			`"text":"a counter is made"`) &&
 			strings.Contains(must(t, at("logs", "--job", job[:4])...), "a counter is made")
 	})
 	other := map[bool]string{true: "1", false: "0"}[job[0] == '0']
-	if r := execute(t, at("stop", other)...); r.code != exitFailed || !strings.Contains(r.stderr, "no job has an id that starts with") {
+	if r := execute(t, at("stop", other)...); r.code != exitFailed ||
+		!strings.Contains(r.stderr, "no job has an id that starts with") {
 		t.Errorf("a prefix of no job: %+v", r)
 	}
 }
@@ -121,7 +136,8 @@ func TestATableRefinesAStateThatJSONKeeps(t *testing.T) {
 	t.Parallel()
 	tasks := []*mobulav1.TaskInfo{{State: mobulav1.TaskState_TASK_STATE_QUEUED, Infeasible: true}}
 	var table, inJSON strings.Builder
-	if err := errors.Join(writeTable(&table, taskColumns(), tasks), writeJSON(&inJSON, rowsOf(taskColumns(), tasks))); err != nil {
+	if err := errors.Join(writeTable(&table, taskColumns(), tasks),
+		writeJSON(&inJSON, rowsOf(taskColumns(), tasks))); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(table.String(), " infeasible ") || !strings.Contains(inJSON.String(), `"state": "queued"`) {
@@ -153,7 +169,8 @@ func TestTheLoadOfGPUsIsReadFromNvidiaSMI(t *testing.T) {
 		t.Fatal(err)
 	}
 	env := []string{"PATH=" + programs + ":" + os.Getenv("PATH"), "CUDA_VISIBLE_DEVICES=0"}
-	if r := runIn(t, env, "up", "--detach", "--dir", dir, "--cpus", "1", "--store-bytes", "64MiB", "--no-dashboard"); r.code != 0 {
+	if r := runIn(t, env, "up", "--detach", "--dir", dir, "--cpus", "1", "--store-bytes", "64MiB",
+		"--no-dashboard"); r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
 	type sample struct {
@@ -194,7 +211,8 @@ func TestAGoDriverThatPanicsIsListedAsFailed(t *testing.T) {
 		}](t, "list", "jobs", "--address", dir).Jobs
 		return len(jobs) == 1 && jobs[0].State != "running"
 	})
-	if jobs[0].State != "failed" || !strings.Contains(jobs[0].Cause, "panicked at ") || !strings.Contains(jobs[0].Cause, "views_test.go:") {
+	if jobs[0].State != "failed" || !strings.Contains(jobs[0].Cause, "panicked at ") ||
+		!strings.Contains(jobs[0].Cause, "views_test.go:") {
 		t.Errorf("the job is %+v", jobs[0])
 	}
 }

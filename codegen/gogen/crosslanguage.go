@@ -9,8 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// CrossLanguage returns a package of stubs for the functions and actors of a module in another language, with the types that they use. The language is a
-// constant of package stub, such as "Python". The source is the module's name in that language.
+// CrossLanguage returns a package of stubs for the functions and actors of a module in another language, with the types
+// that they use. The language is a constant of package stub, such as "Python". The source is the module's name in that
+// language.
 func CrossLanguage(m *model.Package, language, source string, cfg Config) ([]byte, error) {
 	f := newFile(m, cfg)
 	f.language = language

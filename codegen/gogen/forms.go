@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// typeRegistration writes the function that registers the package's codecs and unions. It precedes the registration of functions, which checks their types.
+// typeRegistration writes the function that registers the package's codecs and unions. It precedes the registration of
+// functions, which checks their types.
 func (f *file) typeRegistration() {
 	if len(f.model.Codecs)+len(f.model.Registered) == 0 {
 		return
@@ -15,7 +16,8 @@ func (f *file) typeRegistration() {
 	f.p("func init() {")
 	f.omitJSONIgnored()
 	for _, c := range f.model.Codecs {
-		f.p("%s[%s, %s](%s, %s)", f.stub("Codec"), f.spell(c.Type), f.spell(c.Wire), f.codecFunc(c.Encode, c.EncodeFails), f.codecFunc(c.Decode, c.DecodeFails))
+		f.p("%s[%s, %s](%s, %s)", f.stub("Codec"), f.spell(c.Type), f.spell(c.Wire),
+			f.codecFunc(c.Encode, c.EncodeFails), f.codecFunc(c.Decode, c.DecodeFails))
 	}
 	for _, d := range f.model.Registered {
 		if d.Form == model.Discriminated {
@@ -42,7 +44,8 @@ func (f *file) codecFunc(name string, fails bool) string {
 	return f.stub("NoError") + "(" + name + ")"
 }
 
-// registerUnion writes the statement that registers a union. Package parse reads such statements in the stubs of other languages.
+// registerUnion writes the statement that registers a union. Package parse reads such statements in the stubs of other
+// languages.
 func (f *file) registerUnion(d *model.Definition) {
 	f.p("%s(%q, []%s[%s]{", f.stub("Union"), d.Discriminator, f.stub("Case"), f.spell(d.Type))
 	for _, c := range d.Cases {

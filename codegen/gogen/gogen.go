@@ -50,7 +50,8 @@ func File(m *model.Package, cfg Config) ([]byte, error) {
 	}
 	if cfg.Schema != "" {
 		f.p("")
-		f.say("init registers the package's schema, which a cluster keeps with the job and compares with the stubs of callers in other languages.")
+		f.say("init registers the package's schema, which a cluster keeps with the job and compares with the stubs " +
+			"of callers in other languages.")
 		f.p("func init() {\n%s(%q, %s)\n}", f.stub("Schema"), m.Path, lines(cfg.Schema))
 	}
 	return f.bytes()
@@ -94,12 +95,15 @@ type file struct {
 	// field names.
 	funcs  string
 	fields map[string]string
-	// language is the language that the file calls, if that is not Go. In that case about and doc are the package's documentation.
+	// language is the language that the file calls, if that is not Go. In that case about and doc are the package's
+	// documentation.
 	language, about, doc string
 }
 
 func newFile(m *model.Package, cfg Config) *file {
-	f := &file{cfg: cfg, model: m, imports: map[string]string{}, packages: map[string]string{}, fields: map[string]string{}}
+	f := &file{
+		cfg: cfg, model: m, imports: map[string]string{}, packages: map[string]string{}, fields: map[string]string{},
+	}
 	f.names = reserved(m, cfg.Scope)
 	f.funcs = f.names.fresh("mobulaFuncs")
 	return f

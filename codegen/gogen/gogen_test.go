@@ -34,7 +34,9 @@ func TestFreshNamesAreNumberedOnlyOnCollision(t *testing.T) {
 
 func TestAmountsAreFormattedReadably(t *testing.T) {
 	t.Parallel()
-	for n, want := range map[int64]string{0: "0", 1000: "1000", 1 << 20: "1 << 20", 512 << 20: "512 << 20", 3 << 29: "1536 << 20", 1 << 41: "2 << 40"} {
+	for n, want := range map[int64]string{
+		0: "0", 1000: "1000", 1 << 20: "1 << 20", 512 << 20: "512 << 20", 3 << 29: "1536 << 20", 1 << 41: "2 << 40",
+	} {
 		if got := bytesOf(n); got != want {
 			t.Errorf("bytesOf(%d) = %s, want %s", n, got, want)
 		}
@@ -46,8 +48,10 @@ func TestAmountsAreFormattedReadably(t *testing.T) {
 
 // identifier draws ordinary parameter names, and names that collide with those of generated code.
 var identifier = rapid.SampledFrom([]string{
-	"", "_", "a", "b", "ctx", "opts", "call", "refs", "stub", "mobula", "context", "reflect", "fmt", "err", "in", "out", "actor", "instance",
-	"nil", "int", "string", "error", "any", "arg1", "F", "Actor", "mobulaFuncs", "h", "handle", "result", "result1", "T", "p",
+	"", "_", "a", "b", "ctx", "opts", "call", "refs", "stub", "mobula", "context", "reflect", "fmt", "err", "in",
+	"out", "actor", "instance",
+	"nil", "int", "string", "error", "any", "arg1", "F", "Actor", "mobulaFuncs", "h", "handle", "result",
+	"result1", "T", "p",
 })
 
 // schemaType draws a type.
@@ -68,7 +72,11 @@ func schemaType() *rapid.Generator[*model.Type] {
 		case 3:
 			return &model.Type{Kind: model.Ref, Elem: leaf}
 		case 4:
-			return &model.Type{Kind: model.Struct, Whole: true, Fields: []model.Field{{Name: "A", Source: "A", Type: leaf, Tag: `mobula:"a"`}}}
+			return &model.Type{
+				Kind:   model.Struct,
+				Whole:  true,
+				Fields: []model.Field{{Name: "A", Source: "A", Type: leaf, Tag: `mobula:"a"`}},
+			}
 		default:
 			return leaf
 		}
@@ -162,7 +170,9 @@ func (w fakeImporter) Import(path string) (*types.Package, error) {
 // collide with other names.
 func written(s model.Signature, result string) string {
 	f := newFile(&model.Package{Path: "p", Name: "p"}, Config{})
-	f.imports = map[string]string{"context": "source1", "x/context": "source2", "x/stub": "source3", mobulaPath: "source4"}
+	f.imports = map[string]string{
+		"context": "source1", "x/context": "source2", "x/stub": "source3", mobulaPath: "source4",
+	}
 	var params, results []string
 	if s.Context {
 		params = append(params, "_ "+f.context())
@@ -207,10 +217,13 @@ func TestCollidingNamesCompile(t *testing.T) {
 				Methods: []*model.Function{function("M", "p.Actor.M")},
 			}},
 		}
-		source := sourceImports + "func F" + written(m.Functions[0].Signature, "") + "func NewActor" + written(construct.Signature, "*Actor") +
+		source := sourceImports + "func F" + written(m.Functions[0].Signature, "") + "func NewActor" +
+			written(construct.Signature, "*Actor") +
 			"func (*Actor) M" + written(m.Actors[0].Methods[0].Signature, "")
 		scope := map[string]bool{"F": true, "T": true, "Actor": true, "NewActor": true}
-		for _, name := range []string{"stub", "mobula", "context", "reflect", "mobulaFuncs", "call", "ctx", "source", "arg1"} {
+		for _, name := range []string{
+			"stub", "mobula", "context", "reflect", "mobulaFuncs", "call", "ctx", "source", "arg1",
+		} {
 			if scope[name] = rapid.Bool().Draw(t, "declare "+name); scope[name] {
 				source += "var " + name + " int\n"
 			}

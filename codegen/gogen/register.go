@@ -62,7 +62,8 @@ func (f *file) registration() {
 		}
 	})
 	f.p("}\n")
-	f.say("init registers the package's functions. They are not registered where %s is declared, because a function that calls its own stub would then be part of its own initialisation.", f.funcs)
+	f.say("init registers the package's functions. They are not registered where %s is declared, "+
+		"because a function that calls its own stub would then be part of its own initialisation.", f.funcs)
 	f.p("func init() {")
 	if len(f.model.Codecs)+len(f.model.Registered) == 0 { // Otherwise typeRegistration has done this.
 		f.omitJSONIgnored()
@@ -327,7 +328,8 @@ func (f *file) options(o model.Options) {
 		value *int
 	}{
 		{"MaxRetries", o.MaxRetries}, {"MaxRestarts", o.MaxRestarts}, {"MaxTaskRetries", o.MaxTaskRetries},
-		{"MaxPendingCalls", o.MaxPendingCalls}, {"MaxConcurrency", o.MaxConcurrency}, {"Backpressure", o.Backpressure}, {"Priority", o.Priority},
+		{"MaxPendingCalls", o.MaxPendingCalls}, {"MaxConcurrency", o.MaxConcurrency}, {"Backpressure", o.Backpressure},
+		{"Priority", o.Priority},
 	} {
 		if c.value != nil {
 			add("%s(%d)", f.mobula(c.name), *c.value)

@@ -6,13 +6,17 @@ func (f *file) setups() {
 		return
 	}
 	for _, s := range f.model.Setups {
-		f.say("%s passes config to %s, which runs once in each worker. Without this option, %[2]s gets the zero value.", s.Option(), s.Name)
+		f.say(
+			"%s passes config to %s, which runs once in each worker. Without this option, %[2]s gets the zero value.",
+			s.Option(), s.Name,
+		)
 		f.p("func %s(config %s) %s {", s.Option(), f.spell(s.Config), f.mobula("InitOption"))
 		f.p("return %s(%q, config)\n}\n", f.stub("WithSetup"), s.ID)
 	}
 	f.say("init registers the functions that set workers up.")
 	f.p("func init() {")
-	if m := f.model; len(m.Functions)+len(m.Actors)+len(m.Codecs)+len(m.Registered) == 0 { // Otherwise another init function does this.
+	// Otherwise another init function does this.
+	if m := f.model; len(m.Functions)+len(m.Actors)+len(m.Codecs)+len(m.Registered) == 0 {
 		f.omitJSONIgnored()
 	}
 	for _, s := range f.model.Setups {

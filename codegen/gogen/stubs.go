@@ -20,7 +20,8 @@ type stubFunc struct {
 
 // stubs writes everything that users call.
 func (f *file) stubs() {
-	f.say("This line does not compile if the Mobula library is older than the generator that wrote this file. Then update it with \"go get %s@latest\".", modulePath)
+	f.say("This line does not compile if the Mobula library is older than the generator that wrote this file. "+
+		"Then update it with \"go get %s@latest\".", modulePath)
 	f.p("const _ = %s\n", f.stub("V3"))
 	for _, fn := range f.model.Functions {
 		f.pair(stubFunc{fn: fn}, fmt.Sprintf("submits %s as a task and returns at once.", fn.Name))
@@ -52,7 +53,8 @@ func (f *file) actor(a *model.Actor) {
 	local := names{}
 	ctx, name, opts := local.fresh("ctx"), local.fresh("name"), local.fresh("opts")
 	f.say("Get%s returns the handle of the live %s actor with the given name.", a.Name, a.Name)
-	f.p("func Get%s(%s %s, %s string, %s ...%s) (%s, error) {", a.Name, ctx, f.context(), name, opts, f.mobula("Option"), handle)
+	f.p("func Get%s(%s %s, %s string, %s ...%s) (%s, error) {", a.Name, ctx, f.context(), name, opts,
+		f.mobula("Option"), handle)
 	f.p("handle, err := %s(%s, %s.%s, %s, %s)", f.stub("GetActor"), ctx, f.funcs, f.field(a.ID, a.Name), name, opts)
 	f.p("return %s{Handle: handle}, err", handle)
 	f.p("}\n")
@@ -76,7 +78,8 @@ func (f *file) pair(s stubFunc, does string) {
 	} else if s.handle != "" {
 		subject = "the actor is created"
 	}
-	f.say("%sRefs is %sRemote with refs for arguments: %s when all of them are ready. %s turns a plain value into a ref.",
+	f.say("%sRefs is %sRemote with refs for arguments: %s when all of them are ready. "+
+		"%s turns a plain value into a ref.",
 		s.fn.Name, s.fn.Name, subject, f.mobula("Val"))
 	f.function(s)
 }
@@ -154,7 +157,8 @@ func (f *file) target(s stubFunc, taken names) string {
 	for _, a := range args {
 		reflected = append(reflected, f.reflect("TypeFor")+"["+a+"]()")
 	}
-	f.p("%s := %s(\"%s.%s[%s]: %%w\", %s, %s)", err, f.fmt("Errorf"), f.model.Path, fn.Name, verbs, strings.Join(reflected, ", "), f.stub("ErrNotInstantiated"))
+	f.p("%s := %s(\"%s.%s[%s]: %%w\", %s, %s)", err, f.fmt("Errorf"), f.model.Path, fn.Name, verbs,
+		strings.Join(reflected, ", "), f.stub("ErrNotInstantiated"))
 	var failed []string
 	for _, r := range fn.Signature.Results {
 		verb := "Failed"

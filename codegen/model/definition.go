@@ -30,12 +30,16 @@ const (
 	Tensor
 	// Encoded values have a codec, and are sent as values of Definition.Underlying.
 	Encoded
-	// Discriminated values are interfaces that hold one of Definition.Cases. They are sent as maps with the tag of their case.
+	// Discriminated values are interfaces that hold one of Definition.Cases. They are sent as maps with the tag of
+	// their case.
 	Discriminated
 )
 
 // formNames are the words for the forms in schemas.
-var formNames = [...]string{"plain", "structure", "text", "binary", "message", "any-message", "time", "duration", "bigint", "tensor", "encoded", "union"}
+var formNames = [...]string{
+	"plain", "structure", "text", "binary", "message", "any-message", "time", "duration", "bigint",
+	"tensor", "encoded", "union",
+}
 
 // String returns the word for the form.
 func (f Form) String() string { return formNames[f] }
@@ -54,14 +58,15 @@ type Definition struct {
 	Fields []Field
 	// Constants are the constants that the module declares for a Plain integer or string type, in source order.
 	Constants []Constant
-	// Cases are the cases of a Discriminated type, sorted by tag. Discriminator is the name of the field that has the tag, and TagKind is String, Int64 or Bool.
+	// Cases are the cases of a Discriminated type, sorted by tag. Discriminator is the name of the field that has the
+	// tag, and TagKind is String, Int64 or Bool.
 	Cases         []Case
 	Discriminator string
 	TagKind       Kind
 	// Interface is true if an Encoded or Discriminated type is an interface, whose values may be nil.
 	Interface bool
-	// NeedsRegistration is true if each package that sends the type must tell the runtime its form. Such a type is a sealed interface, or a type that is sent as
-	// JSON although its fields could be sent.
+	// NeedsRegistration is true if each package that sends the type must tell the runtime its form. Such a type is a
+	// sealed interface, or a type that is sent as JSON although its fields could be sent.
 	NeedsRegistration bool
 	// Whole is true if Fields lists every field of the source, so that generated code can repeat the struct type.
 	Whole bool
@@ -75,7 +80,8 @@ type Case struct {
 	Tag string
 	// Type is a declared type, or a pointer to one.
 	Type *Type
-	// Boxed is true if the value is sent in the field BoxField. Otherwise it is a structure, whose fields are sent beside the tag.
+	// Boxed is true if the value is sent in the field BoxField. Otherwise it is a structure, whose fields are sent
+	// beside the tag.
 	Boxed bool
 }
 

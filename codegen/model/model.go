@@ -63,7 +63,8 @@ type Package struct {
 	JSONIgnored []string
 	// Codecs are the codecs that the package declares, in source order.
 	Codecs []Codec
-	// Registered are the definitions whose form the package tells the runtime: its own unions, and the types that have NeedsRegistration.
+	// Registered are the definitions whose form the package tells the runtime: its own unions, and the types that have
+	// NeedsRegistration.
 	Registered []*Definition
 }
 

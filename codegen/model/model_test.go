@@ -42,12 +42,25 @@ func TestOptionsAreParsed(t *testing.T) {
 		{OnTask, "resources=b:2,a:0.5", Options{Resources: []Resource{{"a", 0.5}, {"b", 2}}}},
 		{OnTask, "label=b:x:y,a:ü", Options{Labels: []Label{{"a", "ü"}, {"b", "x:y"}}}},
 		{OnTask, "max_retries=-1", Options{MaxRetries: count(-1)}},
-		{OnTask, "time_limit=1.5m retry_delay=250ms", Options{TimeLimit: new(int64(90e9)), RetryDelay: new(int64(250e6))}},
+		{
+			OnTask, "time_limit=1.5m retry_delay=250ms", Options{
+				TimeLimit: new(int64(90e9)), RetryDelay: new(int64(250e6)),
+			},
+		},
 		{OnTask, "priority=-9", Options{Priority: count(-9)}},
 		{OnActor, "max_restarts=0 max_task_retries=3 max_pending_calls=-1 max_concurrency=2147483647",
-			Options{MaxRestarts: count(0), MaxTaskRetries: count(3), MaxPendingCalls: count(-1), MaxConcurrency: count(1<<31 - 1)}},
+			Options{
+				MaxRestarts:     count(0),
+				MaxTaskRetries:  count(3),
+				MaxPendingCalls: count(-1),
+				MaxConcurrency:  count(1<<31 - 1),
+			}},
 		{OnMethod, "retry_errors", Options{RetryErrors: true}},
-		{OnTask, "retry_errors=b,a isolation=process", Options{RetryErrors: true, RetryNames: []string{"a", "b"}, Isolated: true}},
+		{
+			OnTask, "retry_errors=b,a isolation=process", Options{
+				RetryErrors: true, RetryNames: []string{"a", "b"}, Isolated: true,
+			},
+		},
 		{OnActor, "lifetime=job isolation=shared", Options{}},
 		{OnActor, "lifetime=detached", Options{Detached: true}},
 	} {
@@ -76,7 +89,9 @@ func FuzzOption(f *testing.F) {
 		f.Add(uint8(k.on), k.name+"=1")
 		f.Add(uint8(k.on), k.name+"=a:1,b:2")
 	}
-	for _, text := range []string{"", "=", "cpu", "cpu=", "cpu=1e309", "memory=1.0000001TiB", "label=:", "retry_errors=,", "isolation=process"} {
+	for _, text := range []string{
+		"", "=", "cpu", "cpu=", "cpu=1e309", "memory=1.0000001TiB", "label=:", "retry_errors=,", "isolation=process",
+	} {
 		f.Add(uint8(OnTask), text)
 	}
 	f.Fuzz(func(t *testing.T, on uint8, text string) {
@@ -104,10 +119,16 @@ func example(change func(ts Types, in *Instance)) (Types, *Instance) {
 	ts := Types{
 		"p.Outer": {Type: named("Outer"), Form: Structure, Fields: []Field{
 			{Name: "A", Source: "A", Type: &Type{Kind: Int}},
-			{Name: "Inner", Source: "Inner", Type: &Type{Kind: Slice, Elem: &Type{Kind: Pointer, Elem: named("Inner")}}},
+			{
+				Name:   "Inner",
+				Source: "Inner",
+				Type:   &Type{Kind: Slice, Elem: &Type{Kind: Pointer, Elem: named("Inner")}},
+			},
 		}},
 		"p.Inner": {Type: named("Inner"), Form: Structure, Fields: []Field{
-			{Name: "B", Source: "B", Type: &Type{Kind: String}}, {Name: "Outer", Source: "Outer", Type: &Type{Kind: Pointer, Elem: named("Outer")}},
+			{Name: "B", Source: "B", Type: &Type{Kind: String}}, {
+				Name: "Outer", Source: "Outer", Type: &Type{Kind: Pointer, Elem: named("Outer")},
+			},
 		}},
 		"p.Unreached": {Type: named("Unreached"), Form: Plain, Underlying: &Type{Kind: Int}},
 	}
@@ -129,17 +150,25 @@ func TestFingerprintChangesExactlyWhenTheWireFormatDoes(t *testing.T) {
 	}{
 		"order of fields":     {true, func(ts Types, _ *Instance) { slices.Reverse(ts["p.Inner"].Fields) }},
 		"name of a parameter": {true, func(_ Types, in *Instance) { in.Signature.Params[0].Name = "x" }},
-		"context and error":   {true, func(_ Types, in *Instance) { in.Signature.Context, in.Signature.Fails = true, true }},
+		"context and error": {
+			true, func(_ Types, in *Instance) { in.Signature.Context, in.Signature.Fails = true, true },
+		},
 		"an alias": {true, func(_ Types, in *Instance) {
 			in.Signature.Params[0].Type = &Type{Kind: Alias, Name: Name{Path: "q", Name: "A"}, Elem: named("Outer")}
 		}},
-		"a type that is not reached": {true, func(ts Types, _ *Instance) { ts["p.Unreached"].Underlying = &Type{Kind: String} }},
-		"comments":                   {true, func(ts Types, _ *Instance) { ts["p.Inner"].Doc = "Inner is documented." }},
+		"a type that is not reached": {
+			true, func(ts Types, _ *Instance) { ts["p.Unreached"].Underlying = &Type{Kind: String} },
+		},
+		"comments": {
+			true, func(ts Types, _ *Instance) { ts["p.Inner"].Doc = "Inner is documented." },
+		},
 		"another word for a type": {true, func(ts Types, _ *Instance) {
 			ts["p.Outer"].Fields[0].Type = &Type{Kind: Int, Name: Name{Name: "word"}}
 		}},
-		"identity":             {false, func(_ Types, in *Instance) { in.ID = "p.G" }},
-		"type of a deep field": {false, func(ts Types, _ *Instance) { ts["p.Inner"].Fields[0].Type = &Type{Kind: Int} }},
+		"identity": {false, func(_ Types, in *Instance) { in.ID = "p.G" }},
+		"type of a deep field": {
+			false, func(ts Types, _ *Instance) { ts["p.Inner"].Fields[0].Type = &Type{Kind: Int} },
+		},
 		"name of a deep field": {false, func(ts Types, _ *Instance) { ts["p.Inner"].Fields[0].Name = "b" }},
 		"omitempty":            {false, func(ts Types, _ *Instance) { ts["p.Inner"].Fields[0].OmitEmpty = true }},
 		"another field": {false, func(ts Types, _ *Instance) {
@@ -153,7 +182,9 @@ func TestFingerprintChangesExactlyWhenTheWireFormatDoes(t *testing.T) {
 		"parameter to result": {false, func(_ Types, in *Instance) {
 			in.Signature.Params, in.Signature.Results = in.Signature.Results, in.Signature.Params
 		}},
-		"a ref instead of value": {false, func(_ Types, in *Instance) { in.Signature.Params[0].Type = &Type{Kind: Ref, Elem: named("Outer")} }},
+		"a ref instead of value": {
+			false, func(_ Types, in *Instance) { in.Signature.Params[0].Type = &Type{Kind: Ref, Elem: named("Outer")} },
+		},
 	} {
 		ts, in := example(c.change)
 		if same := ts.Fingerprint(in) == was; same != c.same {
@@ -178,7 +209,14 @@ p.Outer = structure{A int;Inner []*p.Inner}
 func TestFlatFieldsAreSentInPlace(t *testing.T) {
 	t.Parallel()
 	ts, _ := example(func(ts Types, _ *Instance) {
-		ts["p.Outer"].Fields[1] = Field{Name: "Inner", Source: "Inner", Type: named("Inner"), Flat: true, Embedded: true, Inner: ts["p.Inner"].Fields}
+		ts["p.Outer"].Fields[1] = Field{
+			Name:     "Inner",
+			Source:   "Inner",
+			Type:     named("Inner"),
+			Flat:     true,
+			Embedded: true,
+			Inner:    ts["p.Inner"].Fields,
+		}
 	})
 	var got []string
 	for _, f := range ts.Wire(ts["p.Outer"].Fields) {
@@ -193,11 +231,18 @@ func TestDifferentTypesHaveDifferentIDs(t *testing.T) {
 	t.Parallel()
 	integer, text := &Type{Kind: Int}, &Type{Kind: String}
 	all := []*Type{
-		integer, text, named("A"), {Kind: Slice, Elem: integer}, {Kind: Array, Len: 3, Elem: integer}, {Kind: Array, Len: 4, Elem: integer},
-		{Kind: Map, Key: text, Elem: integer}, {Kind: Map, Key: integer, Elem: text}, {Kind: Pointer, Elem: integer}, {Kind: Ref, Elem: integer},
-		{Kind: Handle, Name: Name{Path: "p", Name: "A"}}, {Kind: Named, Name: Name{Path: "p", Name: "A"}, Args: []*Type{integer, text}},
-		{Kind: Struct}, {Kind: Struct, Fields: []Field{{Name: "A", Type: integer}}}, {Kind: Struct, Fields: []Field{{Name: "A", Type: integer, OmitEmpty: true}}},
-		{Kind: Union, Terms: []Term{{Type: integer}, {Tilde: true, Type: text}}}, {Kind: Parameter, Name: Name{Name: "T"}}, {Kind: Any}, {Kind: Error},
+		integer, text, named("A"), {Kind: Slice, Elem: integer}, {Kind: Array, Len: 3, Elem: integer},
+		{Kind: Array, Len: 4, Elem: integer},
+		{Kind: Map, Key: text, Elem: integer}, {Kind: Map, Key: integer, Elem: text}, {Kind: Pointer, Elem: integer},
+		{Kind: Ref, Elem: integer},
+		{Kind: Handle, Name: Name{Path: "p", Name: "A"}}, {
+			Kind: Named, Name: Name{Path: "p", Name: "A"}, Args: []*Type{integer, text},
+		},
+		{Kind: Struct}, {Kind: Struct, Fields: []Field{{Name: "A", Type: integer}}}, {
+			Kind: Struct, Fields: []Field{{Name: "A", Type: integer, OmitEmpty: true}},
+		},
+		{Kind: Union, Terms: []Term{{Type: integer}, {Tilde: true, Type: text}}},
+		{Kind: Parameter, Name: Name{Name: "T"}}, {Kind: Any}, {Kind: Error},
 	}
 	seen := map[string]int{}
 	for i, typ := range all {

@@ -34,7 +34,8 @@ func (t Target) String() string {
 	return strings.Join(out, " or ")
 }
 
-// Options are the options of an annotation. The zero value is an annotation without options: the runtime's defaults hold.
+// Options are the options of an annotation. The zero value is an annotation without options: the runtime's defaults
+// hold.
 type Options struct {
 	// CPU and GPU are numbers of units; nil if not given.
 	CPU, GPU *float64
@@ -50,7 +51,8 @@ type Options struct {
 	Backpressure *int
 	// Priority orders the work of one job; nil if not given.
 	Priority *int
-	// TimeLimit limits the running time of an attempt, and RetryDelay is the pause before a retry after an error, in nanoseconds; nil if not given.
+	// TimeLimit limits the running time of an attempt, and RetryDelay is the pause before a retry after an error, in
+	// nanoseconds; nil if not given.
 	TimeLimit, RetryDelay *int64
 	// RetryDelayMax is the limit up to which that pause backs off, in nanoseconds; nil if not given.
 	RetryDelayMax *int64
@@ -181,20 +183,35 @@ func (o *Options) Set(on Target, text string) *OptionError {
 	switch {
 	case k.on&on == 0:
 		return &OptionError{MisplacedOption, fmt.Sprintf("option %s is not allowed here", name),
-			fmt.Sprintf("it is an option of %s, not of %s", k.on, on), "remove it; the options here are " + strings.Join(OptionNames(on), ", ")}
+			fmt.Sprintf("it is an option of %s, not of %s", k.on, on), "remove it; the options here are " +
+				strings.Join(OptionNames(on), ", ")}
 	case slices.Contains(o.given, name):
-		return &OptionError{RepeatedOption, fmt.Sprintf("option %s is given twice", name), "one of the two would be ignored", "keep one"}
+		return &OptionError{
+			RepeatedOption, fmt.Sprintf("option %s is given twice", name),
+			"one of the two would be ignored", "keep one",
+		}
 	case !valued && !k.flag:
-		return &OptionError{BadOptionValue, fmt.Sprintf("option %s has no value", name), "it wants " + k.want, "write " + name + "=…"}
+		return &OptionError{
+			BadOptionValue, fmt.Sprintf("option %s has no value", name), "it wants " + k.want, "write " + name + "=…",
+		}
 	case valued && value == "":
-		return &OptionError{BadOptionValue, fmt.Sprintf("option %s has an empty value", name), "it wants " + k.want, "write the value without spaces around the ="}
+		return &OptionError{
+			BadOptionValue, fmt.Sprintf("option %s has an empty value", name), "it wants " + k.want,
+			"write the value without spaces around the =",
+		}
 	}
 	if err := k.set(o, value); err != nil {
-		return &OptionError{BadOptionValue, fmt.Sprintf("option %s has the value %q", name, value), err.Error(), "write " + k.want}
+		return &OptionError{
+			BadOptionValue, fmt.Sprintf("option %s has the value %q", name, value), err.Error(), "write " + k.want,
+		}
 	}
 	o.given = append(o.given, name)
-	if o.TimeLimit != nil && !o.Isolated && slices.Contains(o.given, "isolation") && (name == "isolation" || name == "time_limit") {
-		return &OptionError{BadOptionValue, "option time_limit is given with isolation=shared", "a task with a time limit needs its own process", "remove one"}
+	if o.TimeLimit != nil && !o.Isolated && slices.Contains(o.given, "isolation") &&
+		(name == "isolation" || name == "time_limit") {
+		return &OptionError{
+			BadOptionValue, "option time_limit is given with isolation=shared",
+			"a task with a time limit needs its own process", "remove one",
+		}
 	}
 	return nil
 }

@@ -15,14 +15,21 @@ func (o *Options) Texts() map[string]string {
 		}
 	}
 	for name, v := range map[string]*int{
-		"max_retries": o.MaxRetries, "max_restarts": o.MaxRestarts, "max_task_retries": o.MaxTaskRetries,
-		"max_pending_calls": o.MaxPendingCalls, "max_concurrency": o.MaxConcurrency, "backpressure": o.Backpressure, "priority": o.Priority,
+		"max_retries":       o.MaxRetries,
+		"max_restarts":      o.MaxRestarts,
+		"max_task_retries":  o.MaxTaskRetries,
+		"max_pending_calls": o.MaxPendingCalls,
+		"max_concurrency":   o.MaxConcurrency,
+		"backpressure":      o.Backpressure,
+		"priority":          o.Priority,
 	} {
 		if v != nil {
 			out[name] = strconv.Itoa(*v)
 		}
 	}
-	for name, v := range map[string]*int64{"time_limit": o.TimeLimit, "retry_delay": o.RetryDelay, "retry_delay_max": o.RetryDelayMax} {
+	for name, v := range map[string]*int64{
+		"time_limit": o.TimeLimit, "retry_delay": o.RetryDelay, "retry_delay_max": o.RetryDelayMax,
+	} {
 		if v != nil {
 			out[name] = amount(float64(*v)/1e9) + "s"
 		}

@@ -45,19 +45,24 @@ func (d *describer) canBeActor(mark *actorMark) bool {
 	}
 	switch {
 	case !spec.Name.IsExported():
-		return refuse(Unexported, fmt.Sprintf("type %s is not exported", name), "other processes create and call it by its name", "rename it to "+exported(name))
+		return refuse(Unexported, fmt.Sprintf("type %s is not exported", name),
+			"other processes create and call it by its name", "rename it to "+exported(name))
 	case spec.TypeParams != nil:
-		return refuse(GenericNotSupported, fmt.Sprintf("actor %s has type parameters", name), "an actor is one class that other languages can name",
+		return refuse(GenericNotSupported, fmt.Sprintf("actor %s has type parameters", name),
+			"an actor is one class that other languages can name",
 			"declare a type without parameters that embeds an instance of it, with the methods to call")
 	case spec.Assign.IsValid():
-		return refuse(NotAStruct, fmt.Sprintf("%s is an alias", name), "an actor is a struct type of this package", "put //mobula:actor on the type that it stands for")
+		return refuse(NotAStruct, fmt.Sprintf("%s is an alias", name), "an actor is a struct type of this package",
+			"put //mobula:actor on the type that it stands for")
 	}
 	obj, ok := d.pkg.Scope().Lookup(name).(*types.TypeName)
 	if !ok || obj.Pos() != spec.Name.Pos() {
-		return refuse(Unresolved, fmt.Sprintf("%s is declared twice", name), "the compiler refuses that", "rename one of the two")
+		return refuse(Unresolved, fmt.Sprintf("%s is declared twice", name), "the compiler refuses that",
+			"rename one of the two")
 	}
 	if _, ok := obj.Type().Underlying().(*types.Struct); !ok {
-		return refuse(NotAStruct, fmt.Sprintf("type %s is not a struct", name), "an actor is a struct with its state in its fields", "make it a struct, or remove //mobula:actor")
+		return refuse(NotAStruct, fmt.Sprintf("type %s is not a struct", name),
+			"an actor is a struct with its state in its fields", "make it a struct, or remove //mobula:actor")
 	}
 	return true
 }
@@ -113,8 +118,10 @@ func (d *describer) constructors(a *model.Actor, mark *actorMark) {
 				broken++
 			}
 		case returned(sig, d.src.marks.actors, false) == a.Name:
-			d.problem(m.decl.Name.Pos(), NotAConstructor, fmt.Sprintf("function %s returns %s by value", m.decl.Name.Name, a.Name),
-				"a constructor of an actor must return a pointer", fmt.Sprintf("return *%s, or exclude it with //mobula:local", a.Name))
+			d.problem(m.decl.Name.Pos(), NotAConstructor,
+				fmt.Sprintf("function %s returns %s by value", m.decl.Name.Name, a.Name),
+				"a constructor of an actor must return a pointer",
+				fmt.Sprintf("return *%s, or exclude it with //mobula:local", a.Name))
 			broken++
 		}
 	}
@@ -140,7 +147,8 @@ func (d *describer) constructor(m *functionMark, sig *types.Signature) *model.Co
 	const hint = ", or exclude the constructor with //mobula:local"
 	if sig.TypeParams().Len() > 0 {
 		d.problem(m.decl.Name.Pos(), GenericNotSupported, fmt.Sprintf("constructor %s has type parameters", name),
-			"a worker can only call what was compiled into it", "add a constructor without them, and exclude this one with //mobula:local")
+			"a worker can only call what was compiled into it",
+			"add a constructor without them, and exclude this one with //mobula:local")
 		return nil
 	}
 	shape, ok := d.shape(m.decl, sig, "constructor "+name)
@@ -173,7 +181,9 @@ func (d *describer) method(a *model.Actor, m *functionMark) *model.Function {
 	if sig == nil {
 		return nil
 	}
-	f := &model.Function{Name: name, Doc: m.decl.Doc.Text(), Options: d.options(model.OnMethod, m.directives[directiveMethod])}
+	f := &model.Function{
+		Name: name, Doc: m.decl.Doc.Text(), Options: d.options(model.OnMethod, m.directives[directiveMethod]),
+	}
 	s, ok := d.signature(m.decl, sig, "method "+a.Name+"."+name, ", or exclude the method with //mobula:local")
 	if !ok {
 		return nil
@@ -186,13 +196,16 @@ func (d *describer) method(a *model.Actor, m *functionMark) *model.Function {
 	return f
 }
 
-// warnOfUncalledClose warns of a local method Close that the worker does not call. A remote method of that name may have another purpose.
+// warnOfUncalledClose warns of a local method Close that the worker does not call. A remote method of that name may
+// have another purpose.
 func (d *describer) warnOfUncalledClose(m *functionMark, actor string) {
 	if m.decl.Name.Name != "Close" {
 		return
 	}
-	if sig := d.signatureOf(m.decl); sig != nil && (sig.Params().Len() > 0 || !types.Identical(sig.Results(), tuple(errorType))) {
-		d.problems.warn(d.fset.Position(m.decl.Name.Pos()), UncalledClose, fmt.Sprintf("method %s.Close does not run when the actor stops", actor),
+	if sig := d.signatureOf(m.decl); sig != nil &&
+		(sig.Params().Len() > 0 || !types.Identical(sig.Results(), tuple(errorType))) {
+		d.problems.warn(d.fset.Position(m.decl.Name.Pos()), UncalledClose,
+			fmt.Sprintf("method %s.Close does not run when the actor stops", actor),
 			"a worker calls only Close() error", "give it that signature, or rename it")
 	}
 }
@@ -202,16 +215,20 @@ func (d *describer) uselessDirectives(m *functionMark, actor string) {
 	name := m.decl.Name.Name
 	if !m.decl.Name.IsExported() {
 		for _, list := range m.directives {
-			d.problem(list[0].Slash, Unexported, fmt.Sprintf("method %s.%s is not exported", actor, name), "only exported methods are remote", "rename it to "+exported(name)+", or remove the directive")
+			d.problem(list[0].Slash, Unexported, fmt.Sprintf("method %s.%s is not exported", actor, name),
+				"only exported methods are remote", "rename it to "+exported(name)+", or remove the directive")
 		}
 		return
 	}
 	if m.has(directiveMethod) {
-		d.problem(m.directives[directiveMethod][0].Slash, DuplicateDirective, fmt.Sprintf("method %s.%s has options and is local", actor, name), "it cannot be both", "remove one of the directives")
+		d.problem(m.directives[directiveMethod][0].Slash, DuplicateDirective,
+			fmt.Sprintf("method %s.%s has options and is local", actor, name), "it cannot be both",
+			"remove one of the directives")
 	}
 }
 
-// misplacedDirectives reports directives on methods of types that are not actors, and on constructors that belong to no actor.
+// misplacedDirectives reports directives on methods of types that are not actors, and on constructors that belong to no
+// actor.
 func (d *describer) misplacedDirectives() {
 	actors := map[string]bool{}
 	for _, a := range d.src.marks.actors {
@@ -222,7 +239,8 @@ func (d *describer) misplacedDirectives() {
 			continue
 		}
 		for _, list := range m.directives {
-			d.problem(list[0].Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s is on a method of %s, which is not an actor", list[0].Name, m.receiver()),
+			d.problem(list[0].Slash, MisplacedDirective,
+				fmt.Sprintf("//mobula:%s is on a method of %s, which is not an actor", list[0].Name, m.receiver()),
 				directivePurposes[list[0].Name], "put //mobula:actor on the type, or remove this directive")
 		}
 	}

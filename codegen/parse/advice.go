@@ -2,7 +2,8 @@ package parse
 
 import "go/types"
 
-// A user cannot edit a type of another module. So the fix of a fault depends on who owns the innermost declared type around it.
+// A user cannot edit a type of another module. So the fix of a fault depends on who owns the innermost declared type
+// around it.
 
 // fixDuplicate is the fix for two fields of one name.
 const fixDuplicate = "give one another name with a mobula tag"
@@ -48,7 +49,9 @@ func (s *schemas) interfaceFault(t *types.Named, why string) *fault {
 	if !nameOf(t.Obj()).VisibleIn(s.pkg.Path()) && !s.own(t.Obj().Pkg().Path()) {
 		return s.fault(t, reason{why, reasonInterface.fix})
 	}
-	return s.fault(t, reason{why, "list its types with //mobula:union, declare a codec with //mobula:codec, or use a concrete type"}).settle()
+	return s.fault(t, reason{
+		why, "list its types with //mobula:union, declare a codec with //mobula:codec, or use a concrete type",
+	}).settle()
 }
 
 // atField returns the fault of a structure, given the fault of its field.

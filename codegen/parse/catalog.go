@@ -17,14 +17,16 @@ import (
 
 // catalog has the codecs and unions that the parsed packages declare.
 //
-// The generated file of the declaring package registers each of them, and the registration applies to the whole program. So a package may rely on the
-// declarations of the packages that it imports, and must not send a type whose form another package of its program changes.
+// The generated file of the declaring package registers each of them, and the registration applies to the whole
+// program. So a package may rely on the declarations of the packages that it imports, and must not send a type whose
+// form another package of its program changes.
 type catalog struct {
 	fset     *token.FileSet
 	list     *listing
 	sources  map[string]*source
 	problems *problems
-	// all has the declarations by the key of their type, and byPackage has them by import path. Both are in the order of packages and of their source.
+	// all has the declarations by the key of their type, and byPackage has them by import path. Both are in the order
+	// of packages and of their source.
 	all, byPackage map[string][]*declaration
 	// closures caches the results of closure.
 	closures map[string]map[string]bool
@@ -69,8 +71,13 @@ func key(t types.Type) string { return types.TypeString(types.Unalias(t), nil) }
 func (c *checker) catalog(ps *problems) *catalog {
 	c.catalogOnce.Do(func() {
 		c.catalogOf = &catalog{
-			fset: c.fset, list: c.list, sources: c.sources, problems: ps,
-			all: map[string][]*declaration{}, byPackage: map[string][]*declaration{}, closures: map[string]map[string]bool{},
+			fset:      c.fset,
+			list:      c.list,
+			sources:   c.sources,
+			problems:  ps,
+			all:       map[string][]*declaration{},
+			byPackage: map[string][]*declaration{},
+			closures:  map[string]map[string]bool{},
 		}
 		for _, path := range slices.Sorted(maps.Keys(c.sources)) {
 			s := c.sources[path]
@@ -96,7 +103,8 @@ func (c *catalog) add(d *declaration) {
 			if !own(c.list.all[d.path]) {
 				first, second = d, other
 			}
-			c.problem(second.at, DuplicateDirective, fmt.Sprintf("package %s already declares a codec or a union for %s", first.path, key(d.typ)),
+			c.problem(second.at, DuplicateDirective,
+				fmt.Sprintf("package %s already declares a codec or a union for %s", first.path, key(d.typ)),
 				"a program sends each type in one way", "remove this declaration, and use that package's")
 			return
 		}
@@ -105,7 +113,8 @@ func (c *catalog) add(d *declaration) {
 	c.byPackage[d.path] = append(c.byPackage[d.path], d)
 }
 
-// visible returns the declaration for a type in a package or in the packages that it imports. It returns nil if there is none.
+// visible returns the declaration for a type in a package or in the packages that it imports. It returns nil if there
+// is none.
 func (c *catalog) visible(t types.Type, path string) *declaration {
 	for _, d := range c.all[key(t)] {
 		if c.closure(path)[d.path] {
@@ -119,7 +128,8 @@ func (c *catalog) visible(t types.Type, path string) *declaration {
 func (c *catalog) closure(path string) map[string]bool {
 	if c.closures[path] == nil {
 		found := map[string]bool{}
-		packages.Visit([]*packages.Package{c.list.all[path]}, nil, func(p *packages.Package) { found[p.PkgPath] = true })
+		packages.Visit([]*packages.Package{c.list.all[path]}, nil,
+			func(p *packages.Package) { found[p.PkgPath] = true })
 		c.closures[path] = found
 	}
 	return c.closures[path]
@@ -138,12 +148,14 @@ func (c *catalog) together(a, b string) bool {
 // importFix says how the package with an import path can use a declaration that it does not import.
 func (c *catalog) importFix(d *declaration, path string) string {
 	if c.list.all[d.path].Name == "main" || c.closure(d.path)[path] {
-		return "move its codec or union from package " + d.path + " to a package that this package can import, and import that"
+		return "move its codec or union from package " + d.path +
+			" to a package that this package can import, and import that"
 	}
 	return fmt.Sprintf("add import _ %q, which declares how to send it", d.path)
 }
 
-// declared returns the codec or the union of a type, or nil. It returns a fault if the program has a declaration that the package does not import.
+// declared returns the codec or the union of a type, or nil. It returns a fault if the program has a declaration that
+// the package does not import.
 func (s *schemas) declared(t types.Type) (*declaration, *fault) {
 	if len(s.catalog.all) == 0 {
 		return nil, nil
@@ -153,7 +165,9 @@ func (s *schemas) declared(t types.Type) (*declaration, *fault) {
 	}
 	for _, d := range s.catalog.all[key(t)] {
 		if s.catalog.together(d.path, s.pkg.Path()) {
-			bad := s.fault(t, reason{"another package of the program changes how it is sent", s.catalog.importFix(d, s.pkg.Path())})
+			bad := s.fault(t, reason{
+				"another package of the program changes how it is sent", s.catalog.importFix(d, s.pkg.Path()),
+			})
 			bad.lacksImport = true
 			return nil, bad.settle()
 		}
@@ -176,12 +190,14 @@ func (s *schemas) defineDeclared(d *model.Definition, t *types.Named, declared *
 	return nil
 }
 
-// forms checks the package's own codecs and unions, and lists what its generated file registers. It runs after all other types are defined.
+// forms checks the package's own codecs and unions, and lists what its generated file registers. It runs after all
+// other types are defined.
 func (d *describer) forms(m *model.Package) {
 	s := d.schemas
 	mine := map[string]bool{}
 	for _, declared := range s.catalog.byPackage[m.Path] {
-		if declared.ofStubs || !d.sendable(declared.typ, declared.at, "type "+s.short(declared.typ), declared.typ.Obj().Name(), "") {
+		if declared.ofStubs || !d.sendable(declared.typ, declared.at, "type "+s.short(declared.typ),
+			declared.typ.Obj().Name(), "") {
 			continue
 		}
 		if declared.encode != nil {
@@ -206,6 +222,7 @@ func registersForms(p *packages.Package) bool {
 			return false
 		}
 		text, err := os.ReadFile(path)
-		return err == nil && HasHeader(text) && (bytes.Contains(text, []byte(".Codec[")) || bytes.Contains(text, []byte(".Union(")))
+		return err == nil && HasHeader(text) &&
+			(bytes.Contains(text, []byte(".Codec[")) || bytes.Contains(text, []byte(".Union(")))
 	})
 }

@@ -19,13 +19,15 @@ func (sc *fileScan) codec(m *functionMark) {
 	case m.decl.Recv != nil:
 		sc.refuse(m, directiveCodec)
 	case m.directives[directiveCodec][0].Args != "":
-		sc.problem(m.directives[directiveCodec][0].ArgsPos, BadCodec, "//mobula:codec has no options", "the function's signature says which types it converts", "remove them")
+		sc.problem(m.directives[directiveCodec][0].ArgsPos, BadCodec, "//mobula:codec has no options",
+			"the function's signature says which types it converts", "remove them")
 	default:
 		sc.s.marks.codecs = append(sc.s.marks.codecs, m)
 	}
 }
 
-// partner returns the name of the other function of a codec, and whether the given function is the encoder. It returns "" if a codec has no such name.
+// partner returns the name of the other function of a codec, and whether the given function is the encoder. It returns
+// "" if a codec has no such name.
 func partner(name string) (other string, encodes bool) {
 	for _, pair := range [][2]string{{"Encode", "Decode"}, {"encode", "decode"}} {
 		for i, verb := range pair {
@@ -44,15 +46,18 @@ func (c *catalog) addCodecs(pkg *types.Package, marks []*functionMark) {
 		other, encodes := partner(name)
 		switch {
 		case other == "":
-			c.problem(at, BadCodec, "function "+name+" is neither an encoder nor a decoder", "its name does not start with Encode or Decode", codecExample)
+			c.problem(at, BadCodec, "function "+name+" is neither an encoder nor a decoder",
+				"its name does not start with Encode or Decode", codecExample)
 		case !slices.ContainsFunc(marks, func(m *functionMark) bool { return m.decl.Name.Name == other }):
-			c.problem(at, BadCodec, "function "+name+" is only half of a codec", "no function "+other+" of this package has //mobula:codec", "add it")
+			c.problem(at, BadCodec, "function "+name+" is only half of a codec",
+				"no function "+other+" of this package has //mobula:codec", "add it")
 		case encodes:
 			encode, _ := pkg.Scope().Lookup(name).(*types.Func)
 			decode, _ := pkg.Scope().Lookup(other).(*types.Func)
 			d, bad := newCodec(encode, decode)
 			if bad != nil {
-				c.problem(at, BadCodec, fmt.Sprintf("functions %s and %s are not a codec", name, other), bad.why, bad.fix)
+				c.problem(at, BadCodec, fmt.Sprintf("functions %s and %s are not a codec", name, other), bad.why,
+					bad.fix)
 				continue
 			}
 			c.add(d)
@@ -60,7 +65,8 @@ func (c *catalog) addCodecs(pkg *types.Package, marks []*functionMark) {
 	}
 	for _, d := range c.byPackage[pkg.Path()] {
 		if inner := c.visible(indirect(d.wire), pkg.Path()); inner != nil && inner.encode != nil {
-			c.problem(d.at, BadCodec, "function "+d.encode.Name()+" returns a type that has a codec itself", "the conversions might never finish",
+			c.problem(d.at, BadCodec, "function "+d.encode.Name()+" returns a type that has a codec itself",
+				"the conversions might never finish",
 				"return a type without a codec, such as a struct that holds the value")
 		}
 	}
@@ -74,22 +80,34 @@ func newCodec(encode, decode *types.Func) (*declaration, *reason) {
 	value, wire := conversion(encode)
 	decoded, result := conversion(decode)
 	if value == nil || decoded == nil {
-		return nil, &reason{"each must have one parameter, one result beside an error, and no type parameters", codecExample}
+		return nil, &reason{
+			"each must have one parameter, one result beside an error, and no type parameters", codecExample,
+		}
 	}
 	if strings.Contains(encode.Signature().String()+decode.Signature().String(), "invalid type") {
-		return nil, &reason{"a type in their signatures cannot be resolved", "make the package compile, apart from what is generated"}
+		return nil, &reason{
+			"a type in their signatures cannot be resolved", "make the package compile, apart from what is generated",
+		}
 	}
 	if !types.Identical(value, result) || !types.Identical(wire, decoded) {
 		return nil, &reason{"the decoder does not take the encoder's result and return its parameter", codecExample}
 	}
 	named, ok := types.Unalias(indirect(value)).(*types.Named)
 	if !ok || types.IsInterface(named) && named != types.Unalias(value) {
-		return nil, &reason{key(value) + " is neither a declared type nor a pointer to a concrete one", "declare a type for it, and let the functions convert that"}
+		return nil, &reason{
+			key(value) + " is neither a declared type nor a pointer to a concrete one",
+			"declare a type for it, and let the functions convert that",
+		}
 	}
 	if hasFixedForm(named) {
-		return nil, &reason{key(named) + " is sent in the same way in all programs", "declare a type of your own for it, and let the functions convert that"}
+		return nil, &reason{
+			key(named) + " is sent in the same way in all programs",
+			"declare a type of your own for it, and let the functions convert that",
+		}
 	}
-	return &declaration{typ: named, path: encode.Pkg().Path(), at: encode.Pos(), encode: encode, decode: decode, wire: wire}, nil
+	return &declaration{
+		typ: named, path: encode.Pkg().Path(), at: encode.Pos(), encode: encode, decode: decode, wire: wire,
+	}, nil
 }
 
 // hasFixedForm reports whether the runtime itself relies on how a type is sent.
@@ -99,7 +117,8 @@ func hasFixedForm(t *types.Named) bool {
 	return native || t.Obj().Pkg() == nil || hasMethod(t, "MobulaEncodeRef") || isInterface && it.NumMethods() == 0
 }
 
-// conversion returns the parameter and the result of a function of a codec. It returns nils if the function has another shape.
+// conversion returns the parameter and the result of a function of a codec. It returns nils if the function has another
+// shape.
 func conversion(fn *types.Func) (from, to types.Type) {
 	sig := fn.Signature()
 	results := sig.Results()
@@ -122,7 +141,8 @@ func (s *schemas) codec(d *declaration) model.Codec {
 	return out
 }
 
-// prefersJSON reports whether a type with JSON methods is sent as JSON although its fields could be sent. That is so in two cases:
+// prefersJSON reports whether a type with JSON methods is sent as JSON although its fields could be sent. That is so in
+// two cases:
 //
 //   - It contains a sealed interface. Stubs of earlier generators send such a type as JSON.
 //   - It belongs to another module, and most of its fields would be lost, as with the Quantity of Kubernetes.

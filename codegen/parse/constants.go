@@ -167,7 +167,9 @@ func (d *describer) errorFields(t types.Type) []model.Field {
 			continue
 		}
 		if spelled, bad := d.schemas.spell(f.Type()); bad == nil {
-			out = append(out, model.Field{Name: name, Source: f.Name(), Type: spelled, OmitEmpty: omit, Doc: d.schemas.docs[f.Pos()]})
+			out = append(out, model.Field{
+				Name: name, Source: f.Name(), Type: spelled, OmitEmpty: omit, Doc: d.schemas.docs[f.Pos()],
+			})
 		}
 	}
 	return out

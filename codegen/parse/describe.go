@@ -34,7 +34,8 @@ func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *des
 		own: func(path string) bool { return own(c.list.all[path]) },
 		lost: func(f *types.Var) {
 			ps.warn(fset.Position(f.Pos()), LostField, fmt.Sprintf("field %s is not exported", f.Name()),
-				"a call fails if the field is not zero, because its value would be lost", `export it, or mark it mobula:"-"`)
+				"a call fails if the field is not zero, because its value would be lost",
+				`export it, or mark it mobula:"-"`)
 		},
 		catalog: c.catalog(ps),
 		docs:    c.docs(),
@@ -45,18 +46,21 @@ func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *des
 	return d
 }
 
-// warnOfJSONIgnored warns of the fields that are not sent because of their JSON tag. The tag may have been meant only for an HTTP response.
+// warnOfJSONIgnored warns of the fields that are not sent because of their JSON tag. The tag may have been meant only
+// for an HTTP response.
 func (d *describer) warnOfJSONIgnored() {
 	for _, f := range d.schemas.jsonIgnored {
 		fix := fmt.Sprintf(`add mobula:"-" to confirm that, or mobula:%q to send it`, f.Name())
 		if !d.schemas.own(f.Pkg().Path()) {
 			fix = "if the call needs it, send it separately, because the type belongs to another module"
 		}
-		d.problems.warn(d.fset.Position(f.Pos()), LostField, fmt.Sprintf(`field %s has the tag json:"-"`, f.Name()), "it is not sent, and arrives as its zero value", fix)
+		d.problems.warn(d.fset.Position(f.Pos()), LostField, fmt.Sprintf(`field %s has the tag json:"-"`, f.Name()),
+			"it is not sent, and arrives as its zero value", fix)
 	}
 }
 
-// describe returns the model of the package and the build constraint of its annotated files; nil if nothing is annotated.
+// describe returns the model of the package and the build constraint of its annotated files; nil if nothing is
+// annotated.
 func (d *describer) describe() (*model.Package, string) {
 	if d.pkg == nil {
 		return nil, ""
@@ -121,7 +125,8 @@ func (d *describer) options(on model.Target, directives []ast.Directive) model.O
 	for _, dir := range directives {
 		args, err := dir.ParseArgs()
 		if err != nil {
-			d.problem(dir.ArgsPos, BadArguments, fmt.Sprintf("the options of //mobula:%s cannot be read", dir.Name), oneLine(err.Error()),
+			d.problem(dir.ArgsPos, BadArguments, fmt.Sprintf("the options of //mobula:%s cannot be read", dir.Name),
+				oneLine(err.Error()),
 				"separate options by spaces, and quote one that contains spaces as a whole")
 			continue
 		}
@@ -145,16 +150,18 @@ func (d *describer) declare(at token.Pos, name, purpose string) {
 	const why = "one package cannot have both"
 	switch {
 	case d.src.scope[name]:
-		d.problem(at, NameTaken, fmt.Sprintf("the package declares %s, which mobula-gen needs for %s", name, purpose), why, "rename one of them")
+		d.problem(at, NameTaken, fmt.Sprintf("the package declares %s, which mobula-gen needs for %s", name, purpose),
+			why, "rename one of them")
 	case d.generated[name] != "":
-		d.problem(at, NameTaken, fmt.Sprintf("%s would be both %s and %s", name, d.generated[name], purpose), why, "rename one of them")
+		d.problem(at, NameTaken, fmt.Sprintf("%s would be both %s and %s", name, d.generated[name], purpose), why,
+			"rename one of them")
 	default:
 		d.generated[name] = purpose
 	}
 }
 
-// sharedBuild returns the build constraint that all files with annotated declarations share. It reports a problem if they differ, because one generated
-// file mentions all of the declarations.
+// sharedBuild returns the build constraint that all files with annotated declarations share. It reports a problem if
+// they differ, because one generated file mentions all of the declarations.
 func (d *describer) sharedBuild() string {
 	type declaration struct {
 		name  *ast.Ident
@@ -173,7 +180,9 @@ func (d *describer) sharedBuild() string {
 		add(f.decl.Name, f.file)
 	}
 	for _, u := range d.src.marks.unions {
-		all = append(all, declaration{&ast.Ident{NamePos: u.Slash, Name: "this union"}, d.src.builds[d.fset.Position(u.Slash).Filename]})
+		all = append(all, declaration{
+			&ast.Ident{NamePos: u.Slash, Name: "this union"}, d.src.builds[d.fset.Position(u.Slash).Filename],
+		})
 	}
 	for _, f := range d.src.marks.methods {
 		if actors[f.receiver()] && f.decl.Name.IsExported() && !f.has(directiveLocal) {
@@ -189,8 +198,10 @@ func (d *describer) sharedBuild() string {
 	}
 	for _, c := range all {
 		if c.build != "" {
-			d.problem(c.name.Pos(), MixedConstraints, fmt.Sprintf("%s is only built for %s, and other annotated declarations are not", c.name.Name, c.build),
-				"the one generated file of the package mentions all of them", "move it to a file that is built like the others, or to a package of its own")
+			d.problem(c.name.Pos(), MixedConstraints,
+				fmt.Sprintf("%s is only built for %s, and other annotated declarations are not", c.name.Name, c.build),
+				"the one generated file of the package mentions all of them",
+				"move it to a file that is built like the others, or to a package of its own")
 		}
 	}
 	return ""
@@ -236,8 +247,8 @@ func (d *describer) declares(id *ast.Ident) bool {
 	return obj != nil && obj.Pos() == id.Pos()
 }
 
-// sendable checks that values of a type can be sent, and reports a problem at the position if not. The argument what describes the parameter or result,
-// name is its name in the source, and hint suggests an alternative.
+// sendable checks that values of a type can be sent, and reports a problem at the position if not. The argument what
+// describes the parameter or result, name is its name in the source, and hint suggests an alternative.
 func (d *describer) sendable(t types.Type, at token.Pos, what, name, hint string) bool {
 	f := d.schemas.send(t)
 	if f == nil {
@@ -267,7 +278,8 @@ func (d *describer) unresolved(f *fault, at token.Pos, what string) {
 			break
 		}
 	}
-	d.problem(at, Unresolved, what+" has a type that cannot be resolved", why, "make the package compile, apart from what is generated")
+	d.problem(at, Unresolved, what+" has a type that cannot be resolved", why,
+		"make the package compile, apart from what is generated")
 }
 
 // docs returns the doc comments of the types, fields and constants of the module, by the position of the names.

@@ -26,7 +26,10 @@ const (
 	directiveUnion       = "union"
 )
 
-var directiveNames = []string{directiveActor, directiveCodec, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote, directiveSetup, directiveUnion}
+var directiveNames = []string{
+	directiveActor, directiveCodec, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote,
+	directiveSetup, directiveUnion,
+}
 
 // marks are the annotated declarations of a package and the declarations that may belong to them, in source order.
 type marks struct {
@@ -186,7 +189,8 @@ func (sc *fileScan) directives(doc *ast.CommentGroup) map[string][]ast.Directive
 			continue
 		}
 		if len(out[d.Name]) > 0 && d.Name != directiveInstantiate {
-			sc.problem(d.Slash, DuplicateDirective, fmt.Sprintf("//mobula:%s is given twice", d.Name), "one of the two would be ignored", "put all options on one line")
+			sc.problem(d.Slash, DuplicateDirective, fmt.Sprintf("//mobula:%s is given twice", d.Name),
+				"one of the two would be ignored", "put all options on one line")
 			continue
 		}
 		out[d.Name] = append(out[d.Name], d)
@@ -205,7 +209,8 @@ func (sc *fileScan) unknown(d ast.Directive) {
 	if near := spelling.Nearest(d.Name, directiveNames); near != "" {
 		fix = "did you mean //mobula:" + near + "?"
 	}
-	sc.problem(d.Slash, UnknownDirective, fmt.Sprintf("unknown directive //mobula:%s", d.Name), "no directive has this name", fix)
+	sc.problem(d.Slash, UnknownDirective, fmt.Sprintf("unknown directive //mobula:%s", d.Name),
+		"no directive has this name", fix)
 }
 
 // function records a function or method.
@@ -230,16 +235,19 @@ func (sc *fileScan) function(decl *ast.FuncDecl) {
 	}
 	switch {
 	case m.has(directiveRemote) && !decl.Name.IsExported():
-		sc.problem(m.directives[directiveRemote][0].Slash, Unexported, fmt.Sprintf("function %s is not exported", decl.Name.Name),
+		sc.problem(m.directives[directiveRemote][0].Slash, Unexported,
+			fmt.Sprintf("function %s is not exported", decl.Name.Name),
 			"other processes call it by its name", fmt.Sprintf("rename it to %s", exported(decl.Name.Name)))
 	case m.has(directiveRemote) && m.has(directiveLocal):
-		sc.problem(m.directives[directiveLocal][0].Slash, DuplicateDirective, fmt.Sprintf("function %s is both remote and local", decl.Name.Name),
+		sc.problem(m.directives[directiveLocal][0].Slash, DuplicateDirective,
+			fmt.Sprintf("function %s is both remote and local", decl.Name.Name),
 			"it cannot be both", "remove one of the directives")
 	case m.has(directiveRemote):
 		marks.functions = append(marks.functions, m)
 		sc.keepImports(m)
 	case m.has(directiveInstantiate):
-		sc.problem(m.directives[directiveInstantiate][0].Slash, BadInstantiation, fmt.Sprintf("function %s is instantiated but not remote", decl.Name.Name),
+		sc.problem(m.directives[directiveInstantiate][0].Slash, BadInstantiation,
+			fmt.Sprintf("function %s is instantiated but not remote", decl.Name.Name),
 			"//mobula:instantiate lists the forms in which a remote function can be called", "add //mobula:remote")
 	}
 }
@@ -279,9 +287,11 @@ func (sc *fileScan) types(decl *ast.GenDecl) {
 			doc = decl.Doc
 		}
 		m := &functionMark{directives: sc.directives(doc)}
-		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate, directiveSetup, directiveCodec)
+		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate,
+			directiveSetup, directiveCodec)
 		if m.has(directiveActor) {
-			sc.s.marks.actors = append(sc.s.marks.actors, &actorMark{spec: ts, doc: doc, file: sc.file, directive: m.directives[directiveActor][0]})
+			sc.s.marks.actors = append(sc.s.marks.actors,
+				&actorMark{spec: ts, doc: doc, file: sc.file, directive: m.directives[directiveActor][0]})
 		}
 	}
 }
@@ -290,7 +300,8 @@ func (sc *fileScan) types(decl *ast.GenDecl) {
 func (sc *fileScan) refuse(m *functionMark, names ...string) {
 	for _, name := range names {
 		for _, d := range m.directives[name] {
-			sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s does not belong here", name), directivePurposes[name], fixFor(name, m))
+			sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s does not belong here", name),
+				directivePurposes[name], fixFor(name, m))
 		}
 		delete(m.directives, name)
 	}
@@ -333,7 +344,8 @@ func (sc *fileScan) misplaced(d ast.Directive, group *ast.CommentGroup) {
 			fix = "put it above a declaration at package level"
 		}
 	}
-	sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s annotates nothing", d.Name), directivePurposes[d.Name], fix)
+	sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s annotates nothing", d.Name),
+		directivePurposes[d.Name], fix)
 }
 
 // nearMissPattern matches comments that look like //mobula: directives.
@@ -354,12 +366,14 @@ func (sc *fileScan) nearMiss(c *ast.Comment) {
 		if name == directiveUnion && strings.ToLower(word) != word { // the name of a type
 			continue
 		}
-		if !strings.Contains(word, "=") && word != "retry_errors" && (name != directiveInstantiate || !strings.Contains(m[2], "[")) {
+		if !strings.Contains(word, "=") && word != "retry_errors" &&
+			(name != directiveInstantiate || !strings.Contains(m[2], "[")) {
 			return
 		}
 	}
 	what := fmt.Sprintf("%q is not a directive", strings.TrimSpace(c.Text))
-	sc.problem(c.Slash, NearMiss, what, "a directive is //mobula:name in lower case without spaces, so this one is an ordinary comment",
+	sc.problem(c.Slash, NearMiss, what,
+		"a directive is //mobula:name in lower case without spaces, so this one is an ordinary comment",
 		strings.TrimSpace("write //mobula:"+name+strings.TrimRight(m[2], " ")))
 }
 

@@ -30,7 +30,10 @@ var refusedTypes = map[string]reason{
 	"math/big.Float":  {"its text form loses the precision", "declare a codec for it with //mobula:codec"},
 	"context.Context": {"a context belongs to one process", "make it the first parameter of the function"},
 	"iter.Seq":        {"a stream is the result of a function, and cannot be part of a value", "send a slice"},
-	"iter.Seq2":       {"a stream is the result of a function, and gives values, or values with errors", "return an iter.Seq[T] or an iter.Seq2[T, error]"},
+	"iter.Seq2": {
+		"a stream is the result of a function, and gives values, or values with errors",
+		"return an iter.Seq[T] or an iter.Seq2[T, error]",
+	},
 }
 
 // pathName returns "import/path.Name" of a declared type; empty for others.
@@ -73,7 +76,9 @@ func (s *schemas) special(t types.Type) (model.Form, *fault) {
 		}
 	}
 	if hasMethod(t, "MobulaEncodeRef") != hasMethod(t, "MobulaDecodeRef") {
-		return formKind, s.fault(t, reason{"it has one of MobulaEncodeRef and MobulaDecodeRef, but not the other", "implement both"})
+		return formKind, s.fault(t, reason{
+			"it has one of MobulaEncodeRef and MobulaDecodeRef, but not the other", "implement both",
+		})
 	}
 	return formKind, nil
 }
@@ -89,7 +94,8 @@ var methodForms = []struct {
 	{func(t types.Type) bool { return marshals(t, "Binary") }, model.Binary},
 }
 
-// method returns the signature of a method of the pointer to t, or of t itself if it is an interface; nil if it has none.
+// method returns the signature of a method of the pointer to t, or of t itself if it is an interface; nil if it has
+// none.
 func method(t types.Type, name string) *types.Signature {
 	if _, ok := t.Underlying().(*types.Interface); !ok {
 		t = types.NewPointer(t)
@@ -111,7 +117,8 @@ func isMessage(t types.Type) bool {
 		strings.HasSuffix(pathName(sig.Results().At(0).Type()), "/protoreflect.Message")
 }
 
-// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any other way.
+// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any
+// other way.
 func (s *schemas) hasJSONForm(t types.Type) bool {
 	of := func(t types.Type) bool { return marshals(t, "JSON") }
 	if types.IsInterface(t) || !of(t) {
@@ -121,7 +128,8 @@ func (s *schemas) hasJSONForm(t types.Type) bool {
 	return !promoted && bad == nil
 }
 
-// marshals reports whether a type has the methods MarshalText and UnmarshalText, or their counterparts for Binary or JSON.
+// marshals reports whether a type has the methods MarshalText and UnmarshalText, or their counterparts for Binary or
+// JSON.
 func marshals(t types.Type, kind string) bool {
 	m, u := method(t, "Marshal"+kind), method(t, "Unmarshal"+kind)
 	return m != nil && u != nil && types.Identical(m, marshalSignature) && types.Identical(u, unmarshalSignature)
@@ -164,7 +172,10 @@ func (s *schemas) mayBePromoted(t types.Type, of func(types.Type) bool) (bool, *
 	case !promotes:
 		return false, nil
 	case hidden != "":
-		return false, s.fault(t, reason{"it embeds a type whose methods may encode that field alone and lose " + hidden, "give the embedded field a name"})
+		return false, s.fault(t, reason{
+			"it embeds a type whose methods may encode that field alone and lose " + hidden,
+			"give the embedded field a name",
+		})
 	default:
 		return true, nil
 	}

@@ -22,9 +22,12 @@ func (d *describer) function(mark *functionMark) *model.Function {
 	if sig == nil {
 		return nil
 	}
-	f := &model.Function{Name: name, Doc: decl.Doc.Text(), Options: d.options(model.OnTask, mark.directives[directiveRemote])}
+	f := &model.Function{
+		Name: name, Doc: decl.Doc.Text(), Options: d.options(model.OnTask, mark.directives[directiveRemote]),
+	}
 	if returns := actorOf(sig, d.src.marks.actors); returns != "" && strings.HasPrefix(name, "New") {
-		d.problem(decl.Name.Pos(), DuplicateDirective, fmt.Sprintf("function %s is a constructor of actor %s", name, returns),
+		d.problem(decl.Name.Pos(), DuplicateDirective,
+			fmt.Sprintf("function %s is a constructor of actor %s", name, returns),
 			"constructors are always remote, and create an actor rather than a value", "remove //mobula:remote")
 		return nil
 	}
@@ -64,7 +67,8 @@ func (d *describer) signatureOf(decl *ast.FuncDecl) *types.Signature {
 	}
 	fn, ok := obj.(*types.Func)
 	if !ok || fn.Pos() != decl.Name.Pos() {
-		d.problem(decl.Name.Pos(), Unresolved, fmt.Sprintf("%s is declared twice", decl.Name.Name), "the compiler refuses that", "rename one of the two")
+		d.problem(decl.Name.Pos(), Unresolved, fmt.Sprintf("%s is declared twice", decl.Name.Name),
+			"the compiler refuses that", "rename one of the two")
 		return nil
 	}
 	return fn.Signature()
@@ -208,10 +212,13 @@ func (d *describer) spellAll(list []*types.Var) []model.Param {
 }
 
 // generic describes a generic function by its instantiations.
-func (d *describer) generic(f *model.Function, decl *ast.FuncDecl, sig *types.Signature, id string, directives []ast.Directive) *model.Function {
+func (d *describer) generic(
+	f *model.Function, decl *ast.FuncDecl, sig *types.Signature, id string, directives []ast.Directive,
+) *model.Function {
 	if len(directives) == 0 {
 		d.problem(decl.Name.Pos(), NotInstantiated, fmt.Sprintf("function %s has type parameters", f.Name),
-			"a worker can only call instantiations that were compiled into it", fmt.Sprintf("list them, as in //mobula:instantiate %s[%s]", f.Name, exampleArgs(sig)))
+			"a worker can only call instantiations that were compiled into it",
+			fmt.Sprintf("list them, as in //mobula:instantiate %s[%s]", f.Name, exampleArgs(sig)))
 		return nil
 	}
 	ok := d.typeParams(f, decl, sig)
@@ -227,8 +234,10 @@ func (d *describer) generic(f *model.Function, decl *ast.FuncDecl, sig *types.Si
 			ok = false
 			continue
 		}
-		if slices.ContainsFunc(seen, func(s *types.Signature) bool { return types.Identical(s, inst) }) && d.repeats(f, args) {
-			d.problem(dir.Slash, DuplicateDirective, fmt.Sprintf("%s is listed twice", dir.Args), "one line is enough", "remove this line")
+		if slices.ContainsFunc(seen, func(s *types.Signature) bool { return types.Identical(s, inst) }) &&
+			d.repeats(f, args) {
+			d.problem(dir.Slash, DuplicateDirective, fmt.Sprintf("%s is listed twice", dir.Args),
+				"one line is enough", "remove this line")
 			continue
 		}
 		seen = append(seen, inst)
@@ -236,7 +245,8 @@ func (d *describer) generic(f *model.Function, decl *ast.FuncDecl, sig *types.Si
 		ok = ok && fits
 		list, bad := d.schemas.spellArgs(args)
 		if bad != nil {
-			d.problem(dir.ArgsPos, CannotBeSent, "a type argument of "+dir.Args+" cannot be named in generated code", bad.why(args.At(0), "value"), "use another type")
+			d.problem(dir.ArgsPos, CannotBeSent, "a type argument of "+dir.Args+" cannot be named in generated code",
+				bad.why(args.At(0), "value"), "use another type")
 			ok = false
 			continue
 		}
@@ -266,7 +276,9 @@ func argsID(args []*model.Type) string {
 // repeats reports whether a function already has an instance with these type arguments.
 func (d *describer) repeats(f *model.Function, args *types.TypeList) bool {
 	list, bad := d.schemas.spellArgs(args)
-	return bad == nil && slices.ContainsFunc(f.Instances, func(in model.Instance) bool { return argsID(in.Args) == argsID(list) })
+	return bad == nil && slices.ContainsFunc(f.Instances, func(in model.Instance) bool {
+		return argsID(in.Args) == argsID(list)
+	})
 }
 
 // exampleArgs returns an example type argument for each type parameter of a signature.
@@ -280,7 +292,10 @@ func (d *describer) typeParams(f *model.Function, decl *ast.FuncDecl, sig *types
 	for p := range sig.TypeParams().TypeParams() {
 		c := d.schemas.constraint(p.Constraint())
 		if c == nil {
-			d.problem(decl.Type.TypeParams.Pos(), GenericNotSupported, fmt.Sprintf("the constraint of type parameter %s of %s cannot be repeated in the stub", p.Obj().Name(), f.Name),
+			d.problem(decl.Type.TypeParams.Pos(),
+				GenericNotSupported, fmt.Sprintf(
+					"the constraint of type parameter %s of %s cannot be repeated in the stub", p.Obj().Name(), f.Name,
+				),
 				"it is written in place and is not a union of types", "declare it as a type and use its name")
 			ok = false
 		}
@@ -294,7 +309,10 @@ func (d *describer) instantiate(decl *ast.FuncDecl, dir ast.Directive) (*types.S
 	name := decl.Name.Name
 	refuse := func(why string) (*types.Signature, *types.TypeList) {
 		d.problem(dir.ArgsPos, BadInstantiation, fmt.Sprintf("%q is not an instantiation of %s", dir.Args, name), why,
-			fmt.Sprintf("write %s with a type for each of its parameters, as in %s[float64], and import what the types need", name, name))
+			fmt.Sprintf(
+				"write %s with a type for each of its parameters, as in %s[float64], and import what the types need",
+				name, name,
+			))
 		return nil, nil
 	}
 	expr, err := parser.ParseExpr(dir.Args)

@@ -62,7 +62,8 @@ func (r *run) listPackages(ctx context.Context) *listing {
 		roots, err = r.goList(ctx, withoutGenerated(roots))
 	}
 	if err != nil {
-		r.problems.add(token.Position{}, ListFailed, "the go command could not list the packages", driverPrefix.ReplaceAllString(oneLine(err.Error()), ""),
+		r.problems.add(token.Position{}, ListFailed, "the go command could not list the packages",
+			driverPrefix.ReplaceAllString(oneLine(err.Error()), ""),
 			"fix the errors that it reports and run mobula-gen again")
 		return l
 	}
@@ -106,8 +107,8 @@ func withoutGenerated(roots []*packages.Package) map[string][]byte {
 	return overlay
 }
 
-// packageOf returns the package name that a generated file must have. That is the name in the first other file of the same kind (test or not) in the
-// directory. If there is no such file, it is a name that no other package has.
+// packageOf returns the package name that a generated file must have. That is the name in the first other file of the
+// same kind (test or not) in the directory. If there is no such file, it is a name that no other package has.
 func packageOf(dir, name string) string {
 	test := strings.HasSuffix(name, "_test.go")
 	for _, n := range goFiles(dir) {
@@ -183,7 +184,8 @@ func (l *listing) testsOf(path string) *tests {
 
 // isTestBinary reports whether p is the main package that the go command generates for a test binary.
 func isTestBinary(p *packages.Package) bool {
-	return strings.HasSuffix(p.ID, ".test") && p.Name == "main" && p.ForTest == "" && strings.HasSuffix(p.PkgPath, ".test")
+	return strings.HasSuffix(p.ID, ".test") && p.Name == "main" && p.ForTest == "" &&
+		strings.HasSuffix(p.PkgPath, ".test")
 }
 
 // testFiles returns the test files in a list, except generated files.
@@ -200,16 +202,19 @@ func testFiles(files []string) []string {
 // own reports whether a package belongs to a main module rather than to a dependency.
 func own(p *packages.Package) bool { return p != nil && p.Module != nil && p.Module.Main }
 
-// checkList adds problems for packages that the go command could not find, and for packages that mobula-gen must not write to.
+// checkList adds problems for packages that the go command could not find, and for packages that mobula-gen must not
+// write to.
 func (r *run) checkList(l *listing, roots []*packages.Package) {
 	packages.Visit(roots, nil, func(p *packages.Package) {
 		for _, e := range p.Errors {
 			text := oneLine(e.Msg)
 			switch {
 			case strings.Contains(text, "import cycle not allowed"):
-				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages have an import cycle", text, "move the shared code into a third package")
+				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages have an import cycle", text,
+					"move the shared code into a third package")
 			case len(p.GoFiles)+len(p.OtherFiles)+len(p.IgnoredFiles) == 0:
-				r.problems.add(position(r.cfg.Dir, e.Pos), PackageMissing, fmt.Sprintf("package %s cannot be found", p.PkgPath), text,
+				r.problems.add(position(r.cfg.Dir, e.Pos), PackageMissing,
+					fmt.Sprintf("package %s cannot be found", p.PkgPath), text,
 					"correct the import, or fetch its module with go get")
 			}
 		}
@@ -218,7 +223,8 @@ func (r *run) checkList(l *listing, roots []*packages.Package) {
 		p := l.all[path]
 		if !own(p) && !r.problems.any() {
 			r.problems.add(token.Position{}, OutsideModule, fmt.Sprintf("package %s is not in the main module", path),
-				"stubs are written beside the source, and a dependency's directory is not yours", "run mobula-gen in its own module")
+				"stubs are written beside the source, and a dependency's directory is not yours",
+				"run mobula-gen in its own module")
 		}
 	}
 	if len(l.matched) == 0 && !r.problems.any() {

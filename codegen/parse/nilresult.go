@@ -2,8 +2,9 @@ package parse
 
 import "go/ast"
 
-// nilResults finds the functions of some files that have a statement such as "return nil, nil". For each, it lists the positions of the results that are
-// nil while the last result, the error, is nil too. It must run before the bodies are removed.
+// nilResults finds the functions of some files that have a statement such as "return nil, nil". For each, it lists the
+// positions of the results that are nil while the last result, the error, is nil too. It must run before the bodies are
+// removed.
 func nilResults(files []*ast.File) map[*ast.FuncDecl][]int {
 	found := map[*ast.FuncDecl][]int{}
 	for _, f := range files {

@@ -93,8 +93,26 @@ func TestReductionChangesNothing(t *testing.T) {
 func TestPlatformsAreDerivedFromFileNames(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
-		"a.go": "", "linux.go": "", "a_linux.go": "linux", "a_linux_test.go": "linux", "a_linux_arm64.go": "linux && arm64",
-		"a_arm64.go": "arm64", "linux_arm64.go": "arm64", "a_b_c.go": "", "a_linux_b.go": "", "a_unix.go": "", "a_test.go": "",
+		"a.go": "",
+
+		"linux.go": "",
+
+		"a_linux.go": "linux",
+
+		"a_linux_test.go": "linux",
+
+		"a_linux_arm64.go": "linux && arm64",
+		"a_arm64.go":       "arm64",
+
+		"linux_arm64.go": "arm64",
+
+		"a_b_c.go": "",
+
+		"a_linux_b.go": "",
+
+		"a_unix.go": "",
+
+		"a_test.go": "",
 	} {
 		if got := strings.Join(platforms(name), " && "); got != want {
 			t.Errorf("platforms(%s) = %q, want %q", name, got, want)
@@ -140,8 +158,22 @@ func TestPositionsOfTheGoCommandAreRead(t *testing.T) {
 func TestHeaderIsALineBeforeThePackageClause(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]bool{
-		"": false, Header: true, Header + "\n": true, Header + "\r\npackage p": true, "// Licence\n\n" + Header + "\n": true,
-		"package p\n" + Header + "\n": false, " " + Header: false, Header + " really": false, "/*\n" + Header + "\n*/": false,
+		"": false,
+
+		Header: true,
+
+		Header + "\n": true,
+
+		Header + "\r\npackage p": true,
+
+		"// Licence\n\n" + Header + "\n": true,
+		"package p\n" + Header + "\n":    false,
+
+		" " + Header: false,
+
+		Header + " really": false,
+
+		"/*\n" + Header + "\n*/": false,
 	} {
 		if got := HasHeader([]byte(content)); got != want {
 			t.Errorf("HasHeader(%q) = %t, want %t", content, got, want)
@@ -162,7 +194,8 @@ func TestCodesAreUniqueAndInOrder(t *testing.T) {
 // scanText finds the directives of a function under a comment.
 func scanText(comment string) (*source, []Problem, bool) {
 	fset := token.NewFileSet()
-	f, err := parser.ParseFile(fset, "a.go", "package p\n\n"+comment+"\nfunc F() {}\n", parser.ParseComments|parser.SkipObjectResolution)
+	f, err := parser.ParseFile(fset, "a.go", "package p\n\n"+comment+"\nfunc F() {}\n",
+		parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return nil, nil, false
 	}
@@ -177,9 +210,11 @@ func scanText(comment string) (*source, []Problem, bool) {
 // effect or be reported.
 func FuzzDirective(f *testing.F) {
 	for _, c := range []string{
-		"//mobula:remote", "//mobula:remote cpu=1", "// mobula:remote", "//mobula:Remote", "//mobula:remot", "/* mobula:remote */",
-		"//mobula:remote\n//mobula:instantiate F[map[string]x.Y, int]", "//mobula:instantiate F[", "//mobula:local", "//mobula:remote \"a b\" `c`",
-		"//mobula:\xff", "//mobula:remote\n\n// F.", "//mobula::", "// mobula:remote is explained here",
+		"//mobula:remote", "//mobula:remote cpu=1", "// mobula:remote", "//mobula:Remote", "//mobula:remot",
+		"/* mobula:remote */",
+		"//mobula:remote\n//mobula:instantiate F[map[string]x.Y, int]", "//mobula:instantiate F[", "//mobula:local",
+		"//mobula:remote \"a b\" `c`", "//mobula:\xff", "//mobula:remote\n\n// F.", "//mobula::",
+		"// mobula:remote is explained here",
 	} {
 		f.Add(c)
 	}
@@ -205,8 +240,10 @@ func FuzzDirective(f *testing.F) {
 func TestProseAboutDirectivesIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	for _, comment := range []string{
-		"// F shows how\n// mobula:remote works.", "// mobula: the runtime", "// See //mobula:remote for more.", "// mobula remote",
-		"// Mobula: remote calls are easy.", "//nolint:mobula // remote", "//mobularemote", "//go:noinline", "//other:remote cpu=1",
+		"// F shows how\n// mobula:remote works.", "// mobula: the runtime",
+		"// See //mobula:remote for more.", "// mobula remote",
+		"// Mobula: remote calls are easy.", "//nolint:mobula // remote", "//mobularemote", "//go:noinline",
+		"//other:remote cpu=1",
 	} {
 		s, problems, ok := scanText(comment)
 		if !ok || s.annotated() || len(problems) > 0 {
@@ -217,7 +254,9 @@ func TestProseAboutDirectivesIsLeftAlone(t *testing.T) {
 
 func TestProblemIsOneLineWithPositionAndCode(t *testing.T) {
 	t.Parallel()
-	p := Problem{Path: "a/b.go", Line: 3, Column: 7, Code: UnknownOption, What: "what\n happened", Why: "why", Fix: "fix"}
+	p := Problem{
+		Path: "a/b.go", Line: 3, Column: 7, Code: UnknownOption, What: "what\n happened", Why: "why", Fix: "fix",
+	}
 	if got, want := p.String(), "a/b.go:3:7: MOB106: what happened; why; fix"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -66,14 +66,14 @@ func Codes() []Code {
 		Unexported, DuplicateDirective, UnknownOption, BadOptionValue, MisplacedOption,
 		RepeatedOption, NotAStruct, NotInstantiated, BadInstantiation, GenericNotSupported,
 		MixedConstraints, InTestFile, BadArguments, BadCodec, BadUnion, NotASetup, CannotBeSent, Unresolved,
-		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, UncalledClose, NameTaken,
-		PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName, NoSchema, ListFailed,
-		PackageMissing, NothingMatched, FileFailed, GeneratorBroken,
+		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream,
+		UncalledClose, NameTaken, PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName,
+		NoSchema, ListFailed, PackageMissing, NothingMatched, FileFailed, GeneratorBroken,
 	}
 }
 
-// Environment reports whether problems with the code are failures of a tool or of the environment rather than mistakes in
-// the source.
+// Environment reports whether problems with the code are failures of a tool or of the environment rather than mistakes
+// in the source.
 func (c Code) Environment() bool { return c >= "MOB900" }
 
 // Problem is an error or a warning, with its cause and a suggested fix.
@@ -120,7 +120,9 @@ func (ps *problems) add(at token.Position, code Code, what, why, fix string) {
 
 // warn adds a warning at a position.
 func (ps *problems) warn(at token.Position, code Code, what, why, fix string) {
-	ps.append(Problem{Path: at.Filename, Line: at.Line, Column: at.Column, Code: code, What: what, Why: why, Fix: fix, Warning: true})
+	ps.append(Problem{
+		Path: at.Filename, Line: at.Line, Column: at.Column, Code: code, What: what, Why: why, Fix: fix, Warning: true,
+	})
 }
 
 func (ps *problems) append(p Problem) {
@@ -145,7 +147,8 @@ func (ps *problems) sorted(dir string) []Problem {
 	}
 	slices.SortFunc(ps.list, func(a, b Problem) int {
 		return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column),
-			strings.Compare(string(a.Code), string(b.Code)), strings.Compare(a.What, b.What), strings.Compare(a.Why, b.Why))
+			strings.Compare(string(a.Code), string(b.Code)), strings.Compare(a.What, b.What),
+			strings.Compare(a.Why, b.Why))
 	})
 	return slices.Compact(ps.list)
 }

@@ -18,7 +18,8 @@ type reduction struct {
 
 // formMethods are the methods that decide how a type is sent.
 var formMethods = []string{
-	"MarshalText", "UnmarshalText", "MarshalBinary", "UnmarshalBinary", "MarshalJSON", "UnmarshalJSON", "ProtoReflect", "MobulaEncodeRef", "MobulaDecodeRef",
+	"MarshalText", "UnmarshalText", "MarshalBinary", "UnmarshalBinary", "MarshalJSON", "UnmarshalJSON", "ProtoReflect",
+	"MobulaEncodeRef", "MobulaDecodeRef",
 }
 
 // newReduction returns the reduction for a module.
@@ -45,8 +46,8 @@ func newReduction(sources map[string]*source) *reduction {
 }
 
 // reduce removes the parts of a file that cannot affect how a signature's types are sent. These are function bodies,
-// functions, variables and the types of unexported fields. In other modules, it also removes the signatures of most methods
-// that need imports. It then removes the unused imports.
+// functions, variables and the types of unexported fields. In other modules, it also removes the signatures of most
+// methods that need imports. It then removes the unused imports.
 //
 // Types, methods and constants remain. For a package of the main module, s is its source, and its annotated functions
 // and constructors also remain. A nil reduction removes nothing, which a test uses for comparison.
@@ -56,7 +57,9 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 	}
 	keep := map[*ast.FuncDecl]bool{}
 	if s != nil {
-		for _, list := range [][]*functionMark{s.marks.functions, s.marks.constructors, s.marks.setups, s.marks.codecs} {
+		for _, list := range [][]*functionMark{
+			s.marks.functions, s.marks.constructors, s.marks.setups, s.marks.codecs,
+		} {
 			for _, m := range list {
 				keep[m.decl] = true
 			}
@@ -72,7 +75,8 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 				continue
 			}
 			if d.Recv != nil && s == nil && !r.methods[d.Name.Name] && usesImport(d) {
-				d.Type = &ast.FuncType{Func: d.Type.Func, Params: &ast.FieldList{}} // The name says which interfaces the type may implement.
+				// The name says which interfaces the type may implement.
+				d.Type = &ast.FuncType{Func: d.Type.Func, Params: &ast.FieldList{}}
 			}
 		case *ast.GenDecl:
 			if d.Tok == token.VAR && !mentions(d, measured) {
@@ -116,7 +120,10 @@ func hideFields(f *ast.File) {
 			switch {
 			case !hidden || here:
 			case isLockExpr(field.Type, locks):
-				field.Type = &ast.StructType{Struct: field.Type.Pos(), Fields: &ast.FieldList{Opening: field.Type.Pos(), Closing: field.Type.Pos()}}
+				field.Type = &ast.StructType{
+					Struct: field.Type.Pos(),
+					Fields: &ast.FieldList{Opening: field.Type.Pos(), Closing: field.Type.Pos()},
+				}
 			default:
 				field.Type = &ast.Ident{NamePos: field.Type.Pos(), Name: "int"}
 			}

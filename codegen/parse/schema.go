@@ -57,11 +57,17 @@ type reason struct{ why, fix string }
 
 // Reasons that occur more than once.
 var (
-	reasonFunc      = reason{"functions and channels do not cross processes", "send a name that the receiver can look up"}
+	reasonFunc = reason{
+		"functions and channels do not cross processes", "send a name that the receiver can look up",
+	}
 	reasonAddress   = reason{"an address means nothing in another process", "make it a number"}
-	reasonInterface = reason{"its reader cannot know which type to create", "use a concrete type, or any for plain data"}
-	reasonKey       = reason{"such a key cannot be looked up after the map is decoded", "use strings or numbers as keys"}
-	reasonNoValue   = reason{"it is not a value type", "use another type"}
+	reasonInterface = reason{
+		"its reader cannot know which type to create", "use a concrete type, or any for plain data",
+	}
+	reasonKey = reason{
+		"such a key cannot be looked up after the map is decoded", "use strings or numbers as keys",
+	}
+	reasonNoValue = reason{"it is not a value type", "use another type"}
 )
 
 // under returns a copy of the fault with a step prepended to its path.
@@ -154,7 +160,9 @@ func (s *schemas) sendNamed(t *types.Named) *fault {
 		return nil // The type is already defined, or is being defined.
 	}
 	if len(id) > idMax {
-		return s.fault(t, reason{"its type arguments are nested too deeply", "use a type whose type arguments do not grow recursively"})
+		return s.fault(t, reason{
+			"its type arguments are nested too deeply", "use a type whose type arguments do not grow recursively",
+		})
 	}
 	d := &model.Definition{
 		Type: spelled, Doc: s.docs[t.Obj().Pos()], Local: t.Obj().Pkg() != nil && s.own(t.Obj().Pkg().Path()),
@@ -208,7 +216,8 @@ func (s *schemas) define(d *model.Definition, t *types.Named) *fault {
 		return bad
 	})
 	if bad != nil && !bad.unresolved && !bad.lacksImport {
-		// The runtime could send the fields if another package has registered a union for one of them, so it is told the form.
+		// The runtime could send the fields if another package has registered a union for one of them, so it is told
+		// the form.
 		d.Form, d.Fields, d.Underlying, d.NeedsRegistration = model.Text, nil, nil, d.Type.VisibleIn(s.pkg.Path())
 		return nil
 	}
@@ -361,7 +370,10 @@ func (s *schemas) sendFields(t types.Type, st *types.Struct) *fault {
 		return f
 	}
 	if len(names) == 0 && hidden {
-		return s.fault(t, reason{"it has only unexported fields, which would be lost", "export them, or implement encoding.TextMarshaler and TextUnmarshaler"})
+		return s.fault(t, reason{
+			"it has only unexported fields, which would be lost",
+			"export them, or implement encoding.TextMarshaler and TextUnmarshaler",
+		})
 	}
 	return nil
 }
@@ -389,7 +401,9 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 		case !f.Exported():
 			*hidden = true
 			if f.Embedded() && loses(f.Type()) {
-				return s.atField(s.fault(f.Type(), reason{"the fields behind an unexported embedded pointer would be lost", "embed it by value"}), f, step)
+				return s.atField(s.fault(f.Type(), reason{
+					"the fields behind an unexported embedded pointer would be lost", "embed it by value",
+				}), f, step)
 			}
 			// The user cannot tag a field of another module, so that gets no warning. The runtime refuses such a field
 			// if it is not zero.
@@ -397,7 +411,9 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 				s.lost(f)
 			}
 		case names[name]:
-			return s.atField(s.fault(f.Type(), reason{fmt.Sprintf("another field has the name %q too", name), fixDuplicate}), f, step)
+			return s.atField(s.fault(f.Type(), reason{
+				fmt.Sprintf("another field has the name %q too", name), fixDuplicate,
+			}), f, step)
 		default:
 			names[name] = true
 			if bad := s.send(f.Type()); bad != nil {
@@ -419,7 +435,8 @@ type ownedField struct {
 	owner types.Type
 }
 
-// runtimeNames returns the names by which a running program knows the field. A main package has the path "main" there, except in its tests.
+// runtimeNames returns the names by which a running program knows the field. A main package has the path "main" there,
+// except in its tests.
 func (f ownedField) runtimeNames() []string {
 	named, ok := types.Unalias(f.owner).(*types.Named)
 	if !ok {
@@ -482,7 +499,8 @@ func (s *schemas) fields(st *types.Struct) ([]model.Field, bool, *fault) {
 
 // flattens reports whether the fields of an embedded field count as those of the structure itself.
 func (s *schemas) flattens(f *types.Var, tag string) bool {
-	if _, ok := f.Type().Underlying().(*types.Struct); !f.Embedded() || !ok || reflect.StructTag(tag).Get("mobula") != "" {
+	if _, ok := f.Type().Underlying().(*types.Struct); !f.Embedded() || !ok ||
+		reflect.StructTag(tag).Get("mobula") != "" {
 		return false
 	}
 	form, bad := s.special(f.Type())
@@ -510,8 +528,8 @@ func loses(t types.Type) bool {
 // fieldNameMax is the longest name of a field on the wire, in bytes.
 const fieldNameMax = 4 << 10
 
-// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip it. The reason, if there is one,
-// says what is wrong with it.
+// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip
+// it. The reason, if there is one, says what is wrong with it.
 func parseTag(f *types.Var, tag string) (name string, omit bool, bad *reason) {
 	value, tagged := reflect.StructTag(tag).Lookup("mobula")
 	name, option, _ := strings.Cut(value, ",")

@@ -16,7 +16,8 @@ func (sc *fileScan) setup(m *functionMark) {
 	sc.refuse(m, directiveRemote, directiveActor, directiveMethod, directiveLocal, directiveInstantiate)
 	switch {
 	case !m.decl.Name.IsExported():
-		sc.problem(at.Slash, Unexported, fmt.Sprintf("function %s is not exported", name), "the generated option is named after it", "rename it to "+exported(name))
+		sc.problem(at.Slash, Unexported, fmt.Sprintf("function %s is not exported", name),
+			"the generated option is named after it", "rename it to "+exported(name))
 	case at.Args != "":
 		sc.problem(at.ArgsPos, BadArguments, "//mobula:setup has options", "it takes none", "remove them")
 	default:
@@ -33,9 +34,11 @@ func (d *describer) setups() (out []*model.Setup) {
 			continue
 		}
 		if !isSetup(sig) {
-			d.problem(decl.Name.Pos(), NotASetup, fmt.Sprintf("function %s does not have the signature of a set-up function", name),
+			d.problem(decl.Name.Pos(), NotASetup,
+				fmt.Sprintf("function %s does not have the signature of a set-up function", name),
 				"a worker passes it a configuration, and needs a context for its tasks and a teardown",
-				fmt.Sprintf("write func %s(ctx context.Context, config Config) (context.Context, func() error, error), with any type for Config", name))
+				fmt.Sprintf("write func %s(ctx context.Context, config Config) (context.Context, func() error, "+
+					"error), with any type for Config", name))
 			continue
 		}
 		config := vars(sig.Params())[1:]
@@ -53,6 +56,8 @@ func (d *describer) setups() (out []*model.Setup) {
 func isSetup(sig *types.Signature) bool {
 	in, out := sig.Params(), sig.Results()
 	teardown := types.NewSignatureType(nil, nil, nil, nil, types.NewTuple(types.NewParam(0, nil, "", errorType)), false)
-	return sig.TypeParams().Len() == 0 && !sig.Variadic() && in.Len() == 2 && out.Len() == 3 && isContext(in.At(0).Type()) && !isContext(in.At(1).Type()) &&
-		isContext(out.At(0).Type()) && types.Identical(out.At(1).Type(), teardown) && types.Identical(out.At(2).Type(), errorType)
+	return sig.TypeParams().Len() == 0 && !sig.Variadic() && in.Len() == 2 && out.Len() == 3 &&
+		isContext(in.At(0).Type()) && !isContext(in.At(1).Type()) &&
+		isContext(out.At(0).Type()) && types.Identical(out.At(1).Type(), teardown) &&
+		types.Identical(out.At(2).Type(), errorType)
 }

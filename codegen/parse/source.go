@@ -29,8 +29,8 @@ type source struct {
 	scope, externalScope map[string]bool
 	// builds are the build constraints of the files, by name; "" for none.
 	builds map[string]string
-	// build, internalBuild and externalBuild are the build constraints that all files of the package, of its tests and of
-	// its external tests share; "" if they do not.
+	// build, internalBuild and externalBuild are the build constraints that all files of the package, of its tests and
+	// of its external tests share; "" if they do not.
 	build, internalBuild, externalBuild string
 	// imports are the names of imports that only directives mention.
 	imports map[string]bool
@@ -48,8 +48,8 @@ func (s *source) declaresForms() bool {
 	return len(s.marks.codecs)+len(s.marks.unions) > 0
 }
 
-// parseOwn parses the packages of the main module among those listed, and finds their directives. It also parses the packages of other modules that register
-// codecs or unions.
+// parseOwn parses the packages of the main module among those listed, and finds their directives. It also parses the
+// packages of other modules that register codecs or unions.
 func (r *run) parseOwn(ctx context.Context) map[string]*source {
 	sources := map[string]*source{}
 	var mu sync.Mutex // guards sources
@@ -126,7 +126,8 @@ func (r *run) parseTests(paths []string, scope map[string]bool) []string {
 func (r *run) parseFile(path string) *ast.File {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		r.problems.add(token.Position{Filename: path}, FileFailed, "the file cannot be read", oneLine(err.Error()), "make it readable")
+		r.problems.add(token.Position{Filename: path}, FileFailed, "the file cannot be read",
+			oneLine(err.Error()), "make it readable")
 		return nil
 	}
 	if IsGenerated(filepath.Base(path)) && HasHeader(content) {
@@ -141,7 +142,8 @@ func (r *run) parseFile(path string) *ast.File {
 		// Later errors are mostly consequences of the first.
 		r.problems.add(list[0].Pos, SyntaxError, "the file cannot be parsed", list[0].Msg, "correct the syntax")
 	} else {
-		r.problems.add(token.Position{Filename: path}, SyntaxError, "the file cannot be parsed", oneLine(err.Error()), "correct the syntax")
+		r.problems.add(token.Position{Filename: path}, SyntaxError, "the file cannot be parsed", oneLine(err.Error()),
+			"correct the syntax")
 	}
 	return nil
 }

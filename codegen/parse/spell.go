@@ -8,10 +8,22 @@ import (
 
 // basicKinds are the kinds of basic types.
 var basicKinds = map[types.BasicKind]model.Kind{
-	types.Bool: model.Bool, types.Int: model.Int, types.Int8: model.Int8, types.Int16: model.Int16, types.Int32: model.Int32,
-	types.Int64: model.Int64, types.Uint: model.Uint, types.Uint8: model.Uint8, types.Uint16: model.Uint16,
-	types.Uint32: model.Uint32, types.Uint64: model.Uint64, types.Float32: model.Float32, types.Float64: model.Float64,
-	types.Complex64: model.Complex64, types.Complex128: model.Complex128, types.String: model.String,
+	types.Bool:       model.Bool,
+	types.Int:        model.Int,
+	types.Int8:       model.Int8,
+	types.Int16:      model.Int16,
+	types.Int32:      model.Int32,
+	types.Int64:      model.Int64,
+	types.Uint:       model.Uint,
+	types.Uint8:      model.Uint8,
+	types.Uint16:     model.Uint16,
+	types.Uint32:     model.Uint32,
+	types.Uint64:     model.Uint64,
+	types.Float32:    model.Float32,
+	types.Float64:    model.Float64,
+	types.Complex64:  model.Complex64,
+	types.Complex128: model.Complex128,
+	types.String:     model.String,
 }
 
 // spell describes a type as it is written, without defining the declared types in it. It returns a fault for kinds that

@@ -23,7 +23,8 @@ func (d *describer) stream(sig *types.Signature, at []token.Pos, out *model.Sign
 		}
 		if n > 1 {
 			d.problem(at[i], MisplacedStream, fmt.Sprintf("%s returns a stream as result %d of %d", what, i+1, n),
-				"a stream is read while the function runs, and other results arrive when it has returned", "make it the only result, and put the others into its values")
+				"a stream is read while the function runs, and other results arrive when it has returned",
+				"make it the only result, and put the others into its values")
 			return false
 		}
 		out.Stream, out.StreamFails = true, pathName(t) == "iter.Seq2"
@@ -34,7 +35,8 @@ func (d *describer) stream(sig *types.Signature, at []token.Pos, out *model.Sign
 // backpressure reports a problem if a function has the option backpressure but returns no stream.
 func (d *describer) backpressure(f *model.Function, decl *ast.FuncDecl) {
 	if f.Options.Backpressure != nil && !f.Signature.Stream {
-		d.problem(decl.Name.Pos(), MisplacedOption, fmt.Sprintf("%s has the option backpressure", f.Name), "it returns no stream", "return an iter.Seq, or remove the option")
+		d.problem(decl.Name.Pos(), MisplacedOption, fmt.Sprintf("%s has the option backpressure", f.Name),
+			"it returns no stream", "return an iter.Seq, or remove the option")
 	}
 }
 

@@ -27,7 +27,8 @@ const (
 
 // IsGenerated reports whether a file has the name of a generated one, of this version or an earlier one.
 func IsGenerated(name string) bool {
-	return name == StubFile || strings.HasSuffix(name, mainFile) || strings.HasSuffix(name, cgoFile) || strings.HasSuffix(name, testFile)
+	return name == StubFile || strings.HasSuffix(name, mainFile) || strings.HasSuffix(name, cgoFile) ||
+		strings.HasSuffix(name, testFile)
 }
 
 // GeneratedIn returns the file names in a directory for which IsGenerated is true.
@@ -35,15 +36,17 @@ func GeneratedIn(dir string) []string {
 	return slices.DeleteFunc(goFiles(dir), func(name string) bool { return !IsGenerated(name) })
 }
 
-// Annotated reports whether any file in a directory declares a remote function, an actor, a set-up function, a codec or a union, regardless of build
-// constraints.
+// Annotated reports whether any file in a directory declares a remote function, an actor, a set-up function, a codec or
+// a union, regardless of build constraints.
 func Annotated(dir string) bool {
 	return slices.ContainsFunc(goFiles(dir), func(name string) bool {
 		if IsGenerated(name) || strings.HasSuffix(name, "_test.go") {
 			return false
 		}
 		text, err := os.ReadFile(filepath.Join(dir, name))
-		return err == nil && slices.ContainsFunc([]string{directiveRemote, directiveActor, directiveSetup, directiveCodec, directiveUnion}, func(name string) bool {
+		return err == nil && slices.ContainsFunc([]string{
+			directiveRemote, directiveActor, directiveSetup, directiveCodec, directiveUnion,
+		}, func(name string) bool {
 			return bytes.Contains(text, []byte("\n//mobula:"+name))
 		})
 	})
@@ -115,7 +118,9 @@ func (l *listing) takeovers(s *source) []Takeover {
 	if t == nil || t.binary == nil || !l.reach(t.binary) || len(t.internal)+len(t.external) == 0 {
 		return out
 	}
-	test := Takeover{File: lastName(dir, testFile), Package: s.meta.Name + "_test", Build: allOf(s.build, s.internalBuild)}
+	test := Takeover{
+		File: lastName(dir, testFile), Package: s.meta.Name + "_test", Build: allOf(s.build, s.internalBuild),
+	}
 	if len(t.external) > 0 {
 		test.Package, test.Build, test.Scope = t.importer.Name, s.externalBuild, s.externalScope
 	}

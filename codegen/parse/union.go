@@ -71,7 +71,8 @@ func (c *catalog) addUnions(pkg *types.Package, m marks) {
 func (c *catalog) union(pkg *types.Package, dir ast.Directive) *declaration {
 	args, err := dir.ParseArgs()
 	if err != nil || len(args) < 2 {
-		c.problem(dir.Slash, BadUnion, "//mobula:union has no interface or no types", "it lists the types that an interface may hold", unionExample)
+		c.problem(dir.Slash, BadUnion, "//mobula:union has no interface or no types",
+			"it lists the types that an interface may hold", unionExample)
 		return nil
 	}
 	d := &declaration{path: pkg.Path(), at: dir.Slash, discriminator: discriminator, tagKind: model.String}
@@ -79,7 +80,10 @@ func (c *catalog) union(pkg *types.Package, dir ast.Directive) *declaration {
 		var bad *reason
 		switch v, err := types.Eval(c.fset, pkg, dir.Slash, arg.Arg); {
 		case err != nil || !v.IsType():
-			bad = &reason{"it is not a type", "write a type without spaces, and import its package in this file; if only the directive uses the import, declare an alias"}
+			bad = &reason{
+				"it is not a type", "write a type without spaces, and import its package in this file; " +
+					"if only the directive uses the import, declare an alias",
+			}
 			if te, ok := errors.AsType[types.Error](err); ok {
 				bad.why = oneLine(te.Msg)
 			}
@@ -103,7 +107,10 @@ func (d *declaration) setInterface(t types.Type) *reason {
 	case !ok || !isInterface || !it.IsMethodSet() || isGeneric(named):
 		return &reason{"it is not a declared interface with all of its type arguments", unionExample}
 	case hasFixedForm(named):
-		return &reason{"it is sent in the same way in all programs", "declare an interface of your own with a method, and list the types of that"}
+		return &reason{
+			"it is sent in the same way in all programs",
+			"declare an interface of your own with a method, and list the types of that",
+		}
 	}
 	d.typ = named
 	return nil
@@ -113,7 +120,10 @@ func (d *declaration) setInterface(t types.Type) *reason {
 func (d *declaration) addCase(t types.Type) *reason {
 	named, ok := types.Unalias(indirect(t)).(*types.Named)
 	if !ok || types.IsInterface(named) || isGeneric(named) {
-		return &reason{"it is neither a concrete declared type nor a pointer to one", "list the types that the values have, with their type arguments"}
+		return &reason{
+			"it is neither a concrete declared type nor a pointer to one",
+			"list the types that the values have, with their type arguments",
+		}
 	}
 	if !implements(t, d.typ) {
 		if implements(types.NewPointer(t), d.typ) {
@@ -124,9 +134,14 @@ func (d *declaration) addCase(t types.Type) *reason {
 	tag := tagOf(named)
 	for _, other := range d.cases {
 		if other.tag == tag && types.Identical(indirect(other.typ), named) {
-			return &reason{"the union already has that type, and a value does not say whether it was a pointer", "list it once"}
+			return &reason{
+				"the union already has that type, and a value does not say whether it was a pointer", "list it once",
+			}
 		} else if other.tag == tag {
-			return &reason{"another case has the name " + tag + " too, and the name identifies the case", "declare a struct of your own that embeds one of them, and list that"}
+			return &reason{
+				"another case has the name " + tag + " too, and the name identifies the case",
+				"declare a struct of your own that embeds one of them, and list that",
+			}
 		}
 	}
 	d.cases = append(d.cases, unionCase{tag, t})
@@ -144,21 +159,23 @@ func tagOf(t types.Type) string {
 	return strings.Join(words, "_")
 }
 
-// implements reports whether a type has the methods of an interface. If the reduction may have removed a method's signature, its name is enough. The compiler
-// checks the rest in the generated file.
+// implements reports whether a type has the methods of an interface. If the reduction may have removed a method's
+// signature, its name is enough. The compiler checks the rest in the generated file.
 func implements(t types.Type, iface *types.Named) bool {
 	it, _ := iface.Underlying().(*types.Interface)
 	for want := range it.Methods() {
 		obj, _, _ := types.LookupFieldOrMethod(t, false, want.Pkg(), want.Name())
 		fn, ok := obj.(*types.Func)
-		if !ok || fn.Signature().Params().Len()+fn.Signature().Results().Len() > 0 && !types.Identical(fn.Type(), want.Type()) {
+		if !ok || fn.Signature().Params().Len()+fn.Signature().Results().Len() > 0 &&
+			!types.Identical(fn.Type(), want.Type()) {
 			return false
 		}
 	}
 	return true
 }
 
-// stubUnion reads a statement that package gogen has written for a union of another language. It returns nil if the statement has another shape.
+// stubUnion reads a statement that package gogen has written for a union of another language. It returns nil if the
+// statement has another shape.
 func (c *catalog) stubUnion(pkg *types.Package, call *ast.CallExpr) *declaration {
 	eval := func(e ast.Expr) types.TypeAndValue {
 		v, _ := types.Eval(c.fset, pkg, call.Pos(), types.ExprString(e)) // The zero value is refused below.
@@ -178,7 +195,9 @@ func (c *catalog) stubUnion(pkg *types.Package, call *ast.CallExpr) *declaration
 		if zero, ok := pair.Value.(*ast.CompositeLit); ok && eval(zero.Type).IsType() {
 			d.cases = append(d.cases, unionCase{tag, eval(zero.Type).Type})
 		} else if v := eval(pair.Value).Value; v != nil {
-			tag, d.tagKind = v.ExactString(), map[constant.Kind]model.Kind{constant.String: model.String, constant.Int: model.Int64, constant.Bool: model.Bool}[v.Kind()]
+			tag, d.tagKind = v.ExactString(), map[constant.Kind]model.Kind{
+				constant.String: model.String, constant.Int: model.Int64, constant.Bool: model.Bool,
+			}[v.Kind()]
 			if d.tagKind == model.String {
 				tag = constant.StringVal(v)
 			}
@@ -191,11 +210,14 @@ func (c *catalog) stubUnion(pkg *types.Package, call *ast.CallExpr) *declaration
 	return d
 }
 
-// isSealed reports whether a type is an interface with an unexported method of its own package, so that this package declares all of its cases.
+// isSealed reports whether a type is an interface with an unexported method of its own package, so that this package
+// declares all of its cases.
 func isSealed(t types.Type) bool {
 	named, ok := types.Unalias(t).(*types.Named)
 	it, isInterface := t.Underlying().(*types.Interface)
-	return ok && isInterface && slices.ContainsFunc(slices.Collect(it.Methods()), func(m *types.Func) bool { return !m.Exported() && m.Pkg() == named.Obj().Pkg() })
+	return ok && isInterface && slices.ContainsFunc(slices.Collect(it.Methods()), func(m *types.Func) bool {
+		return !m.Exported() && m.Pkg() == named.Obj().Pkg()
+	})
 }
 
 // defineSealed fills the definition of a sealed interface.
@@ -204,7 +226,9 @@ func (s *schemas) defineSealed(d *model.Definition, t *types.Named) *fault {
 	hidden := func(name string) *fault {
 		why := "this package cannot name " + name
 		if pkg := t.Obj().Pkg(); s.own(pkg.Path()) {
-			return s.fault(t, reason{why, "export it, or list the types of the interface with //mobula:union in package " + pkg.Name()}).settle()
+			return s.fault(t, reason{
+				why, "export it, or list the types of the interface with //mobula:union in package " + pkg.Name(),
+			}).settle()
 		}
 		return s.interfaceFault(t, why)
 	}
@@ -230,8 +254,8 @@ func (s *schemas) defineSealed(d *model.Definition, t *types.Named) *fault {
 	return s.defineUnion(d, union)
 }
 
-// implementations returns the types of a sealed interface's package that implement it, as values or as pointers. It omits an unexported type that others
-// embed, because that type only supplies their methods.
+// implementations returns the types of a sealed interface's package that implement it, as values or as pointers. It
+// omits an unexported type that others embed, because that type only supplies their methods.
 func implementations(iface *types.Named) []*types.Named {
 	var found []*types.Named
 	embedded := map[types.Type]bool{}
@@ -250,7 +274,8 @@ func implementations(iface *types.Named) []*types.Named {
 			fn, _, _ := types.LookupFieldOrMethod(t, true, m.Pkg(), m.Name())
 			return fn == nil
 		}
-		if isGeneric(t) && slices.ContainsFunc(slices.Collect(it.Methods()), lacks) || !isGeneric(t) && !implements(types.NewPointer(t), iface) {
+		if isGeneric(t) && slices.ContainsFunc(slices.Collect(it.Methods()), lacks) ||
+			!isGeneric(t) && !implements(types.NewPointer(t), iface) {
 			continue
 		}
 		found = append(found, t)
@@ -279,7 +304,8 @@ func (s *schemas) defineUnion(d *model.Definition, union *declaration) *fault {
 	return nil
 }
 
-// unboxCases finds the cases of a union whose fields can be sent beside the tag. It needs the complete definitions of the cases, which may contain the union.
+// unboxCases finds the cases of a union whose fields can be sent beside the tag. It needs the complete definitions of
+// the cases, which may contain the union.
 func (s *schemas) unboxCases(d *model.Definition) {
 	collides := func(f model.Field) bool {
 		return strings.EqualFold(strings.Map(func(r rune) rune {
@@ -290,7 +316,8 @@ func (s *schemas) unboxCases(d *model.Definition) {
 		}, f.Name), d.Discriminator)
 	}
 	for i, c := range d.Cases {
-		if of := s.types[c.Type.Indirect().ID()]; of != nil && of.Form == model.Structure && !slices.ContainsFunc(s.types.Flat(of.Fields), collides) {
+		if of := s.types[c.Type.Indirect().ID()]; of != nil && of.Form == model.Structure &&
+			!slices.ContainsFunc(s.types.Flat(of.Fields), collides) {
 			d.Cases[i].Boxed = false
 		}
 	}

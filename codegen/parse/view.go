@@ -15,7 +15,8 @@ import (
 func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 	for _, name := range f.Options.Views {
 		refuse := func(why, fix string) {
-			d.problem(decl.Name.Pos(), BadOptionValue, fmt.Sprintf("%s cannot read %s in place", f.Name, name), why, fix)
+			d.problem(decl.Name.Pos(), BadOptionValue,
+				fmt.Sprintf("%s cannot read %s in place", f.Name, name), why, fix)
 		}
 		var all []string
 		for _, p := range f.Signature.Params {
@@ -35,7 +36,8 @@ func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 		for k := range f.Instances {
 			in := &f.Instances[k]
 			if !d.schemas.types.Viewable(in.Signature.Params[i].Type) {
-				refuse("only slices of numbers and of bytes can be read in place, and there is none in "+in.Signature.Params[i].Type.ID(), "remove it from view=")
+				refuse("only slices of numbers and of bytes can be read in place, and there is none in "+
+					in.Signature.Params[i].Type.ID(), "remove it from view=")
 				break
 			}
 			in.Signature.Params = slices.Clone(in.Signature.Params) // The slice may be shared with f.Signature.

@@ -50,8 +50,22 @@ type file struct {
 
 func newFile(s *schemav1.Schema) *file {
 	f := &file{
-		schema: s, scope: schema.Scope{Language: "Python"}, names: map[string]string{}, types: map[string]*schemav1.Definition{},
-		imports: map[string]map[string]bool{}, checked: map[string]map[string]bool{}, numbers: map[string]string{}, expanding: map[string]bool{}, source: "_source",
+		schema: s,
+
+		scope: schema.Scope{Language: "Python"},
+
+		names: map[string]string{},
+
+		types:   map[string]*schemav1.Definition{},
+		imports: map[string]map[string]bool{},
+
+		checked: map[string]map[string]bool{},
+
+		numbers: map[string]string{},
+
+		expanding: map[string]bool{},
+
+		source: "_source",
 	}
 	for _, name := range reserved {
 		_ = f.scope.Take(name, name, "")
@@ -61,8 +75,9 @@ func newFile(s *schemav1.Schema) *file {
 
 // reserved are the names that the module itself needs.
 var reserved = []string{
-	"ActorHandle", "Any", "Arg", "Iterator", "Mapping", "Message", "NDArray", "ObjectRef", "Self", "Sequence", "TYPE_CHECKING", "TypeAlias", "_source", "annotations",
-	"dataclass", "datetime", "field", "np", "stubs", "timedelta", "mobula", "NotImplementedError", "Exception",
+	"ActorHandle", "Any", "Arg", "Iterator", "Mapping", "Message", "NDArray", "ObjectRef", "Self", "Sequence",
+	"TYPE_CHECKING", "TypeAlias", "_source", "annotations", "dataclass", "datetime", "field", "np", "stubs",
+	"timedelta", "mobula", "NotImplementedError", "Exception",
 }
 
 // use imports a name from a module.
@@ -213,7 +228,8 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 	return out, nil
 }
 
-// arg returns the generic type of a parameter. If the parameter may be a pointer, it also takes the ref of an optional value.
+// arg returns the generic type of a parameter. If the parameter may be a pointer, it also takes the ref of an optional
+// value.
 func (f *file) arg(t *schemav1.Type) string {
 	if schema.MayBePointer(f.schema, f.types[t.GetId()]) {
 		return f.use("mobula", "stubs") + ".PointerArg"
@@ -223,9 +239,14 @@ func (f *file) arg(t *schemav1.Type) string {
 
 // actors writes the classes of actors.
 func (f *file) actors() error {
-	for _, a := range slices.SortedFunc(slices.Values(f.schema.GetActors()), func(a, b *schemav1.Actor) int { return strings.Compare(f.names[a.GetId()], f.names[b.GetId()]) }) {
+	for _, a := range slices.SortedFunc(slices.Values(f.schema.GetActors()), func(a, b *schemav1.Actor) int {
+		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
+	}) {
 		f.p("\n")
-		args := []string{f.use("mobula", "stubs") + ".Actor", "source=" + f.source, "of=" + quote(contract.Local(f.schema, a.GetId()))}
+		args := []string{
+			f.use("mobula", "stubs") + ".Actor", "source=" + f.source,
+			"of=" + quote(contract.Local(f.schema, a.GetId())),
+		}
 		f.call("", "class "+f.names[a.GetId()], append(args, f.options(a.GetOptions(), actorOptions)...), ":")
 		f.doc("    ", or(a.GetDoc(), a.GetName()+" is an actor."))
 		scope := schema.Scope{Language: "Python"}
@@ -346,7 +367,8 @@ func (f *file) whole(header string) []byte {
 		b.WriteString("\n")
 	}
 	for _, element := range slices.Sorted(maps.Keys(f.numbers)) {
-		fmt.Fprintf(&b, "%s: TypeAlias = \"Sequence[%s] | NDArray[%s]\"\n", f.numbers[element], pythonNumber(element), element)
+		fmt.Fprintf(&b, "%s: TypeAlias = \"Sequence[%s] | NDArray[%s]\"\n", f.numbers[element],
+			pythonNumber(element), element)
 	}
 	b.WriteString(f.body.String())
 	return []byte(b.String())
@@ -365,14 +387,17 @@ func (f *file) sourceLine(language string) string {
 	if strings.Contains(text, `\`) {
 		prefix = "r"
 	}
-	return fmt.Sprintf("%s = stubs.Source(\n    %s,\n    %s,\n    %s\"\"\"\n    %s\n    \"\"\",\n)\n", f.source, args[0], args[1], prefix, strings.ReplaceAll(text, "\n", "\n    "))
+	return fmt.Sprintf("%s = stubs.Source(\n    %s,\n    %s,\n    %s\"\"\"\n    %s\n    \"\"\",\n)\n", f.source,
+		args[0], args[1], prefix, strings.ReplaceAll(text, "\n", "\n    "))
 }
 
 // imports writes one section of imports in isort's order. The section has third-party modules if others is true, and
 // standard modules otherwise.
 func imports(b *strings.Builder, indent string, from map[string]map[string]bool, others bool) {
 	first := true
-	for _, module := range slices.SortedFunc(maps.Keys(from), func(a, b string) int { return strings.Compare(strings.ToLower(a), strings.ToLower(b)) }) {
+	for _, module := range slices.SortedFunc(maps.Keys(from), func(a, b string) int {
+		return strings.Compare(strings.ToLower(a), strings.ToLower(b))
+	}) {
 		top, _, _ := strings.Cut(module, ".")
 		if others != slices.Contains([]string{"mobula", "numpy", "google"}, top) {
 			continue

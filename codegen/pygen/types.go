@@ -55,7 +55,8 @@ func (f *file) typ(t *schemav1.Type, at position) string {
 		return "tuple[" + f.join(t.GetElements(), ", ", at) + "]"
 	case schemav1.Type_KIND_MAP:
 		if at == taken {
-			return f.use("collections.abc", "Mapping") + "[" + f.typ(t.GetKey(), held) + ", " + inside(t.GetElement()) + "]"
+			return f.use("collections.abc", "Mapping") + "[" + f.typ(t.GetKey(), held) + ", " +
+				inside(t.GetElement()) + "]"
 		}
 		return "dict[" + inside(t.GetKey()) + ", " + inside(t.GetElement()) + "]"
 	case schemav1.Type_KIND_OPTIONAL:
@@ -88,7 +89,8 @@ func (f *file) typ(t *schemav1.Type, at position) string {
 	}
 }
 
-// operand returns a type as an operand of "|". A quoted alias is a string at run time, which is no valid operand, so the alias is expanded.
+// operand returns a type as an operand of "|". A quoted alias is a string at run time, which is no valid operand, so
+// the alias is expanded.
 func (f *file) operand(t *schemav1.Type, at position) string {
 	d := f.types[t.GetId()]
 	if t.GetKind() != schemav1.Type_KIND_DECLARED || d.GetForm() != schemav1.Definition_FORM_PLAIN {
@@ -105,8 +107,8 @@ func (f *file) operand(t *schemav1.Type, at position) string {
 	return f.typ(t, at)
 }
 
-// isQuoted reports whether the alias of a plain type is quoted, given the text of that type. It is if the text may use names that are declared later or
-// imported only for type checkers.
+// isQuoted reports whether the alias of a plain type is quoted, given the text of that type. It is if the text may use
+// names that are declared later or imported only for type checkers.
 func (f *file) isQuoted(d *schemav1.Definition, text string) bool {
 	return strings.ContainsAny(text, "[| ") || f.mentions(d.GetType())
 }
@@ -131,7 +133,8 @@ func (f *file) tensor(t *schemav1.Type, at position) string {
 		return "NDArray[" + element + "]"
 	}
 	if f.numbers[element] == "" {
-		f.numbers[element] = f.scope.Fresh(schema.Pascal(strings.TrimSuffix(strings.TrimPrefix(element, "np."), "_")) + "s")
+		f.numbers[element] = f.scope.Fresh(schema.Pascal(strings.TrimSuffix(strings.TrimPrefix(element, "np."), "_")) +
+			"s")
 		f.use("collections.abc", "Sequence")
 	}
 	return f.numbers[element]
@@ -170,7 +173,8 @@ func (f *file) definitions() error {
 		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
 	})
 	for _, d := range all {
-		if d.GetForm() == schemav1.Definition_FORM_PLAIN || d.GetForm() == schemav1.Definition_FORM_TEXT || d.GetForm() == schemav1.Definition_FORM_BINARY {
+		if d.GetForm() == schemav1.Definition_FORM_PLAIN || d.GetForm() == schemav1.Definition_FORM_TEXT ||
+			d.GetForm() == schemav1.Definition_FORM_BINARY {
 			f.alias(d)
 		}
 	}
@@ -294,8 +298,8 @@ func (f *file) wireNames(d *schemav1.Definition, decorator string, args []string
 	return nil
 }
 
-// omitsNone reports whether None stands for a field that is not sent. In Go a missing field is its zero value. In other languages it has a default that
-// only the source knows.
+// omitsNone reports whether None stands for a field that is not sent. In Go a missing field is its zero value. In other
+// languages it has a default that only the source knows.
 func (f *file) omitsNone(field *schemav1.Field) bool {
 	kind := field.GetType().GetKind()
 	return field.GetOptional() && f.schema.GetLanguage() != schemav1.Language_LANGUAGE_GO &&
@@ -303,7 +307,9 @@ func (f *file) omitsNone(field *schemav1.Field) bool {
 }
 
 // errorAttributes are the attributes that every error has.
-var errorAttributes = []string{"add_note", "args", "call_site", "cause", "error", "execution", "hint", "type_name", "with_traceback"}
+var errorAttributes = []string{
+	"add_note", "args", "call_site", "cause", "error", "execution", "hint", "type_name", "with_traceback",
+}
 
 // fieldName returns the name of a field.
 func fieldName(d *schemav1.Definition, field *schemav1.Field) string {
@@ -423,11 +429,18 @@ var (
 	retryDelay    = option{"retry_delay", "retry_delay", seconds}
 	retryDelayMax = option{"retry_delay_max", "retry_delay_max", seconds}
 	backpressure  = option{"backpressure", "_generator_backpressure_num_objects", plain}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, retryDelay, retryDelayMax, {"time_limit", "time_limit", seconds}, backpressure})
-	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, retryDelay, retryDelayMax, backpressure}
-	actorOptions  = slices.Concat(common, []option{
-		{"lifetime", "lifetime", func(_ *file, v string) string { return quote(v) }}, {"max_concurrency", "max_concurrency", plain},
-		{"max_pending_calls", "max_pending_calls", plain}, {"max_restarts", "max_restarts", plain}, {"max_task_retries", "max_task_retries", plain},
+	taskOptions   = slices.Concat(common, []option{
+		{"max_retries", "max_retries", plain}, retries, retryDelay, retryDelayMax,
+		{"time_limit", "time_limit", seconds}, backpressure,
+	})
+	methodOptions = []option{
+		{"max_task_retries", "max_task_retries", plain}, retries, retryDelay, retryDelayMax, backpressure,
+	}
+	actorOptions = slices.Concat(common, []option{
+		{"lifetime", "lifetime", func(_ *file, v string) string { return quote(v) }},
+		{"max_concurrency", "max_concurrency", plain},
+		{"max_pending_calls", "max_pending_calls", plain}, {"max_restarts", "max_restarts", plain},
+		{"max_task_retries", "max_task_retries", plain},
 	})
 )
 

@@ -24,7 +24,8 @@ func (f *file) tagsOf(d *schemav1.Definition) ([]tag, error) {
 			if union.GetForm() != schemav1.Definition_FORM_UNION || c.GetType().GetId() != d.GetId() {
 				continue
 			}
-			t := tag{&schemav1.Field{Name: union.GetDiscriminator()}, schema.Pascal(c.GetName())} // True, False or a number
+			// True, False or a number.
+			t := tag{&schemav1.Field{Name: union.GetDiscriminator()}, schema.Pascal(c.GetName())}
 			switch union.GetType().GetKind() {
 			case schemav1.Type_KIND_STRING:
 				t.literal = quote(c.GetName())
@@ -32,12 +33,17 @@ func (f *file) tagsOf(d *schemav1.Definition) ([]tag, error) {
 				t.literal = c.GetName()
 			default:
 			}
-			if i := slices.IndexFunc(tags, func(had tag) bool { return had.field.GetName() == t.field.GetName() }); i < 0 {
+			if i := slices.IndexFunc(tags, func(had tag) bool {
+				return had.field.GetName() == t.field.GetName()
+			}); i < 0 {
 				tags = append(tags, t)
 			} else if tags[i].literal != t.literal {
 				return nil, &schema.NameError{
-					ID: d.GetId(), What: fmt.Sprintf("%s has the tags %s and %s", d.GetName(), tags[i].literal, t.literal),
-					Why: "a class of Python has one tag in all unions", Fix: "declare another type for one of the cases",
+					ID: d.GetId(),
+					What: fmt.Sprintf("%s has the tags %s and %s", d.GetName(),
+						tags[i].literal, t.literal),
+					Why: "a class of Python has one tag in all unions",
+					Fix: "declare another type for one of the cases",
 				}
 			}
 		}

@@ -32,7 +32,9 @@ func Compare(old, now []*schemav1.Schema) ([]Change, error) {
 		to := modules[s.GetModule()]
 		delete(modules, s.GetModule())
 		if to == nil {
-			out = append(out, Change{s.GetModule(), true, "the module is gone, or nothing in it can be called any more"})
+			out = append(out, Change{
+				s.GetModule(), true, "the module is gone, or nothing in it can be called any more",
+			})
 			continue
 		}
 		changes, err := compare(s, to)
@@ -100,11 +102,14 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 	for _, d := range old.GetDefinitions() {
 		to := definitions[d.GetId()]
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && to.GetError() != d.GetError() {
-			add(contract.Local(old, d.GetId()), true, "the error is no longer registered as %s: callers can no longer catch it", d.GetError())
+			add(contract.Local(old, d.GetId()), true,
+				"the error is no longer registered as %s: callers can no longer catch it", d.GetError())
 		}
 		if d.GetForm() == schemav1.Definition_FORM_UNION && to.GetForm() == schemav1.Definition_FORM_UNION {
 			for _, f := range to.GetFields() { // The contracts tell which functions this breaks.
-				if !slices.ContainsFunc(d.GetFields(), func(was *schemav1.Field) bool { return was.GetName() == f.GetName() }) {
+				if !slices.ContainsFunc(d.GetFields(), func(was *schemav1.Field) bool {
+					return was.GetName() == f.GetName()
+				}) {
 					add(contract.Local(old, d.GetId()), false, "the case %s is new", f.GetName())
 				}
 			}

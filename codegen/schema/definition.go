@@ -84,8 +84,8 @@ func values(d *model.Definition) []*schemav1.EnumValue {
 	return out
 }
 
-// nameOf returns the name of a type in generated code: its source name, followed by the names of its type arguments. If prefix is not nil, it gives the text
-// before each declared name.
+// nameOf returns the name of a type in generated code: its source name, followed by the names of its type arguments. If
+// prefix is not nil, it gives the text before each declared name.
 func nameOf(t *model.Type, prefix func(model.Name) string) string {
 	t = t.Target()
 	var b strings.Builder

@@ -13,10 +13,17 @@ import (
 // runtimePath is the import path of Mobula's API for Go.
 const runtimePath = "github.com/mobula-dev/mobula/clients/go/mobula"
 
-// Model returns the model of a Go package that calls the module that a schema describes, with Go names. The package declares the schema's types itself.
+// Model returns the model of a Go package that calls the module that a schema describes, with Go names. The package
+// declares the schema's types itself.
 func Model(s *schemav1.Schema) (*model.Package, error) {
 	s = Lift(s)
-	g := &goModel{schema: s, definitions: map[string]*schemav1.Definition{}, actors: map[string]string{}, unions: map[string]bool{}, scope: Scope{Language: "Go"}}
+	g := &goModel{
+		schema:      s,
+		definitions: map[string]*schemav1.Definition{},
+		actors:      map[string]string{},
+		unions:      map[string]bool{},
+		scope:       Scope{Language: "Go"},
+	}
 	out := &model.Package{Name: packageName(s.GetName()), Doc: s.GetDoc(), Types: model.Types{}}
 	g.scope.Fresh("mobulaFuncs")
 	for _, a := range s.GetActors() {
@@ -125,8 +132,11 @@ func options(texts map[string]string, on model.Target, id string) (model.Options
 	return out, nil
 }
 
-// function describes a function under a name, and reserves the names of its stubs in scope. outer is the actor of a method.
-func (g *goModel) function(scope *Scope, f *schemav1.Function, name, outer string, on model.Target) (*model.Function, error) {
+// function describes a function under a name, and reserves the names of its stubs in scope. outer is the actor of a
+// method.
+func (g *goModel) function(
+	scope *Scope, f *schemav1.Function, name, outer string, on model.Target,
+) (*model.Function, error) {
 	out := &model.Function{Name: GoName(name), Doc: f.GetDoc()}
 	for _, suffix := range []string{"Remote", "Refs"} {
 		stub := out.Name
@@ -206,7 +216,9 @@ var words = map[schemav1.Type_Kind]map[uint32]model.Kind{
 
 // importedType returns a type that another package declares.
 func importedType(path, name string) *model.Type {
-	return &model.Type{Kind: model.Named, Name: model.Name{Path: path, Package: path[strings.LastIndexByte(path, '/')+1:], Name: name}}
+	return &model.Type{
+		Kind: model.Named, Name: model.Name{Path: path, Package: path[strings.LastIndexByte(path, '/')+1:], Name: name},
+	}
 }
 
 // typ returns the Go type of values of a type.
@@ -241,7 +253,9 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 		}
 		return importedType(runtimePath, "Tensor")
 	case schemav1.Type_KIND_REF:
-		return &model.Type{Kind: model.Ref, Name: model.Name{Path: runtimePath, Package: "mobula", Name: "Ref"}, Elem: element()}
+		return &model.Type{
+			Kind: model.Ref, Name: model.Name{Path: runtimePath, Package: "mobula", Name: "Ref"}, Elem: element(),
+		}
 	case schemav1.Type_KIND_HANDLE:
 		if name := g.actors[t.GetId()]; name != "" {
 			return &model.Type{Kind: model.Handle, Name: model.Name{Name: name + "Handle"}}
@@ -273,30 +287,39 @@ func (g *goModel) tuple(t *schemav1.Type) *model.Type {
 // definition describes a type that the schema declares.
 func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) {
 	name := GoName(d.GetName())
-	out := &model.Definition{Type: &model.Type{Kind: model.Named, Name: model.Name{Name: name}}, Doc: d.GetDoc(), Local: true, Whole: true}
+	out := &model.Definition{
+		Type: &model.Type{Kind: model.Named, Name: model.Name{Name: name}}, Doc: d.GetDoc(), Local: true, Whole: true,
+	}
 	switch d.GetForm() {
 	case schemav1.Definition_FORM_STRUCTURE, schemav1.Definition_FORM_ERROR:
 		out.Form = model.Structure
 		fields := Scope{Language: "Go"}
 		for _, f := range d.GetFields() {
 			source := GoName(f.GetName())
-			if err := fields.Take(source, fmt.Sprintf("field %s of %s", f.GetName(), d.GetName()), d.GetId()); err != nil {
+			if err := fields.Take(source, fmt.Sprintf("field %s of %s", f.GetName(), d.GetName()),
+				d.GetId()); err != nil {
 				return nil, err
 			}
 			t := g.typ(f.GetType())
-			if f.GetOptional() && g.cannotBeNil(t) { // nil means that the field is not given, because the zero value is a valid value
+			// nil means that the field is not given, because the zero value is a valid value
+			if f.GetOptional() && g.cannotBeNil(t) {
 				t = &model.Type{Kind: model.Pointer, Elem: t}
 			}
 			tag := fmt.Sprintf("mobula:%q", f.GetName())
 			if f.GetOptional() {
-				tag = fmt.Sprintf("mobula:%q", f.GetName()+",omitzero") // an empty list is a value, and must not become the default
+				// An empty list is a value, and must not become the default.
+				tag = fmt.Sprintf("mobula:%q", f.GetName()+",omitzero")
 			}
-			out.Fields = append(out.Fields, model.Field{Name: f.GetName(), Source: source, Type: t, Tag: tag, Doc: f.GetDoc(), OmitEmpty: f.GetOptional()})
+			out.Fields = append(out.Fields, model.Field{
+				Name: f.GetName(), Source: source, Type: t, Tag: tag, Doc: f.GetDoc(), OmitEmpty: f.GetOptional(),
+			})
 		}
 	case schemav1.Definition_FORM_ENUM:
 		out.Underlying = g.typ(d.GetType())
 		for _, v := range d.GetValues() {
-			k := model.Constant{Name: name + GoName(Member(d, v.GetName())), Doc: v.GetDoc(), Number: v.GetNumber(), Text: v.GetText()}
+			k := model.Constant{
+				Name: name + GoName(Member(d, v.GetName())), Doc: v.GetDoc(), Number: v.GetNumber(), Text: v.GetText(),
+			}
 			if err := g.scope.Take(k.Name, fmt.Sprintf("%s of %s", v.GetName(), d.GetName()), d.GetId()); err != nil {
 				return nil, err
 			}
@@ -316,5 +339,6 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 
 // cannotBeNil reports whether a type has no nil value.
 func (g *goModel) cannotBeNil(t *model.Type) bool {
-	return !g.unions[t.ID()] && !slices.Contains([]model.Kind{model.Slice, model.Map, model.Any, model.Pointer, model.Error}, t.Kind)
+	return !g.unions[t.ID()] &&
+		!slices.Contains([]model.Kind{model.Slice, model.Map, model.Any, model.Pointer, model.Error}, t.Kind)
 }

@@ -51,8 +51,8 @@ func Write(schemas ...*schemav1.Schema) ([]byte, error) {
 // where quotes are escaped.
 var entry = regexp.MustCompile(`\{("name":"[^"]*",)?"id":`)
 
-// Compact returns a schema as JSON for a literal in generated code: without backquotes, and with a line for each function, actor and definition, so that
-// changes to different ones can be merged.
+// Compact returns a schema as JSON for a literal in generated code: without backquotes, and with a line for each
+// function, actor and definition, so that changes to different ones can be merged.
 func Compact(s *schemav1.Schema) (string, error) {
 	text, err := Write(s)
 	if err != nil {
@@ -89,8 +89,10 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 	out := make([]*schemav1.Schema, 0, len(parts))
 	for _, part := range parts {
 		s := new(schemav1.Schema)
-		if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 3 * depthMax}).Unmarshal(part, s); err != nil {
-			return nil, fmt.Errorf("it is not a schema: %s", strings.ReplaceAll(strings.TrimPrefix(err.Error(), "proto:"), "\u00a0", " "))
+		if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 3 * depthMax}).Unmarshal(part,
+			s); err != nil {
+			return nil, fmt.Errorf("it is not a schema: %s",
+				strings.ReplaceAll(strings.TrimPrefix(err.Error(), "proto:"), "\u00a0", " "))
 		}
 		if err := Check(s); err != nil {
 			return nil, err
@@ -104,7 +106,8 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 func Check(s *schemav1.Schema) error {
 	c := &check{ids: map[string]bool{}, structures: map[string]bool{}}
 	switch {
-	case s.GetLanguage() == schemav1.Language_LANGUAGE_UNSPECIFIED || schemav1.Language_name[int32(s.GetLanguage())] == "":
+	case s.GetLanguage() == schemav1.Language_LANGUAGE_UNSPECIFIED ||
+		schemav1.Language_name[int32(s.GetLanguage())] == "":
 		return fmt.Errorf("language: it is not one of LANGUAGE_GO, LANGUAGE_PYTHON and LANGUAGE_TYPESCRIPT")
 	case s.GetModule() == "":
 		return fmt.Errorf("module: it is missing; it must say where workers find the functions")

@@ -33,10 +33,16 @@ type Scope struct {
 // *NameError with the given id, which locates the declaration.
 func (s *Scope) Take(name, source, id string) error {
 	if !IsIdentifier(name) {
-		return &NameError{id, fmt.Sprintf("%s has no name in %s", source, s.Language), "it is not an identifier in that language", "give it a name that consists of letters, digits and underscores"}
+		return &NameError{
+			id, fmt.Sprintf("%s has no name in %s", source, s.Language), "it is not an identifier in that language",
+			"give it a name that consists of letters, digits and underscores",
+		}
 	}
 	if had, taken := s.names[name]; taken {
-		return &NameError{id, fmt.Sprintf("%s and %s would both be %s in %s", had, source, name, s.Language), "one module cannot have both", "rename one of them"}
+		return &NameError{
+			id, fmt.Sprintf("%s and %s would both be %s in %s", had, source, name, s.Language),
+			"one module cannot have both", "rename one of them",
+		}
 	}
 	if s.names == nil {
 		s.names = map[string]string{}
@@ -57,7 +63,8 @@ func (s *Scope) Fresh(name string) string {
 }
 
 // Lift returns a copy of a schema in which each anonymous structure is a definition, named after the place where it is
-// used. Generators then need no support for anonymous structures. A structure that is only a case of a union loses its discriminator.
+// used. Generators then need no support for anonymous structures. A structure that is only a case of a union loses its
+// discriminator.
 func Lift(s *schemav1.Schema) *schemav1.Schema {
 	s = proto.CloneOf(s)
 	taken := map[string]bool{}
@@ -89,7 +96,9 @@ func Lift(s *schemav1.Schema) *schemav1.Schema {
 		}
 		taken[name] = true
 		id := "structure " + name
-		lifted[id] = &schemav1.Definition{Id: id, Name: name, Form: schemav1.Definition_FORM_STRUCTURE, Fields: t.GetFields()}
+		lifted[id] = &schemav1.Definition{
+			Id: id, Name: name, Form: schemav1.Definition_FORM_STRUCTURE, Fields: t.GetFields(),
+		}
 		t.Kind, t.Id, t.Fields = schemav1.Type_KIND_DECLARED, id, nil
 	}
 	each := func(f *schemav1.Function, outer string) {

@@ -23,7 +23,12 @@ func Of(m *model.Package) *schemav1.Schema {
 	for _, e := range m.Errors {
 		id := m.Path + "." + e.Name
 		out.Definitions = append(out.Definitions, &schemav1.Definition{
-			Id: id, Name: e.Name, Doc: clean(e.Doc), Form: schemav1.Definition_FORM_ERROR, Fields: c.fields(e.Fields), Error: e.Registered,
+			Id:     id,
+			Name:   e.Name,
+			Doc:    clean(e.Doc),
+			Form:   schemav1.Definition_FORM_ERROR,
+			Fields: c.fields(e.Fields),
+			Error:  e.Registered,
 		})
 		c.errors = append(c.errors, id)
 	}
@@ -41,7 +46,9 @@ func Of(m *model.Package) *schemav1.Schema {
 		out.Actors = append(out.Actors, actor)
 	}
 	out.Definitions = append(out.Definitions, c.definitions()...)
-	slices.SortFunc(out.Definitions, func(a, b *schemav1.Definition) int { return strings.Compare(a.GetId(), b.GetId()) })
+	slices.SortFunc(out.Definitions, func(a, b *schemav1.Definition) int {
+		return strings.Compare(a.GetId(), b.GetId())
+	})
 	distinguish(out, m)
 	return out
 }
@@ -61,7 +68,9 @@ type converter struct {
 func (c *converter) functions(f *model.Function) []*schemav1.Function {
 	var out []*schemav1.Function
 	for _, in := range f.Instances {
-		one := &schemav1.Function{Name: f.Name, Id: in.ID, Doc: clean(f.Doc), Options: f.Options.Texts(), Stream: in.Signature.Stream}
+		one := &schemav1.Function{
+			Name: f.Name, Id: in.ID, Doc: clean(f.Doc), Options: f.Options.Texts(), Stream: in.Signature.Stream,
+		}
 		fails := in.Signature.Fails || in.Signature.StreamFails
 		for i, p := range in.Signature.Params {
 			param := &schemav1.Parameter{Name: named(p.Name)}
@@ -79,7 +88,8 @@ func (c *converter) functions(f *model.Function) []*schemav1.Function {
 				pointer := result.GetType().GetKind() == schemav1.Type_KIND_OPTIONAL || c.isInterface(p.Type)
 				result.Type = c.held(p.Type)
 				// The type stays as it is, because an optional type would break the contracts of existing stubs.
-				result.Optional = pointer && result.GetType().GetKind() != schemav1.Type_KIND_OPTIONAL && slices.Contains(in.Signature.NilResults, i)
+				result.Optional = pointer && result.GetType().GetKind() != schemav1.Type_KIND_OPTIONAL &&
+					slices.Contains(in.Signature.NilResults, i)
 			}
 			one.Results = append(one.Results, result)
 		}
@@ -108,7 +118,8 @@ func named(name string) string {
 func (c *converter) held(t *model.Type) *schemav1.Type {
 	if t.Target().Kind == model.Pointer {
 		elem := t.Target().Elem.Target()
-		if d := c.types[elem.ID()]; elem.Kind == model.Struct || elem.Kind == model.Named && d != nil && d.Form != model.Plain {
+		if d := c.types[elem.ID()]; elem.Kind == model.Struct ||
+			elem.Kind == model.Named && d != nil && d.Form != model.Plain {
 			return c.typ(elem)
 		}
 	}
@@ -117,13 +128,29 @@ func (c *converter) held(t *model.Type) *schemav1.Type {
 
 // numbers are the numeric kinds.
 var numbers = map[model.Kind]*schemav1.Type{
-	model.Int: number(schemav1.Type_KIND_INT, 64), model.Int8: number(schemav1.Type_KIND_INT, 8), model.Int16: number(schemav1.Type_KIND_INT, 16),
-	model.Int32: number(schemav1.Type_KIND_INT, 32), model.Int64: number(schemav1.Type_KIND_INT, 64),
-	model.Uint: number(schemav1.Type_KIND_UINT, 64), model.Uint8: number(schemav1.Type_KIND_UINT, 8), model.Uint16: number(schemav1.Type_KIND_UINT, 16),
-	model.Uint32: number(schemav1.Type_KIND_UINT, 32), model.Uint64: number(schemav1.Type_KIND_UINT, 64),
-	model.Float32: number(schemav1.Type_KIND_FLOAT, 32), model.Float64: number(schemav1.Type_KIND_FLOAT, 64),
-	model.Complex64: number(schemav1.Type_KIND_COMPLEX, 64), model.Complex128: number(schemav1.Type_KIND_COMPLEX, 128),
-	model.Bool: number(schemav1.Type_KIND_BOOL, 0),
+	model.Int: number(schemav1.Type_KIND_INT, 64),
+
+	model.Int8: number(schemav1.Type_KIND_INT, 8),
+
+	model.Int16: number(schemav1.Type_KIND_INT, 16),
+	model.Int32: number(schemav1.Type_KIND_INT, 32),
+
+	model.Int64: number(schemav1.Type_KIND_INT, 64),
+	model.Uint:  number(schemav1.Type_KIND_UINT, 64),
+
+	model.Uint8: number(schemav1.Type_KIND_UINT, 8),
+
+	model.Uint16: number(schemav1.Type_KIND_UINT, 16),
+	model.Uint32: number(schemav1.Type_KIND_UINT, 32),
+
+	model.Uint64:  number(schemav1.Type_KIND_UINT, 64),
+	model.Float32: number(schemav1.Type_KIND_FLOAT, 32),
+
+	model.Float64:   number(schemav1.Type_KIND_FLOAT, 64),
+	model.Complex64: number(schemav1.Type_KIND_COMPLEX, 64),
+
+	model.Complex128: number(schemav1.Type_KIND_COMPLEX, 128),
+	model.Bool:       number(schemav1.Type_KIND_BOOL, 0),
 }
 
 func number(kind schemav1.Type_Kind, bits uint32) *schemav1.Type {
@@ -233,11 +260,12 @@ func (c *converter) fields(fields []model.Field) []*schemav1.Field {
 	return out
 }
 
-// fieldType describes the type of a field. The JSON option string marks a 64-bit integer that is too large for a JavaScript number, so such a field is an
-// integer of any size.
+// fieldType describes the type of a field. The JSON option string marks a 64-bit integer that is too large for a
+// JavaScript number, so such a field is an integer of any size.
 func (c *converter) fieldType(f model.Field) *schemav1.Type {
 	options := strings.Split(reflect.StructTag(f.Tag).Get("json"), ",")[1:]
-	if kind := f.Type.Target().Kind; (kind == model.Int64 || kind == model.Uint64) && slices.Contains(options, "string") {
+	if kind := f.Type.Target().Kind; (kind == model.Int64 || kind == model.Uint64) &&
+		slices.Contains(options, "string") {
 		return number(schemav1.Type_KIND_INT, 0)
 	}
 	if c.isInterface(f.Type) {
@@ -260,10 +288,14 @@ func ResultType(r *schemav1.Parameter) *schemav1.Type {
 	return r.GetType()
 }
 
-// MayBePointer reports whether a parameter of a declared type may be a pointer in the source. A schema does not say so, because it describes a Go
-// pointer to a structure as the structure itself, and a structure with a codec as its encoded type. d may be nil.
+// MayBePointer reports whether a parameter of a declared type may be a pointer in the source. A schema does not say so,
+// because it describes a Go pointer to a structure as the structure itself, and a structure with a codec as its encoded
+// type. d may be nil.
 func MayBePointer(s *schemav1.Schema, d *schemav1.Definition) bool {
-	scalars := []schemav1.Type_Kind{schemav1.Type_KIND_BOOL, schemav1.Type_KIND_INT, schemav1.Type_KIND_UINT, schemav1.Type_KIND_FLOAT}
-	return s.GetLanguage() == schemav1.Language_LANGUAGE_GO && d != nil && d.GetForm() != schemav1.Definition_FORM_ENUM &&
+	scalars := []schemav1.Type_Kind{
+		schemav1.Type_KIND_BOOL, schemav1.Type_KIND_INT, schemav1.Type_KIND_UINT, schemav1.Type_KIND_FLOAT,
+	}
+	return s.GetLanguage() == schemav1.Language_LANGUAGE_GO && d != nil &&
+		d.GetForm() != schemav1.Definition_FORM_ENUM &&
 		!slices.Contains(scalars, d.GetType().GetKind())
 }

@@ -59,19 +59,35 @@ func TestInvalidSchemasAreRefusedWithTheLocation(t *testing.T) {
 		{`"LANGUAGE_PYTHON"`, `"LANGUAGE_UNSPECIFIED"`, "language: it is not one of"},
 		{`"shop.prices"`, `""`, "module: it is missing"},
 		{`"name": "prices"`, `"name": ""`, "name: it is missing"},
-		{`"id": "Order"}}`, `"id": "Ordre"}}`, `functions[0] total, parameter 1 order: its type "Ordre" is not defined`},
+		{
+			`"id": "Order"}}`, `"id": "Ordre"}}`,
+			`functions[0] total, parameter 1 order: its type "Ordre" is not defined`,
+		},
 		{`"kind": "KIND_FLOAT", `, "", "functions[0] total, result 1: the kind of its type is missing"},
 		{`["Sold"]`, `["Gone"]`, "functions[0] total: its error Gone is not defined"},
 		{`, "id": "total"`, "", "functions[0] total: its name or its id is missing"},
 		{`"constructors"`, `"methods"`, "actors[0] Till: its name, its id or its constructors are missing"},
-		{`"id": "Sold", "name"`, `"id": "Order", "name"`, "definitions[1] Order: its id is missing, or another definition has the same id"},
+		{
+			`"id": "Sold", "name"`, `"id": "Order", "name"`,
+			"definitions[1] Order: its id is missing, or another definition has the same id",
+		},
 		{`"FORM_STRUCTURE"`, `"FORM_ENUM"`, "definitions[0] Order: an enum needs values"},
 		{`, "error": "shop.Sold"`, "", "definitions[1] Sold: an error needs the name"},
-		{`{"kind": "KIND_INT"}`, strings.Repeat(`{"kind": "KIND_LIST", "element": `, 150) + `{"kind": "KIND_INT"}` + strings.Repeat("}", 150), "nests more than 100 levels deep"},
-		{`{"kind": "KIND_INT"}`, `{"kind": "KIND_TENSOR", "element": {"kind": "KIND_STRING"}}`, "field cents: a tensor's elements must be numbers"},
-		{`{"kind": "KIND_INT"}`, `{"kind": "KIND_MAP", "key": {"kind": "KIND_INT"}}`, "field cents: its type is missing"},
+		{
+			`{"kind": "KIND_INT"}`, strings.Repeat(`{"kind": "KIND_LIST", "element": `, 150) + `{"kind": "KIND_INT"}` +
+				strings.Repeat("}", 150), "nests more than 100 levels deep",
+		},
+		{
+			`{"kind": "KIND_INT"}`, `{"kind": "KIND_TENSOR", "element": {"kind": "KIND_STRING"}}`,
+			"field cents: a tensor's elements must be numbers",
+		},
+		{
+			`{"kind": "KIND_INT"}`, `{"kind": "KIND_MAP", "key": {"kind": "KIND_INT"}}`,
+			"field cents: its type is missing",
+		},
 	} {
-		if _, err := Read([]byte(strings.Replace(shop, c.old, c.now, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Read([]byte(strings.Replace(shop, c.old, c.now, 1))); err == nil ||
+			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.60s → %.60s: %v, want %q", c.old, c.now, err, c.want)
 		}
 	}
@@ -81,7 +97,9 @@ func TestInvalidSchemasAreRefusedWithTheLocation(t *testing.T) {
 func FuzzRead(f *testing.F) {
 	f.Add([]byte(shop))
 	f.Add([]byte("[" + shop + "]"))
-	f.Add([]byte(`{"language": 1, "module": "m", "name": "n", "functions": [{"name": "f", "id": "f", "stream": true}]}`))
+	f.Add(
+		[]byte(`{"language": 1, "module": "m", "name": "n", "functions": [{"name": "f", "id": "f", "stream": true}]}`),
+	)
 	f.Fuzz(func(t *testing.T, text []byte) {
 		schemas, err := Read(text)
 		if err != nil {
@@ -95,7 +113,8 @@ func FuzzRead(f *testing.F) {
 			t.Fatal(err)
 		}
 		again, err := Read(written)
-		if err != nil || !slices.EqualFunc(schemas, again, func(a, b *schemav1.Schema) bool { return proto.Equal(a, b) }) {
+		if err != nil || !slices.EqualFunc(schemas, again,
+			func(a, b *schemav1.Schema) bool { return proto.Equal(a, b) }) {
 			t.Errorf("what was read and written is read as something else: %v\n%s", err, written)
 		}
 	})
@@ -104,10 +123,28 @@ func FuzzRead(f *testing.F) {
 func TestIdentifiersAreSplitIntoWords(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string][3]string{
-		"Square": {"square", "square", "Square"}, "OwnerID": {"owner_id", "ownerId", "OwnerID"}, "HTTPServer": {"http_server", "httpServer", "HTTPServer"},
-		"IDs": {"ids", "ids", "IDs"}, "GetIDsOf": {"get_ids_of", "getIdsOf", "GetIDsOf"}, "Float64s": {"float64s", "float64s", "Float64s"},
-		"max_retries": {"max_retries", "maxRetries", "MaxRetries"}, "x": {"x", "x", "X"}, "Größe": {"größe", "größe", "Größe"},
-		"content-type": {"content_type", "contentType", "ContentType"}, "X1Y": {"x1_y", "x1Y", "X1Y"}, "": {"", "", ""}, "__init__": {"init", "init", "Init"},
+		"Square": {"square", "square", "Square"},
+
+		"OwnerID": {"owner_id", "ownerId", "OwnerID"},
+
+		"HTTPServer": {"http_server", "httpServer", "HTTPServer"},
+		"IDs":        {"ids", "ids", "IDs"},
+
+		"GetIDsOf": {"get_ids_of", "getIdsOf", "GetIDsOf"},
+
+		"Float64s":    {"float64s", "float64s", "Float64s"},
+		"max_retries": {"max_retries", "maxRetries", "MaxRetries"},
+
+		"x": {"x", "x", "X"},
+
+		"Größe":        {"größe", "größe", "Größe"},
+		"content-type": {"content_type", "contentType", "ContentType"},
+
+		"X1Y": {"x1_y", "x1Y", "X1Y"},
+
+		"": {"", "", ""},
+
+		"__init__": {"init", "init", "Init"},
 	} {
 		if got := [3]string{Snake(name), Camel(name), Pascal(name)}; got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -117,7 +154,8 @@ func TestIdentifiersAreSplitIntoWords(t *testing.T) {
 
 func TestAnonymousStructuresAreNamedAfterTheirUse(t *testing.T) {
 	t.Parallel()
-	read, err := Read([]byte(strings.Replace(shop, `{"kind": "KIND_INT"}`, `{"kind": "KIND_LIST", "element": {"kind": "KIND_STRUCTURE", "fields": [
+	read, err := Read([]byte(strings.Replace(shop,
+		`{"kind": "KIND_INT"}`, `{"kind": "KIND_LIST", "element": {"kind": "KIND_STRUCTURE", "fields": [
 		{"name": "x", "type": {"kind": "KIND_STRUCTURE"}}]}}`, 1)))
 	if err != nil {
 		t.Fatal(err)

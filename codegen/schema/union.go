@@ -10,15 +10,20 @@ import (
 )
 
 // tagKinds are the kinds that the tags of a union can have.
-var tagKinds = map[schemav1.Type_Kind]model.Kind{schemav1.Type_KIND_STRING: model.String, schemav1.Type_KIND_INT: model.Int64, schemav1.Type_KIND_BOOL: model.Bool}
+var tagKinds = map[schemav1.Type_Kind]model.Kind{
+	schemav1.Type_KIND_STRING: model.String, schemav1.Type_KIND_INT: model.Int64, schemav1.Type_KIND_BOOL: model.Bool,
+}
 
 // union fills the definition of a discriminated union.
 func (c *converter) union(d *model.Definition, out *schemav1.Definition) {
-	out.Form, out.Discriminator, out.Type = schemav1.Definition_FORM_UNION, d.Discriminator, c.typ(&model.Type{Kind: d.TagKind})
+	out.Form, out.Discriminator, out.Type = schemav1.Definition_FORM_UNION, d.Discriminator,
+		c.typ(&model.Type{Kind: d.TagKind})
 	for _, one := range d.Cases {
 		t := c.typ(one.Type.Indirect())
 		if one.Boxed {
-			t = &schemav1.Type{Kind: schemav1.Type_KIND_STRUCTURE, Fields: []*schemav1.Field{{Name: model.BoxField, Type: t}}}
+			t = &schemav1.Type{
+				Kind: schemav1.Type_KIND_STRUCTURE, Fields: []*schemav1.Field{{Name: model.BoxField, Type: t}},
+			}
 		}
 		out.Fields = append(out.Fields, &schemav1.Field{Name: one.Tag, Type: t})
 	}
@@ -28,7 +33,9 @@ func (c *converter) union(d *model.Definition, out *schemav1.Definition) {
 func (c *check) union(d *schemav1.Definition) error {
 	kind := tagKinds[d.GetType().GetKind()]
 	if d.GetDiscriminator() == "" || len(d.GetFields()) == 0 || kind == 0 {
-		return c.errorf("a union needs a discriminator, cases, and a type of tags that is a string, an integer or a bool")
+		return c.errorf(
+			"a union needs a discriminator, cases, and a type of tags that is a string, an integer or a bool",
+		)
 	}
 	if err := c.fields(d.GetFields(), 0); err != nil {
 		return err
@@ -36,10 +43,12 @@ func (c *check) union(d *schemav1.Definition) error {
 	seen := map[string]bool{}
 	for _, f := range d.GetFields() {
 		tag, t := f.GetName(), f.GetType()
-		if n, err := strconv.ParseInt(tag, 10, 64); kind == model.Int64 && (err != nil || fmt.Sprint(n) != tag) || kind == model.Bool && tag != "true" && tag != "false" {
+		if n, err := strconv.ParseInt(tag, 10, 64); kind == model.Int64 && (err != nil || fmt.Sprint(n) != tag) ||
+			kind == model.Bool && tag != "true" && tag != "false" {
 			return c.errorf("the tag %q does not have the type of the union's tags", tag)
 		}
-		if t.GetKind() != schemav1.Type_KIND_STRUCTURE && (t.GetKind() != schemav1.Type_KIND_DECLARED || !c.structures[t.GetId()] || seen[t.GetId()]) {
+		if t.GetKind() != schemav1.Type_KIND_STRUCTURE &&
+			(t.GetKind() != schemav1.Type_KIND_DECLARED || !c.structures[t.GetId()] || seen[t.GetId()]) {
 			return c.errorf("the case %s is not a structure, or another case has the same structure", tag)
 		}
 		seen[t.GetId()] = true
@@ -49,7 +58,8 @@ func (c *check) union(d *schemav1.Definition) error {
 
 // union fills the Go definition of a discriminated union.
 func (g *goModel) union(d *schemav1.Definition, out *model.Definition) {
-	out.Form, out.Interface, out.Discriminator, out.TagKind = model.Discriminated, true, d.GetDiscriminator(), tagKinds[d.GetType().GetKind()]
+	out.Form, out.Interface, out.Discriminator, out.TagKind = model.Discriminated, true, d.GetDiscriminator(),
+		tagKinds[d.GetType().GetKind()]
 	for _, f := range d.GetFields() {
 		out.Cases = append(out.Cases, model.Case{Tag: f.GetName(), Type: g.typ(f.GetType())})
 	}
@@ -82,8 +92,8 @@ func (r reader) union(d *schemav1.Definition, v any, at string) (any, error) {
 	return nil, fmt.Errorf("%s must be an object whose field %s is one of %q", at, d.GetDiscriminator(), tags)
 }
 
-// dropDiscriminators removes the discriminator from each structure that is used only as a case, because the union supplies it. It also removes the enums that
-// only those fields have used.
+// dropDiscriminators removes the discriminator from each structure that is used only as a case, because the union
+// supplies it. It also removes the enums that only those fields have used.
 func dropDiscriminators(s *schemav1.Schema) {
 	uses := countUses(s)
 	asCase := map[[2]string]int{} // by the id of a structure and a discriminator
@@ -107,7 +117,8 @@ func dropDiscriminators(s *schemav1.Schema) {
 			return true
 		})
 	}
-	s.Definitions = slices.DeleteFunc(s.GetDefinitions(), func(d *schemav1.Definition) bool { return unused[d.GetId()] })
+	s.Definitions = slices.DeleteFunc(s.GetDefinitions(),
+		func(d *schemav1.Definition) bool { return unused[d.GetId()] })
 }
 
 // countUses returns how often a schema without anonymous structures mentions each declared type.

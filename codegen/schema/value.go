@@ -37,7 +37,8 @@ func Find(schemas []*schemav1.Schema, name string) (*schemav1.Schema, *schemav1.
 		return nil, nil, fmt.Errorf("there is no function %s: did you mean %s?", name, near)
 	}
 	slices.Sort(known)
-	return nil, nil, fmt.Errorf("there is no function %s; there are %s", name, strings.Join(known[:min(len(known), 20)], ", "))
+	return nil, nil, fmt.Errorf("there is no function %s; there are %s", name,
+		strings.Join(known[:min(len(known), 20)], ", "))
 }
 
 // Arguments reads the arguments of a function from JSON. The JSON is a list, or an object whose keys are the parameter
@@ -142,7 +143,8 @@ type reader struct {
 
 func typeMismatch(at string, t *schemav1.Type, v any) error {
 	text, _ := json.Marshal(v) // v was decoded from JSON, so this cannot fail.
-	return fmt.Errorf("%s is %s, and %s is wanted", at, clip(string(text)), strings.ToLower(strings.TrimPrefix(t.GetKind().String(), "KIND_")))
+	return fmt.Errorf("%s is %s, and %s is wanted", at, clip(string(text)),
+		strings.ToLower(strings.TrimPrefix(t.GetKind().String(), "KIND_")))
 }
 
 func clip(text string) string {
@@ -304,7 +306,9 @@ func (r reader) entries(t *schemav1.Type, object map[string]any, at string) (any
 func (r reader) fields(fields []*schemav1.Field, object map[string]any, at string) (any, error) {
 	out := make(map[string]any, len(object))
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		i := slices.IndexFunc(fields, func(f *schemav1.Field) bool { return f.GetName() == name || Snake(f.GetName()) == Snake(name) })
+		i := slices.IndexFunc(fields, func(f *schemav1.Field) bool {
+			return f.GetName() == name || Snake(f.GetName()) == Snake(name)
+		})
 		if i < 0 {
 			var known []string
 			for _, f := range fields {
@@ -333,7 +337,8 @@ func (r reader) declared(d *schemav1.Definition, v any, at string) (any, error) 
 		return r.value(&schemav1.Type{Kind: schemav1.Type_KIND_STRING}, v, at)
 	case schemav1.Definition_FORM_ENUM:
 		for _, value := range d.GetValues() {
-			if text, ok := v.(string); ok && (Snake(text) == Snake(Member(d, value.GetName())) || text == value.GetName()) {
+			if text, ok := v.(string); ok &&
+				(Snake(text) == Snake(Member(d, value.GetName())) || text == value.GetName()) {
 				if t, isText := value.GetValue().(*schemav1.EnumValue_Text); isText {
 					return t.Text, nil
 				}
@@ -383,7 +388,8 @@ func Plain(v any) any {
 		return out
 	case reflect.Float32:
 		return Plain(r.Float())
-	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64, reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64, reflect.Uint, reflect.Uint8,
+		reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return v
 	default:
 		return fmt.Sprint(v)

@@ -57,10 +57,11 @@ func TestArgumentsAreReadByTheirTypes(t *testing.T) {
 	const good = `{"n": 36893488147419103232, "x": 1, "data": "AAE=", "at": "2026-01-02T03:04:05Z", "every": "1.5s", "item": {"status": "done"}, "by": {"7": null}, "rest": [1, "a"]}`
 	got, err := Arguments(s, f, []byte(good))
 	want := []any{
-		new(big.Int).Lsh(big.NewInt(1), 65), 1.0, []byte{0, 1}, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), 1500 * time.Millisecond,
-		map[string]any{"Status": int64(1)}, map[any]any{int64(7): nil}, []any{int64(1), "a"},
+		new(big.Int).Lsh(big.NewInt(1), 65), 1.0, []byte{0, 1}, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
+		1500 * time.Millisecond, map[string]any{"Status": int64(1)}, map[any]any{int64(7): nil}, []any{int64(1), "a"},
 	}
-	if d := cmp.Diff(want, got, cmp.Comparer(func(a, b *big.Int) bool { return a.Cmp(b) == 0 })); err != nil || d != "" {
+	if d := cmp.Diff(want, got, cmp.Comparer(func(a, b *big.Int) bool { return a.Cmp(b) == 0 })); err != nil ||
+		d != "" {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
 	for _, c := range []struct{ old, now, want string }{
@@ -78,7 +79,8 @@ func TestArgumentsAreReadByTheirTypes(t *testing.T) {
 		{good, `[1,2,3,4,5,6,7,8,9]`, `there are 9 arguments`},
 		{good, `7`, `neither an object nor a list`},
 	} {
-		if _, err := Arguments(s, f, []byte(strings.Replace(good, c.old, c.now, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Arguments(s, f, []byte(strings.Replace(good, c.old, c.now, 1))); err == nil ||
+			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s → %s: %v, want %q", c.old, c.now, err, c.want)
 		}
 	}
@@ -87,8 +89,12 @@ func TestArgumentsAreReadByTheirTypes(t *testing.T) {
 func TestResultsAreAlwaysJSON(t *testing.T) {
 	t.Parallel()
 	value := map[any]any{
-		int64(1): []float32{1.5}, "b": []byte{0, 1}, "c": time.Second, "d": []any{math.Inf(1), nil, new(big.Int).Lsh(big.NewInt(1), 65)}, "e": complex(1, 2),
-		"f": time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
+		int64(1): []float32{1.5},
+		"b":      []byte{0, 1},
+		"c":      time.Second,
+		"d":      []any{math.Inf(1), nil, new(big.Int).Lsh(big.NewInt(1), 65)},
+		"e":      complex(1, 2),
+		"f":      time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 	}
 	got, err := json.Marshal(Plain(value))
 	const want = `{"1":[1.5],"b":"AAE=","c":"1s","d":["+Inf",null,36893488147419103232],"e":"(1+2i)","f":"2026-01-02T03:04:05Z"}`

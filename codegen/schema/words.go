@@ -5,7 +5,8 @@ import (
 	"unicode"
 )
 
-// Words splits an identifier into its words, in lower case: "OwnerID" is owner and id, "HTTPServer" http and server, "max_retries" max and retries.
+// Words splits an identifier into its words, in lower case: "OwnerID" is owner and id, "HTTPServer" http and server,
+// "max_retries" max and retries.
 func Words(name string) []string {
 	var out []string
 	var word []rune
@@ -58,7 +59,9 @@ func Camel(name string) string {
 // Pascal converts an identifier to the style MaxRetries. It keeps existing capitals.
 func Pascal(name string) string {
 	var b strings.Builder
-	for part := range strings.FieldsFuncSeq(name, func(r rune) bool { return r == '_' || r == '-' || r == '.' || r == ' ' || r == '$' }) {
+	for part := range strings.FieldsFuncSeq(name, func(r rune) bool {
+		return r == '_' || r == '-' || r == '.' || r == ' ' || r == '$'
+	}) {
 		b.WriteString(title(part))
 	}
 	return b.String()

@@ -21,8 +21,13 @@ import (
 // *schema.NameError.
 func Module(s *schemav1.Schema, header string) ([]byte, error) {
 	f := &file{
-		schema: schema.Lift(s), scope: schema.Scope{Language: "TypeScript"}, names: map[string]string{}, types: map[string]*schemav1.Definition{},
-		imports: map[string]bool{}, shaped: map[string]bool{}, shapeNames: map[string]string{},
+		schema:     schema.Lift(s),
+		scope:      schema.Scope{Language: "TypeScript"},
+		names:      map[string]string{},
+		types:      map[string]*schemav1.Definition{},
+		imports:    map[string]bool{},
+		shaped:     map[string]bool{},
+		shapeNames: map[string]string{},
 	}
 	if err := f.take(); err != nil {
 		return nil, err
@@ -62,10 +67,58 @@ func (f *file) use(name string) string {
 
 // reserved are the names that types need, and those that the module imports or declares.
 var reserved = map[string]bool{
-	"Actor": true, "AnyFunction": true, "BigInt64Array": true, "BigUint64Array": true, "Complex": true, "Date": true, "Duration": true, "Error": true,
-	"Float32Array": true, "Float64Array": true, "Int16Array": true, "Int32Array": true, "Int8Array": true, "Map": true, "ProtobufMessage": true, "Readonly": true,
-	"ReadonlyMap": true, "Record": true, "Ref": true, "RemoteError": true, "Tensor": true, "Uint16Array": true, "Uint32Array": true, "Uint8Array": true,
-	"URL": true, "source": true, "stubs": true, "undefined": true,
+	"Actor": true,
+
+	"AnyFunction": true,
+
+	"BigInt64Array": true,
+
+	"BigUint64Array": true,
+
+	"Complex": true,
+
+	"Date": true,
+
+	"Duration": true,
+
+	"Error":        true,
+	"Float32Array": true,
+
+	"Float64Array": true,
+
+	"Int16Array": true,
+
+	"Int32Array": true,
+
+	"Int8Array": true,
+
+	"Map": true,
+
+	"ProtobufMessage": true,
+
+	"Readonly":    true,
+	"ReadonlyMap": true,
+
+	"Record": true,
+
+	"Ref": true,
+
+	"RemoteError": true,
+
+	"Tensor": true,
+
+	"Uint16Array": true,
+
+	"Uint32Array": true,
+
+	"Uint8Array": true,
+	"URL":        true,
+
+	"source": true,
+
+	"stubs": true,
+
+	"undefined": true,
 }
 
 // words are the reserved words of TypeScript.
@@ -147,7 +200,8 @@ func (f *file) functions() error {
 			return err
 		}
 		f.doc("", fn.GetDoc())
-		f.generic("export const "+name+" = source."+maker, []signature{{params: params, result: f.result(fn)}}, quote(contract.Local(f.schema, fn.GetId())),
+		f.generic("export const "+name+" = source."+maker, []signature{{params: params, result: f.result(fn)}},
+			quote(contract.Local(f.schema, fn.GetId())),
 			slices.Concat(f.shapes(fn), options(fn.GetOptions(), taskOptions)), "")
 	}
 	return nil
@@ -185,7 +239,8 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 				continue // it keeps its default
 			}
 			return nil, &schema.NameError{
-				ID: fn.GetId(), What: "parameter " + p.GetName() + " of " + fn.GetName() + " cannot be given in TypeScript",
+				ID: fn.GetId(), What: "parameter " + p.GetName() + " of " + fn.GetName() +
+					" cannot be given in TypeScript",
 				Why: "it follows a variadic parameter", Fix: "give it a default, or put it first",
 			}
 		}
@@ -217,11 +272,12 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 	return out, nil
 }
 
-// mayBePointer reports whether a Go function may take a pointer for a parameter whose type is an alias, as with a codec. The parameter then also
-// takes the ref of a pointer. The client's types allow that for structures.
+// mayBePointer reports whether a Go function may take a pointer for a parameter whose type is an alias, as with a
+// codec. The parameter then also takes the ref of a pointer. The client's types allow that for structures.
 func (f *file) mayBePointer(t *schemav1.Type) bool {
 	d := f.types[t.GetId()]
-	return schema.MayBePointer(f.schema, d) && d.GetForm() != schemav1.Definition_FORM_STRUCTURE && d.GetForm() != schemav1.Definition_FORM_UNION
+	return schema.MayBePointer(f.schema, d) && d.GetForm() != schemav1.Definition_FORM_STRUCTURE &&
+		d.GetForm() != schemav1.Definition_FORM_UNION
 }
 
 // shapes returns the properties that describe how a function's arguments and results are converted. Plain data needs no
@@ -271,7 +327,9 @@ func (f *file) actors() error {
 		if err != nil {
 			return err
 		}
-		for _, fn := range slices.SortedFunc(slices.Values(a.GetConstructors()), func(x, y *schemav1.Function) int { return strings.Compare(x.GetName(), y.GetName()) }) {
+		for _, fn := range slices.SortedFunc(slices.Values(a.GetConstructors()), func(x, y *schemav1.Function) int {
+			return strings.Compare(x.GetName(), y.GetName())
+		}) {
 			params, err := f.parameters(fn)
 			if err != nil {
 				return err
@@ -286,7 +344,10 @@ func (f *file) actors() error {
 			if len(params) > 0 {
 				args = append(args, signature{params: params, list: true})
 			}
-			properties := []string{"name: " + quote(contract.Local(f.schema, a.GetId())), "maker: " + quote(contract.Local(f.schema, fn.GetId()))}
+			properties := []string{
+				"name: " + quote(contract.Local(f.schema, a.GetId())),
+				"maker: " + quote(contract.Local(f.schema, fn.GetId())),
+			}
 			properties = append(properties, takes(f.shapes(fn))...)
 			properties = append(properties, options(a.GetOptions(), actorOptions)...)
 			f.generic("export const "+made+" = source.actor", args, "", properties, "methods: "+methods)
@@ -337,7 +398,8 @@ func (f *file) methods(a *schemav1.Actor) (string, error) {
 		if len(properties) == 0 {
 			known = append(known, method+": "+quote(fn.GetName()))
 		} else {
-			known = append(known, method+": "+object("\t", slices.Concat([]string{"name: " + quote(fn.GetName())}, properties), len(method)+4))
+			known = append(known, method+": "+
+				object("\t", slices.Concat([]string{"name: " + quote(fn.GetName())}, properties), len(method)+4))
 		}
 	}
 	f.p("}")
@@ -367,7 +429,8 @@ func (f *file) whole(header string) []byte {
 	}
 	b.WriteString(comment("", doc))
 	if names := slices.SortedFunc(maps.Keys(f.imports), func(x, y string) int {
-		return strings.Compare(strings.ToLower(strings.TrimPrefix(x, "type ")), strings.ToLower(strings.TrimPrefix(y, "type ")))
+		return strings.Compare(strings.ToLower(strings.TrimPrefix(x, "type ")),
+			strings.ToLower(strings.TrimPrefix(y, "type ")))
 	}); len(names) > 0 {
 		line := "import { " + strings.Join(names, ", ") + ` } from "mobula";`
 		if allTypes(names) {
@@ -380,9 +443,12 @@ func (f *file) whole(header string) []byte {
 	}
 	if calls {
 		maker := map[schemav1.Language]string{
-			schemav1.Language_LANGUAGE_GO: "goPackage", schemav1.Language_LANGUAGE_PYTHON: "pythonModule", schemav1.Language_LANGUAGE_TYPESCRIPT: "typescriptModule",
+			schemav1.Language_LANGUAGE_GO:         "goPackage",
+			schemav1.Language_LANGUAGE_PYTHON:     "pythonModule",
+			schemav1.Language_LANGUAGE_TYPESCRIPT: "typescriptModule",
 		}[f.schema.GetLanguage()]
-		fmt.Fprintf(&b, "\nconst source = stubs.%s(\n\t%s,\n\t`\n%s\n`,\n);\n", maker, quote(f.schema.GetModule()), escapeTemplate(contract.Of(f.schema)))
+		fmt.Fprintf(&b, "\nconst source = stubs.%s(\n\t%s,\n\t`\n%s\n`,\n);\n", maker, quote(f.schema.GetModule()),
+			escapeTemplate(contract.Of(f.schema)))
 	}
 	b.WriteString(f.body.String())
 	return []byte(b.String())

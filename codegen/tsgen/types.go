@@ -115,7 +115,9 @@ func typedArray(t *schemav1.Type) string {
 	if t.GetRank() != 1 || e == nil {
 		return ""
 	}
-	name := map[schemav1.Type_Kind]string{schemav1.Type_KIND_INT: "Int", schemav1.Type_KIND_UINT: "Uint", schemav1.Type_KIND_FLOAT: "Float"}[e.GetKind()]
+	name := map[schemav1.Type_Kind]string{
+		schemav1.Type_KIND_INT: "Int", schemav1.Type_KIND_UINT: "Uint", schemav1.Type_KIND_FLOAT: "Float",
+	}[e.GetKind()]
 	switch {
 	case name == "" || e.GetBits() == 16 && name == "Float" || e.GetBits() == 8 && name == "Uint":
 		return ""
@@ -331,7 +333,8 @@ func (f *file) enum(d *schemav1.Definition) error {
 func (f *file) field(d *schemav1.Definition, field *schemav1.Field) (name, known string) {
 	name = schema.Camel(field.GetName())
 	// Every error already has these properties.
-	if d.GetForm() == schemav1.Definition_FORM_ERROR && slices.Contains([]string{"cause", "message", "name", "stack"}, name) {
+	if d.GetForm() == schemav1.Definition_FORM_ERROR &&
+		slices.Contains([]string{"cause", "message", "name", "stack"}, name) {
 		name += "_"
 	}
 	known = name + ": " + quote(field.GetName())
@@ -348,7 +351,8 @@ func (f *file) structure(d *schemav1.Definition) error {
 	name := f.names[d.GetId()]
 	f.doc("", d.GetDoc())
 	if len(d.GetFields()) == 0 {
-		f.p("export type %s = Readonly<Record<string, never>>;\n\nconst %s = stubs.structure<%s>({});", name, f.shapeName(d.GetId()), name)
+		f.p("export type %s = Readonly<Record<string, never>>;\n\nconst %s = stubs.structure<%s>({});", name,
+			f.shapeName(d.GetId()), name)
 		return nil
 	}
 	f.p("export interface %s {", name)
@@ -443,19 +447,26 @@ func pairs(write func(string) string) func(string) string {
 // The options of tasks, actors and methods, in the order in which they are written.
 var (
 	common = []option{
-		{"cpu", "numCpus", plain}, {"gpu", "numGpus", plain}, {"memory", "memory", plain}, {"priority", "priority", plain},
-		{"resources", "resources", pairs(plain)}, {"label", "labels", pairs(quote)},
+		{"cpu", "numCpus", plain}, {"gpu", "numGpus", plain}, {"memory", "memory", plain},
+		{"priority", "priority", plain}, {"resources", "resources", pairs(plain)}, {"label", "labels", pairs(quote)},
 		{"isolation", "isolated", func(string) string { return "true" }},
 	}
 	retryDelay    = option{"retry_delay", "retryDelayMs", schema.Milliseconds}
 	retryDelayMax = option{"retry_delay_max", "retryDelayMaxMs", schema.Milliseconds}
 	timeLimit     = option{"time_limit", "timeLimitMs", schema.Milliseconds}
 	backpressure  = option{"backpressure", "backpressure", plain}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, retryDelayMax, timeLimit, backpressure})
-	methodOptions = []option{{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, retryDelayMax, backpressure}
-	actorOptions  = slices.Concat(common, []option{
-		{"lifetime", "lifetime", quote}, {"max_concurrency", "maxConcurrency", plain}, {"max_pending_calls", "maxPendingCalls", plain},
-		{"max_restarts", "maxRestarts", plain}, {"max_task_retries", "maxTaskRetries", plain},
+	taskOptions   = slices.Concat(common, []option{
+		{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, retryDelayMax,
+		timeLimit, backpressure,
+	})
+	methodOptions = []option{
+		{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay,
+		retryDelayMax, backpressure,
+	}
+	actorOptions = slices.Concat(common, []option{
+		{"lifetime", "lifetime", quote}, {"max_concurrency", "maxConcurrency", plain},
+		{"max_pending_calls", "maxPendingCalls", plain}, {"max_restarts", "maxRestarts", plain},
+		{"max_task_retries", "maxTaskRetries", plain},
 	})
 )
 

@@ -17,7 +17,8 @@ func (f *file) union(d *schemav1.Definition) {
 			tag = quote(tag)
 		}
 		member := "{ readonly " + key(discriminator) + ": " + tag + " }"
-		if id := c.GetType().GetId(); len(f.types[id].GetFields()) > 0 { // The type of an empty structure allows no property.
+		// The type of an empty structure allows no property.
+		if id := c.GetType().GetId(); len(f.types[id].GetFields()) > 0 {
 			if member = f.names[id] + " & " + member; len(d.GetFields()) > 1 {
 				member = "(" + member + ")"
 			}
@@ -25,7 +26,8 @@ func (f *file) union(d *schemav1.Definition) {
 		members = append(members, member)
 	}
 	f.doc("", d.GetDoc())
-	if line := "export type " + name + " = " + strings.Join(members, " | ") + ";"; width(line) <= lineMax || len(members) == 1 {
+	if line := "export type " + name + " = " + strings.Join(members, " | ") + ";"; width(line) <= lineMax ||
+		len(members) == 1 {
 		f.p("%s", line)
 	} else {
 		f.p("export type %s =\n\t| %s;", name, strings.Join(members, "\n\t| "))

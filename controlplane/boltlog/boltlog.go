@@ -1,5 +1,5 @@
-// Package boltlog stores a Raft log in a bbolt file. It is separate from package shard so that a program whose node keeps its control plane
-// in memory does not link bbolt.
+// Package boltlog stores a Raft log in a bbolt file. It is separate from package shard so that a program whose node
+// keeps its control plane in memory does not link bbolt.
 package boltlog
 
 import (

@@ -17,8 +17,8 @@ const (
 	readWeight = 64
 )
 
-// batcher batches callers into shared round trips. One round runs while the next collects callers. A round always starts after all its
-// callers have joined it.
+// batcher batches callers into shared round trips. One round runs while the next collects callers. A round always
+// starts after all its callers have joined it.
 type batcher[In, Out any] struct {
 	ready chan *round[In, Out]
 

@@ -1,11 +1,12 @@
-// Package group makes the replicas of a shard behave as one. On any server, a write goes to the leader, and a read sees every acknowledged
-// write.
+// Package group makes the replicas of a shard behave as one. On any server, a write goes to the leader, and a read sees
+// every acknowledged write.
 //
-// A call that finds no leader waits for the next one. Writes are retried across elections, which is safe because the state machine
-// deduplicates requests. After eight election timeouts without a leader, calls fail at once with a [NoMajorityError].
+// A call that finds no leader waits for the next one. Writes are retried across elections, which is safe because the
+// state machine deduplicates requests. After eight election timeouts without a leader, calls fail at once with a
+// [NoMajorityError].
 //
-// The package is also the transport of the Raft library (send.go, receive.go). There it adds what the library lacks: deadlines, validation
-// of incoming messages, and a way to depose a leader whose disk hangs.
+// The package is also the transport of the Raft library (send.go, receive.go). There it adds what the library lacks:
+// deadlines, validation of incoming messages, and a way to depose a leader whose disk hangs.
 package group
 
 import (
@@ -27,8 +28,8 @@ import (
 
 // Times, in election timeouts.
 const (
-	// leaderWait is how long a call waits for a leader. Followers notice a silent leader within three timeouts, and a split vote costs up
-	// to two more.
+	// leaderWait is how long a call waits for a leader. Followers notice a silent leader within three timeouts, and a
+	// split vote costs up to two more.
 	leaderWait = 8
 	// stallAfter is how long a write takes before the disk counts as hanging.
 	stallAfter = 2
@@ -80,7 +81,8 @@ type leaderTenure struct {
 	end    context.CancelCauseFunc
 }
 
-// NoMajorityError says that a shard has had no leader, or none that answers, for longer than an election takes. It matches shardcore.ErrNoLeader.
+// NoMajorityError says that a shard has had no leader, or none that answers, for longer than an election takes. It
+// matches shardcore.ErrNoLeader.
 type NoMajorityError struct {
 	shard  uint32
 	silent string
@@ -88,8 +90,10 @@ type NoMajorityError struct {
 
 // Error says what still works, and what to do.
 func (e *NoMajorityError) Error() string {
-	return fmt.Sprintf("control plane has no leader for shard %d: no majority of its servers answers%s. Running tasks, known actors and objects keep working; "+
-		"names, keys, placement and new nodes wait. Start the missing servers, or if they are lost, run \"mobula controlplane recover\"", e.shard, e.silent)
+	return fmt.Sprintf("control plane has no leader for shard %d: no majority of its servers answers%s. "+
+		"Running tasks, known actors and objects keep working; "+
+		"names, keys, placement and new nodes wait. Start the missing servers, or if they are lost, "+
+		"run \"mobula controlplane recover\"", e.shard, e.silent)
 }
 
 // Unwrap returns shardcore.ErrNoLeader.
@@ -97,9 +101,17 @@ func (e *NoMajorityError) Unwrap() error { return shardcore.ErrNoLeader }
 
 // Open opens this server's replica. It waits for no other server.
 func Open(ctx context.Context, cfg Config) (*Group, error) {
-	g := &Group{cfg: cfg, self: cfg.Mesh.Self(), opened: make(chan struct{}), inbox: make(chan raft.RPC), extending: make(chan struct{}, 1)}
+	g := &Group{
+		cfg:       cfg,
+		self:      cfg.Mesh.Self(),
+		opened:    make(chan struct{}),
+		inbox:     make(chan raft.RPC),
+		extending: make(chan struct{}, 1),
+	}
 	g.closing, g.close = context.WithCancelCause(context.Background())
-	cfg.Shard.Replica = &shard.Replica{Server: g.self, Founders: cfg.Founders, Transport: transport{g}, ElectionTimeout: cfg.ElectionTimeout}
+	cfg.Shard.Replica = &shard.Replica{
+		Server: g.self, Founders: cfg.Founders, Transport: transport{g}, ElectionTimeout: cfg.ElectionTimeout,
+	}
 	var err error
 	if g.local, err = shard.Open(ctx, cfg.Shard); err != nil {
 		g.close(err)
@@ -113,7 +125,8 @@ func Open(ctx context.Context, cfg Config) (*Group, error) {
 		return false
 	}))
 	g.noteLeader()
-	g.writes, g.reads, g.confirms = startBatcher(g, g.forward), startBatcher(g, shared(g.catchUp)), startBatcher(g, shared(g.confirm))
+	g.writes, g.reads, g.confirms = startBatcher(g, g.forward), startBatcher(g, shared(g.catchUp)),
+		startBatcher(g, shared(g.confirm))
 	close(g.opened)
 	return g, nil
 }
@@ -187,8 +200,8 @@ func (g *Group) Err() error {
 
 func (g *Group) noMajority() error { return &NoMajorityError{g.cfg.Shard.Number, g.cfg.Silent()} }
 
-// WithLeader calls try with the leader, and retries for up to LeaderWait while try returns shardcore.ErrNoLeader. When the leader changes, the
-// context of the current attempt is canceled with that error as its cause.
+// WithLeader calls try with the leader, and retries for up to LeaderWait while try returns shardcore.ErrNoLeader. When
+// the leader changes, the context of the current attempt is canceled with that error as its cause.
 func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, leader string) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, g.LeaderWait(), shardcore.ErrNoLeader)
 	defer cancel()

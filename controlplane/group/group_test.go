@@ -26,7 +26,10 @@ func TestMain(m *testing.M) { leakcheck.Main(m) }
 func newFollower(t *testing.T) *Group {
 	t.Helper()
 	g, err := Open(t.Context(), Config{
-		Shard: shard.Config{InMemory: true, DiskTimeout: time.Minute}, Mesh: peer.New(peer.Config{Server: "follower"}), Founders: []string{"leader", "follower"}, ElectionTimeout: time.Hour,
+		Shard:           shard.Config{InMemory: true, DiskTimeout: time.Minute},
+		Mesh:            peer.New(peer.Config{Server: "follower"}),
+		Founders:        []string{"leader", "follower"},
+		ElectionTimeout: time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +121,10 @@ func TestEntriesThatOverlapASnapshotAreAccepted(t *testing.T) {
 		{"the whole log", entriesAfter(2, 0, 13), true, 13, 13},
 		{"a leader of an earlier term", entriesAfter(1, 10, 14), false, 12, 0},
 		{"a gap", entriesAfter(2, 13, 14), false, 12, 0},
-		{"a conflict after the snapshot", &peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: 3, Index: 11, LogTerm: 3}, false, 12, 0},
+		{
+			"a conflict after the snapshot",
+			&peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: 3, Index: 11, LogTerm: 3}, false, 12, 0,
+		},
 	} {
 		g := newFollower(t)
 		snapshot, body := snapshotAt(10)
@@ -126,8 +132,10 @@ func TestEntriesThatOverlapASnapshotAreAccepted(t *testing.T) {
 		mustGrant(t, g, entriesAfter(2, 10, 12), nil)
 		c.request.Commit = 100
 		answer, err := g.Handle(t.Context(), "leader", c.request, nil)
-		if r := g.local.Raft(); err != nil || answer.GetGranted() != c.granted || r.LastIndex() != c.lastIndex || r.CommitIndex() != c.commitIndex {
-			t.Errorf("%s: the answer is %v, %v; the last index is %d and the commit index %d", c.name, answer, err, r.LastIndex(), r.CommitIndex())
+		if r := g.local.Raft(); err != nil || answer.GetGranted() != c.granted || r.LastIndex() != c.lastIndex ||
+			r.CommitIndex() != c.commitIndex {
+			t.Errorf("%s: the answer is %v, %v; the last index is %d and the commit index %d", c.name, answer, err,
+				r.LastIndex(), r.CommitIndex())
 		}
 	}
 }
@@ -169,7 +177,11 @@ func TestWaitingRoundsAreBounded(t *testing.T) {
 // FuzzHandle gives a follower any request, twice: neither this package nor the Raft library may panic or hang.
 func FuzzHandle(f *testing.F) {
 	snapshot, body := snapshotAt(9)
-	for _, r := range []*peerv1.Request{noops(2, 2), snapshot, {Method: peerv1.Method_METHOD_VOTE, Term: 2}, {Method: peerv1.Method_METHOD_APPLY, Payload: []byte{0x1a, 0}}} {
+	for _, r := range []*peerv1.Request{
+		noops(2, 2), snapshot, {Method: peerv1.Method_METHOD_VOTE, Term: 2}, {
+			Method: peerv1.Method_METHOD_APPLY, Payload: []byte{0x1a, 0},
+		},
+	} {
 		data, err := proto.Marshal(r)
 		if err != nil {
 			f.Fatal(err)
@@ -194,7 +206,9 @@ func FuzzResults(f *testing.F) {
 	f.Add([]byte{0x0a, 0, 0x0a, 0})
 	f.Add([]byte{0x0a, 0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if results, err := splitResults(data, []*mobulav1.Batch{{}, {Commands: make([]*mobulav1.Command, 2)}}); err == nil && len(results[1].GetResults()) != 2 {
+		if results, err := splitResults(data,
+			[]*mobulav1.Batch{{}, {Commands: make([]*mobulav1.Command, 2)}}); err == nil &&
+			len(results[1].GetResults()) != 2 {
 			t.Errorf("results: %v", results)
 		}
 	})

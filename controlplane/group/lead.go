@@ -31,7 +31,8 @@ func (g *Group) follower(server string) *follower {
 func (g *Group) KeepsUp(server string) bool {
 	f := g.follower(server)
 	heard, matched := f.heard.Load(), f.matched.Load()
-	return heard != nil && time.Since(*heard) < g.timeouts(1) && matched > 0 && matched+shard.MaxAppend >= g.local.Raft().CommitIndex()
+	return heard != nil && time.Since(*heard) < g.timeouts(1) && matched > 0 &&
+		matched+shard.MaxAppend >= g.local.Raft().CommitIndex()
 }
 
 // TransferTarget returns the most up-to-date eligible voter, or "" if there is none.
@@ -46,9 +47,9 @@ func (g *Group) TransferTarget(eligible func(server string) bool) string {
 	return target
 }
 
-// fenced reports whether this leader must stop sending because its disk hangs. The library's heartbeats do not touch the disk, so they
-// would keep the followers from ever starting an election. Once per term, fenced also tells a follower to campaign, which saves an election
-// timeout. With fewer than three voters, no other server could win.
+// fenced reports whether this leader must stop sending because its disk hangs. The library's heartbeats do not touch
+// the disk, so they would keep the followers from ever starting an election. Once per term, fenced also tells a
+// follower to campaign, which saves an election timeout. With fewer than three voters, no other server could win.
 func (g *Group) fenced(term uint64) bool {
 	if !g.Stalled() {
 		return false
@@ -59,13 +60,16 @@ func (g *Group) fenced(term uint64) bool {
 	if g.resignedTerm.Swap(term) != term {
 		target := g.TransferTarget(func(string) bool { return true })
 		g.noteLeader() // Callers that wait for the local disk should try another server.
-		_, err := g.call(g.closing, target, g.timeouts(1), &peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: term})
-		g.cfg.Shard.Logger.Warn("the control plane's disk does not answer; this server is giving up leadership", "shard", g.cfg.Shard.Number, "handed_over", err == nil)
+		_, err := g.call(g.closing, target, g.timeouts(1),
+			&peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: term})
+		g.cfg.Shard.Logger.Warn("the control plane's disk does not answer; this server is giving up leadership",
+			"shard", g.cfg.Shard.Number, "handed_over", err == nil)
 	}
 	return true
 }
 
-// AddLearner adds a server that receives the log but does not vote. Only the leader may call it and the next three methods.
+// AddLearner adds a server that receives the log but does not vote. Only the leader may call it and the next three
+// methods.
 func (g *Group) AddLearner(ctx context.Context, server string) error {
 	return g.await(ctx, g.local.Raft().AddNonvoter(raft.ServerID(server), raft.ServerAddress(server), 0, g.timeouts(1)))
 }

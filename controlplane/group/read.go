@@ -12,11 +12,13 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// Reads use the read index algorithm of the Raft thesis (6.4), which depends on no clock. The leader notes its commit index, which must be
-// an entry of its own term. It then asks the voters for their terms. If a majority knows no later term, no other leader had committed
-// anything when the read began. The reading server waits until it has applied that index.
+// Reads use the read index algorithm of the Raft thesis (6.4), which depends on no clock. The leader notes its commit
+// index, which must be an entry of its own term. It then asks the voters for their terms. If a majority knows no later
+// term, no other leader had committed anything when the read began. The reading server waits until it has applied that
+// index.
 //
-// The library's VerifyLeader is not used: it counts answers to heartbeats that were sent before it was called, and hangs with the disk.
+// The library's VerifyLeader is not used: it counts answers to heartbeats that were sent before it was called, and
+// hangs with the disk.
 
 // position is a committed entry.
 type position struct{ term, index uint64 }
@@ -38,8 +40,8 @@ func (g *Group) Linearizable(ctx context.Context) (*state.View, error) {
 	return g.local.Linearizable(ctx)
 }
 
-// Confirm returns nil if this server led the group at a moment during the call, and has applied all that was committed then.
-// Otherwise it returns shardcore.ErrNoLeader.
+// Confirm returns nil if this server led the group at a moment during the call, and has applied all that was committed
+// then. Otherwise it returns shardcore.ErrNoLeader.
 func (g *Group) Confirm(ctx context.Context) error {
 	if g.Alone() && g.caughtUp.Load() {
 		return nil
@@ -53,7 +55,8 @@ func (g *Group) Confirm(ctx context.Context) error {
 	return g.awaitApplied(ctx, at.index)
 }
 
-// catchUp runs one round of reads. It returns when this server has applied everything that was committed at the start of the round.
+// catchUp runs one round of reads. It returns when this server has applied everything that was committed at the start
+// of the round.
 func (g *Group) catchUp() (none struct{}, err error) {
 	r := g.current()
 	if r.leader == g.self {
@@ -71,8 +74,8 @@ func (g *Group) catchUp() (none struct{}, err error) {
 	return none, g.awaitApplied(ctx, answer.GetIndex())
 }
 
-// commit waits until this follower has an entry, and tells Raft that the entry is committed. The leader would say so only with its next
-// entries, or after a delay. commit delivers the same message that the leader would send.
+// commit waits until this follower has an entry, and tells Raft that the entry is committed. The leader would say so
+// only with its next entries, or after a delay. commit delivers the same message that the leader would send.
 func (g *Group) commit(ctx context.Context, leader string, at position) error {
 	for r := g.local.Raft(); ; {
 		appended := g.appended.Wait()
@@ -81,7 +84,11 @@ func (g *Group) commit(ctx context.Context, leader string, at position) error {
 		}
 		if r.LastIndex() >= at.index {
 			answer, err := g.deliver(ctx, &raft.AppendEntriesRequest{
-				RPCHeader: header(leader), Term: at.term, PrevLogEntry: at.index, PrevLogTerm: at.term, LeaderCommitIndex: at.index,
+				RPCHeader:         header(leader),
+				Term:              at.term,
+				PrevLogEntry:      at.index,
+				PrevLogTerm:       at.term,
+				LeaderCommitIndex: at.index,
 			}, nil)
 			if err != nil || answer.GetGranted() {
 				return err
@@ -95,7 +102,8 @@ func (g *Group) commit(ctx context.Context, leader string, at position) error {
 	}
 }
 
-// awaitApplied waits until the state holds the log up to an index that is committed here. The state machine sees only commands.
+// awaitApplied waits until the state holds the log up to an index that is committed here. The state machine sees only
+// commands.
 func (g *Group) awaitApplied(ctx context.Context, index uint64) error {
 	for {
 		changed := g.local.Changed()
@@ -145,8 +153,8 @@ func (g *Group) confirm() (position, error) {
 	return at, nil
 }
 
-// follows reports whether a server knows no later term. Only one request per server is in flight, so that a silent server costs only one
-// connection. A request outlives its round, because canceling it would close that connection.
+// follows reports whether a server knows no later term. Only one request per server is in flight, so that a silent
+// server costs only one connection. A request outlives its round, because canceling it would close that connection.
 func (g *Group) follows(round context.Context, server string, term uint64) bool {
 	asking := g.follower(server).asking
 	select {

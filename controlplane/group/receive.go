@@ -29,7 +29,9 @@ func (g *Group) Handle(ctx context.Context, from string, r *peerv1.Request, body
 	}
 }
 
-func (g *Group) handleRaft(ctx context.Context, from string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {
+func (g *Group) handleRaft(
+	ctx context.Context, from string, r *peerv1.Request, body io.Reader,
+) (*peerv1.Response, error) {
 	message, err := decodeRequest(from, r)
 	if err != nil {
 		return nil, err
@@ -54,8 +56,8 @@ func (g *Group) handleRaft(ctx context.Context, from string, r *peerv1.Request, 
 	return g.deliver(ctx, message, nil)
 }
 
-// heartbeat answers a heartbeat of the current term itself if Raft is busy, so that a slow write does not cost the leader its majority.
-// This is safe because no commit and no read depends on a heartbeat.
+// heartbeat answers a heartbeat of the current term itself if Raft is busy, so that a slow write does not cost the
+// leader its majority. This is safe because no commit and no read depends on a heartbeat.
 func (g *Group) heartbeat(ctx context.Context, term uint64, message any) (*peerv1.Response, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, g.cfg.ElectionTimeout/5, errOccupied)
 	defer cancel()
@@ -66,8 +68,9 @@ func (g *Group) heartbeat(ctx context.Context, term uint64, message any) (*peerv
 	return answer, err
 }
 
-// extend processes a leader's entries or snapshot, one message at a time. It skips a snapshot that this replica has already reached. The
-// library would install a late or duplicate snapshot, and drop later entries that it has acknowledged.
+// extend processes a leader's entries or snapshot, one message at a time. It skips a snapshot that this replica has
+// already reached. The library would install a late or duplicate snapshot, and drop later entries that it has
+// acknowledged.
 func (g *Group) extend(ctx context.Context, r *peerv1.Request, message any, body io.Reader) (*peerv1.Response, error) {
 	select {
 	case g.extending <- struct{}{}:
@@ -87,12 +90,13 @@ func (g *Group) extend(ctx context.Context, r *peerv1.Request, message any, body
 	return g.deliver(ctx, message, body)
 }
 
-// skipApplied removes from a request the entries that this replica has applied, if a snapshot has replaced the beginning of the request.
-// The library looks for the previous entry only in its log, and rejects the request if the entry is missing. The leader then sends the snapshot
-// and the same entries again, without end.
+// skipApplied removes from a request the entries that this replica has applied, if a snapshot has replaced the
+// beginning of the request. The library looks for the previous entry only in its log, and rejects the request if the
+// entry is missing. The leader then sends the snapshot and the same entries again, without end.
 //
-// The comparison is not needed here. An applied entry is committed, so every leader of this replica's term or a later term has the same log up
-// to that entry. The library still rejects a leader of an earlier term, and still compares each remaining entry with its log.
+// The comparison is not needed here. An applied entry is committed, so every leader of this replica's term or a later
+// term has the same log up to that entry. The library still rejects a leader of an earlier term, and still compares
+// each remaining entry with its log.
 func (g *Group) skipApplied(r *raft.AppendEntriesRequest) {
 	applied := g.local.Raft().AppliedIndex()
 	if r.PrevLogEntry > applied || r.PrevLogEntry == g.local.Raft().LastIndex() {

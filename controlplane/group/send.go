@@ -21,7 +21,9 @@ type transport struct{ g *Group }
 var _ raft.WithPreVote = transport{}
 
 // call sends a request to the replica on another server.
-func (g *Group) call(ctx context.Context, server string, timeout time.Duration, r *peerv1.Request) (*peerv1.Response, error) {
+func (g *Group) call(
+	ctx context.Context, server string, timeout time.Duration, r *peerv1.Request,
+) (*peerv1.Response, error) {
 	size := len(r.GetPayload())
 	for _, e := range r.GetEntries() {
 		size += len(e.GetData())
@@ -32,8 +34,8 @@ func (g *Group) call(ctx context.Context, server string, timeout time.Duration, 
 	return g.cfg.Mesh.Call(ctx, server, r, nil)
 }
 
-// maySend returns an error if this server may not act as the leader of a term. After stepping down, the library keeps sending for a moment
-// from a log that is being overwritten.
+// maySend returns an error if this server may not act as the leader of a term. After stepping down, the library keeps
+// sending for a moment from a log that is being overwritten.
 func (g *Group) maySend(term uint64) error {
 	select {
 	case <-g.opened:
@@ -46,12 +48,20 @@ func (g *Group) maySend(term uint64) error {
 	return nil
 }
 
-// AppendEntries sends entries or a heartbeat. It retries entries for as long as this server leads and the target is a member. After
-// failures the library would back off for up to ten seconds, and a server that has returned would not count towards a majority during that
-// time.
-func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+// AppendEntries sends entries or a heartbeat. It retries entries for as long as this server leads and the target is a
+// member. After failures the library would back off for up to ten seconds, and a server that has returned would not
+// count towards a majority during that time.
+func (t transport) AppendEntries(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) error {
 	g, server := t.g, string(id)
-	r := &peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: in.Term, Index: in.PrevLogEntry, LogTerm: in.PrevLogTerm, Commit: in.LeaderCommitIndex}
+	r := &peerv1.Request{
+		Method:  peerv1.Method_METHOD_APPEND,
+		Term:    in.Term,
+		Index:   in.PrevLogEntry,
+		LogTerm: in.PrevLogTerm,
+		Commit:  in.LeaderCommitIndex,
+	}
 	for _, l := range in.Entries {
 		r.Entries = append(r.Entries, encodeEntry(l))
 	}
@@ -62,11 +72,16 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, in *raf
 		answer, err := g.append(server, r)
 		if err == nil {
 			*out = raft.AppendEntriesResponse{
-				RPCHeader: header(server), Term: answer.GetTerm(), LastLog: answer.GetIndex(), Success: answer.GetGranted(), NoRetryBackoff: answer.GetDiffers(),
+				RPCHeader:      header(server),
+				Term:           answer.GetTerm(),
+				LastLog:        answer.GetIndex(),
+				Success:        answer.GetGranted(),
+				NoRetryBackoff: answer.GetDiffers(),
 			}
 			return nil
 		}
-		if voters, learners := g.local.Members(); isHeartbeat(r) || !slices.Contains(append(voters, learners...), server) {
+		if voters, learners := g.local.Members(); isHeartbeat(r) ||
+			!slices.Contains(append(voters, learners...), server) {
 			return err
 		}
 		select {
@@ -96,7 +111,13 @@ func (g *Group) append(server string, r *peerv1.Request) (*peerv1.Response, erro
 func isHeartbeat(r *peerv1.Request) bool { return r.GetIndex() == 0 && len(r.GetEntries()) == 0 }
 
 // InstallSnapshot sends a snapshot.
-func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t transport) InstallSnapshot(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	in *raft.InstallSnapshotRequest,
+	out *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	g := t.g
 	if err := g.maySend(in.Term); err != nil {
 		return err
@@ -104,37 +125,59 @@ func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, in *r
 	ctx, cancel := context.WithTimeout(g.current().ctx, g.LeaderWait()+time.Duration(in.Size)*perByte)
 	defer cancel()
 	answer, err := g.cfg.Mesh.Call(ctx, string(id), &peerv1.Request{
-		Method: peerv1.Method_METHOD_SNAPSHOT, Shard: g.cfg.Shard.Number, Term: in.Term, Index: in.LastLogIndex, LogTerm: in.LastLogTerm, BodyBytes: uint64(in.Size),
-		Entries: []*peerv1.Entry{encodeEntry(&raft.Log{Index: in.ConfigurationIndex, Type: raft.LogConfiguration, Data: in.Configuration})},
+		Method:    peerv1.Method_METHOD_SNAPSHOT,
+		Shard:     g.cfg.Shard.Number,
+		Term:      in.Term,
+		Index:     in.LastLogIndex,
+		LogTerm:   in.LastLogTerm,
+		BodyBytes: uint64(in.Size),
+		Entries: []*peerv1.Entry{
+			encodeEntry(&raft.Log{Index: in.ConfigurationIndex, Type: raft.LogConfiguration, Data: in.Configuration}),
+		},
 	}, data)
-	*out = raft.InstallSnapshotResponse{RPCHeader: header(string(id)), Term: answer.GetTerm(), Success: answer.GetGranted()}
+	*out = raft.InstallSnapshotResponse{
+		RPCHeader: header(string(id)), Term: answer.GetTerm(), Success: answer.GetGranted(),
+	}
 	return err
 }
 
 // RequestVote asks for a vote.
-func (t transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
+func (t transport) RequestVote(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse,
+) error {
 	answer, err := t.g.call(t.g.closing, string(id), t.g.timeouts(2), &peerv1.Request{
-		Method: peerv1.Method_METHOD_VOTE, Term: in.Term, Index: in.LastLogIndex, LogTerm: in.LastLogTerm, Invited: in.LeadershipTransfer,
+		Method:  peerv1.Method_METHOD_VOTE,
+		Term:    in.Term,
+		Index:   in.LastLogIndex,
+		LogTerm: in.LastLogTerm,
+		Invited: in.LeadershipTransfer,
 	})
 	*out = raft.RequestVoteResponse{RPCHeader: header(string(id)), Term: answer.GetTerm(), Granted: answer.GetGranted()}
 	return err
 }
 
 // RequestPreVote asks whether a vote would be given.
-func (t transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
+func (t transport) RequestPreVote(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
+) error {
 	answer, err := t.g.call(t.g.closing, string(id), t.g.timeouts(2), &peerv1.Request{
 		Method: peerv1.Method_METHOD_PRE_VOTE, Term: in.Term, Index: in.LastLogIndex, LogTerm: in.LastLogTerm,
 	})
-	*out = raft.RequestPreVoteResponse{RPCHeader: header(string(id)), Term: answer.GetTerm(), Granted: answer.GetGranted()}
+	*out = raft.RequestPreVoteResponse{
+		RPCHeader: header(string(id)), Term: answer.GetTerm(), Granted: answer.GetGranted(),
+	}
 	return err
 }
 
 // TimeoutNow tells a server to start an election. A sole voter sends this to itself while it opens.
-func (t transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) (err error) {
+func (t transport) TimeoutNow(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
+) (err error) {
 	if g := t.g; string(id) == g.self {
 		_, err = g.deliver(g.closing, in, nil)
 	} else {
-		_, err = g.call(g.closing, string(id), g.timeouts(1), &peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: g.local.Raft().CurrentTerm()})
+		_, err = g.call(g.closing, string(id), g.timeouts(1),
+			&peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: g.local.Raft().CurrentTerm()})
 	}
 	return err
 }
@@ -144,7 +187,8 @@ func (transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// SetHeartbeatHandler ignores the handler, which would change the term concurrently with Raft's main goroutine. See Group.heartbeat.
+// SetHeartbeatHandler ignores the handler, which would change the term concurrently with Raft's main goroutine. See
+// Group.heartbeat.
 func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // Consumer returns the channel of incoming requests.

@@ -15,7 +15,8 @@ import (
 // maxNumber bounds terms and indexes, so that incrementing them never overflows.
 const maxNumber = 1 << 62
 
-// header names the sender of a message. That is always the server that the mesh has authenticated, whatever the message claims.
+// header names the sender of a message. That is always the server that the mesh has authenticated, whatever the message
+// claims.
 func header(server string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(server), Addr: []byte(server)}
 }
@@ -59,7 +60,9 @@ func decodeMembers(members []*peerv1.Member) ([]byte, error) {
 		if m.GetServer() == "" || len(m.GetServer()) > state.MaxName {
 			return nil, errors.New("malformed id of a server")
 		}
-		s := raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(m.GetServer()), Address: raft.ServerAddress(m.GetServer())}
+		s := raft.Server{
+			Suffrage: raft.Nonvoter, ID: raft.ServerID(m.GetServer()), Address: raft.ServerAddress(m.GetServer()),
+		}
 		if m.GetVoter() {
 			s.Suffrage = raft.Voter
 		}
@@ -70,16 +73,25 @@ func decodeMembers(members []*peerv1.Member) ([]byte, error) {
 
 // decodeRequest returns a message for the library.
 func decodeRequest(from string, r *peerv1.Request) (any, error) {
-	if r.GetTerm() > maxNumber || r.GetIndex() > maxNumber || r.GetLogTerm() > r.GetTerm() || len(r.GetEntries()) > shard.MaxAppend {
+	if r.GetTerm() > maxNumber || r.GetIndex() > maxNumber || r.GetLogTerm() > r.GetTerm() ||
+		len(r.GetEntries()) > shard.MaxAppend {
 		return nil, errors.New("term, index or number of entries out of range")
 	}
 	switch r.GetMethod() {
 	case peerv1.Method_METHOD_APPEND:
 		return decodeAppend(from, r)
 	case peerv1.Method_METHOD_VOTE:
-		return &raft.RequestVoteRequest{RPCHeader: header(from), Term: r.GetTerm(), LastLogIndex: r.GetIndex(), LastLogTerm: r.GetLogTerm(), LeadershipTransfer: r.GetInvited()}, nil
+		return &raft.RequestVoteRequest{
+			RPCHeader:          header(from),
+			Term:               r.GetTerm(),
+			LastLogIndex:       r.GetIndex(),
+			LastLogTerm:        r.GetLogTerm(),
+			LeadershipTransfer: r.GetInvited(),
+		}, nil
 	case peerv1.Method_METHOD_PRE_VOTE:
-		return &raft.RequestPreVoteRequest{RPCHeader: header(from), Term: r.GetTerm(), LastLogIndex: r.GetIndex(), LastLogTerm: r.GetLogTerm()}, nil
+		return &raft.RequestPreVoteRequest{
+			RPCHeader: header(from), Term: r.GetTerm(), LastLogIndex: r.GetIndex(), LastLogTerm: r.GetLogTerm(),
+		}, nil
 	case peerv1.Method_METHOD_STAND:
 		return &raft.TimeoutNowRequest{RPCHeader: header(from)}, nil
 	case peerv1.Method_METHOD_SNAPSHOT:
@@ -88,8 +100,20 @@ func decodeRequest(from string, r *peerv1.Request) (any, error) {
 		}
 		configuration, err := decodeMembers(r.GetEntries()[0].GetMembers())
 		return &raft.InstallSnapshotRequest{
-			RPCHeader: header(from), SnapshotVersion: raft.SnapshotVersionMax, Term: r.GetTerm(), LastLogIndex: r.GetIndex(), LastLogTerm: r.GetLogTerm(),
-			Configuration: configuration, ConfigurationIndex: r.GetEntries()[0].GetIndex(), Size: int64(r.GetBodyBytes()),
+			RPCHeader: header(from),
+
+			SnapshotVersion: raft.SnapshotVersionMax,
+
+			Term: r.GetTerm(),
+
+			LastLogIndex: r.GetIndex(),
+
+			LastLogTerm:   r.GetLogTerm(),
+			Configuration: configuration,
+
+			ConfigurationIndex: r.GetEntries()[0].GetIndex(),
+
+			Size: int64(r.GetBodyBytes()),
 		}, err
 	default:
 		return nil, fmt.Errorf("unknown method %d: does that server run a newer mobula?", r.GetMethod())
@@ -97,7 +121,9 @@ func decodeRequest(from string, r *peerv1.Request) (any, error) {
 }
 
 func decodeAppend(from string, r *peerv1.Request) (*raft.AppendEntriesRequest, error) {
-	in := &raft.AppendEntriesRequest{RPCHeader: header(from), Term: r.GetTerm(), PrevLogEntry: r.GetIndex(), PrevLogTerm: r.GetLogTerm()}
+	in := &raft.AppendEntriesRequest{
+		RPCHeader: header(from), Term: r.GetTerm(), PrevLogEntry: r.GetIndex(), PrevLogTerm: r.GetLogTerm(),
+	}
 	last := position{r.GetLogTerm(), r.GetIndex()}
 	for _, e := range r.GetEntries() {
 		l, err := decodeEntry(e)
@@ -105,7 +131,8 @@ func decodeAppend(from string, r *peerv1.Request) (*raft.AppendEntriesRequest, e
 			return nil, err
 		}
 		if l.Index != last.index+1 || l.Term < last.term || l.Term > in.Term {
-			return nil, fmt.Errorf("entry %d of term %d follows entry %d of term %d", l.Index, l.Term, last.index, last.term)
+			return nil, fmt.Errorf("entry %d of term %d follows entry %d of term %d", l.Index, l.Term,
+				last.index, last.term)
 		}
 		in.Entries, last = append(in.Entries, l), position{l.Term, l.Index}
 	}

@@ -51,7 +51,8 @@ func (g *Group) forward(batches []*mobulav1.Batch) ([]*mobulav1.BatchResult, err
 		return nil, fmt.Errorf("encode batches: %w", err)
 	}
 	r := g.current()
-	answer, err := g.call(r.ctx, r.leader, g.timeouts(4), &peerv1.Request{Method: peerv1.Method_METHOD_APPLY, Payload: payload})
+	answer, err := g.call(r.ctx, r.leader, g.timeouts(4),
+		&peerv1.Request{Method: peerv1.Method_METHOD_APPLY, Payload: payload})
 	if errors.Is(err, shardcore.ErrBusy) || errors.Is(err, shardcore.ErrDiskFull) {
 		return nil, err
 	} else if err != nil {

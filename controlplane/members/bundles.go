@@ -40,7 +40,10 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason, Waits: places.Waits}
 	for _, who := range places.Nodes {
 		record := m.members[who].record
-		resp.Rooms = append(resp.Rooms, &mobulav1.Room{Ref: record.GetRef(), Address: record.GetAddress(), Hostname: record.GetHostname(), Tasks: 1})
+		resp.Rooms = append(resp.Rooms,
+			&mobulav1.Room{
+				Ref: record.GetRef(), Address: record.GetAddress(), Hostname: record.GetHostname(), Tasks: 1,
+			})
 	}
 	return resp, nil
 }
@@ -51,34 +54,40 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "%d bundles, want 1 to %d", n, bundlesMax)
 	}
 	switch r.GetStrategy() {
-	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK, mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD,
-		mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK, mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
+	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+		mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD,
+		mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK,
+		mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
 	default:
 		return nil, status.Errorf(codes.InvalidArgument, "placement strategy %d is not known", r.GetStrategy())
 	}
 	names := make(map[string]bool)
 	for i, b := range r.GetBundles() {
 		if n := len(b.GetDemand()); n > state.MaxLabels {
-			return nil, status.Errorf(codes.InvalidArgument, "bundle %d needs %d resources, the limit is %d", i, n, state.MaxLabels)
+			return nil, status.Errorf(codes.InvalidArgument, "bundle %d needs %d resources, the limit is %d",
+				i, n, state.MaxLabels)
 		}
 		if err := checkDemand(b.GetDemand()); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "bundle %d: %s", i, status.Convert(err).Message())
 		}
 		for _, d := range b.GetDemand() {
 			if len(d.GetName()) > state.MaxName {
-				return nil, status.Errorf(codes.InvalidArgument, "bundle %d needs a resource whose name is longer than %d bytes", i, state.MaxName)
+				return nil, status.Errorf(codes.InvalidArgument,
+					"bundle %d needs a resource whose name is longer than %d bytes", i, state.MaxName)
 			}
 			names[d.GetName()] = true
 		}
 	}
 	if len(names) > resourcesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the bundles need %d different resources, the limit is %d", len(names), resourcesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "the bundles need %d different resources, the limit is %d",
+			len(names), resourcesMax)
 	}
 	if err := checkSelectors(r.GetBundles()); err != nil {
 		return nil, err
 	}
 	g := &placement.Group{Bundles: r.GetBundles(), Strategy: r.GetStrategy()}
-	g.ID, g.Job, g.Priority, g.MayWait = string(r.GetPlacementGroupId()), string(r.GetJobId()), r.GetPriority(), r.GetMayWait()
+	g.ID, g.Job, g.Priority, g.MayWait = string(r.GetPlacementGroupId()), string(r.GetJobId()),
+		r.GetPriority(), r.GetMayWait()
 	var err error
 	if from := r.GetFrom().GetNodeId(); len(from) > 0 {
 		if g.From, err = id.FromBytes[id.Node](from); err != nil {
@@ -99,13 +108,15 @@ func checkSelectors(bundles []*mobulav1.BundleDemand) error {
 	different := make(map[string]bool)
 	for i, b := range bundles {
 		if n := len(b.GetLabels()); n > state.MaxLabels {
-			return status.Errorf(codes.InvalidArgument, "bundle %d has %d conditions on labels, the limit is %d", i, n, state.MaxLabels)
+			return status.Errorf(codes.InvalidArgument, "bundle %d has %d conditions on labels, the limit is %d",
+				i, n, state.MaxLabels)
 		} else if n > 0 {
 			different[placement.SelectorKey(b)] = true
 		}
 	}
 	if len(different) > selectorsMax {
-		return status.Errorf(codes.InvalidArgument, "the bundles have %d different label selectors, the limit is %d", len(different), selectorsMax)
+		return status.Errorf(codes.InvalidArgument, "the bundles have %d different label selectors, the limit is %d",
+			len(different), selectorsMax)
 	}
 	return nil
 }
@@ -113,7 +124,8 @@ func checkSelectors(bundles []*mobulav1.BundleDemand) error {
 // nodesOf checks a list of nodes.
 func nodesOf(field string, ids [][]byte) ([]id.Node, error) {
 	if len(ids) > bundlesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "%s has %d nodes, the limit is %d", field, len(ids), bundlesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "%s has %d nodes, the limit is %d", field,
+			len(ids), bundlesMax)
 	}
 	nodes := make([]id.Node, 0, len(ids))
 	for i, b := range ids {

@@ -56,7 +56,9 @@ func TestBundlesArePlacedOnNodesThatTakeWork(t *testing.T) {
 	}
 	r.mustHeartbeat(1)
 	r.mustHeartbeat(2)
-	again := &mobulav1.PlaceBundlesRequest{Bundles: bundles(4), Strategy: strictSpread, Taken: [][]byte{ref(2, 1).GetNodeId()}}
+	again := &mobulav1.PlaceBundlesRequest{
+		Bundles: bundles(4), Strategy: strictSpread, Taken: [][]byte{ref(2, 1).GetNodeId()},
+	}
 	if got, want := place(again), "false address-1:1 "; got != want {
 		t.Errorf("a bundle that was lost: %q, want %q", got, want)
 	}
@@ -71,24 +73,41 @@ func TestBundlesThatCannotBeAreRefused(t *testing.T) {
 	}
 	var different []*mobulav1.BundleDemand
 	for i := range 1000 {
-		different = append(different, &mobulav1.BundleDemand{Demand: []*mobulav1.Quantity{{Name: fmt.Sprint("a", i)}, {Name: fmt.Sprint("b", i)}}})
+		different = append(different,
+			&mobulav1.BundleDemand{
+				Demand: []*mobulav1.Quantity{{Name: fmt.Sprint("a", i)}, {Name: fmt.Sprint("b", i)}},
+			})
 	}
 	for want, q := range map[string]*mobulav1.PlaceBundlesRequest{
-		"0 bundles, want 1 to 16384":                                  {Strategy: pack},
-		"16385 bundles, want 1 to 16384":                              {Strategy: pack, Bundles: make([]*mobulav1.BundleDemand, 16385)},
-		"placement strategy 0 is not known":                           {Bundles: bundles(1)},
-		"placement strategy 5 is not known":                           {Bundles: bundles(1), Strategy: 5},
-		`bundle 1: demand for "CPU" is negative or is given twice`:    {Bundles: bundles(1, -1), Strategy: pack},
-		`bundle 0: demand for "CPU" is negative or is given twice`:    {Bundles: []*mobulav1.BundleDemand{{Demand: append(cpus(1), cpus(1)...)}}, Strategy: pack},
-		"bundle 0 needs 65 resources, the limit is 64":                {Bundles: []*mobulav1.BundleDemand{{Demand: many}}, Strategy: pack},
+		"0 bundles, want 1 to 16384": {Strategy: pack},
+		"16385 bundles, want 1 to 16384": {
+			Strategy: pack, Bundles: make([]*mobulav1.BundleDemand, 16385),
+		},
+		"placement strategy 0 is not known":                        {Bundles: bundles(1)},
+		"placement strategy 5 is not known":                        {Bundles: bundles(1), Strategy: 5},
+		`bundle 1: demand for "CPU" is negative or is given twice`: {Bundles: bundles(1, -1), Strategy: pack},
+		`bundle 0: demand for "CPU" is negative or is given twice`: {
+			Bundles: []*mobulav1.BundleDemand{{Demand: append(cpus(1), cpus(1)...)}}, Strategy: pack,
+		},
+		"bundle 0 needs 65 resources, the limit is 64": {
+			Bundles: []*mobulav1.BundleDemand{{Demand: many}}, Strategy: pack,
+		},
 		"the bundles need 2000 different resources, the limit is 102": {Bundles: different, Strategy: pack},
-		"bundle 0 needs a resource whose name is longer":              {Bundles: []*mobulav1.BundleDemand{{Demand: []*mobulav1.Quantity{{Name: strings.Repeat("x", 257)}}}}, Strategy: pack},
-		"from: ":                      {Bundles: bundles(1), Strategy: pack, From: &mobulav1.NodeRef{NodeId: []byte("short")}},
-		"avoid, node 0: ":             {Bundles: bundles(1), Strategy: pack, Avoid: [][]byte{nil}},
-		"taken, node 1: ":             {Bundles: bundles(1), Strategy: pack, Taken: [][]byte{make([]byte, 16), []byte("short")}},
+		"bundle 0 needs a resource whose name is longer": {
+			Bundles:  []*mobulav1.BundleDemand{{Demand: []*mobulav1.Quantity{{Name: strings.Repeat("x", 257)}}}},
+			Strategy: pack,
+		},
+		"from: ": {
+			Bundles: bundles(1), Strategy: pack, From: &mobulav1.NodeRef{NodeId: []byte("short")},
+		},
+		"avoid, node 0: ": {Bundles: bundles(1), Strategy: pack, Avoid: [][]byte{nil}},
+		"taken, node 1: ": {
+			Bundles: bundles(1), Strategy: pack, Taken: [][]byte{make([]byte, 16), []byte("short")},
+		},
 		"taken has 16385 nodes, the ": {Bundles: bundles(1), Strategy: pack, Taken: make([][]byte, 16385)},
 	} {
-		if _, err := r.PlaceBundles(q); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
+		if _, err := r.PlaceBundles(q); status.Code(err) != codes.InvalidArgument ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

@@ -18,7 +18,8 @@ func recordedLease(record *mobulav1.NodeRecord) time.Duration {
 	return 0
 }
 
-// timeoutOf returns how long a node may send no heartbeat. The record is replicated, so every leader waits equally long.
+// timeoutOf returns how long a node may send no heartbeat. The record is replicated, so every leader waits equally
+// long.
 func (m *Members) timeoutOf(record *mobulav1.NodeRecord) time.Duration {
 	if d := recordedLease(record); d > 0 && m.lease > 0 {
 		return d + lease.Margin

@@ -1,5 +1,5 @@
-// Package members tracks the heartbeats of a cluster's nodes, and marks a node dead when its heartbeats stop. The content of heartbeats is
-// kept only in the memory of the control plane's leader. Only deaths are written to the log.
+// Package members tracks the heartbeats of a cluster's nodes, and marks a node dead when its heartbeats stop. The
+// content of heartbeats is kept only in the memory of the control plane's leader. Only deaths are written to the log.
 package members
 
 import (
@@ -63,14 +63,17 @@ type member struct {
 	handled       deaths.Digest // the deaths after which it has renewed its holds
 }
 
-// Open starts watching the nodes of a shard. A node that sends no heartbeat for the lease in its record is marked dead. The given lease
-// applies to the nodes whose records have none. If it is 0, no node is marked dead, which suits a standalone node.
+// Open starts watching the nodes of a shard. A node that sends no heartbeat for the lease in its record is marked dead.
+// The given lease applies to the nodes whose records have none. If it is 0, no node is marked dead, which suits a
+// standalone node.
 func Open(s shardcore.Local, lease time.Duration, log *slog.Logger) *Members {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	m := &Members{shard: s, lease: lease, log: log, stop: cancel, members: make(map[id.Node]*member), cluster: placement.New()}
+	m := &Members{
+		shard: s, lease: lease, log: log, stop: cancel, members: make(map[id.Node]*member), cluster: placement.New(),
+	}
 	_, _ = rand.Read(m.clientID[:]) // never fails: crypto/rand ends the process instead
 	if lease > 0 {
 		m.done.Go(func() { m.watch(ctx) })
@@ -91,15 +94,20 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 		return nil, status.Errorf(codes.InvalidArgument, "node: %v", err)
 	}
 	if len(r.GetFree()) > state.MaxLabels {
-		return nil, status.Errorf(codes.InvalidArgument, "%d resources, the limit is %d", len(r.GetFree()), state.MaxLabels)
+		return nil, status.Errorf(codes.InvalidArgument, "%d resources, the limit is %d",
+			len(r.GetFree()), state.MaxLabels)
 	}
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetName()) > state.MaxName }) {
-		return nil, status.Errorf(codes.InvalidArgument, "the name of a resource is longer than %d bytes", state.MaxName)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"the name of a resource is longer than %d bytes", state.MaxName)
 	}
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetTasks()) > usageJobsMax }) {
-		return nil, status.Errorf(codes.InvalidArgument, "a resource lists the tasks of more than %d jobs", usageJobsMax)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"a resource lists the tasks of more than %d jobs", usageJobsMax)
 	}
-	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetFractions()) > accelerator.MaxDevices }) {
+	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool {
+		return len(q.GetFractions()) > accelerator.MaxDevices
+	}) {
 		return nil, status.Errorf(codes.InvalidArgument, "a resource has more than %d devices", accelerator.MaxDevices)
 	}
 	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})
@@ -111,9 +119,11 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	case epoch > record.GetRef().GetEpoch():
 		return nil, status.Errorf(codes.NotFound, "node %v, epoch %d, is not registered yet", who, epoch)
 	case epoch < record.GetRef().GetEpoch():
-		return nil, status.Errorf(codes.FailedPrecondition, "the node has restarted elsewhere, with epoch %d", record.GetRef().GetEpoch())
+		return nil, status.Errorf(codes.FailedPrecondition, "the node has restarted elsewhere, with epoch %d",
+			record.GetRef().GetEpoch())
 	case record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD:
-		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has declared the node dead: %s", record.GetCause().GetMessage())
+		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has declared the node dead: %s",
+			record.GetCause().GetMessage())
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,7 +131,10 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	at.lastHeartbeat, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
 	m.cluster.Heartbeat(who, at.free, at.queued)
 	at.handled = deaths.Digest(r.GetHandledDeaths())
-	return &mobulav1.BeatResponse{LeaseNs: at.timeout.Nanoseconds(), Settled: r.GetAwaitsSettlement() && m.isSettled(at.handled, at.lastHeartbeat)}, nil
+	return &mobulav1.BeatResponse{
+		LeaseNs: at.timeout.Nanoseconds(),
+		Settled: r.GetAwaitsSettlement() && m.isSettled(at.handled, at.lastHeartbeat),
+	}, nil
 }
 
 // enter adds or updates a member from its record. The caller holds mu.
@@ -154,7 +167,9 @@ func (m *Members) Loads() *mobulav1.GetLoadsResponse {
 	r := &mobulav1.GetLoadsResponse{}
 	for _, at := range m.members {
 		if !at.lastHeartbeat.IsZero() {
-			r.Loads = append(r.Loads, &mobulav1.NodeLoad{Ref: at.record.GetRef(), Free: at.free, Queued: at.queued, AgeNs: int64(time.Since(at.lastHeartbeat))})
+			r.Loads = append(r.Loads, &mobulav1.NodeLoad{
+				Ref: at.record.GetRef(), Free: at.free, Queued: at.queued, AgeNs: int64(time.Since(at.lastHeartbeat)),
+			})
 		}
 	}
 	return r
@@ -176,8 +191,8 @@ func (m *Members) watch(ctx context.Context) {
 	}
 }
 
-// check updates the members and returns those that have sent no heartbeat for a lease. A server that has just become the leader, or that
-// was paused, first waits a whole lease, because the nodes could not reach it.
+// check updates the members and returns those that have sent no heartbeat for a lease. A server that has just become
+// the leader, or that was paused, first waits a whole lease, because the nodes could not reach it.
 func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	group := m.shard.Status()
 	m.mu.Lock()
@@ -192,13 +207,16 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	}
 	m.checked = now
 	for _, at := range m.members {
-		if at.lastHeartbeat.IsZero() && at.seen.IsZero() { // It has registered, and its first heartbeat may be on its way.
+		// It has registered, and its first heartbeat may be on its way.
+		if at.lastHeartbeat.IsZero() && at.seen.IsZero() {
 			at.seen = now
 		}
 		since := latest(at.lastHeartbeat, at.seen, m.leading)
 		if silent := now.Sub(since); silent > at.timeout {
 			lost = append(lost, &mobulav1.MarkNodeDead{Ref: at.record.GetRef(), Cause: &mobulav1.Cause{
-				Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: fmt.Sprintf("it sent no heartbeat for %v", silent.Round(100*time.Millisecond)), Node: at.record.GetRef(),
+				Kind:    mobulav1.CauseKind_CAUSE_KIND_CRASHED,
+				Message: fmt.Sprintf("it sent no heartbeat for %v", silent.Round(100*time.Millisecond)),
+				Node:    at.record.GetRef(),
 			}})
 		}
 	}
@@ -208,8 +226,8 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	return lost
 }
 
-// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. It returns the digest of all
-// deaths. The caller holds mu.
+// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. It returns the
+// digest of all deaths. The caller holds mu.
 func (m *Members) syncNodes() (all deaths.Digest) {
 	nodes, err := m.shard.Stale().Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES})
 	if err != nil {
@@ -238,8 +256,10 @@ func (m *Members) markDead(ctx context.Context, lost []*mobulav1.MarkNodeDead) {
 	b := &mobulav1.Batch{ClientId: m.clientID[:], Acked: m.sequence}
 	for _, dead := range lost[:min(len(lost), state.MaxBatch)] {
 		m.sequence++
-		b.Commands = append(b.Commands, &mobulav1.Command{Sequence: m.sequence, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}})
-		m.log.Warn("a node is lost", "node", id.Node(dead.GetRef().GetNodeId()), "epoch", dead.GetRef().GetEpoch(), "cause", dead.GetCause().GetMessage())
+		b.Commands = append(b.Commands,
+			&mobulav1.Command{Sequence: m.sequence, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}})
+		m.log.Warn("a node is lost", "node", id.Node(dead.GetRef().GetNodeId()), "epoch", dead.GetRef().GetEpoch(),
+			"cause", dead.GetCause().GetMessage())
 	}
 	if _, err := m.shard.Apply(ctx, b); err != nil {
 		m.log.Warn("the loss of nodes could not be recorded; trying again", "error", err)

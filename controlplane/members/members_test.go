@@ -53,7 +53,8 @@ func (r *rig) apply(c *mobulav1.Command) {
 	r.t.Helper()
 	r.sequence++
 	c.Sequence = r.sequence
-	got, err := r.shard.Apply(r.t.Context(), &mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{c}})
+	got, err := r.shard.Apply(r.t.Context(),
+		&mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{c}})
 	if err != nil || got.GetResults()[0].GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
 		r.t.Fatalf("%v: %v, %v", c, got, err)
 	}
@@ -62,7 +63,10 @@ func (r *rig) apply(c *mobulav1.Command) {
 func (r *rig) register(n int, epoch uint64) {
 	r.t.Helper()
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{
-		Ref: ref(n, epoch), Address: fmt.Sprint("address-", n), Resources: cpus(4), Labels: []*mobulav1.NodeLabel{{Name: "n", Value: fmt.Sprint(n)}},
+		Ref:       ref(n, epoch),
+		Address:   fmt.Sprint("address-", n),
+		Resources: cpus(4),
+		Labels:    []*mobulav1.NodeLabel{{Name: "n", Value: fmt.Sprint(n)}},
 	}}})
 }
 
@@ -93,11 +97,13 @@ func TestNodeThatIsSilentForALeaseIsLost(t *testing.T) {
 	}
 	r.members[[16]byte(ref(2, 1).GetNodeId())].lastHeartbeat = start.Add(testLease) // a heartbeat at that time
 	lost := r.check(start.Add(testLease + testLease/checksPerLease))
-	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' || !strings.Contains(lost[0].GetCause().GetMessage(), "it sent no heartbeat for 5") {
+	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' ||
+		!strings.Contains(lost[0].GetCause().GetMessage(), "it sent no heartbeat for 5") {
 		t.Fatalf("lost: %v", lost)
 	}
 	r.markDead(t.Context(), lost)
-	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has declared the node dead: it sent no heartbeat") {
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition ||
+		!strings.Contains(err.Error(), "has declared the node dead: it sent no heartbeat") {
 		t.Errorf("a heartbeat of a dead node: %v", err)
 	}
 	r.check(start.Add(testLease + testLease/checksPerLease))
@@ -134,7 +140,10 @@ func TestServerThatWasStoppedWaitsALeaseBeforeItJudges(t *testing.T) {
 	for _, c := range []struct {
 		at   time.Duration
 		lost int
-	}{{time.Hour, 0}, {time.Hour + testLease/2, 0}, {time.Hour + testLease, 0}, {time.Hour + testLease + time.Second, 1}} {
+	}{
+		{time.Hour, 0}, {time.Hour + testLease/2, 0}, {time.Hour + testLease, 0},
+		{time.Hour + testLease + time.Second, 1},
+	} {
 		if lost := r.check(start.Add(c.at)); len(lost) != c.lost {
 			t.Errorf("after %v: %v", c.at, lost)
 		}
@@ -149,13 +158,17 @@ func TestHeartbeatsOfOtherEpochsAreRefused(t *testing.T) {
 	}
 	r.register(1, 1)
 	r.register(1, 2)
-	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "epoch 2") {
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition ||
+		!strings.Contains(err.Error(), "epoch 2") {
 		t.Errorf("of an earlier epoch: %v", err)
 	}
 	if err := r.heartbeat(1, 2, 4); err != nil {
 		t.Error(err)
 	}
-	if _, err := r.Heartbeat(t.Context(), &mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: []byte("short")}}); status.Code(err) != codes.InvalidArgument {
+	if _, err := r.Heartbeat(t.Context(),
+		&mobulav1.BeatRequest{
+			Ref: &mobulav1.NodeRef{NodeId: []byte("short")},
+		}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("of no node: %v", err)
 	}
 }
@@ -185,7 +198,10 @@ func TestOnlyOtherNodesThatAcceptWorkAreSelected(t *testing.T) {
 		want string
 	}{
 		{&mobulav1.FindRoomRequest{From: ref(3, 1), Demand: cpus(2), Nodes: 5}, "address-2:1 address-1:0 "},
-		{&mobulav1.FindRoomRequest{Demand: cpus(1), Labels: []*mobulav1.NodeLabel{{Name: "n", Value: "in(1,5)"}}}, "address-1:1 "},
+		{
+			&mobulav1.FindRoomRequest{Demand: cpus(1), Labels: []*mobulav1.NodeLabel{{Name: "n", Value: "in(1,5)"}}},
+			"address-1:1 ",
+		},
 		{&mobulav1.FindRoomRequest{Demand: cpus(3), NodeId: ref(3, 1).GetNodeId(), Nodes: 5}, "address-3:1 "},
 		{&mobulav1.FindRoomRequest{Demand: cpus(5), Nodes: 5}, ""},
 	} {
@@ -199,7 +215,8 @@ func TestOnlyOtherNodesThatAcceptWorkAreSelected(t *testing.T) {
 		t.Errorf("a node that is drained is named: %s", got)
 	}
 	for _, q := range []*mobulav1.FindRoomRequest{
-		{Demand: append(cpus(1), cpus(1)...)}, {Demand: cpus(-1)}, {NodeId: []byte("short")}, {From: &mobulav1.NodeRef{NodeId: []byte("short")}},
+		{Demand: append(cpus(1), cpus(1)...)}, {Demand: cpus(-1)}, {NodeId: []byte("short")},
+		{From: &mobulav1.NodeRef{NodeId: []byte("short")}},
 		{Fallbacks: make([]string, 100)},
 	} {
 		if _, err := r.SelectNodes(q); status.Code(err) != codes.InvalidArgument {
@@ -217,12 +234,14 @@ func TestNewNodeCanRunWorkBeforeItsFirstHeartbeat(t *testing.T) {
 		Ref: ref(2, 1), Address: "address-2", Resources: []*mobulav1.Quantity{{Name: "disk", Units: 1}},
 	}}})
 	disk := []*mobulav1.Quantity{{Name: "disk", Units: 1}}
-	if got, err := r.SelectNodes(&mobulav1.FindRoomRequest{Demand: disk}); err != nil || len(got.GetRooms()) != 1 || got.GetRooms()[0].GetAddress() != "address-2" {
+	if got, err := r.SelectNodes(&mobulav1.FindRoomRequest{Demand: disk}); err != nil || len(got.GetRooms()) != 1 ||
+		got.GetRooms()[0].GetAddress() != "address-2" {
 		t.Errorf("a task goes to %v, error %v", got.GetRooms(), err)
 	}
 	r.register(3, 1)
 	if got, err := r.PlaceBundles(&mobulav1.PlaceBundlesRequest{
-		Bundles: []*mobulav1.BundleDemand{{Demand: cpus(4)}, {Demand: cpus(4)}}, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+		Bundles:  []*mobulav1.BundleDemand{{Demand: cpus(4)}, {Demand: cpus(4)}},
+		Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
 	}); err != nil || got.GetNever() {
 		t.Errorf("two bundles can never be placed: %v, error %v", got, err)
 	}
@@ -237,7 +256,8 @@ func TestEveryLeaderWaitsForTheLeaseInTheRecord(t *testing.T) {
 	}}})
 	start := time.Now()
 	for at := time.Duration(0); at < 2*time.Minute; at += time.Second {
-		if lost := len(r.check(start.Add(at))); (lost > 0) != (at > testLease) || (lost > 1) != (at > time.Minute+lease.Margin) {
+		if lost := len(r.check(start.Add(at))); (lost > 0) != (at > testLease) ||
+			(lost > 1) != (at > time.Minute+lease.Margin) {
 			t.Fatalf("after %v, %d nodes are lost", at, lost)
 		}
 	}

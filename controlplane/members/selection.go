@@ -48,7 +48,8 @@ func queryOf(r *mobulav1.FindRoomRequest) (*placement.Query, error) {
 		Demand: r.GetDemand(), Fallbacks: r.GetFallbacks(),
 		Nodes: int(min(max(r.GetNodes(), 1), nodesMax)), Tasks: int(min(max(r.GetTasks(), 1), tasksMax)),
 	}
-	if len(r.GetDemand()) > state.MaxLabels || len(r.GetLabels()) > state.MaxLabels || len(r.GetFallbacks()) > state.MaxLabels {
+	if len(r.GetDemand()) > state.MaxLabels || len(r.GetLabels()) > state.MaxLabels ||
+		len(r.GetFallbacks()) > state.MaxLabels {
 		return nil, status.Errorf(codes.InvalidArgument, "more than %d resources, labels or fallbacks", state.MaxLabels)
 	}
 	if err := checkDemand(r.GetDemand()); err != nil {
@@ -63,7 +64,8 @@ func queryOf(r *mobulav1.FindRoomRequest) (*placement.Query, error) {
 		q.Conditions = make(map[string]string, len(r.GetLabels()))
 		for _, l := range r.GetLabels() {
 			if len(l.GetName()) > state.MaxName || len(l.GetValue()) > state.MaxMessage {
-				return nil, status.Errorf(codes.InvalidArgument, "a condition on labels is longer than %d bytes", state.MaxMessage)
+				return nil, status.Errorf(codes.InvalidArgument,
+					"a condition on labels is longer than %d bytes", state.MaxMessage)
 			}
 			q.Conditions[l.GetName()] = l.GetValue()
 		}

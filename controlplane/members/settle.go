@@ -16,8 +16,8 @@ type settlement struct {
 	settled bool          // every live node has reported that it has handled them
 }
 
-// isSettled reports whether a digest covers all deaths, and every live node has handled them. An earlier set of deaths never counts as
-// settled, because a node may have died before it could report that set. The caller holds mu.
+// isSettled reports whether a digest covers all deaths, and every live node has handled them. An earlier set of deaths
+// never counts as settled, because a node may have died before it could report that set. The caller holds mu.
 func (m *Members) isSettled(handled deaths.Digest, now time.Time) bool {
 	if s := m.settlement; now.Sub(s.checked) >= settleCheckInterval {
 		s = settlement{checked: now, deaths: m.syncNodes(), settled: true}

@@ -18,7 +18,8 @@ func (r *rig) kill(n int) deaths.Digest {
 func (r *rig) reports(n int, epoch uint64, handled deaths.Digest, wantSettled bool) {
 	r.t.Helper()
 	r.settlement = settlement{}
-	answer, err := r.Heartbeat(r.t.Context(), &mobulav1.BeatRequest{Ref: ref(n, epoch), HandledDeaths: uint64(handled), AwaitsSettlement: true})
+	answer, err := r.Heartbeat(r.t.Context(),
+		&mobulav1.BeatRequest{Ref: ref(n, epoch), HandledDeaths: uint64(handled), AwaitsSettlement: true})
 	if err != nil || answer.GetSettled() != wantSettled {
 		r.t.Fatalf("node %d gets %v, %v", n, answer, err)
 	}

@@ -20,17 +20,27 @@ func (m *Mesh) hello() (*peerv1.Hello, error) {
 	if cluster == "" {
 		return nil, errNotStarted
 	}
-	return &peerv1.Hello{Protocol: protocol, Cluster: cluster, Server: m.cfg.Server, Process: m.process, Address: m.cfg.Address, Logged: m.cfg.Logged()}, nil
+	return &peerv1.Hello{
+		Protocol: protocol,
+		Cluster:  cluster,
+		Server:   m.cfg.Server,
+		Process:  m.process,
+		Address:  m.cfg.Address,
+		Logged:   m.cfg.Logged(),
+	}, nil
 }
 
 // check rejects a peer that is not a server of this cluster.
 func (m *Mesh) check(mine, theirs *peerv1.Hello) error {
 	switch {
 	case theirs.GetProtocol() != protocol:
-		return fmt.Errorf("one server speaks version %d of the protocol between servers, the other version %d", protocol, theirs.GetProtocol())
-	case len(theirs.GetServer()) > state.MaxName || len(theirs.GetAddress()) > state.MaxName || theirs.GetProcess() == 0:
+		return fmt.Errorf("one server speaks version %d of the protocol between servers, the other version %d",
+			protocol, theirs.GetProtocol())
+	case len(theirs.GetServer()) > state.MaxName || len(theirs.GetAddress()) > state.MaxName ||
+		theirs.GetProcess() == 0:
 		return errors.New("malformed hello")
-	case m.cfg.Removed(theirs.GetServer()): // This comes before the cluster check, because a recovered cluster has a new id.
+	case m.cfg.Removed(theirs.GetServer()):
+		// This comes before the cluster check, because a recovered cluster has a new id.
 		return ErrRemoved
 	case theirs.GetCluster() != mine.GetCluster():
 		return ErrOtherCluster
@@ -42,7 +52,8 @@ func (m *Mesh) check(mine, theirs *peerv1.Hello) error {
 	return nil
 }
 
-// checkDuplicate rejects a new process of a server while another process of that server still answers at the old address.
+// checkDuplicate rejects a new process of a server while another process of that server still answers at the old
+// address.
 func (m *Mesh) checkDuplicate(ctx context.Context, theirs *peerv1.Hello) error {
 	address := ""
 	m.mu.Lock()
@@ -53,7 +64,8 @@ func (m *Mesh) checkDuplicate(ctx context.Context, theirs *peerv1.Hello) error {
 	if address == "" {
 		return nil
 	}
-	if there, err := m.Probe(ctx, address); err == nil && there.GetServer() == theirs.GetServer() && there.GetProcess() != theirs.GetProcess() {
+	if there, err := m.Probe(ctx, address); err == nil && there.GetServer() == theirs.GetServer() &&
+		there.GetProcess() != theirs.GetProcess() {
 		return fmt.Errorf("%w (it runs at %s)", ErrDuplicate, address)
 	}
 	return nil
@@ -70,8 +82,10 @@ func (m *Mesh) admit(theirs *peerv1.Hello) error {
 	logged := make([]uint64, len(r.Committed))
 	copy(logged, theirs.GetLogged())
 	for shard, had := range r.Committed {
-		if logged[shard] < had && r.process != theirs.GetProcess() { // The hello of a known process may be older than its last health report.
-			return fmt.Errorf("%w (the log of shard %d ends at entry %d, and has reached %d)", ErrOldDirectory, shard, logged[shard], had)
+		// The hello of a known process may be older than its last health report.
+		if logged[shard] < had && r.process != theirs.GetProcess() {
+			return fmt.Errorf("%w (the log of shard %d ends at entry %d, and has reached %d)", ErrOldDirectory,
+				shard, logged[shard], had)
 		}
 	}
 	r.process, r.Address = theirs.GetProcess(), theirs.GetAddress()
@@ -79,7 +93,8 @@ func (m *Mesh) admit(theirs *peerv1.Hello) error {
 	return nil
 }
 
-// speaksFor reports whether a process is still the admitted process of its server. If it is, its own address replaces a suggested one.
+// speaksFor reports whether a process is still the admitted process of its server. If it is, its own address replaces a
+// suggested one.
 func (m *Mesh) speaksFor(server string, process uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

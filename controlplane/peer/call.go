@@ -10,8 +10,8 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// Call sends a request to a server and waits for the response. ctx must be canceled eventually. body has r.BodyBytes bytes, and may be nil
-// if that is 0. After any error except ErrUnreached, the request may have been handled.
+// Call sends a request to a server and waits for the response. ctx must be canceled eventually. body has r.BodyBytes
+// bytes, and may be nil if that is 0. After any error except ErrUnreached, the request may have been handled.
 func (m *Mesh) Call(ctx context.Context, server string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {
 	m.mu.Lock()
 	to := m.remotes[server]
@@ -29,7 +29,8 @@ func (m *Mesh) Call(ctx context.Context, server string, r *peerv1.Request, body 
 	if c == nil {
 		var err error
 		if c, err = m.connect(ctx, server, address); err != nil {
-			return nil, fmt.Errorf("%w at %s: %s", ErrUnreached, address, err.Error()) // Do not wrap: callers must not mistake that server's error for their own.
+			// Do not wrap: callers must not mistake that server's error for their own.
+			return nil, fmt.Errorf("%w at %s: %s", ErrUnreached, address, err.Error())
 		}
 	}
 	answer := new(peerv1.Response)

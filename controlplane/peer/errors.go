@@ -14,11 +14,17 @@ import (
 // The reasons for which a server is not admitted.
 var (
 	// ErrRemoved says that the cluster has removed the server.
-	ErrRemoved = errors.New("the server was removed from its cluster, or replaced; it can join as a new server with an empty directory")
+	ErrRemoved = errors.New(
+		"the server was removed from its cluster, or replaced; it can join as a new server with an empty directory",
+	)
 	// ErrOldDirectory says that the server has lost log entries that it had acknowledged.
-	ErrOldDirectory = errors.New("the server's directory is an old copy, and must not vote; with an empty one it can join as a new server")
+	ErrOldDirectory = errors.New(
+		"the server's directory is an old copy, and must not vote; with an empty one it can join as a new server",
+	)
 	// ErrDuplicate says that two processes claim to be the same server.
-	ErrDuplicate = errors.New("the server is already running: was its directory copied? With an empty one it can join as a new server")
+	ErrDuplicate = errors.New(
+		"the server is already running: was its directory copied? With an empty one it can join as a new server",
+	)
 	// ErrOtherCluster says that two servers belong to different clusters.
 	ErrOtherCluster = errors.New("the server's directory belongs to another cluster")
 )

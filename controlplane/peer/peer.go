@@ -1,9 +1,9 @@
-// Package peer carries calls between the servers of a control plane. The caller opens and authenticates the connections, and all shards
-// share them.
+// Package peer carries calls between the servers of a control plane. The caller opens and authenticates the
+// connections, and all shards share them.
 //
-// The package also decides which processes count as servers. Raft is safe only if each voter is a single process that never loses its log.
-// Each side of a new connection therefore rejects a server that was removed, that runs twice, or whose log is shorter than it once
-// reported; see admit.go.
+// The package also decides which processes count as servers. Raft is safe only if each voter is a single process that
+// never loses its log. Each side of a new connection therefore rejects a server that was removed, that runs twice, or
+// whose log is shorter than it once reported; see admit.go.
 package peer
 
 import (
@@ -23,7 +23,8 @@ const (
 	protocol = 1
 	// maxKnown bounds the servers that are known, members or not.
 	maxKnown = 32
-	// maxCalls bounds the calls to one server at a time, and so the connections: five for each of 16 shards, and 32 for the rest.
+	// maxCalls bounds the calls to one server at a time, and so the connections: five for each of 16 shards, and 32 for
+	// the rest.
 	maxCalls = 112
 	// idleTimeout is how long a connection is kept without a call; the side that answers waits twice as long.
 	idleTimeout = time.Minute
@@ -85,7 +86,8 @@ type remote struct {
 
 // New returns a mesh that sends and accepts no calls before Start.
 func New(cfg Config) *Mesh {
-	m := &Mesh{cfg: cfg, process: rand.Uint64() | 1, remotes: make(map[string]*remote)} //nolint:gosec // It is no secret.
+	//nolint:gosec // It is no secret.
+	m := &Mesh{cfg: cfg, process: rand.Uint64() | 1, remotes: make(map[string]*remote)}
 	m.closing, m.close = context.WithCancel(context.Background())
 	return m
 }
@@ -100,8 +102,8 @@ func (m *Mesh) Start(cluster string) {
 // Self returns the id of this server.
 func (m *Mesh) Self() string { return m.cfg.Server }
 
-// Suggest sets the address of a server, unless that server has connected or called within quiet. A server that has moved knows its address
-// before anyone else does.
+// Suggest sets the address of a server, unless that server has connected or called within quiet. A server that has
+// moved knows its address before anyone else does.
 func (m *Mesh) Suggest(server, address string, quiet time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -129,7 +131,8 @@ func (m *Mesh) Meet(server string, k Known) {
 	}
 }
 
-// enter returns the entry of a server and creates it if necessary. It returns nil if the limit is reached. The caller holds mu.
+// enter returns the entry of a server and creates it if necessary. It returns nil if the limit is reached. The caller
+// holds mu.
 func (m *Mesh) enter(server string) *remote {
 	if m.remotes[server] == nil && len(m.remotes) < maxKnown && server != m.cfg.Server {
 		m.remotes[server] = &remote{calls: make(chan struct{}, maxCalls)}

@@ -78,7 +78,8 @@ func TestCallsShareAConnectionWhateverIsLeftOfTheirBodies(t *testing.T) {
 	a.Meet("b", Known{Address: "b"})
 	for _, size := range []int{0, stepBytes, 3*stepBytes + 1} {
 		payload := strings.Repeat("p", size)
-		answer, err := a.Call(t.Context(), "b", &peerv1.Request{Payload: []byte(payload), BodyBytes: 9}, strings.NewReader("body, all"))
+		answer, err := a.Call(t.Context(), "b", &peerv1.Request{Payload: []byte(payload), BodyBytes: 9},
+			strings.NewReader("body, all"))
 		if string(answer.GetPayload()) != payload+"body" || dials != 1 {
 			t.Errorf("%d bytes: %d come back after %d dials: %v", size, len(answer.GetPayload()), dials, err)
 		}
@@ -132,7 +133,8 @@ func TestAnotherProtocolIsNamed(t *testing.T) {
 	newer.Protocol++
 	m := newMesh(t, "a", func() net.Conn { return saying(frames(newer)) })
 	m.Meet("b", Known{Address: "b"})
-	if _, err := m.Call(t.Context(), "b", &peerv1.Request{}, nil); !errors.Is(err, ErrUnreached) || !strings.Contains(err.Error(), "version 2") {
+	if _, err := m.Call(t.Context(), "b", &peerv1.Request{}, nil); !errors.Is(err, ErrUnreached) ||
+		!strings.Contains(err.Error(), "version 2") {
 		t.Errorf("call: %v", err)
 	}
 }
@@ -140,7 +142,8 @@ func TestAnotherProtocolIsNamed(t *testing.T) {
 // FuzzConnection has any bytes said to both ends of a connection.
 func FuzzConnection(f *testing.F) {
 	f.Add(append(frames(helloOf("b"), &peerv1.Request{Payload: []byte("p"), BodyBytes: 6}), "a body"...))
-	f.Add(frames(helloOf("b"), &peerv1.Response{Failure: &peerv1.Failure{Kind: peerv1.FailureKind_FAILURE_KIND_STATUS}}))
+	f.Add(frames(helloOf("b"),
+		&peerv1.Response{Failure: &peerv1.Failure{Kind: peerv1.FailureKind_FAILURE_KIND_STATUS}}))
 	f.Add(frames(&peerv1.Hello{Refusal: failureOf(ErrDuplicate)}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := newMesh(t, "a", func() net.Conn { return saying(data) })

@@ -7,8 +7,13 @@ import "slices"
 // again.
 func (p *packing) apart() (at []int, sure bool) {
 	m := matching{
-		packing: p, at: slices.Repeat([]int{-1}, p.bundles), owner: slices.Repeat([]int{-1}, len(p.candidates)), seen: make([]int, len(p.candidates)),
-		before: make([]int, len(p.candidates)), shape: make([]int, p.bundles), asked: make([]int, len(p.shapes)),
+		packing: p,
+		at:      slices.Repeat([]int{-1}, p.bundles),
+		owner:   slices.Repeat([]int{-1}, len(p.candidates)),
+		seen:    make([]int, len(p.candidates)),
+		before:  make([]int, len(p.candidates)),
+		shape:   make([]int, p.bundles),
+		asked:   make([]int, len(p.shapes)),
 	}
 	p.usableNodes = -1
 	if free := p.unusedNodes(); p.bundles > free {
@@ -64,7 +69,8 @@ type matching struct {
 // edge reports whether a bundle of a shape can be assigned to a candidate.
 func (m *matching) edge(shape, candidate int) bool {
 	m.fitChecks++
-	return m.candidates[candidate].held == 0 && m.devices.limit(candidate, nil, share{shape, m.shapes[shape].fits(m.has(candidate), 1)}) > 0
+	return m.candidates[candidate].held == 0 &&
+		m.devices.limit(candidate, nil, share{shape, m.shapes[shape].fits(m.has(candidate), 1)}) > 0
 }
 
 // augment assigns one more bundle by moving other bundles. If the search completes without success, no solution exists:

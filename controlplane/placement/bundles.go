@@ -11,7 +11,8 @@ import (
 type Group struct {
 	// From is the requesting node. It is preferred among equally good nodes.
 	From id.Node
-	// Bundles holds the demand of each bundle, without duplicate names or negative amounts. There is at least one bundle.
+	// Bundles holds the demand of each bundle, without duplicate names or negative amounts. There is at least one
+	// bundle.
 	Bundles []*mobulav1.BundleDemand
 	// Strategy says how to distribute the bundles over nodes.
 	Strategy mobulav1.PlacementGroupStrategy
@@ -139,7 +140,8 @@ func (c *Cluster) demandOf(g *Group) *demand {
 	return d
 }
 
-// insert adds a want to a list that is sorted by column, so that the order of the resources in a request does not matter.
+// insert adds a want to a list that is sorted by column, so that the order of the resources in a request does not
+// matter.
 func insert(wants []want, w want) []want {
 	wants = append(wants, w)
 	for i := len(wants) - 1; i > 0 && wants[i-1].column > w.column; i-- {

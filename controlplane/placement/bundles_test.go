@@ -69,37 +69,149 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 		g    Group
 		want string
 	}{
-		{"the nodes without GPUs are filled first", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{2}, amounts{2})}, "1 1"},
-		{"the requesting node is preferred", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{2}, amounts{2})}, "2 2"},
-		{"fewer nodes are better", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{4}, amounts{4})}, "3 3"},
-		{"where others of the group are", nil, Group{Strategy: pack, Taken: []id.Node{node16(2)}, Bundles: bundlesOf(amounts{2}, amounts{2}, amounts{2})}, "1 2 2"},
-		{"nearly full nodes are filled", []amounts{{4}, {3}, {8, 2}}, Group{Strategy: pack, Bundles: bundlesOf(amounts{2})}, "2"},
-		{"each has a node", nil, Group{Strategy: spread, Bundles: bundlesOf(amounts{1}, amounts{1}, amounts{1})}, "1 2 3"},
-		{"evenly", nil, Group{Strategy: spread, Bundles: bundlesOf(amounts{1}, amounts{1}, amounts{1}, amounts{1}, amounts{1}, amounts{1})}, "1 1 2 2 3 3"},
-		{"away from others", nil, Group{Strategy: spread, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1})}, "3"},
+		{
+			"the nodes without GPUs are filled first", nil, Group{
+				Strategy: pack, Bundles: bundlesOf(amounts{2}, amounts{2}),
+			}, "1 1",
+		},
+		{
+			"the requesting node is preferred", nil, Group{
+				Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{2}, amounts{2}),
+			}, "2 2",
+		},
+		{
+			"fewer nodes are better", nil, Group{
+				Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{4}, amounts{4}),
+			}, "3 3",
+		},
+		{
+			"where others of the group are", nil, Group{
+				Strategy: pack, Taken: []id.Node{node16(2)}, Bundles: bundlesOf(amounts{2}, amounts{2}, amounts{2}),
+			}, "1 2 2",
+		},
+		{
+			"nearly full nodes are filled", []amounts{{4}, {3}, {8, 2}},
+			Group{Strategy: pack, Bundles: bundlesOf(amounts{2})}, "2",
+		},
+		{
+			"each has a node", nil, Group{
+				Strategy: spread, Bundles: bundlesOf(amounts{1}, amounts{1}, amounts{1}),
+			}, "1 2 3",
+		},
+		{
+			"evenly", nil, Group{
+				Strategy: spread,
+				Bundles:  bundlesOf(amounts{1}, amounts{1}, amounts{1}, amounts{1}, amounts{1}, amounts{1}),
+			}, "1 1 2 2 3 3",
+		},
+		{
+			"away from others", nil, Group{
+				Strategy: spread, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1}),
+			}, "3",
+		},
 		{"idle nodes first", []amounts{{1}, {4}, {8, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{1})}, "2"},
 		{"all on one", nil, Group{Strategy: strictPack, Bundles: bundlesOf(amounts{3}, amounts{3})}, "3 3"},
-		{"with the others", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(2)}, Bundles: bundlesOf(amounts{3})}, "2"},
-		{"one on each", nil, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{1}, amounts{4}, amounts{1, 1})}, "2 1 3"},
-		{"not on nodes that refused", nil, Group{Strategy: pack, Avoid: []id.Node{node16(1), node16(9)}, Bundles: bundlesOf(amounts{1})}, "2"},
+		{
+			"with the others", nil, Group{
+				Strategy: strictPack, Taken: []id.Node{node16(2)}, Bundles: bundlesOf(amounts{3}),
+			}, "2",
+		},
+		{
+			"one on each", nil, Group{
+				Strategy: strictSpread, Bundles: bundlesOf(amounts{1}, amounts{4}, amounts{1, 1}),
+			}, "2 1 3",
+		},
+		{
+			"not on nodes that refused", nil, Group{
+				Strategy: pack, Avoid: []id.Node{node16(1), node16(9)}, Bundles: bundlesOf(amounts{1}),
+			}, "2",
+		},
 
-		{"a resource that nobody has", nil, Group{Strategy: pack, Bundles: []*mobulav1.BundleDemand{{}, {Demand: units("tape", 5000)}}}, "never: bundle 1 needs 0.5 tape, and no node has any"},
-		{"too large a bundle", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{1}, amounts{1, 4})}, "never: bundle 1 needs 4 GPU, and no node has more than 2 GPU"},
-		{"too large now", []amounts{{1}, {1}, {1, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{2})}, "not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now"},
-		{"never together", []amounts{{4}, {4}, {1, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{2, 1})}, "not now: bundle 0 needs 2 CPU and 1 GPU, and no node has all of that free now"},
-		{"too much", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{8}, amounts{8}, amounts{1})}, "never: its bundles need 17 CPU, and the nodes have 16 CPU"},
-		{"pieces too small", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{3}, amounts{3}, amounts{3}, amounts{3}, amounts{3})}, "never: the nodes have room for 4 of its 5 bundles"},
-		{"pieces too small now", []amounts{{4}, {4}, {4, 2}}, Group{Strategy: pack, Bundles: bundlesOf(amounts{3}, amounts{3}, amounts{3}, amounts{3})}, "not now: the nodes have room for 3 of its 4 bundles now"},
-		{"no arrangement", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{5}, amounts{5}, amounts{1})}, "never: no way was found to fit its 3 bundles into what the nodes have"},
-		{"too much for one", nil, Group{Strategy: strictPack, Bundles: bundlesOf(amounts{5}, amounts{5})}, "never: its bundles together need 10 CPU, and no node has more than 8 CPU"},
-		{"too much beside the others", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(1)}, Bundles: bundlesOf(amounts{5})}, "never: bundle 0 needs 5 CPU, and the node of its other bundles has not more than 4 CPU"},
-		{"the others are gone", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(9)}, Bundles: bundlesOf(amounts{5})}, "never: the node of its other bundles takes no work"},
-		{"the others are on two", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1})}, "never: it has bundles on 2 nodes already, and all must be on one"},
-		{"too few nodes", nil, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{}, amounts{}, amounts{}, amounts{})}, "never: each of its 4 bundles needs a node of its own, and there are 3 nodes"},
-		{"too few nodes without others", nil, Group{Strategy: strictSpread, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{}, amounts{})}, "never: each of its 2 bundles needs a node of its own, and there is 1 node without a bundle of the group"},
-		{"too few large nodes", nil, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{1}, amounts{5}, amounts{5})}, "never: 2 of its bundles need a node each, and 1 node has room for any of them"},
-		{"too few large nodes now", []amounts{{4}, {1}, {1, 2}}, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{2}, amounts{2})}, "not now: 2 of its bundles need a node each, and 1 node has room for any of them now"},
-		{"too few that did not refuse", nil, Group{Strategy: pack, Avoid: []id.Node{node16(3)}, Bundles: bundlesOf(amounts{5})}, "not now: bundle 0 needs 5 CPU, and no node has more than 4 CPU free now; 1 node that could not reserve lately is left out"},
+		{
+			"a resource that nobody has", nil, Group{
+				Strategy: pack, Bundles: []*mobulav1.BundleDemand{{}, {Demand: units("tape", 5000)}},
+			}, "never: bundle 1 needs 0.5 tape, and no node has any",
+		},
+		{
+			"too large a bundle", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{1}, amounts{1, 4})},
+			"never: bundle 1 needs 4 GPU, and no node has more than 2 GPU",
+		},
+		{
+			"too large now", []amounts{{1}, {1}, {1, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{2})},
+			"not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now",
+		},
+		{
+			"never together", []amounts{{4}, {4}, {1, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{2, 1})},
+			"not now: bundle 0 needs 2 CPU and 1 GPU, and no node has all of that free now",
+		},
+		{
+			"too much", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{8}, amounts{8}, amounts{1})},
+			"never: its bundles need 17 CPU, and the nodes have 16 CPU",
+		},
+		{
+			"pieces too small", nil, Group{
+				Strategy: pack, Bundles: bundlesOf(amounts{3}, amounts{3}, amounts{3}, amounts{3}, amounts{3}),
+			}, "never: the nodes have room for 4 of its 5 bundles",
+		},
+		{
+			"pieces too small now", []amounts{{4}, {4}, {4, 2}}, Group{
+				Strategy: pack, Bundles: bundlesOf(amounts{3}, amounts{3}, amounts{3}, amounts{3}),
+			}, "not now: the nodes have room for 3 of its 4 bundles now",
+		},
+		{
+			"no arrangement", nil, Group{
+				Strategy: pack, Bundles: bundlesOf(amounts{5}, amounts{5}, amounts{1}),
+			}, "never: no way was found to fit its 3 bundles into what the nodes have",
+		},
+		{
+			"too much for one", nil, Group{Strategy: strictPack, Bundles: bundlesOf(amounts{5}, amounts{5})},
+			"never: its bundles together need 10 CPU, and no node has more than 8 CPU",
+		},
+		{
+			"too much beside the others", nil, Group{
+				Strategy: strictPack, Taken: []id.Node{node16(1)}, Bundles: bundlesOf(amounts{5}),
+			}, "never: bundle 0 needs 5 CPU, and the node of its other bundles has not more than 4 CPU",
+		},
+		{
+			"the others are gone", nil, Group{
+				Strategy: strictPack, Taken: []id.Node{node16(9)}, Bundles: bundlesOf(amounts{5}),
+			}, "never: the node of its other bundles takes no work",
+		},
+		{
+			"the others are on two", nil, Group{
+				Strategy: strictPack, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1}),
+			}, "never: it has bundles on 2 nodes already, and all must be on one",
+		},
+		{
+			"too few nodes", nil, Group{
+				Strategy: strictSpread, Bundles: bundlesOf(amounts{}, amounts{}, amounts{}, amounts{}),
+			}, "never: each of its 4 bundles needs a node of its own, and there are 3 nodes",
+		},
+		{
+			"too few nodes without others",
+			nil, Group{
+				Strategy: strictSpread,
+				Taken:    []id.Node{node16(1), node16(2)},
+				Bundles:  bundlesOf(amounts{}, amounts{}),
+			}, "never: each of its 2 bundles needs a node of its own, " +
+				"and there is 1 node without a bundle of the group",
+		},
+		{
+			"too few large nodes", nil, Group{
+				Strategy: strictSpread, Bundles: bundlesOf(amounts{1}, amounts{5}, amounts{5}),
+			}, "never: 2 of its bundles need a node each, and 1 node has room for any of them",
+		},
+		{
+			"too few large nodes now", []amounts{{4}, {1}, {1, 2}}, Group{
+				Strategy: strictSpread, Bundles: bundlesOf(amounts{2}, amounts{2}),
+			}, "not now: 2 of its bundles need a node each, and 1 node has room for any of them now",
+		},
+		{
+			"too few that did not refuse", nil,
+			Group{Strategy: pack, Avoid: []id.Node{node16(3)}, Bundles: bundlesOf(amounts{5})},
+			"not now: bundle 0 needs 5 CPU, and no node has more than 4 CPU free now; " +
+				"1 node that could not reserve lately is left out",
+		},
 	} {
 		free := c.free
 		if free == nil {
@@ -109,7 +221,8 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s", c.name, got, c.want)
 		}
 	}
-	if got, want := write(New().Place(&Group{Strategy: pack, Bundles: bundlesOf(amounts{})})), "never: there is no node that takes work"; got != want {
+	if got, want := write(New().Place(&Group{Strategy: pack, Bundles: bundlesOf(amounts{})})),
+		"never: there is no node that takes work"; got != want {
 		t.Errorf("without nodes: %s, want %s", got, want)
 	}
 }
@@ -118,7 +231,9 @@ func TestCapacityForBundlesIsSetAsideUntilTheNextHeartbeat(t *testing.T) {
 	t.Parallel()
 	c := clusterOf([]amounts{{4, 0}}, []amounts{{4, 0}})
 	g := &Group{Strategy: pack, Bundles: bundlesOf(amounts{2}, amounts{1})}
-	for i, want := range []string{"1 1", "not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now", "1 1"} {
+	for i, want := range []string{
+		"1 1", "not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now", "1 1",
+	} {
 		if i == 2 {
 			c.Heartbeat(node16(1), amounts{4, 0}.quantities(), 0)
 		}
@@ -169,7 +284,8 @@ func valueOf(g *Group, at []int, bundles, room []amounts, held []int) value {
 func bestOf(g *Group, bundles, room []amounts, held []int) value {
 	best, at := none, make([]int, len(bundles))
 	for {
-		if v := valueOf(g, at, bundles, room, held); v.first < best.first || v.first == best.first && v.second < best.second {
+		if v := valueOf(g, at, bundles, room, held); v.first < best.first ||
+			v.first == best.first && v.second < best.second {
 			best = v
 		}
 		i := 0
@@ -198,7 +314,12 @@ func TestSmallGroupsArePlacedOptimally(t *testing.T) {
 			free[i][0] -= rapid.Int64Range(0, free[i][0]).Draw(t, "used")
 		}
 		bundles := draw("bundles", 1, 6, 5, 2)
-		g := &Group{Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{pack, spread, strictPack, strictSpread}).Draw(t, "strategy"), Bundles: bundlesOf(bundles...)}
+		g := &Group{
+			Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{
+				pack, spread, strictPack, strictSpread,
+			}).Draw(t, "strategy"),
+			Bundles: bundlesOf(bundles...),
+		}
 		held := make([]int, len(total))
 		for _, node := range rapid.SliceOfN(rapid.IntRange(0, len(total)-1), 0, 2).Draw(t, "taken") {
 			if g.Strategy != strictSpread || held[node] == 0 {
@@ -214,7 +335,8 @@ func TestSmallGroupsArePlacedOptimally(t *testing.T) {
 		}
 		best := bestOf(g, bundles, free, held)
 		if len(got.Nodes) == 0 {
-			if never := bestOf(g, bundles, total, held) == none; best != none || never != got.Never || got.Reason == "" {
+			if never := bestOf(g, bundles, total, held) == none; best != none ||
+				never != got.Never || got.Reason == "" {
 				t.Fatalf("%s; there is a place now: %t, never: %t", write(got), best != none, never)
 			}
 			return
@@ -239,12 +361,17 @@ func TestLargeFeasibleGroupsAreNeverReportedInfeasible(t *testing.T) {
 			node := amounts{rapid.Int64Range(4, 16).Draw(t, "CPU"), rapid.Int64Range(0, 4).Draw(t, "GPU")}
 			total = append(total, node)
 			for range rapid.IntRange(3, 6).Draw(t, "pieces") {
-				piece := amounts{rapid.Int64Range(0, node[0]).Draw(t, "CPU"), rapid.Int64Range(0, node[1]).Draw(t, "GPU")}
+				piece := amounts{
+					rapid.Int64Range(0, node[0]).Draw(t, "CPU"), rapid.Int64Range(0, node[1]).Draw(t, "GPU"),
+				}
 				node[0], node[1] = node[0]-piece[0], node[1]-piece[1]
 				bundles = append(bundles, piece)
 			}
 		}
-		g := &Group{Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{pack, spread}).Draw(t, "strategy"), Bundles: bundlesOf(bundles...)}
+		g := &Group{
+			Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{pack, spread}).Draw(t, "strategy"),
+			Bundles:  bundlesOf(bundles...),
+		}
 		got := clusterOf(total, total).Place(g)
 		if got.Never || (len(got.Nodes) == 0) != strings.HasPrefix(got.Reason, "no way was found") {
 			t.Fatal(write(got))
@@ -275,12 +402,17 @@ func TestOverflowingDemandsFitNowhere(t *testing.T) {
 		bundles  int
 		want     string
 	}{
-		{strictPack, 2, "never: its bundles together need 9223372036854775807 bytes of memory, and no node has more than 9223372036854775806 bytes of memory"},
+		{
+			strictPack, 2, "never: its bundles together need 9223372036854775807 bytes of memory, " +
+				"and no node has more than 9223372036854775806 bytes of memory",
+		},
 		{pack, 4, "never: the nodes have room for 3 of its 4 bundles"},
 		{pack, 9, "never: the nodes have room for 3 of its 9 bundles"},
 		{pack, 3, "1 2 3"},
 	} {
-		if got := write(c.Place(&Group{Strategy: x.strategy, Bundles: slices.Repeat([]*mobulav1.BundleDemand{large}, x.bundles)})); got != x.want {
+		if got := write(c.Place(&Group{
+			Strategy: x.strategy, Bundles: slices.Repeat([]*mobulav1.BundleDemand{large}, x.bundles),
+		})); got != x.want {
 			t.Errorf("%v, %d bundles: %s\nwant %s", x.strategy, x.bundles, got, x.want)
 		}
 	}
@@ -327,7 +459,8 @@ func TestSearchAtItsLimitStillFindsAnAssignment(t *testing.T) {
 			slots[bundle] = p.candidates[candidate].slot
 		}
 		// No node fits three bundles.
-		if v := valueOf(g, slots, bundles, nodes, make([]int, len(nodes))); len(at) == 0 || v.first > 5 || fitChecks == 0 && v.first != 4 {
+		if v := valueOf(g, slots, bundles, nodes, make([]int, len(nodes))); len(at) == 0 || v.first > 5 ||
+			fitChecks == 0 && v.first != 4 {
 			t.Errorf("after %d fit checks: places %v, worth %v", fitChecks, slots, v)
 		}
 	}

@@ -6,10 +6,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/accelerator"
 )
 
-// A fraction of a GPU cannot be split between two devices, so bundles may not fit on a node although their sum does. The search compares sums
-// first. It then applies the rule of package accelerator to all bundles that a node would get, as that node does when it reserves them.
+// A fraction of a GPU cannot be split between two devices, so bundles may not fit on a node although their sum does.
+// The search compares sums first. It then applies the rule of package accelerator to all bundles that a node would get,
+// as that node does when it reserves them.
 
-// deviceStepsMax bounds the work of packing fractions in one search. Beyond it only sums are compared, and a node refuses what does not fit.
+// deviceStepsMax bounds the work of packing fractions in one search. Beyond it only sums are compared, and a node
+// refuses what does not fit.
 const deviceStepsMax = 1 << 22
 
 // devicePacking checks bundles against the individual devices of the candidates.
@@ -35,7 +37,9 @@ func (c *Cluster) devicesOf(p *packing) (d devicePacking) {
 		}
 		r := deviceResource{amounts: p.amountsOf(column)}
 		if !slices.ContainsFunc(r.amounts, func(units int64) bool { return units%unit != 0 }) &&
-			!slices.ContainsFunc(p.candidates, func(s candidate) bool { return len(c.nodes[s.slot].fractions(name)) > 0 }) {
+			!slices.ContainsFunc(p.candidates, func(s candidate) bool {
+				return len(c.nodes[s.slot].fractions(name)) > 0
+			}) {
 			continue
 		}
 		r.free = make([][]int64, len(p.candidates))

@@ -22,8 +22,9 @@ type fitSet [sets / 64]uint64
 
 func (f *fitSet) has(set int) bool { return f[set/64]>>(set%64)&1 != 0 }
 
-// exact finds the best assignment for a small group by dynamic programming. It goes through the nodes, and keeps for each subset of bundles
-// the lowest cost at which the nodes so far can take it. Of the nodes that fit the same subsets, it needs no more than there are bundles.
+// exact finds the best assignment for a small group by dynamic programming. It goes through the nodes, and keeps for
+// each subset of bundles the lowest cost at which the nodes so far can take it. Of the nodes that fit the same subsets,
+// it needs no more than there are bundles.
 func (p *packing) exact() (at []int, sure bool) {
 	type kind struct {
 		fitSet fitSet
@@ -55,12 +56,14 @@ func (p *packing) exact() (at []int, sure bool) {
 		for n := range costs {
 			costs[n] = p.cost(k.held, n)
 		}
-		for set := all; set > 0; set-- { // Descending, so that smaller subsets still hold the costs of the earlier nodes.
+		// Descending, so that smaller subsets still hold the costs of the earlier nodes.
+		for set := all; set > 0; set-- {
 			for part := set; part > 0; part = (part - 1) & set {
 				if !k.fitSet.has(part) {
 					continue
 				}
-				if sum := cost[set^part] + costs[bits.OnesCount(uint(part))]; cost[set^part] < math.MaxInt32 && sum < cost[set] {
+				if sum := cost[set^part] + costs[bits.OnesCount(uint(part))]; cost[set^part] < math.MaxInt32 &&
+					sum < cost[set] {
 					cost[set], takes[set] = sum, uint8(part)
 				}
 			}
@@ -82,8 +85,8 @@ func (p *packing) exact() (at []int, sure bool) {
 	return at, true
 }
 
-// cost returns the strategy's cost of putting more bundles on a node. PACK penalizes a node that is new to the group. SPREAD prefers such a
-// node, and then nodes with few bundles.
+// cost returns the strategy's cost of putting more bundles on a node. PACK penalizes a node that is new to the group.
+// SPREAD prefers such a node, and then nodes with few bundles.
 func (p *packing) cost(held, takes int) int {
 	switch {
 	case takes == 0:

@@ -218,7 +218,8 @@ func (p *packing) has(candidate int) []int64 {
 func (p *packing) together() []int {
 	sums := p.sums()
 	for i := range p.candidates {
-		if room := p.has(i); p.allows(i) && !slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) &&
+		if room := p.has(i); p.allows(i) &&
+			!slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) &&
 			p.holdsAll(i, func(int) bool { return true }) {
 			return slices.Repeat([]int{i}, p.bundles)
 		}
@@ -332,7 +333,9 @@ func (f *searchState) gain(candidate int) (gain float64) {
 	f.fitChecks += len(f.open)
 	var has []share
 	for _, s := range f.open {
-		if n := f.devices.limit(candidate, has, share{s, f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s])}); n > 0 {
+		if n := f.devices.limit(candidate, has, share{
+			s, f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s]),
+		}); n > 0 {
 			has = f.devices.add(has, share{s, n})
 			f.shapes[s].take(f.scratch, n)
 			gain += float64(n) * f.sizes[s]
@@ -372,7 +375,8 @@ func (p *packing) even() []int {
 	for _, s := range p.order {
 		turn := 0 // No candidate before this index of turns fits this shape.
 		for _, bundle := range p.shapes[s].bundles {
-			for turn < len(turns) && p.devices.limit(turns[turn], has[turns[turn]], share{s, p.shapes[s].fits(p.has(turns[turn]), 1)}) == 0 {
+			for turn < len(turns) &&
+				p.devices.limit(turns[turn], has[turns[turn]], share{s, p.shapes[s].fits(p.has(turns[turn]), 1)}) == 0 {
 				turn++
 			}
 			if turn == len(turns) {

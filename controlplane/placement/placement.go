@@ -1,8 +1,9 @@
-// Package placement selects nodes for tasks that their own node cannot run soon, and for the bundles of placement groups. It is pure: nodes
-// and their heartbeats go in, and choices come out.
+// Package placement selects nodes for tasks that their own node cannot run soon, and for the bundles of placement
+// groups. It is pure: nodes and their heartbeats go in, and choices come out.
 //
-// Resources are stored in one dense array per resource, so that scanning a thousand nodes takes microseconds. Capacity that was offered to
-// one caller counts as used until the node's next heartbeat, so that the next caller is sent elsewhere.
+// Resources are stored in one dense array per resource, so that scanning a thousand nodes takes microseconds. Capacity
+// that was offered to one caller counts as used until the node's next heartbeat, so that the next caller is sent
+// elsewhere.
 package placement
 
 import (
@@ -206,7 +207,8 @@ func (c *Cluster) Find(q *Query) []Choice {
 		if !able || len(best) == q.Nodes && fits < best[len(best)-1].Tasks {
 			continue
 		}
-		best = keep(best, Choice{Node: c.nodes[slot].id, Tasks: fits, slot: slot, queued: c.nodes[slot].queued}, q.Nodes)
+		best = keep(best, Choice{Node: c.nodes[slot].id, Tasks: fits, slot: slot, queued: c.nodes[slot].queued},
+			q.Nodes)
 	}
 	subtractCapacity(best, needs, q.Tasks)
 	return best

@@ -36,7 +36,8 @@ func TestNodeWithTheMostCapacityIsFirstAndCapacityIsOfferedOnce(t *testing.T) {
 		c.Heartbeat(node16(n+1), units("CPU", free), uint32(n))
 	}
 	q := &Query{From: node16(4), Demand: units("CPU", 2), Nodes: 3, Tasks: 4}
-	for i, want := range []string{"3:3 2:1 1:0", "1:0 2:0 3:0"} { // The second time, the others are full until their next heartbeat.
+	// The second time, the others are full until their next heartbeat.
+	for i, want := range []string{"3:3 2:1 1:0", "1:0 2:0 3:0"} {
 		var got string
 		for _, choice := range c.Find(q) {
 			got += fmt.Sprintf(" %d:%d", choice.Node[15], choice.Tasks)
@@ -79,7 +80,8 @@ type known struct {
 func (o oracle) fits(nodeID id.Node, q *Query) (fits int64, able bool) {
 	n := o[nodeID]
 	label, _ := labels.Unmet(n.labels, q.Conditions)
-	if nodeID == q.From || q.Only != (id.Node{}) && nodeID != q.Only || label != "" && !labels.MeetsAny(n.labels, q.Fallbacks) {
+	if nodeID == q.From || q.Only != (id.Node{}) && nodeID != q.Only ||
+		label != "" && !labels.MeetsAny(n.labels, q.Fallbacks) {
 		return 0, false
 	}
 	fits = 1<<31 - 1
@@ -103,7 +105,9 @@ func (o oracle) check(t *rapid.T, q *Query, got []Choice) {
 			want = append(want, Choice{Node: nodeID, Tasks: int(fits), queued: o[nodeID].queued})
 		}
 	}
-	slices.SortFunc(want, func(a, b Choice) int { return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.queued, b.queued)) })
+	slices.SortFunc(want, func(a, b Choice) int {
+		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.queued, b.queued))
+	})
 	want = want[:min(len(want), q.Nodes)]
 	if len(got) != len(want) {
 		t.Fatalf("%d choices, want %d", len(got), len(want))
@@ -111,7 +115,8 @@ func (o oracle) check(t *rapid.T, q *Query, got []Choice) {
 	left, seen := q.Tasks, map[id.Node]bool{}
 	for i, choice := range got {
 		fits, able := o.fits(choice.Node, q)
-		if !able || seen[choice.Node] || int(fits) != choice.Tasks || choice.Tasks != want[i].Tasks || o[choice.Node].queued != want[i].queued {
+		if !able || seen[choice.Node] || int(fits) != choice.Tasks || choice.Tasks != want[i].Tasks ||
+			o[choice.Node].queued != want[i].queued {
 			t.Fatalf("choice %d is %+v, want one like %+v", i, choice, want[i])
 		}
 		seen[choice.Node] = true
@@ -140,7 +145,8 @@ func TestChoicesAreThoseOfANaiveSearch(t *testing.T) {
 		c, o := New(), oracle{}
 		t.Repeat(map[string]func(*rapid.T){
 			"put": func(t *rapid.T) {
-				nodeID, has, tags := nodes.Draw(t, "node"), quantities.Draw(t, "has"), map[string]string{"zone": zones.Draw(t, "zone")}
+				nodeID, has, tags := nodes.Draw(t, "node"), quantities.Draw(t, "has"),
+					map[string]string{"zone": zones.Draw(t, "zone")}
 				c.Put(nodeID, has, tags)
 				o[nodeID] = &known{total: map[string]int64{}, free: map[string]int64{}, labels: tags}
 				for _, q := range has {
@@ -153,7 +159,8 @@ func TestChoicesAreThoseOfANaiveSearch(t *testing.T) {
 				delete(o, nodeID)
 			},
 			"beat": func(t *rapid.T) {
-				nodeID, free, queued := nodes.Draw(t, "node"), quantities.Draw(t, "free"), rapid.Uint32Range(0, 2).Draw(t, "queued")
+				nodeID, free, queued := nodes.Draw(t, "node"), quantities.Draw(t, "free"),
+					rapid.Uint32Range(0, 2).Draw(t, "queued")
 				c.Heartbeat(nodeID, free, queued)
 				if n := o[nodeID]; n != nil {
 					n.queued, n.free = queued, map[string]int64{}
@@ -188,14 +195,21 @@ func TestChoicesAreThoseOfANaiveSearch(t *testing.T) {
 func BenchmarkFindAmongAThousandNodes(b *testing.B) {
 	c := New()
 	for n := range 1000 {
-		c.Put(node16(n+1), units("CPU", 640_000, "GPU", 80_000, "memory", 1<<38), map[string]string{"zone": fmt.Sprint(n % 3)})
+		c.Put(node16(n+1), units("CPU", 640_000, "GPU", 80_000, "memory", 1<<38),
+			map[string]string{"zone": fmt.Sprint(n % 3)})
 	}
 	for name, conditions := range map[string]map[string]string{"any": nil, "zone": {"zone": "1"}} {
 		b.Run(name, func(b *testing.B) {
 			for n := range 1000 {
 				c.Heartbeat(node16(n+1), units("CPU", 10_000*(n%64), "GPU", 80_000, "memory", 1<<37), 0)
 			}
-			q := &Query{From: node16(1), Demand: units("CPU", 10_000, "memory", 1<<20), Conditions: conditions, Nodes: 4, Tasks: 0}
+			q := &Query{
+				From:       node16(1),
+				Demand:     units("CPU", 10_000, "memory", 1<<20),
+				Conditions: conditions,
+				Nodes:      4,
+				Tasks:      0,
+			}
 			b.ReportAllocs()
 			for b.Loop() {
 				if len(c.Find(q)) != 4 {

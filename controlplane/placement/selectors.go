@@ -8,10 +8,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// The search treats a bundle's label selector as one more resource. The bundle needs one unit of it. A node that matches has enough for all
-// bundles, and other nodes have none. So every strategy applies selectors in the way that it applies resources.
+// The search treats a bundle's label selector as one more resource. The bundle needs one unit of it. A node that
+// matches has enough for all bundles, and other nodes have none. So every strategy applies selectors in the way that it
+// applies resources.
 
-// SelectorKey encodes the conditions of a bundle, so that only equal lists give equal keys. It returns "" if there are none.
+// SelectorKey encodes the conditions of a bundle, so that only equal lists give equal keys. It returns "" if there are
+// none.
 func SelectorKey(b *mobulav1.BundleDemand) string {
 	var key strings.Builder
 	for _, l := range b.GetLabels() {
@@ -20,11 +22,14 @@ func SelectorKey(b *mobulav1.BundleDemand) string {
 	return key.String()
 }
 
-// selectorColumn returns the resource that stands for some conditions in a group with that many bundles, and the conditions as text.
+// selectorColumn returns the resource that stands for some conditions in a group with that many bundles, and the
+// conditions as text.
 func (c *Cluster) selectorColumn(conditions []*mobulav1.NodeLabel, bundles int) (*column, string) {
 	col := &column{total: make([]int64, len(c.nodes)), selector: true}
 	for slot, n := range c.nodes {
-		if !slices.ContainsFunc(conditions, func(l *mobulav1.NodeLabel) bool { return !labels.Meets(n.labels, l.GetName(), l.GetValue()) }) {
+		if !slices.ContainsFunc(conditions, func(l *mobulav1.NodeLabel) bool {
+			return !labels.Meets(n.labels, l.GetName(), l.GetValue())
+		}) {
 			col.total[slot] = int64(bundles)
 			col.owners++
 		}

@@ -25,7 +25,8 @@ func clusterOfMachines(machines ...machine) *Cluster {
 				free.Fractions = append(free.Fractions, left)
 			}
 		}
-		c.Put(node16(i+1), []*mobulav1.Quantity{{Name: "GPU", Units: int64(len(m.gpus)) * unit}}, map[string]string{"zone": m.zone})
+		c.Put(node16(i+1), []*mobulav1.Quantity{{Name: "GPU", Units: int64(len(m.gpus)) * unit}},
+			map[string]string{"zone": m.zone})
 		c.Heartbeat(node16(i+1), []*mobulav1.Quantity{free}, 0)
 	}
 	return c
@@ -47,11 +48,19 @@ func gpuBundles(count int, gpu int64, zone string) []*mobulav1.BundleDemand {
 func TestSelectorsAndDevicesRestrictBundles(t *testing.T) {
 	t.Parallel()
 	for want, g := range map[string]Group{
-		"2 2 2 2 2 1 1 1 1 1": {Strategy: pack, Bundles: slices.Concat(gpuBundles(1, unit, "b"), gpuBundles(9, unit, ""))},
-		"1 1 1 1 1 2 2 2 2":   {Strategy: pack, Bundles: gpuBundles(9, 5500, "")},
-		"never: the nodes have room for 10 of its 11 bundles":                              {Strategy: spread, Bundles: gpuBundles(11, 5500, "")},
-		"never: bundle 0 needs a node that matches zone=c, and there is none":              {Strategy: pack, Bundles: gpuBundles(1, unit, "c")},
-		"never: bundle 0 needs 6 GPU, and no node that matches zone=a has more than 5 GPU": {Strategy: pack, Bundles: gpuBundles(1, 6*unit, "a")},
+		"2 2 2 2 2 1 1 1 1 1": {
+			Strategy: pack, Bundles: slices.Concat(gpuBundles(1, unit, "b"), gpuBundles(9, unit, "")),
+		},
+		"1 1 1 1 1 2 2 2 2": {Strategy: pack, Bundles: gpuBundles(9, 5500, "")},
+		"never: the nodes have room for 10 of its 11 bundles": {
+			Strategy: spread, Bundles: gpuBundles(11, 5500, ""),
+		},
+		"never: bundle 0 needs a node that matches zone=c, and there is none": {
+			Strategy: pack, Bundles: gpuBundles(1, unit, "c"),
+		},
+		"never: bundle 0 needs 6 GPU, and no node that matches zone=a has more than 5 GPU": {
+			Strategy: pack, Bundles: gpuBundles(1, 6*unit, "a"),
+		},
 		"never: its bundles together need a node that matches zone=a,zone=b, and there is none": {
 			Strategy: strictPack, Bundles: slices.Concat(gpuBundles(1, unit, "a"), gpuBundles(1, unit, "b")),
 		},
@@ -65,7 +74,8 @@ func TestSelectorsAndDevicesRestrictBundles(t *testing.T) {
 	}
 }
 
-// canPlace tries every device for each bundle after those that have a node in at. If only is not nil, it has the node of each bundle.
+// canPlace tries every device for each bundle after those that have a node in at. If only is not nil, it has the node
+// of each bundle.
 func canPlace(g *Group, machines []machine, at, only []int) bool {
 	if len(at) == len(g.Bundles) {
 		return true
@@ -74,7 +84,8 @@ func canPlace(g *Group, machines []machine, at, only []int) bool {
 	need := b.GetDemand()[0].GetUnits()
 	for i, m := range machines {
 		if len(only) > 0 && only[len(at)] != i || len(b.GetLabels()) > 0 && b.GetLabels()[0].GetValue() != m.zone ||
-			g.Strategy == strictSpread && slices.Contains(at, i) || g.Strategy == strictPack && len(at) > 0 && at[0] != i {
+			g.Strategy == strictSpread && slices.Contains(at, i) ||
+			g.Strategy == strictPack && len(at) > 0 && at[0] != i {
 			continue
 		}
 		for device := range m.gpus {
@@ -94,19 +105,26 @@ func TestBundlesWithSelectorsAndFractionsArePlacedIfTheyFit(t *testing.T) {
 		var machines, idle []machine
 		for i := range rapid.IntRange(1, 3).Draw(t, "nodes") {
 			gpus := rapid.SliceOfN(rapid.SampledFrom([]int64{unit, unit, 7000, 5000, 0}), 1, 3).Draw(t, "free")
-			machines, idle = append(machines, machine{fmt.Sprint(i % 2), gpus}), append(idle, idleMachine(fmt.Sprint(i%2), len(gpus)))
+			machines, idle = append(machines, machine{fmt.Sprint(i % 2), gpus}),
+				append(idle, idleMachine(fmt.Sprint(i%2), len(gpus)))
 		}
-		g := &Group{Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{pack, spread, strictPack, strictSpread}).Draw(t, "strategy")}
+		g := &Group{
+			Strategy: rapid.SampledFrom([]mobulav1.PlacementGroupStrategy{
+				pack, spread, strictPack, strictSpread,
+			}).Draw(t, "strategy"),
+		}
 		for range rapid.IntRange(1, 6).Draw(t, "bundles") {
 			gpu := rapid.SampledFrom([]int64{6000, 4000, 3000, 5000, unit}).Draw(t, "GPU")
-			g.Bundles = append(g.Bundles, gpuBundles(1, gpu, rapid.SampledFrom([]string{"", "", "0", "1"}).Draw(t, "zone"))...)
+			g.Bundles = append(g.Bundles,
+				gpuBundles(1, gpu, rapid.SampledFrom([]string{"", "", "0", "1"}).Draw(t, "zone"))...)
 		}
 		got := clusterOfMachines(machines...).Place(g)
 		var at []int
 		for _, nodeID := range got.Nodes {
 			at = append(at, int(nodeID[15])-1)
 		}
-		if now, ever := canPlace(g, machines, nil, at), canPlace(g, idle, nil, nil); now != (at != nil) || ever == got.Never {
+		if now, ever := canPlace(g, machines, nil, at), canPlace(g, idle, nil, nil); now != (at != nil) ||
+			ever == got.Never {
 			t.Fatalf("%s; it fits now: %t, on idle nodes: %t", write(got), now, ever)
 		}
 	})

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// pendingMax is how many pending groups are remembered. Beyond that, those with the lowest priorities are forgotten.
+	// pendingMax is how many pending groups are remembered. Beyond that, those with the lowest priorities are
+	// forgotten.
 	pendingMax = 16
 	// pendingNs is how long a request counts as pending. An owner repeats its request at least every two seconds.
 	pendingNs = 3_000_000_000
@@ -18,10 +19,12 @@ type pendingGroup struct {
 	until int64
 }
 
-// PlaceInTurn is Place for a cluster that jobs share. The group does not get resources into which a pending group with a higher priority
-// fits. If it may wait, it can get resources that running tasks hold. now is the time in nanoseconds.
+// PlaceInTurn is Place for a cluster that jobs share. The group does not get resources into which a pending group with
+// a higher priority fits. If it may wait, it can get resources that running tasks hold. now is the time in nanoseconds.
 func (c *Cluster) PlaceInTurn(g *Group, now int64) Assignment {
-	c.pending = slices.DeleteFunc(c.pending, func(p pendingGroup) bool { return p.ID == g.ID || p.until <= now || p.until > now+pendingNs })
+	c.pending = slices.DeleteFunc(c.pending, func(p pendingGroup) bool {
+		return p.ID == g.ID || p.until <= now || p.until > now+pendingNs
+	})
 	var ahead *Group
 	var aside []portion
 	at := 0
@@ -36,7 +39,8 @@ func (c *Cluster) PlaceInTurn(g *Group, now int64) Assignment {
 		return places
 	}
 	if ahead != nil {
-		places.Reason += fmt.Sprintf("; a placement group of job %x is ahead with priority %d", ahead.Job, ahead.Priority)
+		places.Reason += fmt.Sprintf("; a placement group of job %x is ahead with priority %d",
+			ahead.Job, ahead.Priority)
 	} else {
 		places.Reason += c.tasksAhead(g)
 	}
@@ -75,8 +79,8 @@ func (c *Cluster) setAside(g *Group, aside *[]portion) bool {
 	return len(nodes) > 0
 }
 
-// placeOrWait places a group into the free resources, or else into those that tasks will free. The tasks of the group's own job do not
-// count: a group that holds some of its bundles could keep those tasks from finishing.
+// placeOrWait places a group into the free resources, or else into those that tasks will free. The tasks of the group's
+// own job do not count: a group that holds some of its bundles could keep those tasks from finishing.
 func (c *Cluster) placeOrWait(g *Group) Assignment {
 	places := c.Place(g)
 	if len(places.Nodes) > 0 || places.Never || !g.MayWait {
@@ -86,9 +90,12 @@ func (c *Cluster) placeOrWait(g *Group) Assignment {
 	for slot := range c.nodes {
 		for _, q := range c.nodes[slot].reported {
 			for _, u := range q.GetTasks() {
-				if string(u.GetJobId()) != g.Job && u.GetPriority() <= g.Priority && slices.Contains(c.nodes[slot].owns, q.GetName()) {
+				if string(u.GetJobId()) != g.Job && u.GetPriority() <= g.Priority &&
+					slices.Contains(c.nodes[slot].owns, q.GetName()) {
 					col := c.columns[q.GetName()]
-					held = append(held, portion{&col.free[slot], max(0, min(u.GetUnits(), col.total[slot]-col.free[slot]))})
+					held = append(held, portion{
+						&col.free[slot], max(0, min(u.GetUnits(), col.total[slot]-col.free[slot])),
+					})
 					addFree(held[len(held)-1:], 1)
 				}
 			}
@@ -104,7 +111,8 @@ func (c *Cluster) placeOrWait(g *Group) Assignment {
 	return places
 }
 
-// tasksAhead returns a clause that names a job with a higher priority whose tasks hold a resource that the group needs, or "".
+// tasksAhead returns a clause that names a job with a higher priority whose tasks hold a resource that the group needs,
+// or "".
 func (c *Cluster) tasksAhead(g *Group) string {
 	needed := c.demandOf(g).names
 	for slot := range c.nodes {

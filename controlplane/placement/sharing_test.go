@@ -19,17 +19,24 @@ func fullNode(tasks ...*mobulav1.TaskUsage) *Cluster {
 // groupOfJob returns a group that needs one CPU.
 func groupOfJob(job string, priority int32) *Group {
 	return &Group{
-		ID: job, Job: job, Priority: priority, MayWait: true, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-		Bundles: []*mobulav1.BundleDemand{{Demand: []*mobulav1.Quantity{{Name: "CPU", Units: unit}}}},
+		ID:       job,
+		Job:      job,
+		Priority: priority,
+		MayWait:  true,
+		Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+		Bundles:  []*mobulav1.BundleDemand{{Demand: []*mobulav1.Quantity{{Name: "CPU", Units: unit}}}},
 	}
 }
 
 func TestAGroupWaitsOnlyForTasksOfOtherJobsWithoutAHigherPriority(t *testing.T) {
 	t.Parallel()
-	for g, want := range map[*Group]bool{groupOfJob("b", 0): true, groupOfJob("b", 1): true, groupOfJob("b", -1): false, groupOfJob("a", 0): false} {
+	for g, want := range map[*Group]bool{
+		groupOfJob("b", 0): true, groupOfJob("b", 1): true, groupOfJob("b", -1): false, groupOfJob("a", 0): false,
+	} {
 		c := fullNode(&mobulav1.TaskUsage{JobId: []byte("a"), Units: unit})
 		got := c.PlaceInTurn(g, 0)
-		if got.Waits != want || (len(got.Nodes) == 1) != want || strings.Contains(got.Reason, "is ahead") != (g.Priority < 0) {
+		if got.Waits != want || (len(got.Nodes) == 1) != want ||
+			strings.Contains(got.Reason, "is ahead") != (g.Priority < 0) {
 			t.Errorf("job %s with priority %d: %+v", g.Job, g.Priority, got)
 		}
 		if second := c.PlaceInTurn(groupOfJob("c", 0), 0); second.Waits == want {
@@ -41,7 +48,8 @@ func TestAGroupWaitsOnlyForTasksOfOtherJobsWithoutAHigherPriority(t *testing.T) 
 func TestFreedResourcesGoToThePendingGroupWithTheHigherPriority(t *testing.T) {
 	t.Parallel()
 	low, high := groupOfJob("low", 0), groupOfJob("high", 1)
-	for next, at := range map[*Group]int64{high: 2, low: pendingNs} { // The higher group asks again, or has been removed.
+	// The higher group asks again, or has been removed.
+	for next, at := range map[*Group]int64{high: 2, low: pendingNs} {
 		c := fullNode()
 		c.PlaceInTurn(high, 0)
 		c.Heartbeat(id.Node{1}, []*mobulav1.Quantity{{Name: "CPU", Units: unit}}, 0)

@@ -36,7 +36,8 @@ func (p *packing) why() string {
 		reason = p.packingFailure()
 	}
 	if p.avoided > 0 {
-		reason += fmt.Sprintf("; %s that could not reserve lately %s left out", count(p.avoided), word(p.avoided, "is", "are"))
+		reason += fmt.Sprintf("; %s that could not reserve lately %s left out", count(p.avoided),
+			word(p.avoided, "is", "are"))
 	}
 	return reason
 }
@@ -94,7 +95,8 @@ func (p *packing) shortage() string {
 			all += min(max(p.has(i)[w.column], 0), math.MaxInt64-all)
 		}
 		if all < w.units {
-			return fmt.Sprintf("its bundles need %s, and the nodes have %s%s", amount(p.names[w.column], w.units), amount(p.names[w.column], all), p.now())
+			return fmt.Sprintf("its bundles need %s, and the nodes have %s%s", amount(p.names[w.column], w.units),
+				amount(p.names[w.column], all), p.now())
 		}
 	}
 	return ""
@@ -160,7 +162,8 @@ next:
 func (p *packing) packingFailure() string {
 	switch {
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK && p.any():
-		return "no node has devices for all of its bundles" + p.now() + ", because fractions of different devices do not add up"
+		return "no node has devices for all of its bundles" + p.now() +
+			", because fractions of different devices do not add up"
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK:
 		return "the node of its other bundles takes no work"
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && p.usableNodes >= 0:
@@ -170,7 +173,8 @@ func (p *packing) packingFailure() string {
 		for i := range p.candidates {
 			room += p.devices.limit(i, nil, share{0, p.shapes[0].fits(p.has(i), p.bundles)})
 		}
-		return fmt.Sprintf("the nodes have room for %d of its %d bundles%s", room, p.bundles, strings.TrimPrefix(p.now(), " free"))
+		return fmt.Sprintf("the nodes have room for %d of its %d bundles%s", room, p.bundles,
+			strings.TrimPrefix(p.now(), " free"))
 	default:
 		return fmt.Sprintf("no way was found to fit its %d bundles into what the nodes have%s", p.bundles, p.now())
 	}
@@ -181,7 +185,8 @@ func (p *packing) tooFewNodes() string {
 	unusedNodes := p.unusedNodes()
 	if p.usableNodes < unusedNodes {
 		return fmt.Sprintf("%d of its bundles need a node each, and %s %s room for any of them%s",
-			p.usableNodes+1, count(p.usableNodes), word(p.usableNodes, "has", "have"), strings.TrimPrefix(p.now(), " free"))
+			p.usableNodes+1, count(p.usableNodes), word(p.usableNodes, "has", "have"),
+			strings.TrimPrefix(p.now(), " free"))
 	}
 	without := ""
 	if p.taken > 0 {

@@ -17,8 +17,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// A backup is a header, followed by the snapshot of one shard into which all shards were merged. It contains no Raft state. The header is a
-// magic number, the version (4 bytes), the time (Unix nanoseconds, 8 bytes) and the CRC-32 of those fields, all little-endian.
+// A backup is a header, followed by the snapshot of one shard into which all shards were merged. It contains no Raft
+// state. The header is a magic number, the version (4 bytes), the time (Unix nanoseconds, 8 bytes) and the CRC-32 of
+// those fields, all little-endian.
 const (
 	backupMagic   = "mobula/b"
 	backupVersion = 1
@@ -37,14 +38,18 @@ type Contents struct {
 func contentsOf(v *state.View) Contents {
 	count := func(t mobulav1.Table) uint64 { return v.Counts()[t-mobulav1.Table_TABLE_NODES] }
 	return Contents{
-		Nodes: count(mobulav1.Table_TABLE_NODES), Jobs: count(mobulav1.Table_TABLE_JOBS), Actors: count(mobulav1.Table_TABLE_ACTORS),
-		Names: count(mobulav1.Table_TABLE_NAMES), Keys: count(mobulav1.Table_TABLE_KEYS),
+		Nodes:  count(mobulav1.Table_TABLE_NODES),
+		Jobs:   count(mobulav1.Table_TABLE_JOBS),
+		Actors: count(mobulav1.Table_TABLE_ACTORS),
+		Names:  count(mobulav1.Table_TABLE_NAMES),
+		Keys:   count(mobulav1.Table_TABLE_KEYS),
 	}
 }
 
 // String lists the counts.
 func (c Contents) String() string {
-	return fmt.Sprintf("nodes: %d, jobs: %d, actors: %d, names: %d, keys: %d", c.Nodes, c.Jobs, c.Actors, c.Names, c.Keys)
+	return fmt.Sprintf("nodes: %d, jobs: %d, actors: %d, names: %d, keys: %d", c.Nodes, c.Jobs,
+		c.Actors, c.Names, c.Keys)
 }
 
 // BackupInfo describes a backup.
@@ -62,7 +67,8 @@ func (b *BackupInfo) String() string {
 	return fmt.Sprintf("backup of %s (shards: %d, %v)", b.Taken.UTC().Format(time.RFC3339), b.Shards, b.Contents)
 }
 
-// Backup writes everything that was acknowledged before the call. Writes continue meanwhile. A server writes one backup at a time.
+// Backup writes everything that was acknowledged before the call. Writes continue meanwhile. A server writes one backup
+// at a time.
 func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if !s.backing.CompareAndSwap(false, true) {
 		return errors.New("this server is writing another backup")
@@ -73,7 +79,8 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	head := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32([]byte(backupMagic), backupVersion), uint64(now))
+	head := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32([]byte(backupMagic), backupVersion),
+		uint64(now))
 	if _, err := w.Write(binary.LittleEndian.AppendUint32(head, crc32.ChecksumIEEE(head))); err != nil {
 		return fmt.Errorf("write backup: %w", err)
 	}
@@ -92,7 +99,8 @@ func readBackup(r io.Reader) (*state.State, *BackupInfo, error) {
 	case binary.LittleEndian.Uint32(fields[12:]) != crc32.ChecksumIEEE(head[:backupHead-4]):
 		return nil, nil, errors.New("read backup: its header is damaged")
 	case version != backupVersion:
-		return nil, nil, fmt.Errorf("read backup: it has version %d, this build knows %d: run a newer mobula", version, backupVersion)
+		return nil, nil, fmt.Errorf("read backup: it has version %d, this build knows %d: run a newer mobula",
+			version, backupVersion)
 	}
 	s, err := state.Restore(r)
 	if err != nil {
@@ -102,7 +110,11 @@ func readBackup(r io.Reader) (*state.State, *BackupInfo, error) {
 	if v.Shard() != 0 || v.Slots() != state.AllSlots() {
 		return nil, nil, errors.New("read backup: it holds only a part of a control plane")
 	}
-	return s, &BackupInfo{Taken: time.Unix(0, int64(binary.LittleEndian.Uint64(fields[4:]))), Shards: 1 + len(v.Layout().GetShards()), Contents: contentsOf(v)}, nil
+	return s, &BackupInfo{
+		Taken:    time.Unix(0, int64(binary.LittleEndian.Uint64(fields[4:]))),
+		Shards:   1 + len(v.Layout().GetShards()),
+		Contents: contentsOf(v),
+	}, nil
 }
 
 // CheckBackup reads a whole backup, and describes it.
@@ -111,16 +123,18 @@ func CheckBackup(backup io.Reader) (*BackupInfo, error) {
 	return info, err
 }
 
-// Restore prepares an absent or empty directory as the only server of a new cluster, with the data from a backup. The backup may be from an
-// older version. The old cluster may still be running, so its nodes, jobs and actors are recorded as ended, and the new cluster starts none
-// of its detached actors, placement groups and submissions. API tokens are left out, because they may have been revoked since.
+// Restore prepares an absent or empty directory as the only server of a new cluster, with the data from a backup. The
+// backup may be from an older version. The old cluster may still be running, so its nodes, jobs and actors are recorded
+// as ended, and the new cluster starts none of its detached actors, placement groups and submissions. API tokens are
+// left out, because they may have been revoked since.
 func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups,
+	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.DurableActors, keyspace.Snapshots,
+		keyspace.DetachedGroups,
 		keyspace.SubmissionOrigin, keyspace.SubmissionPackages)
 }
 
-// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors, reserves the detached placement groups,
-// and takes over the unfinished submissions.
+// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors, reserves the detached placement
+// groups, and takes over the unfinished submissions.
 func RestoreWithDetached(dir string, backup io.Reader) (*BackupInfo, error) {
 	return restore(dir, backup, keyspace.Fences, keyspace.APITokens)
 }

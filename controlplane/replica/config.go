@@ -23,9 +23,11 @@ type Config struct {
 	controlplane.Config
 	// Network connects the server to other servers; nil means a standalone server.
 	Network *Network
-	// Shards is the minimum number of shards. It is a minimum so that the same configuration still works after the number was increased.
+	// Shards is the minimum number of shards. It is a minimum so that the same configuration still works after the
+	// number was increased.
 	Shards int
-	// DiskFault is called around each write of the logs, as shard.Config.Fault is. It may block or fail, to try out a bad disk.
+	// DiskFault is called around each write of the logs, as shard.Config.Fault is. It may block or fail, to try out a
+	// bad disk.
 	DiskFault func(op string) error
 
 	// adjust changes how a shard is run, for tests.
@@ -40,12 +42,15 @@ type Network struct {
 	Name string
 	// Address is where the others dial this server. It may change between starts.
 	Address string
-	// Dial makes a connection that ends in another server's ServePeer. Both ends must have proved that they are servers of the control plane.
+	// Dial makes a connection that ends in another server's ServePeer. Both ends must have proved that they are servers
+	// of the control plane.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Join lists the addresses of other servers. A server with an empty directory joins their cluster, or creates a new cluster if the list
-	// is empty. A server that has joined remembers the others, and needs the list only if all of them have moved.
+	// Join lists the addresses of other servers. A server with an empty directory joins their cluster, or creates a new
+	// cluster if the list is empty. A server that has joined remembers the others, and needs the list only if all of
+	// them have moved.
 	Join []string
-	// ElectionTimeout is how long a server waits for its leader; 0 is 500 ms. A disk write and a round trip must take much less.
+	// ElectionTimeout is how long a server waits for its leader; 0 is 500 ms. A disk write and a round trip must take
+	// much less.
 	ElectionTimeout time.Duration
 }
 
@@ -56,7 +61,9 @@ const (
 
 // withDefaults returns the configuration and its network with the defaults filled in.
 func (c Config) withDefaults() (Config, Network, error) {
-	n := Network{Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("the server has no network") }}
+	n := Network{
+		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("the server has no network") },
+	}
 	if c.Network != nil {
 		n = *c.Network
 	}

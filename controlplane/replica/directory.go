@@ -36,7 +36,8 @@ type serverFile struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Joining says that the cluster has not accepted the server yet.
 	Joining bool `json:"joining,omitempty"`
-	// Shards counts the shard directories. A missing one must not be recreated, because the server would vote without its log.
+	// Shards counts the shard directories. A missing one must not be recreated, because the server would vote without
+	// its log.
 	Shards int `json:"shards"`
 	// Peers are the other servers by id. The layout cannot be read before there is a majority.
 	Peers map[string]peer.Known `json:"peers,omitempty"`
@@ -77,8 +78,8 @@ func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {
 	if d.file.Format != 0 {
 		return d, nil
 	}
-	// The file of a cluster's first server is written with its first shard. A joining server writes it now, so that a restart does not
-	// create a new cluster.
+	// The file of a cluster's first server is written with its first shard. A joining server writes it now, so that a
+	// restart does not create a new cluster.
 	joining := join && d.file.Server == ""
 	d.file = serverFile{Format: format, Server: cmp.Or(d.file.Server, shard.RandomID())}
 	if !joining {
@@ -89,8 +90,8 @@ func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {
 	return d, nil
 }
 
-// readDirectory reads server.json, and checks that the shards exist. If the file is missing, the format is 0 and the server id comes from
-// shard 0, if that exists.
+// readDirectory reads server.json, and checks that the shards exist. If the file is missing, the format is 0 and the
+// server id comes from shard 0, if that exists.
 func readDirectory(dir string) (serverFile, error) {
 	f, err := readServerFile(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -104,7 +105,9 @@ func readDirectory(dir string) (serverFile, error) {
 		case err != nil:
 			return f, err
 		case server != f.Server:
-			return f, &shard.CorruptError{Path: shardDir(dir, number), Err: errors.New("it is missing, or belongs to another server")}
+			return f, &shard.CorruptError{
+				Path: shardDir(dir, number), Err: errors.New("it is missing, or belongs to another server"),
+			}
 		}
 	}
 	return f, nil
@@ -124,8 +127,10 @@ func decodeServerFile(path string, data []byte) (f serverFile, err error) {
 	case err != nil:
 		return serverFile{}, &shard.CorruptError{Path: path, Err: err}
 	case f.Format > format:
-		return serverFile{}, fmt.Errorf("%s has format %d, this build knows %d: run a newer mobula", path, f.Format, format)
-	case f.Format != format || f.Server == "" || (f.Cluster == "" && !f.Joining) || f.Shards < 0 || f.Shards > MaxShards:
+		return serverFile{}, fmt.Errorf("%s has format %d, this build knows %d: run a newer mobula",
+			path, f.Format, format)
+	case f.Format != format || f.Server == "" || (f.Cluster == "" && !f.Joining) || f.Shards < 0 ||
+		f.Shards > MaxShards:
 		return serverFile{}, &shard.CorruptError{Path: path, Err: errors.New("it does not describe a server")}
 	}
 	return f, nil
@@ -176,14 +181,15 @@ func addresses(servers map[string]peer.Known) (sorted []string) {
 	return sorted
 }
 
-// Peers returns the addresses of the other servers that a directory knows; nil if there are none, or if that cannot be read.
+// Peers returns the addresses of the other servers that a directory knows; nil if there are none, or if that cannot be
+// read.
 func Peers(dir string) []string {
 	f, _ := readServerFile(dir)
 	return addresses(f.Peers)
 }
 
-// SetAside renames the directory of a stopped server, and returns the new name. If the server is then opened with Network.Join and the same
-// Network.Name, it replaces its former self and catches up from the other servers.
+// SetAside renames the directory of a stopped server, and returns the new name. If the server is then opened with
+// Network.Join and the same Network.Name, it replaces its former self and catches up from the other servers.
 func SetAside(dir string) (string, error) {
 	lock, err := shard.Lock(dir)
 	if err != nil {

@@ -62,7 +62,8 @@ func (r *rig) rejoin(m *machine) {
 	r.start(m)
 }
 
-// TestOldDirectoryGetsNoVote sets up the one majority that could lose a write: a server that missed it, and one that has forgotten it.
+// TestOldDirectoryGetsNoVote sets up the one majority that could lose a write: a server that missed it, and one that
+// has forgotten it.
 func TestOldDirectoryGetsNoVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -116,7 +117,8 @@ func flip(pattern, text string) error {
 	for _, path := range paths {
 		data, readErr := os.ReadFile(path)
 		f, openErr := os.OpenFile(path, os.O_WRONLY, 0)
-		for at := bytes.LastIndex(data, []byte(text)); at >= 0 && err == nil; at = bytes.LastIndex(data[:at], []byte(text)) {
+		for at := bytes.LastIndex(data, []byte(text)); at >= 0 &&
+			err == nil; at = bytes.LastIndex(data[:at], []byte(text)) {
 			_, err = f.WriteAt([]byte{text[0] ^ 1}, int64(at))
 			found = true
 		}
@@ -131,10 +133,14 @@ func flip(pattern, text string) error {
 func TestDamagedServerRefusesToStartAndHealsFromTheOthers(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
-		"bit of a command":       func(dir string) error { return flip(filepath.Join(dir, "shard-0", "raft.db"), "precious") },
-		"bit of a configuration": func(dir string) error { return flip(filepath.Join(dir, "shard-1", "raft.db"), "Suffrage") },
-		"shard removed":          func(dir string) error { return os.RemoveAll(filepath.Join(dir, "shard-1")) },
-		"server.json removed":    func(dir string) error { return os.Remove(filepath.Join(dir, serverName)) },
+		"bit of a command": func(dir string) error {
+			return flip(filepath.Join(dir, "shard-0", "raft.db"), "precious")
+		},
+		"bit of a configuration": func(dir string) error {
+			return flip(filepath.Join(dir, "shard-1", "raft.db"), "Suffrage")
+		},
+		"shard removed":       func(dir string) error { return os.RemoveAll(filepath.Join(dir, "shard-1")) },
+		"server.json removed": func(dir string) error { return os.Remove(filepath.Join(dir, serverName)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -170,7 +176,9 @@ func TestLeaderPassesNoDamageOn(t *testing.T) {
 				r.must(flip(filepath.Join(all[0].dir, "shard-0", file), "precious"))
 				r.start(all[2])
 				r.wantKey(all[2], "k", "precious")
-				r.eventually("the damaged server says so", func() bool { return errors.Is(all[0].process().Err(), ErrDamaged) })
+				r.eventually("the damaged server says so", func() bool {
+					return errors.Is(all[0].process().Err(), ErrDamaged)
+				})
 			})
 		})
 	}

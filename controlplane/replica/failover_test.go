@@ -17,8 +17,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// heartbeat sends heartbeats for node 1 as a node does: every second, and to the next server if one does not answer. The node must never be
-// declared dead.
+// heartbeat sends heartbeats for node 1 as a node does: every second, and to the next server if one does not answer.
+// The node must never be declared dead.
 func (r *rig) heartbeat(ctx context.Context) {
 	machines := r.machines
 	r.wg.Go(func() {
@@ -40,8 +40,9 @@ func (r *rig) heartbeat(ctx context.Context) {
 	})
 }
 
-// TestFailoverIsAPause injects a fault into the leader, and times a write at another server. The times are virtual: those of the protocol, without the machine's.
-// They depend on Raft's random timeouts, so they are judged only over many rounds.
+// TestFailoverIsAPause injects a fault into the leader, and times a write at another server. The times are virtual:
+// those of the protocol, without the machine's. They depend on Raft's random timeouts, so they are judged only over
+// many rounds.
 func TestFailoverIsAPause(t *testing.T) {
 	t.Parallel()
 	rounds := long.Size(3, 200)
@@ -128,21 +129,28 @@ func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 		began := time.Now()
 		failure := func(_ any, err error) error { return err }
 		for i, err := range []error{
-			failure(c.ApplyCommands(ctx, r.batch(put("other", "v")))), failure(c.ApplyCommands(ctx, r.batch(createActor(7, 2)))), failure(get(ctx, all[0], keyOf("k"))),
-			failure(c.Beat(ctx, &mobulav1.BeatRequest{Ref: ref(1, 1)})), failure(c.FindRoom(ctx, &mobulav1.FindRoomRequest{})), r.remove(all[0], "b"), <-watched,
+			failure(c.ApplyCommands(ctx, r.batch(put("other", "v")))),
+			failure(c.ApplyCommands(ctx, r.batch(createActor(7, 2)))), failure(get(ctx, all[0], keyOf("k"))),
+			failure(c.Beat(ctx, &mobulav1.BeatRequest{Ref: ref(1, 1)})),
+			failure(c.FindRoom(ctx, &mobulav1.FindRoomRequest{})), r.remove(all[0], "b"), <-watched,
 		} {
-			if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no majority of its servers answers (missing: b:1, c:1). Running tasks") {
+			if status.Code(err) != codes.Unavailable ||
+				!strings.Contains(err.Error(),
+					"no majority of its servers answers (missing: b:1, c:1). Running tasks") {
 				t.Errorf("call %d: %v", i, err)
 			}
 		}
 		if took := time.Since(began); took > 6*time.Second {
 			t.Errorf("all calls together took %v", took)
 		}
-		stale, err := c.GetRecords(ctx, &mobulav1.GetRecordsRequest{Consistency: mobulav1.Consistency_CONSISTENCY_STALE, Keys: []*mobulav1.RecordKey{keyOf("k")}})
+		stale, err := c.GetRecords(ctx, &mobulav1.GetRecordsRequest{
+			Consistency: mobulav1.Consistency_CONSISTENCY_STALE, Keys: []*mobulav1.RecordKey{keyOf("k")},
+		})
 		if err != nil || stale.GetRecords()[0].GetKey() == nil {
 			t.Errorf("stale read: %v, %v", stale, err)
 		}
-		if list := r.servers(all[0]); list.GetMajority() || list.GetServers()[1].GetReachable() || all[0].process().HasLeader() {
+		if list := r.servers(all[0]); list.GetMajority() || list.GetServers()[1].GetReachable() ||
+			all[0].process().HasLeader() {
 			t.Errorf("servers: %v", list)
 		}
 		time.Sleep(time.Minute)
@@ -152,7 +160,8 @@ func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 	})
 }
 
-// TestLeasesIgnoreTheWallClock also shows that a leader which was not the first does give a silent node up, in all shards.
+// TestLeasesIgnoreTheWallClock also shows that a leader which was not the first does give a silent node up, in all
+// shards.
 func TestLeasesIgnoreTheWallClock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

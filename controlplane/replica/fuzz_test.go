@@ -11,7 +11,8 @@ func FuzzBackup(f *testing.F) {
 	f.Add(storedBackup(f))
 	f.Add([]byte(backupMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if s, info, err := readBackup(bytes.NewReader(data)); err == nil && (info.Shards > MaxShards || !(state.Views{s.View()}).Whole()) {
+		if s, info, err := readBackup(bytes.NewReader(data)); err == nil &&
+			(info.Shards > MaxShards || !(state.Views{s.View()}).Whole()) {
 			t.Errorf("taken: %v", info)
 		}
 	})
@@ -22,7 +23,8 @@ func FuzzServerFile(f *testing.F) {
 	f.Add([]byte(`{"format":2,"server":"s","joining":true,"shards":-1}`))
 	f.Add([]byte(`{"format":3}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if file, err := decodeServerFile(serverName, data); err == nil && (file.Server == "" || file.Shards < 0 || file.Shards > MaxShards) {
+		if file, err := decodeServerFile(serverName, data); err == nil &&
+			(file.Server == "" || file.Shards < 0 || file.Shards > MaxShards) {
 			t.Errorf("taken: %+v", file)
 		}
 	})

@@ -36,8 +36,8 @@ func (h *healthTable) of(server string) report {
 	return h.reports[server]
 }
 
-// fit reports whether a server is suitable as a leader. Raft needs only that the leader reaches the followers, but they must also reach the
-// leader to forward calls.
+// fit reports whether a server is suitable as a leader. Raft needs only that the leader reaches the followers, but they
+// must also reach the leader to forward calls.
 func (h *healthTable) fit(server string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -85,7 +85,8 @@ func (h *healthTable) keepOnly(servers map[string]peer.Known) {
 	})
 }
 
-// watchHealth checks this server and probes the others until the server stops. It never waits for the disk or for a majority.
+// watchHealth checks this server and probes the others until the server stops. It never waits for the disk or for a
+// majority.
 func (s *Server) watchHealth() {
 	for {
 		woken := s.wake.Wait()
@@ -137,7 +138,8 @@ func (s *Server) ask(ctx context.Context, server string) (*peerv1.Health, error)
 		return nil, err
 	}
 	health := new(peerv1.Health)
-	if len(answer.GetPayload()) > maxHealthBytes || proto.Unmarshal(answer.GetPayload(), health) != nil || len(health.GetCommitted()) > MaxShards {
+	if len(answer.GetPayload()) > maxHealthBytes || proto.Unmarshal(answer.GetPayload(), health) != nil ||
+		len(health.GetCommitted()) > MaxShards {
 		return nil, errors.New("malformed report of health")
 	}
 	s.mesh.Meet(server, peer.Known{Committed: health.GetCommitted()})
@@ -148,7 +150,8 @@ func (s *Server) ask(ctx context.Context, server string) (*peerv1.Health, error)
 func (s *Server) ownHealth() *peerv1.Health {
 	health := &peerv1.Health{Unreached: s.health.unreached()}
 	for _, g := range s.groups() {
-		health.Committed = append(health.Committed, max(g.Local().Raft().CommitIndex(), g.Local().Raft().AppliedIndex()))
+		health.Committed = append(health.Committed,
+			max(g.Local().Raft().CommitIndex(), g.Local().Raft().AppliedIndex()))
 		if g.Stalled() {
 			health.Trouble = "its disk does not answer"
 		}

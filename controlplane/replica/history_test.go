@@ -114,7 +114,8 @@ func (f fact) step(in op, out outcome) (bool, fact) {
 	return out == want, next
 }
 
-// history is what clients did, by subject. Its clock is a counter, because much happens within one moment of virtual time.
+// history is what clients did, by subject. Its clock is a counter, because much happens within one moment of virtual
+// time.
 type history struct {
 	clock atomic.Int64
 
@@ -122,11 +123,13 @@ type history struct {
 	ops map[string][]porcupine.Operation
 }
 
-// check returns how many operations there were, and those of the first subject for which no order explains what the clients were told.
+// check returns how many operations there were, and those of the first subject for which no order explains what the
+// clients were told.
 func (h *history) check() (ops int, violation string) {
 	model := porcupine.Model{
 		Init: func() any { return fact{} },
-		Step: func(f, in, out any) (bool, any) { return f.(fact).step(in.(op), out.(outcome)) }, //nolint:errcheck // Nothing else is recorded.
+		//nolint:errcheck // Nothing else is recorded.
+		Step: func(f, in, out any) (bool, any) { return f.(fact).step(in.(op), out.(outcome)) },
 	}
 	for _, subject := range slices.Sorted(maps.Keys(h.ops)) {
 		if ops += len(h.ops[subject]); !porcupine.CheckOperations(model, h.ops[subject]) {
@@ -164,7 +167,8 @@ func (c *client) act(ctx context.Context, elapsed time.Duration) {
 		in.subject, in.verb = fmt.Sprint("key ", number), pick("put", "swap", "delete", "get", "get")
 		in.version = max(1, c.seen[in.subject].version)
 	case 1:
-		if in.subject, in.verb = fmt.Sprint("name ", number), pick("claim", "release", "look up"); in.verb == "release" {
+		if in.subject, in.verb = fmt.Sprint("name ", number),
+			pick("claim", "release", "look up"); in.verb == "release" {
 			in.n = max(1, c.seen[in.subject].n)
 		}
 	case 2:
@@ -172,7 +176,8 @@ func (c *client) act(ctx context.Context, elapsed time.Duration) {
 		in.n = max(1, c.seen[in.subject].n)
 	default:
 		number += int(elapsed / (2 * time.Second))
-		in.subject, in.verb = fmt.Sprint("job ", number), pick("start", "start", "create", "create", "create", "create", "ask", "ask", "ask", "ask", "finish")
+		in.subject, in.verb = fmt.Sprint("job ", number),
+			pick("start", "start", "create", "create", "create", "create", "ask", "ask", "ask", "ask", "finish")
 		in.n = c.random.Uint64N(actorsPerJob)
 	}
 	called := c.clock.Add(1)
@@ -195,7 +200,9 @@ func (c *client) record(called int64, in op, out outcome) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ops[in.subject] = append(c.ops[in.subject], porcupine.Operation{Input: in, Output: out, Call: called, Return: c.clock.Add(1)})
+	c.ops[in.subject] = append(c.ops[in.subject], porcupine.Operation{
+		Input: in, Output: out, Call: called, Return: c.clock.Add(1),
+	})
 }
 
 func notExecuted(err error) bool {
@@ -213,9 +220,13 @@ func (c *client) try(ctx context.Context, in op, number int) (outcome, error) {
 	case "get":
 		return c.read(ctx, at, keyOf(in.subject))
 	case "look up":
-		return c.read(ctx, at, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES, Namespace: "ns", Name: in.subject})
+		return c.read(ctx, at, &mobulav1.RecordKey{
+			Table: mobulav1.Table_TABLE_NAMES, Namespace: "ns", Name: in.subject,
+		})
 	case "ask":
-		return c.read(ctx, at, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: id16(number*actorsPerJob + int(in.n))})
+		return c.read(ctx, at, &mobulav1.RecordKey{
+			Table: mobulav1.Table_TABLE_ACTORS, Id: id16(number*actorsPerJob + int(in.n)),
+		})
 	case "beat":
 		_, err := at.Beat(ctx, &mobulav1.BeatRequest{Ref: ref(number, in.n)})
 		if code := status.Code(err); code == codes.NotFound || code == codes.FailedPrecondition {
@@ -225,7 +236,9 @@ func (c *client) try(ctx context.Context, in op, number int) (outcome, error) {
 	}
 	command := commandOf(in, number)
 	command.Sequence = c.sequence
-	answer, err := at.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: id16(-c.id), Acked: c.sequence - 1, Commands: []*mobulav1.Command{command}}})
+	answer, err := at.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{
+		Batch: &mobulav1.Batch{ClientId: id16(-c.id), Acked: c.sequence - 1, Commands: []*mobulav1.Command{command}},
+	})
 	if err != nil {
 		return outcome{}, err
 	}
@@ -245,7 +258,9 @@ func commandOf(in op, number int) *mobulav1.Command {
 		c.GetPutKey().Condition, c.GetPutKey().Version = mobulav1.PutKey_CONDITION_VERSION, in.version
 		return c
 	case "delete":
-		return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: in.subject}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: in.subject}},
+		}
 	case "claim":
 		c := createActor(int(in.n), 2)
 		c.GetCreateActor().Namespace, c.GetCreateActor().Name = "ns", in.subject
@@ -255,7 +270,11 @@ func commandOf(in op, number int) *mobulav1.Command {
 	case "register":
 		return register(number)
 	case "give up":
-		return &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: ref(number, in.n), Cause: exited()}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_MarkNodeDead{
+				MarkNodeDead: &mobulav1.MarkNodeDead{Ref: ref(number, in.n), Cause: exited()},
+			},
+		}
 	case "start":
 		return startJob(number)
 	case "finish":
@@ -266,7 +285,8 @@ func commandOf(in op, number int) *mobulav1.Command {
 }
 
 func (c *client) read(ctx context.Context, at controlService, key *mobulav1.RecordKey) (outcome, error) {
-	answer, err := at.GetRecords(ctx, &mobulav1.GetRecordsRequest{Consistency: c.consistency, Keys: []*mobulav1.RecordKey{key}})
+	answer, err := at.GetRecords(ctx,
+		&mobulav1.GetRecordsRequest{Consistency: c.consistency, Keys: []*mobulav1.RecordKey{key}})
 	if err != nil {
 		return outcome{}, err
 	}
@@ -276,7 +296,11 @@ func (c *client) read(ctx context.Context, at controlService, key *mobulav1.Reco
 	case r.GetActor().GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD:
 		return outcome{code: codeEnded}, nil
 	default:
-		return outcome{code: codeOK, n: numberOf(r.GetKey().GetValue()) + numberOf(r.GetName().GetActorId()), version: r.GetKey().GetVersion()}, nil
+		return outcome{
+			code:    codeOK,
+			n:       numberOf(r.GetKey().GetValue()) + numberOf(r.GetName().GetActorId()),
+			version: r.GetKey().GetVersion(),
+		}, nil
 	}
 }
 
@@ -287,14 +311,22 @@ func numberOf(digits []byte) (n uint64) {
 	return n
 }
 
-// traffic starts clients. The function that it returns lets them finish what they have begun, and returns what they did.
+// traffic starts clients. The function that it returns lets them finish what they have begun, and returns what they
+// did.
 func (r *rig) traffic(seed uint64, consistency mobulav1.Consistency) (finish func() *history) {
 	r.apply(r.machines[0], work(0)...)
 	h, began := &history{ops: make(map[string][]porcupine.Operation)}, time.Now()
 	var over atomic.Bool
 	var busy atomic.Int32
 	for id := 1; id <= 6; id++ {
-		c := &client{history: h, id: id, machines: r.machines, random: rand.New(rand.NewPCG(seed, uint64(id))), consistency: consistency, seen: map[string]outcome{}}
+		c := &client{
+			history:     h,
+			id:          id,
+			machines:    r.machines,
+			random:      rand.New(rand.NewPCG(seed, uint64(id))),
+			consistency: consistency,
+			seen:        map[string]outcome{},
+		}
 		busy.Add(1)
 		r.wg.Go(func() {
 			defer busy.Add(-1)

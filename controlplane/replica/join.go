@@ -18,8 +18,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Ready joins the cluster if the server is new, and returns when it votes in all shards and all of them serve. It waits for a majority
-// for as long as ctx. ServePeer must be called meanwhile.
+// Ready joins the cluster if the server is new, and returns when it votes in all shards and all of them serve. It waits
+// for a majority for as long as ctx. ServePeer must be called meanwhile.
 func (s *Server) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -58,7 +58,8 @@ func plain(err error) error {
 // findCluster probes the addresses to join. If this server is new, it asks one of them to add it.
 func (s *Server) findCluster(ctx context.Context) error {
 	if s.dir.read().Joining && len(s.net.Join) == 0 {
-		return status.Error(codes.FailedPrecondition, "the directory belongs to a server that has not finished joining: give it the address of the cluster again")
+		return status.Error(codes.FailedPrecondition,
+			"the directory belongs to a server that has not finished joining: give it the address of the cluster again")
 	}
 	errs := []error{errors.New("no server has accepted this server")}
 	for _, address := range s.net.Join {
@@ -81,7 +82,8 @@ func (s *Server) findCluster(ctx context.Context) error {
 func (s *Server) joinAt(ctx context.Context, address string, there *peerv1.Hello) error {
 	file := s.dir.read()
 	if file.Cluster != "" && file.Cluster != there.GetCluster() {
-		if len(file.Peers) == 0 && !s.removed(there.GetServer()) { // A server that knows its peers ignores an address that another cluster now uses.
+		// A server that knows its peers ignores an address that another cluster now uses.
+		if len(file.Peers) == 0 && !s.removed(there.GetServer()) {
 			s.abort(fmt.Errorf("join %s: %w", address, ErrOtherCluster))
 		}
 		return ErrOtherCluster
@@ -97,7 +99,8 @@ func (s *Server) joinAt(ctx context.Context, address string, there *peerv1.Hello
 	s.mesh.Start(there.GetCluster())
 	ctx, cancel := context.WithTimeout(ctx, 2*s.zero().LeaderWait())
 	defer cancel()
-	if err := s.call(ctx, there.GetServer(), peerv1.Method_METHOD_JOIN, s.record(joining), new(mobulav1.ServerRecord)); err != nil {
+	if err := s.call(ctx, there.GetServer(), peerv1.Method_METHOD_JOIN, s.record(joining),
+		new(mobulav1.ServerRecord)); err != nil {
 		return err
 	}
 	return s.dir.update(func(f *serverFile) { f.Joining, f.Peers = false, s.mesh.Known() })
@@ -110,7 +113,8 @@ func (s *Server) record(as mobulav1.ServerStatus) *mobulav1.ServerRecord {
 // addServer adds a new server to the layout. It replaces servers that had the same name or address.
 func (s *Server) addServer(ctx context.Context, next *mobulav1.ServerRecord) error {
 	if s.cfg.InMemory {
-		return status.Error(codes.FailedPrecondition, "that control plane is kept in memory, and cannot have other servers")
+		return status.Error(codes.FailedPrecondition,
+			"that control plane is kept in memory, and cannot have other servers")
 	}
 	defer s.wake.Fire()
 	return s.router.Edit(ctx, func(l *mobulav1.Layout) error {
@@ -121,13 +125,17 @@ func (s *Server) addServer(ctx context.Context, next *mobulav1.ServerRecord) err
 			if old.GetAddress() != next.GetAddress() && (old.GetName() != next.GetName() || old.GetName() == "") {
 				continue
 			}
-			if there, _ := s.mesh.Probe(ctx, old.GetAddress()); there.GetServer() == old.GetId() || old.GetId() == s.mesh.Self() {
-				return status.Errorf(codes.FailedPrecondition, "server %s runs at %s: a new server needs a name and an address of its own", old.GetName(), old.GetAddress())
+			if there, _ := s.mesh.Probe(ctx, old.GetAddress()); there.GetServer() == old.GetId() ||
+				old.GetId() == s.mesh.Self() {
+				return status.Errorf(codes.FailedPrecondition,
+					"server %s runs at %s: a new server needs a name and an address of its own",
+					old.GetName(), old.GetAddress())
 			}
 			old.Status = leaving
 		}
 		if len(l.GetServers()) == state.MaxServers {
-			return status.Errorf(codes.FailedPrecondition, "the control plane has reached its limit of %d servers: remove one", state.MaxServers)
+			return status.Errorf(codes.FailedPrecondition,
+				"the control plane has reached its limit of %d servers: remove one", state.MaxServers)
 		}
 		l.Servers = append(l.Servers, next)
 		return nil
@@ -139,11 +147,14 @@ func (s *Server) finishStart(ctx context.Context) error {
 	if err := s.router.Edit(ctx, s.recordSelf); err != nil {
 		return err
 	}
-	if err := s.await(ctx, func() bool { return recordOf(s.layout(), s.mesh.Self()).GetStatus() != joining }); err != nil {
+	if err := s.await(ctx, func() bool {
+		return recordOf(s.layout(), s.mesh.Self()).GetStatus() != joining
+	}); err != nil {
 		return fmt.Errorf("catch up with the other servers: %w", err)
 	}
 	if limits := s.cfg.FullLimits(); limits != nil && !proto.Equal(limits, s.zero().Stale().Limits()) {
-		err := router.ApplyOwn(ctx, s.zero(), &mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
+		err := router.ApplyOwn(ctx, s.zero(),
+			&mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
 		if _, invalid := errors.AsType[*state.InvalidError](err); invalid {
 			return status.Errorf(codes.InvalidArgument, "set limits: %v", err)
 		} else if err != nil {

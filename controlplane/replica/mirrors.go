@@ -7,9 +7,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// mirrorNodes copies each change of a node to the other shards at once, while this server leads shard 0. The router updates a
-// mirror before each command anyway. But a command may be on its way for a long time, and the shard would accept it from a dead node.
-// If an attempt fails, the reconciler repeats it.
+// mirrorNodes copies each change of a node to the other shards at once, while this server leads shard 0. The router
+// updates a mirror before each command anyway. But a command may be on its way for a long time, and the shard would
+// accept it from a dead node. If an attempt fails, the reconciler repeats it.
 func (s *Server) mirrorNodes() {
 	for seen := uint64(0); ; {
 		zero := s.zero().Local()
@@ -20,7 +20,8 @@ func (s *Server) mirrorNodes() {
 			seen = view.Revision()
 			var wg sync.WaitGroup
 			for number := 1; number < min(view.Shards(), len(s.groups())) && s.zero().Leads(); number++ {
-				wg.Go(func() { _ = s.router.Mirror(s.running, view, number) }) // The reconciler logs the error if it persists.
+				// The reconciler logs the error if it persists.
+				wg.Go(func() { _ = s.router.Mirror(s.running, view, number) })
 			}
 			wg.Wait()
 		}

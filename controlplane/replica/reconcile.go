@@ -15,8 +15,8 @@ import (
 
 // Times, in election timeouts.
 const (
-	// steadyAfter is how long a server must have been healthy before it receives a leadership, and the minimum time between two such
-	// transfers of a shard.
+	// steadyAfter is how long a server must have been healthy before it receives a leadership, and the minimum time
+	// between two such transfers of a shard.
 	steadyAfter = 6
 	// rememberEvery is how often the progress of the other servers is saved.
 	rememberEvery = 20
@@ -28,8 +28,8 @@ const (
 	leaving = mobulav1.ServerStatus_SERVER_STATUS_LEAVING
 )
 
-// reconciler does this server's part in bringing the shards in line with the layout. Each pass starts from the current state, so the next
-// pass retries whatever failed.
+// reconciler does this server's part in bringing the shards in line with the layout. Each pass starts from the current
+// state, so the next pass retries whatever failed.
 type reconciler struct {
 	*Server
 	remembered time.Time
@@ -63,7 +63,8 @@ func (k *reconciler) run() {
 
 // converged reports whether a layout requires no further change.
 func converged(l *mobulav1.Layout) bool {
-	return len(withStatus(l, voting)) == len(l.GetServers()) && !slices.ContainsFunc(l.GetShards(), func(r *mobulav1.ShardRecord) bool { return !r.GetServing() })
+	return len(withStatus(l, voting)) == len(l.GetServers()) &&
+		!slices.ContainsFunc(l.GetShards(), func(r *mobulav1.ShardRecord) bool { return !r.GetServing() })
 }
 
 // withStatus returns the ids of the servers that have one of some statuses.
@@ -78,7 +79,8 @@ func withStatus(l *mobulav1.Layout, statuses ...mobulav1.ServerStatus) (servers 
 
 // recordOf returns the record of a server, or nil.
 func recordOf(l *mobulav1.Layout, server string) *mobulav1.ServerRecord {
-	if i := slices.IndexFunc(l.GetServers(), func(r *mobulav1.ServerRecord) bool { return r.GetId() == server }); i >= 0 {
+	if i := slices.IndexFunc(l.GetServers(),
+		func(r *mobulav1.ServerRecord) bool { return r.GetId() == server }); i >= 0 {
 		return l.GetServers()[i]
 	}
 	return nil
@@ -103,7 +105,8 @@ func (k *reconciler) reconcile(ctx context.Context) error {
 			errs = append(errs, k.lead(ctx, number))
 		}
 		if g.Leads() && number < zero.Shards() {
-			errs = append(errs, k.router.Mirror(ctx, zero, number)) // For watches and stale reads. Other calls update the mirror themselves.
+			// For watches and stale reads. Other calls update the mirror themselves.
+			errs = append(errs, k.router.Mirror(ctx, zero, number))
 		}
 	}
 	if k.zero().Leads() && !converged(layout) {
@@ -112,12 +115,14 @@ func (k *reconciler) reconcile(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// meet tells the mesh which servers exist. A server's own report of its address takes precedence over the layout, which may be stale.
+// meet tells the mesh which servers exist. A server's own report of its address takes precedence over the layout, which
+// may be stale.
 func (k *reconciler) meet(l *mobulav1.Layout) {
 	known := k.mesh.Known()
 	lost := func(server string) bool {
 		r := k.health.of(server)
-		return k.HasLeader() && !r.answered && !r.since.IsZero() && time.Since(r.since) > steadyAfter*k.net.ElectionTimeout
+		return k.HasLeader() && !r.answered && !r.since.IsZero() &&
+			time.Since(r.since) > steadyAfter*k.net.ElectionTimeout
 	}
 	for _, r := range l.GetServers() {
 		if known[r.GetId()].Address == "" || lost(r.GetId()) {
@@ -133,7 +138,9 @@ func (k *reconciler) meet(l *mobulav1.Layout) {
 
 // remember saves new addresses at once, and progress now and then.
 func (k *reconciler) remember() {
-	same := maps.EqualFunc(k.dir.read().Peers, k.mesh.Known(), func(a, b peer.Known) bool { return a.Address == b.Address })
+	same := maps.EqualFunc(k.dir.read().Peers, k.mesh.Known(), func(a, b peer.Known) bool {
+		return a.Address == b.Address
+	})
 	if !same || time.Since(k.remembered) > rememberEvery*k.net.ElectionTimeout {
 		k.remembered = time.Now()
 		k.rememberPeers()
@@ -185,7 +192,8 @@ type step struct {
 	server string
 }
 
-// lead takes the next step for a shard that this server leads. It changes the members only after a linearizable read of the layout.
+// lead takes the next step for a shard that this server leads. It changes the members only after a linearizable read of
+// the layout.
 func (k *reconciler) lead(ctx context.Context, number int) error {
 	if target := k.successor(k.layout(), number); target != "" {
 		k.moved[number] = time.Now()
@@ -204,15 +212,16 @@ func (k *reconciler) lead(ctx context.Context, number int) error {
 	return nil
 }
 
-// nextStep returns the change that brings a group's members closer to the layout, or nil. A server becomes a voter only when it has caught
-// up, and is removed only if a majority of the remaining voters answers.
+// nextStep returns the change that brings a group's members closer to the layout, or nil. A server becomes a voter only
+// when it has caught up, and is removed only if a majority of the remaining voters answers.
 func (k *reconciler) nextStep(l *mobulav1.Layout, number int) *step {
 	g, wanted := k.groups()[number], withStatus(l, joining, voting)
 	voters, learners := g.Local().Members()
 	answers := func(server string) bool { return server == k.mesh.Self() || g.KeepsUp(server) }
 	for _, server := range slices.Concat(voters, learners) {
 		// A server leaves shard 0 last, because shard 0 tells it to transfer the leadership of the other shards.
-		stays := slices.Contains(wanted, server) || server == k.mesh.Self() || (number == 0 && inAny(k.groups()[1:], server))
+		stays := slices.Contains(wanted, server) || server == k.mesh.Self() ||
+			(number == 0 && inAny(k.groups()[1:], server))
 		if !stays && majorityWithout(voters, server, answers) {
 			return &step{g.Remove, server}
 		}
@@ -246,13 +255,16 @@ func majorityWithout(voters []string, out string, answers func(string) bool) boo
 	return balance > 0
 }
 
-// successor returns the server that should lead a shard instead of this one, if any. The shards are assigned round-robin to the healthy
-// servers, starting with the leader of shard 0. Shard 0 is never moved for balance, because its leader holds the nodes' loads in memory.
+// successor returns the server that should lead a shard instead of this one, if any. The shards are assigned
+// round-robin to the healthy servers, starting with the leader of shard 0. Shard 0 is never moved for balance, because
+// its leader holds the nodes' loads in memory.
 func (k *reconciler) successor(l *mobulav1.Layout, number int) string {
 	g, self, steady := k.groups()[number], k.mesh.Self(), steadyAfter*k.net.ElectionTimeout
 	servers := withStatus(l, voting)
 	if recordOf(l, self).GetStatus() == leaving || !k.health.fit(self) || g.Local().Full() != nil {
-		return g.TransferTarget(func(server string) bool { return slices.Contains(servers, server) && k.health.fit(server) })
+		return g.TransferTarget(func(server string) bool {
+			return slices.Contains(servers, server) && k.health.fit(server)
+		})
 	}
 	servers = slices.DeleteFunc(servers, func(server string) bool {
 		return server != self && (!k.health.of(server).answered || !k.health.fit(server))
@@ -262,5 +274,7 @@ func (k *reconciler) successor(l *mobulav1.Layout, number int) string {
 		return ""
 	}
 	due := servers[(first+number)%len(servers)]
-	return g.TransferTarget(func(server string) bool { return server == due && time.Since(k.health.of(server).since) >= steady })
+	return g.TransferTarget(func(server string) bool {
+		return server == due && time.Since(k.health.of(server).since) >= steady
+	})
 }

@@ -28,8 +28,8 @@ type Recovery struct {
 	OldDirectory string `json:"old_directory,omitempty"`
 }
 
-// ShardRecovery describes the log of one shard. Among several surviving servers, the highest term and then the highest last entry mark the
-// most recent data.
+// ShardRecovery describes the log of one shard. Among several surviving servers, the highest term and then the highest
+// last entry mark the most recent data.
 type ShardRecovery struct {
 	Shard int `json:"shard"`
 	// Last and Term are those of the last entry, which is kept. What the other servers committed after it is lost.
@@ -37,11 +37,14 @@ type ShardRecovery struct {
 	Term uint64 `json:"term"`
 	// LastWrite is when the last command was proposed; zero if that is not known.
 	LastWrite time.Time `json:"last_write,omitzero"`
-	// Committed is up to where the log is known to be committed. Entries after it take effect although they may never have been acknowledged.
+	// Committed is up to where the log is known to be committed. Entries after it take effect although they may never
+	// have been acknowledged.
 	Committed uint64 `json:"committed"`
-	// Lost is the number of entries that are certainly lost, because another server reported that it had committed them.
+	// Lost is the number of entries that are certainly lost, because another server reported that it had committed
+	// them.
 	Lost uint64 `json:"lost"`
-	// Missing says that the shard had taken its actors and lineage from another, and that they had not arrived at this server.
+	// Missing says that the shard had taken its actors and lineage from another, and that they had not arrived at this
+	// server.
 	Missing bool `json:"missing,omitempty"`
 }
 
@@ -65,11 +68,13 @@ func (r *Recovery) String() string {
 			b.WriteString("  May be lost: writes that the other servers acknowledged after that, without this one.\n")
 		}
 		if s.Committed < s.Last {
-			fmt.Fprintf(&b, "  May never have been acknowledged, and take effect now: entries %d to %d.\n", s.Committed+1, s.Last)
+			fmt.Fprintf(&b, "  May never have been acknowledged, and take effect now: entries %d to %d.\n",
+				s.Committed+1, s.Last)
 		}
 	}
 	if len(r.Dropped) > 0 {
-		fmt.Fprintf(&b, "No longer servers: %s. They can join again with empty directories.\n", strings.Join(r.Dropped, ", "))
+		fmt.Fprintf(&b, "No longer servers: %s. They can join again with empty directories.\n",
+			strings.Join(r.Dropped, ", "))
 	}
 	if r.OldDirectory == "" {
 		return b.String() + "Nothing was changed."
@@ -77,8 +82,8 @@ func (r *Recovery) String() string {
 	return b.String() + "The original directory was moved to " + r.OldDirectory + "."
 }
 
-// Recover makes a stopped server the only server of a new cluster, after a majority is permanently lost. An old server that reaches it
-// fails with ErrRemoved, so that two clusters do not run side by side. A dry run only reports.
+// Recover makes a stopped server the only server of a new cluster, after a majority is permanently lost. An old server
+// that reaches it fails with ErrRemoved, so that two clusters do not run side by side. A dry run only reports.
 func Recover(dir string, dryRun bool) (_ *Recovery, err error) {
 	dir = filepath.Clean(dir)
 	if _, err := os.Stat(shardDir(dir, 0)); err != nil {
@@ -122,7 +127,13 @@ func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 			}
 		}
 		views = append(views, offline.View)
-		row := ShardRecovery{Shard: number, Last: offline.Last, Term: offline.Term, LastWrite: offline.LastWrite, Committed: offline.Committed}
+		row := ShardRecovery{
+			Shard:     number,
+			Last:      offline.Last,
+			Term:      offline.Term,
+			LastWrite: offline.LastWrite,
+			Committed: offline.Committed,
+		}
 		row.Missing = number < views[0].Shards() && offline.View.Slots() == state.Slots{}
 		for _, other := range file.Peers {
 			if number < len(other.Committed) && other.Committed[number] > row.Last {
@@ -139,8 +150,9 @@ func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 	return r, s, nil
 }
 
-// prepareNewCluster writes the replacement for a directory next to it. The replacement is the only server of a new cluster, with a single
-// shard that is split again at its first start. The servers in the state, and those in others, are marked as removed.
+// prepareNewCluster writes the replacement for a directory next to it. The replacement is the only server of a new
+// cluster, with a single shard that is split again at its first start. The servers in the state, and those in others,
+// are marked as removed.
 func prepareNewCluster(dir string, s *state.State, others []string) error {
 	file := serverFile{Format: format, Server: shard.RandomID(), Cluster: shard.RandomID(), Shards: 1}
 	old := s.View().Layout()
@@ -164,9 +176,9 @@ func prepareNewCluster(dir string, s *state.State, others []string) error {
 	return errors.Join(os.Rename(draft, dir+readySuffix), shard.SyncDir(filepath.Dir(dir)))
 }
 
-// finishNewCluster renames a prepared directory into place if the name is free. Every start calls it too, so that a recovery that was
-// interrupted between its two renames does not look like a first start. A recovery that was interrupted before the first rename is
-// discarded.
+// finishNewCluster renames a prepared directory into place if the name is free. Every start calls it too, so that a
+// recovery that was interrupted between its two renames does not look like a first start. A recovery that was
+// interrupted before the first rename is discarded.
 func finishNewCluster(dir string) error {
 	if _, err := os.Stat(dir + readySuffix); errors.Is(err, fs.ErrNotExist) {
 		return nil

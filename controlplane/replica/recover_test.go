@@ -36,7 +36,9 @@ func TestRecoveryReportsWhatIsLost(t *testing.T) {
 		for _, dry := range []bool{true, false} {
 			report, err := Recover(survivor.dir, dry)
 			r.must(err)
-			for _, want := range []string{"actors: 20", fmt.Sprintf("Lost: entries %d to %d,", last+1, last+2), "No longer servers: a:1, b:1."} {
+			for _, want := range []string{
+				"actors: 20", fmt.Sprintf("Lost: entries %d to %d,", last+1, last+2), "No longer servers: a:1, b:1.",
+			} {
 				if !strings.Contains(report.String(), want) || dry != (report.OldDirectory == "") {
 					t.Errorf("want %q in:\n%v", want, report)
 				}
@@ -68,7 +70,8 @@ func TestRecoveryReportsWhatWasNeverAcknowledged(t *testing.T) {
 		all := r.cluster(3, 1)
 		r.apply(all[0], put("k", "acknowledged"))
 		r.kill(all[1:]...)
-		if _, err := all[0].control().ApplyCommands(t.Context(), r.batch(put("k", "doubtful"))); err == nil || notExecuted(err) {
+		if _, err := all[0].control().ApplyCommands(t.Context(), r.batch(put("k", "doubtful"))); err == nil ||
+			notExecuted(err) {
 			t.Errorf("write without a majority: %v", err)
 		}
 		r.kill(all[0])
@@ -104,10 +107,13 @@ func TestBackupIsRestored(t *testing.T) {
 			r.must(err)
 			r.start(m)
 			r.wantKey(m, "k", "v")
-			for _, table := range []mobulav1.Table{mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS} {
+			for _, table := range []mobulav1.Table{
+				mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS,
+			} {
 				r.wantLive(m, table, 0)
 			}
-			if list := r.servers(m); list.GetShards() != 3 || len(list.GetServers()) != 1 || info.Contents.Actors != 20 {
+			if list := r.servers(m); list.GetShards() != 3 || len(list.GetServers()) != 1 ||
+				info.Contents.Actors != 20 {
 				t.Errorf("%v gives %v", info, list)
 			}
 		}

@@ -1,14 +1,15 @@
-// Package replica runs one server of a control plane that may have several servers and several shards. Every server has a replica of every
-// shard, and answers every call.
+// Package replica runs one server of a control plane that may have several servers and several shards. Every server has
+// a replica of every shard, and answers every call.
 //
-// The layout, a record in shard 0, lists the desired servers and shards. Joining, removing a server and adding shards only edit the layout.
-// The leaders of the shards then reconcile the shards with it, one step at a time (reconcile.go). A new leader therefore continues where
-// the previous one stopped.
+// The layout, a record in shard 0, lists the desired servers and shards. Joining, removing a server and adding shards
+// only edit the layout. The leaders of the shards then reconcile the shards with it, one step at a time (reconcile.go).
+// A new leader therefore continues where the previous one stopped.
 //
 // The directory holds server.json, with the server's identity and its peers, and one directory for each shard.
 //
-// Besides the goroutines of its shards, a server has two: one probes the health of the other servers (health.go), and one runs the
-// reconciler. Both sleep while the server is alone. No mutex is held while another is taken, except the mutex of server.json.
+// Besides the goroutines of its shards, a server has two: one probes the health of the other servers (health.go), and
+// one runs the reconciler. Both sleep while the server is alone. No mutex is held while another is taken, except the
+// mutex of server.json.
 package replica
 
 import (
@@ -36,7 +37,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
-// The reasons for which a server cannot continue with its directory. After any of them it can join as a new server; see SetAside.
+// The reasons for which a server cannot continue with its directory. After any of them it can join as a new server; see
+// SetAside.
 var (
 	// ErrRemoved says that the cluster has removed or replaced the server.
 	ErrRemoved = peer.ErrRemoved
@@ -87,8 +89,8 @@ type shardSet struct {
 	local  []shardcore.Local
 }
 
-// Open starts a server. A sole server is serving when Open returns. Any other server returns without waiting for its peers: the caller must
-// pass incoming connections to ServePeer, and then call Ready.
+// Open starts a server. A sole server is serving when Open returns. Any other server returns without waiting for its
+// peers: the caller must pass incoming connections to ServePeer, and then call Ready.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
 	cfg, network, err := cfg.withDefaults()
 	if err != nil {
@@ -142,8 +144,8 @@ func (s *Server) open(ctx context.Context) error {
 	return plain(s.finishStartAlone(ctx))
 }
 
-// finishStartAlone is finishStart for a sole server. If a write takes longer than a caller waits for it, the start is repeated for up to
-// slowStartTimeout. A repetition skips the writes that have been applied meanwhile.
+// finishStartAlone is finishStart for a sole server. If a write takes longer than a caller waits for it, the start is
+// repeated for up to slowStartTimeout. A repetition skips the writes that have been applied meanwhile.
 func (s *Server) finishStartAlone(ctx context.Context) error {
 	patience, cancel := context.WithTimeout(ctx, slowStartTimeout)
 	defer cancel()
@@ -162,17 +164,24 @@ func (s *Server) openShard(ctx context.Context, founders []string) error {
 	if s.cfg.adjust != nil {
 		s.cfg.adjust(&cfg)
 	}
-	g, err := group.Open(ctx, group.Config{Shard: cfg, Mesh: s.mesh, Founders: founders, ElectionTimeout: s.net.ElectionTimeout, Silent: s.silent})
+	g, err := group.Open(ctx, group.Config{
+		Shard: cfg, Mesh: s.mesh, Founders: founders, ElectionTimeout: s.net.ElectionTimeout, Silent: s.silent,
+	})
 	if err != nil {
 		return err
 	}
 	if file := s.dir.read(); file.Shards == 0 && !file.Joining && !g.Alone() {
-		return errors.Join(&shard.CorruptError{Path: filepath.Join(s.cfg.Dir, serverName), Err: errors.New("it is missing")}, g.Close())
+		return errors.Join(&shard.CorruptError{
+			Path: filepath.Join(s.cfg.Dir, serverName), Err: errors.New("it is missing"),
+		}, g.Close())
 	}
 	if err := s.dir.update(func(f *serverFile) { f.Shards = max(f.Shards, len(old.groups)+1) }); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	s.set.Store(&shardSet{append(slices.Clip(old.groups), g), append(slices.Clip(old.routed), g), append(slices.Clip(old.local), g.Local())})
+	s.set.Store(&shardSet{
+		append(slices.Clip(old.groups), g), append(slices.Clip(old.routed), g),
+		append(slices.Clip(old.local), g.Local()),
+	})
 	return nil
 }
 
@@ -198,8 +207,8 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	serversv1.RegisterServersServiceServer(r, serversService{s: s})
 }
 
-// ServePeer serves a connection from another server until it ends, and closes it. The peer can overwrite all data, so the caller must have
-// authenticated it as a server of the control plane.
+// ServePeer serves a connection from another server until it ends, and closes it. The peer can overwrite all data, so
+// the caller must have authenticated it as a server of the control plane.
 func (s *Server) ServePeer(c net.Conn) { s.mesh.Serve(c) }
 
 // HasLeader reports whether this server currently knows a leader of shard 0.
@@ -223,8 +232,8 @@ func (s *Server) abort(why error) {
 	s.changed.Fire()
 }
 
-// Close transfers the server's leaderships and stops it. It may be called more than once, and gives up after some seconds if the disk
-// hangs.
+// Close transfers the server's leaderships and stops it. It may be called more than once, and gives up after some
+// seconds if the disk hangs.
 func (s *Server) Close() error {
 	s.closeOnce.Do(func() {
 		done := make(chan error, 1)
@@ -272,12 +281,13 @@ func (s *Server) retire(g *group.Group) {
 	ctx, cancel := context.WithTimeout(s.failed, s.net.ElectionTimeout)
 	defer cancel()
 	if g.TransferLeadership(ctx, target) == nil {
-		_ = g.WithLeader(ctx, func(context.Context, string) error { return nil }) // Otherwise the others elect one later.
+		// Otherwise the others elect one later.
+		_ = g.WithLeader(ctx, func(context.Context, string) error { return nil })
 	}
 }
 
-// idle sleeps for d, or indefinitely if the server is alone and has nothing to do, unless it is woken. It reports whether the server is
-// still running.
+// idle sleeps for d, or indefinitely if the server is alone and has nothing to do, unless it is woken. It reports
+// whether the server is still running.
 func (s *Server) idle(woken <-chan struct{}, d time.Duration) bool {
 	var due <-chan time.Time
 	if len(s.mesh.Known()) > 0 || len(s.layout().GetServers()) > 1 || len(s.layout().GetShards()) > 0 {

@@ -56,7 +56,8 @@ func (m *machine) admin() serversService   { return serversService{s: m.process(
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{t: t, ctx: t.Context(), root: t.TempDir()}
-	r.listening, r.cut, r.deaf, r.latency = map[string]*process{}, map[[2]string]bool{}, map[string]bool{}, 200*time.Microsecond
+	r.listening, r.cut, r.deaf, r.latency = map[string]*process{}, map[[2]string]bool{}, map[string]bool{},
+		200*time.Microsecond
 	t.Cleanup(func() {
 		r.kill(r.machines...)
 		r.wg.Wait()
@@ -105,7 +106,8 @@ func (r *rig) open(m *machine) error {
 		},
 	}
 	if *verbose {
-		cfg.Logger = slog.New(slog.NewTextHandler(r.t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.name)
+		cfg.Logger = slog.New(slog.NewTextHandler(r.t.Output(),
+			&slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.name)
 	}
 	var err error
 	if p.Server, err = Open(r.t.Context(), cfg); err == nil {
@@ -186,7 +188,9 @@ func (r *rig) eventually(what string, holds func() bool) {
 }
 
 func (r *rig) running() []*machine {
-	return slices.DeleteFunc(slices.Clone(r.machines), func(m *machine) bool { return m.process() == nil || m.process().running.Err() != nil })
+	return slices.DeleteFunc(slices.Clone(r.machines), func(m *machine) bool {
+		return m.process() == nil || m.process().running.Err() != nil
+	})
 }
 
 // roles returns the leader of shard 0, and the others that run.
@@ -234,7 +238,9 @@ func (r *rig) batch(commands ...*mobulav1.Command) *mobulav1.ApplyCommandsReques
 	for i, c := range commands {
 		c.Sequence = uint64(i + 1)
 	}
-	return &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: id16(int(r.clients.Add(1))), Commands: commands}}
+	return &mobulav1.ApplyCommandsRequest{
+		Batch: &mobulav1.Batch{ClientId: id16(int(r.clients.Add(1))), Commands: commands},
+	}
 }
 
 // send applies a batch that must succeed.
@@ -297,29 +303,49 @@ func keyOf(key string) *mobulav1.RecordKey {
 }
 
 func put(key, value string) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}},
+	}
 }
 
 func register(node int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref(node, 0)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref(node, 0)}},
+	}
 }
 
 func startJob(job int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(job), Namespace: "ns", Node: ref(1, 1)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_StartJob{
+			StartJob: &mobulav1.StartJob{JobId: id16(job), Namespace: "ns", Node: ref(1, 1)},
+		},
+	}
 }
 
 func exited() *mobulav1.Cause { return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED} }
 
 func finishJob(job int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{JobId: id16(job), Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: exited()}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_FinishJob{
+			FinishJob: &mobulav1.FinishJob{
+				JobId: id16(job), Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: exited(),
+			},
+		},
+	}
 }
 
 func createActor(actor, job int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(job), Class: "C", Node: ref(1, 1)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_CreateActor{
+			CreateActor: &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(job), Class: "C", Node: ref(1, 1)},
+		},
+	}
 }
 
 func endActor(actor []byte) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: actor, NoRestart: true}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: actor, NoRestart: true}},
+	}
 }
 
 // work is node 1, job 2, and actors from 100 on.

@@ -31,8 +31,8 @@ func (st store) Local() []shardcore.Local { return st.s.set.Load().local }
 // Err implements service.Store.
 func (st store) Err() error { return st.s.unavailable() }
 
-// controlService implements ControlPlaneService. It forwards calls that depend on heartbeats to the leader of shard 0, which holds them in
-// memory.
+// controlService implements ControlPlaneService. It forwards calls that depend on heartbeats to the leader of shard 0,
+// which holds them in memory.
 type controlService struct {
 	*service.Handler
 	s *Server
@@ -51,7 +51,9 @@ func (c controlService) FindRoom(ctx context.Context, r *mobulav1.FindRoomReques
 }
 
 // PlaceBundles selects nodes for the bundles of a placement group.
-func (c controlService) PlaceBundles(ctx context.Context, r *mobulav1.PlaceBundlesRequest) (*mobulav1.PlaceBundlesResponse, error) {
+func (c controlService) PlaceBundles(
+	ctx context.Context, r *mobulav1.PlaceBundlesRequest,
+) (*mobulav1.PlaceBundlesResponse, error) {
 	return atLeader(ctx, c.s, peerv1.Method_METHOD_PLACE_BUNDLES, r, c.Handler.PlaceBundles)
 }
 
@@ -80,9 +82,11 @@ type message[M any] interface {
 	proto.Message
 }
 
-// asLeader wraps a method so that it runs only after a majority has confirmed this server as the leader. A lease from a deposed leader
-// could outlast the time for which the next leader waits.
-func asLeader[In, Out any](s *Server, method func(context.Context, In) (Out, error)) func(context.Context, In) (Out, error) {
+// asLeader wraps a method so that it runs only after a majority has confirmed this server as the leader. A lease from a
+// deposed leader could outlast the time for which the next leader waits.
+func asLeader[In, Out any](
+	s *Server, method func(context.Context, In) (Out, error),
+) func(context.Context, In) (Out, error) {
 	return func(ctx context.Context, in In) (out Out, err error) {
 		if err := s.zero().Confirm(ctx); err != nil {
 			return out, err
@@ -91,8 +95,11 @@ func asLeader[In, Out any](s *Server, method func(context.Context, In) (Out, err
 	}
 }
 
-// atLeader runs a call on the leader of shard 0. It calls here if this server leads, and otherwise forwards the call as the method there.
-func atLeader[In proto.Message, M any, Out message[M]](ctx context.Context, s *Server, there peerv1.Method, in In, here func(context.Context, In) (Out, error)) (Out, error) {
+// atLeader runs a call on the leader of shard 0. It calls here if this server leads, and otherwise forwards the call as
+// the method there.
+func atLeader[In proto.Message, M any, Out message[M]](
+	ctx context.Context, s *Server, there peerv1.Method, in In, here func(context.Context, In) (Out, error),
+) (Out, error) {
 	if err := s.unavailable(); err != nil {
 		return nil, service.Status(err)
 	}
@@ -134,7 +141,9 @@ func (s *Server) call(ctx context.Context, server string, method peerv1.Method, 
 }
 
 // answer is the other end of call.
-func answer[M any, In message[M], Out proto.Message](ctx context.Context, r *peerv1.Request, method func(context.Context, In) (Out, error)) (*peerv1.Response, error) {
+func answer[M any, In message[M], Out proto.Message](
+	ctx context.Context, r *peerv1.Request, method func(context.Context, In) (Out, error),
+) (*peerv1.Response, error) {
 	in := In(new(M))
 	if len(r.GetPayload()) > maxPayload || proto.Unmarshal(r.GetPayload(), in) != nil {
 		return nil, errors.New("malformed call")
@@ -155,7 +164,9 @@ func (s *Server) handle(ctx context.Context, from string, r *peerv1.Request, bod
 		return &peerv1.Response{Payload: payload}, err
 	case peerv1.Method_METHOD_JOIN:
 		return answer(ctx, r, func(ctx context.Context, given *mobulav1.ServerRecord) (*mobulav1.ServerRecord, error) {
-			next := &mobulav1.ServerRecord{Id: from, Name: given.GetName(), Address: given.GetAddress(), Status: joining}
+			next := &mobulav1.ServerRecord{
+				Id: from, Name: given.GetName(), Address: given.GetAddress(), Status: joining,
+			}
 			return next, s.addServer(ctx, next)
 		})
 	case peerv1.Method_METHOD_BEAT:

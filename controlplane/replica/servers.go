@@ -28,7 +28,9 @@ type serversService struct {
 }
 
 // ListServers reports the health of the servers as this server sees it.
-func (v serversService) ListServers(ctx context.Context, _ *serversv1.ListServersRequest) (*serversv1.ListServersResponse, error) {
+func (v serversService) ListServers(
+	ctx context.Context, _ *serversv1.ListServersRequest,
+) (*serversv1.ListServersResponse, error) {
 	s := v.s
 	fresh, cancel := context.WithTimeout(ctx, 2*s.net.ElectionTimeout)
 	defer cancel()
@@ -62,8 +64,8 @@ func (v serversService) ListServers(ctx context.Context, _ *serversv1.ListServer
 	return list, nil
 }
 
-// records returns the servers of the layout. If the layout may be stale, as after a start without a majority, it adds the other known
-// servers.
+// records returns the servers of the layout. If the layout may be stale, as after a start without a majority, it adds
+// the other known servers.
 func (s *Server) records(newest bool) []*mobulav1.ServerRecord {
 	l, known := s.layout(), s.mesh.Known()
 	records := slices.Clone(l.GetServers())
@@ -79,7 +81,9 @@ func (s *Server) records(newest bool) []*mobulav1.ServerRecord {
 }
 
 // RemoveServer takes a server out of all shards.
-func (v serversService) RemoveServer(ctx context.Context, r *serversv1.RemoveServerRequest) (*serversv1.RemoveServerResponse, error) {
+func (v serversService) RemoveServer(
+	ctx context.Context, r *serversv1.RemoveServerRequest,
+) (*serversv1.RemoveServerResponse, error) {
 	s := v.s
 	s.askAll(ctx)
 	var out *mobulav1.ServerRecord
@@ -104,7 +108,8 @@ func (s *Server) removeServer(l *mobulav1.Layout, server string) (*mobulav1.Serv
 		return server != "" && (server == r.GetId() || server == r.GetName() || server == r.GetAddress())
 	})
 	if i < 0 {
-		return nil, status.Errorf(codes.NotFound, "no server of the control plane has the id, name or address %.256q", server)
+		return nil, status.Errorf(codes.NotFound, "no server of the control plane has the id, name or address %.256q",
+			server)
 	}
 	out, voters := l.GetServers()[i], withStatus(l, voting)
 	answers := func(server string) bool { return server == s.mesh.Self() || s.health.of(server).answered }
@@ -113,7 +118,8 @@ func (s *Server) removeServer(l *mobulav1.Layout, server string) (*mobulav1.Serv
 	case len(voters) == 1:
 		return nil, status.Error(codes.FailedPrecondition, "it is the last server of the control plane")
 	case !majorityWithout(voters, out.GetId(), answers):
-		return nil, status.Errorf(codes.FailedPrecondition, "without that server no majority would answer%s: remove or start the missing ones first", s.silent())
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"without that server no majority would answer%s: remove or start the missing ones first", s.silent())
 	}
 	out.Status = leaving
 	return out, nil
@@ -136,7 +142,9 @@ func (s *Server) awaitChange(ctx context.Context, done func() bool) error {
 }
 
 // SetShards raises the number of shards.
-func (v serversService) SetShards(ctx context.Context, r *serversv1.SetShardsRequest) (*serversv1.SetShardsResponse, error) {
+func (v serversService) SetShards(
+	ctx context.Context, r *serversv1.SetShardsRequest,
+) (*serversv1.SetShardsResponse, error) {
 	if n := r.GetShards(); n == 0 || n > MaxShards {
 		return nil, status.Errorf(codes.InvalidArgument, "%d shards were requested; want 1 to %d", n, MaxShards)
 	}
@@ -144,7 +152,8 @@ func (v serversService) SetShards(ctx context.Context, r *serversv1.SetShardsReq
 		return nil, service.Status(err)
 	}
 	if have := v.s.zero().Stale().Shards(); have > int(r.GetShards()) {
-		return nil, status.Errorf(codes.FailedPrecondition, "the control plane has %d shards, and their number cannot be lowered to %d", have, r.GetShards())
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"the control plane has %d shards, and their number cannot be lowered to %d", have, r.GetShards())
 	}
 	return new(serversv1.SetShardsResponse), nil
 }
@@ -174,7 +183,9 @@ func addShards(l *mobulav1.Layout, shards int, founders []string) {
 }
 
 // Backup streams a backup.
-func (v serversService) Backup(_ *serversv1.BackupRequest, stream grpc.ServerStreamingServer[serversv1.BackupResponse]) error {
+func (v serversService) Backup(
+	_ *serversv1.BackupRequest, stream grpc.ServerStreamingServer[serversv1.BackupResponse],
+) error {
 	return service.Status(v.s.Backup(stream.Context(), pieces{stream}))
 }
 

@@ -38,16 +38,21 @@ func TestEveryServerAnswersEveryCall(t *testing.T) {
 			if err != nil || !slices.Equal(heartbeat.GetServers(), r.addresses()) {
 				t.Errorf("heartbeat at %s: %v, %v", m.name, heartbeat, err)
 			}
-			if _, err := m.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(9, 1)}); status.Code(err) != codes.NotFound {
+			if _, err := m.control().Beat(t.Context(),
+				&mobulav1.BeatRequest{Ref: ref(9, 1)}); status.Code(err) != codes.NotFound {
 				t.Errorf("heartbeat of an unknown node at %s: %v", m.name, err)
 			}
-			if loads, err := all[(i+1)%3].control().GetLoads(t.Context(), &mobulav1.GetLoadsRequest{}); err != nil || loads.GetLoads()[0].GetQueued() != uint32(i) {
+			if loads, err := all[(i+1)%3].control().GetLoads(t.Context(), &mobulav1.GetLoadsRequest{}); err != nil ||
+				loads.GetLoads()[0].GetQueued() != uint32(i) {
 				t.Errorf("loads: %v, %v", loads, err)
 			}
 			if room, err := m.control().FindRoom(t.Context(), &mobulav1.FindRoomRequest{}); len(room.GetRooms()) != 1 {
 				t.Errorf("room at %s: %v, %v", m.name, room, err)
 			}
-			group := &mobulav1.PlaceBundlesRequest{Bundles: []*mobulav1.BundleDemand{{}}, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK}
+			group := &mobulav1.PlaceBundlesRequest{
+				Bundles:  []*mobulav1.BundleDemand{{}},
+				Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+			}
 			if places, err := m.control().PlaceBundles(t.Context(), group); len(places.GetRooms()) != 1 {
 				t.Errorf("places at %s: %v, %v", m.name, places, err)
 			}
@@ -101,7 +106,8 @@ func TestServerThatTheMajorityNeedsIsNotRemoved(t *testing.T) {
 		r := newRig(t)
 		all := r.cluster(3, 1)
 		r.kill(all[2])
-		if err := r.remove(all[0], "b"); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "c:1") {
+		if err := r.remove(all[0], "b"); status.Code(err) != codes.FailedPrecondition ||
+			!strings.Contains(err.Error(), "c:1") {
 			t.Errorf("remove a server that is needed: %v", err)
 		}
 		r.must(r.remove(all[0], "c"))
@@ -230,8 +236,10 @@ func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
 	memory := controlplane.Config{InMemory: true}
 	for _, cfg := range []Config{
-		{}, {Config: memory, Shards: -1}, {Config: memory, Shards: MaxShards + 1}, {Config: memory, Network: &Network{}},
-		{Config: controlplane.Config{InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}}},
+		{}, {Config: memory, Shards: -1}, {Config: memory, Shards: MaxShards + 1},
+		{Config: memory, Network: &Network{}}, {
+			Config: controlplane.Config{InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}},
+		},
 	} {
 		if s, err := Open(t.Context(), cfg); err == nil {
 			t.Errorf("%+v was taken: %v", cfg, s.Close())

@@ -41,10 +41,15 @@ func TestShardsAreRaisedWhileRunning(t *testing.T) {
 			}
 		}
 		r.eventually("each server leads", func() bool {
-			return !slices.ContainsFunc(r.servers(all[0]).GetServers(), func(s *serversv1.ServerHealth) bool { return len(s.GetLeads()) == 0 })
+			return !slices.ContainsFunc(r.servers(all[0]).GetServers(), func(s *serversv1.ServerHealth) bool {
+				return len(s.GetLeads()) == 0
+			})
 		})
-		for shards, want := range map[uint32]codes.Code{0: codes.InvalidArgument, 2: codes.FailedPrecondition, 4: codes.OK, MaxShards + 1: codes.InvalidArgument} {
-			if _, err := all[1].admin().SetShards(t.Context(), &serversv1.SetShardsRequest{Shards: shards}); status.Code(err) != want {
+		for shards, want := range map[uint32]codes.Code{
+			0: codes.InvalidArgument, 2: codes.FailedPrecondition, 4: codes.OK, MaxShards + 1: codes.InvalidArgument,
+		} {
+			if _, err := all[1].admin().SetShards(t.Context(),
+				&serversv1.SetShardsRequest{Shards: shards}); status.Code(err) != want {
 				t.Errorf("%d shards: %v", shards, err)
 			}
 		}
@@ -65,11 +70,17 @@ func TestEffectsOfAllShardsComeUntilTheyAreAcknowledged(t *testing.T) {
 		for _, want := range []int{20, 0} {
 			r.converge()
 			effects, got := newStream[mobulav1.WatchEffectsResponse](r.ctx), 0
-			r.wg.Go(func() { _ = all[1].control().WatchEffects(&mobulav1.WatchEffectsRequest{Node: ref(1, 1)}, effects) })
+			r.wg.Go(func() {
+				_ = all[1].control().WatchEffects(&mobulav1.WatchEffectsRequest{Node: ref(1, 1)}, effects)
+			})
 			for time.Sleep(time.Second); len(effects.sent) > 0; {
 				piece := (<-effects.sent).GetEffects()
 				got += len(piece)
-				r.apply(all[1], &mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(1, 1), Through: piece[len(piece)-1].GetId()}}})
+				r.apply(all[1], &mobulav1.Command{
+					Kind: &mobulav1.Command_AckEffects{
+						AckEffects: &mobulav1.AckEffects{Node: ref(1, 1), Through: piece[len(piece)-1].GetId()},
+					},
+				})
 			}
 			if got != want {
 				t.Errorf("%d effects, want %d", got, want)
@@ -84,7 +95,8 @@ func TestActorsAreWatchedShardByShard(t *testing.T) {
 		r := newRig(t)
 		m := r.cluster(1, 2)[0]
 		r.apply(m, work(20)...)
-		watch, req := newStream[mobulav1.WatchRecordsResponse](r.ctx), &mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}}
+		watch, req := newStream[mobulav1.WatchRecordsResponse](r.ctx),
+			&mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}}
 		if err := m.control().WatchRecords(req, watch); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("without a shard: %v", err)
 		}
@@ -94,7 +106,8 @@ func TestActorsAreWatchedShardByShard(t *testing.T) {
 		r.apply(m, finishJob(2)) // Nobody asks shard 1 afterwards.
 		r.eventually("an event", func() bool { return len(watch.sent) > 0 })
 		a := (<-watch.sent).GetEvents()[0].GetRecord().GetActor()
-		if a.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED || state.ShardOf(state.SlotOf(a.GetActorId()), 2) != 1 {
+		if a.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED ||
+			state.ShardOf(state.SlotOf(a.GetActorId()), 2) != 1 {
 			t.Errorf("event: %v", a)
 		}
 	})

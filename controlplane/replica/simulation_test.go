@@ -19,9 +19,10 @@ var (
 	seeds     = flag.Uint64("seeds", 1, "how many seeds the simulation runs")
 )
 
-// TestSimulation runs clusters with clients through faults, heals them, and checks that everybody is answered, that the history is
-// linearizable and that all replicas are equal. Throughout, the replies that follow a snapshot are lost, delayed or duplicated. A seed decides the cluster, the faults and what the clients want. It does not decide the
-// order of goroutines, nor Raft's timeouts: replay a seed many times.
+// TestSimulation runs clusters with clients through faults, heals them, and checks that everybody is answered, that the
+// history is linearizable and that all replicas are equal. Throughout, the replies that follow a snapshot are lost,
+// delayed or duplicated. A seed decides the cluster, the faults and what the clients want. It does not decide the order
+// of goroutines, nor Raft's timeouts: replay a seed many times.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -33,7 +34,8 @@ func TestSimulation(t *testing.T) {
 			n := &nemesis{random: rand.New(rand.NewPCG(seed, 0))}
 			defer func() {
 				if t.Failed() {
-					t.Logf("faults: %q\nreplay: go test ./controlplane/replica -run TestSimulation -count 50 -failfast -seed %d -seeds 1 -logs", n.fired, seed)
+					t.Logf("faults: %q\nreplay: go test ./controlplane/replica -run TestSimulation -count 50 "+
+						"-failfast -seed %d -seeds 1 -logs", n.fired, seed)
 				}
 			}()
 			var h *history
@@ -69,7 +71,8 @@ func (n *nemesis) run(seed uint64) *history {
 	n.replies.start(seed)
 	finish := n.traffic(seed, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE)
 	for range 12 {
-		time.Sleep(time.Duration(n.random.IntN(8))*250*time.Millisecond + time.Duration(n.random.IntN(3000))*time.Microsecond)
+		time.Sleep(time.Duration(n.random.IntN(8))*250*time.Millisecond +
+			time.Duration(n.random.IntN(3000))*time.Microsecond)
 		if n.random.IntN(2) == 0 {
 			n.mend()
 		}
@@ -83,7 +86,8 @@ func (n *nemesis) run(seed uint64) *history {
 	}
 	time.Sleep(time.Second)
 	n.mend()
-	// While one reply is delayed, the clients can outgrow the rig's short log. The next snapshot then brings the next faults, without an end.
+	// While one reply is delayed, the clients can outgrow the rig's short log. The next snapshot then brings the next
+	// faults, without an end.
 	lastFault := time.AfterFunc(30*time.Second, n.replies.pause)
 	for _, m := range all {
 		n.must(n.ready(m))
@@ -103,8 +107,9 @@ func (n *nemesis) run(seed uint64) *history {
 	return h
 }
 
-// catchUpBySnapshot lets a server fall so far behind that it needs a snapshot. When the faults have stopped, the server must catch up and
-// count for the majority. The clients have finished by now, because their writes would cause a newer snapshot, which hides a server that is stuck.
+// catchUpBySnapshot lets a server fall so far behind that it needs a snapshot. When the faults have stopped, the server
+// must catch up and count for the majority. The clients have finished by now, because their writes would cause a newer
+// snapshot, which hides a server that is stuck.
 func (n *nemesis) catchUpBySnapshot(late *machine) {
 	n.kill(late)
 	leader, _ := n.roles()

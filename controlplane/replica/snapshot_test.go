@@ -15,7 +15,8 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// replyFaults loses, delays and duplicates a server's replies to a snapshot and to the first entries after it. The zero value causes no faults.
+// replyFaults loses, delays and duplicates a server's replies to a snapshot and to the first entries after it. The zero
+// value causes no faults.
 type replyFaults struct {
 	mu     sync.Mutex
 	random *rand.Rand // It is nil while no faults are wanted. It is guarded by mu, as is fired.
@@ -55,7 +56,8 @@ func (f *replyFaults) count() int {
 	return len(f.fired)
 }
 
-// choose returns the fault for a request, or "". left counts, for each shard, the replies to entries that are still to be disturbed.
+// choose returns the fault for a request, or "". left counts, for each shard, the replies to entries that are still to
+// be disturbed.
 func (f *replyFaults) choose(r *peerv1.Request, left map[uint32]int) (fault string, delay time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,7 +74,8 @@ func (f *replyFaults) choose(r *peerv1.Request, left map[uint32]int) (fault stri
 	if fault != "" {
 		f.fired = append(f.fired, fault)
 	}
-	return fault, time.Duration(f.random.IntN(2000)) * time.Millisecond // The leader waits one second for the reply to entries.
+	// The leader waits one second for the reply to entries.
+	return fault, time.Duration(f.random.IntN(2000)) * time.Millisecond
 }
 
 // intercept wraps the handler of one server.
@@ -100,7 +103,8 @@ func (f *replyFaults) intercept(handle peer.Handler) peer.Handler {
 
 const fillerKey = "filler"
 
-// outgrowLog writes until the log of one shard has lost its present entries to a snapshot. A few entries follow that snapshot.
+// outgrowLog writes until the log of one shard has lost its present entries to a snapshot. A few entries follow that
+// snapshot.
 func (r *rig) outgrowLog(m *machine) {
 	r.t.Helper()
 	for i := range 20 { // The rig keeps 16 entries behind a snapshot.
@@ -111,8 +115,8 @@ func (r *rig) outgrowLog(m *machine) {
 	r.apply(m, put(fillerKey, "after the snapshot"))
 }
 
-// A server catches up by a snapshot. If its first write after that takes 1.2 s, the leader sends the same entries again.
-// The server must still catch up, and count for the majority.
+// A server catches up by a snapshot. If its first write after that takes 1.2 s, the leader sends the same entries
+// again. The server must still catch up, and count for the majority.
 func TestServerCatchesUpThoughItsFirstEntriesAfterASnapshotComeTwice(t *testing.T) {
 	t.Parallel()
 	for _, slow := range []time.Duration{0, 1200 * time.Millisecond} {

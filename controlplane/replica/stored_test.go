@@ -35,7 +35,8 @@ func (r *rig) allRecords(m *machine) (records []*mobulav1.Record) {
 	return records
 }
 
-// wantSampleRecords compares every field of every record with what the version that wrote the samples has read from them.
+// wantSampleRecords compares every field of every record with what the version that wrote the samples has read from
+// them.
 func (r *rig) wantSampleRecords(m *machine, sample string, adjust ...func(got, want *mobulav1.Record)) {
 	r.t.Helper()
 	text, err := os.ReadFile("testdata/" + sample + ".json")
@@ -73,7 +74,8 @@ func (r *rig) convertedGroups(sample, got []*mobulav1.Record) (want []*mobulav1.
 			r.must(old.UnmarshalVT(record.GetKey().GetValue()))
 			i := slices.IndexFunc(got, func(record *mobulav1.Record) bool {
 				g, request := record.GetGroup(), new(mobulav1.CreatePlacementGroup)
-				return request.UnmarshalVT(g.GetRequest()) == nil && proto.Equal(request, old.GetRequest()) && g.GetDetached() && !g.GetRemoved() &&
+				return request.UnmarshalVT(g.GetRequest()) == nil && proto.Equal(request, old.GetRequest()) &&
+					g.GetDetached() && !g.GetRemoved() &&
 					g.GetNamespace() == old.GetNamespace() && g.GetName() == request.GetName()
 			})
 			if i < 0 {
@@ -87,7 +89,8 @@ func (r *rig) convertedGroups(sample, got []*mobulav1.Record) (want []*mobulav1.
 	return append(want, groups...)
 }
 
-// wantSampleUsable checks that the server takes writes, and that they survive a restart together with the sample's keys.
+// wantSampleUsable checks that the server takes writes, and that they survive a restart together with the sample's
+// keys.
 func (r *rig) wantSampleUsable(m *machine) {
 	r.t.Helper()
 	r.apply(m, put("new", "value"))
@@ -95,10 +98,13 @@ func (r *rig) wantSampleUsable(m *machine) {
 	r.start(m)
 	r.wantKey(m, "new", "value")
 	for key, want := range map[[2]string]string{
-		{"shop", "model"}: "version 2", {"shop", "bytes"}: "\x00\x01\x02\xfe\xff", {"shop", "größe/表"}: strings.Repeat("0123456789", 30),
+		{"shop", "model"}:   "version 2",
+		{"shop", "bytes"}:   "\x00\x01\x02\xfe\xff",
+		{"shop", "größe/表"}: strings.Repeat("0123456789", 30),
 		{"office", "model"}: "of another namespace",
 	} {
-		record, err := get(r.t.Context(), m, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: key[0], Name: key[1]})
+		record, err := get(r.t.Context(), m,
+			&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: key[0], Name: key[1]})
 		if got := string(record.GetKey().GetValue()); err != nil || got != want {
 			r.t.Errorf("key %q has the value %q, %v; want %q", key, got, err, want)
 		}
@@ -135,7 +141,8 @@ func TestStoredBackupHasAllItsRecords(t *testing.T) {
 		r.must(err)
 		info, err := RestoreWithDetached(m.dir, bytes.NewReader(backup))
 		r.must(err)
-		if got, want := info.String(), "backup of 2026-12-25T21:03:02Z (shards: 2, nodes: 2, jobs: 5, actors: 3, names: 1, keys: 5)"; got != want {
+		if got, want := info.String(),
+			"backup of 2026-12-25T21:03:02Z (shards: 2, nodes: 2, jobs: 5, actors: 3, names: 1, keys: 5)"; got != want {
 			t.Errorf("the backup is described as %q, want %q", got, want)
 		}
 		r.start(m)
@@ -146,7 +153,8 @@ func TestStoredBackupHasAllItsRecords(t *testing.T) {
 	})
 }
 
-// withoutEnd leaves out of the comparison how a node, job or actor has ended if it was alive in the sample, because a restore ends it.
+// withoutEnd leaves out of the comparison how a node, job or actor has ended if it was alive in the sample, because a
+// restore ends it.
 func withoutEnd(got, want *mobulav1.Record) {
 	if g, w := got.GetNode(), want.GetNode(); g != nil && w.GetEndedRevision() == 0 {
 		g.Status, g.Cause, g.EndedUnixNs, g.EndedRevision = w.GetStatus(), w.GetCause(), 0, 0
@@ -154,7 +162,8 @@ func withoutEnd(got, want *mobulav1.Record) {
 	if g, w := got.GetJob(), want.GetJob(); g != nil && w.GetEndedRevision() == 0 {
 		g.Status, g.Cause, g.EndedUnixNs, g.EndedRevision = w.GetStatus(), w.GetCause(), 0, 0
 	}
-	if g, w := cmp.Or(got.GetActor(), got.GetName().GetActor()), cmp.Or(want.GetActor(), want.GetName().GetActor()); g != nil && w.GetEndedRevision() == 0 {
+	if g, w := cmp.Or(got.GetActor(), got.GetName().GetActor()),
+		cmp.Or(want.GetActor(), want.GetName().GetActor()); g != nil && w.GetEndedRevision() == 0 {
 		g.Status, g.Cause, g.EndedUnixNs, g.EndedRevision = w.GetStatus(), w.GetCause(), 0, 0
 	}
 }

@@ -21,9 +21,10 @@ type world struct {
 
 	mu        sync.Mutex
 	listening map[string]*process
-	cut       map[[2]string]bool // From, to: bytes wait, as they do in TCP, and may arrive long after their sender has given up.
-	deaf      map[string]bool    // Connections that are made to it hang; its own work.
-	latency   time.Duration
+	// From, to: bytes wait, as they do in TCP, and may arrive long after their sender has given up.
+	cut     map[[2]string]bool
+	deaf    map[string]bool // Connections that are made to it hang; its own work.
+	latency time.Duration
 }
 
 // process is one run of a server.
@@ -92,7 +93,8 @@ func (w *world) carry(in, out net.Conn, from, to *process, dialled string) {
 		var latency time.Duration
 		w.while(func() bool {
 			latency = w.latency
-			return !to.dead.Load() && (w.cut[[2]string{from.address, to.address}] || w.deaf[dialled] || from.paused.Load() || to.paused.Load())
+			return !to.dead.Load() && (w.cut[[2]string{from.address, to.address}] || w.deaf[dialled] ||
+				from.paused.Load() || to.paused.Load())
 		})
 		time.Sleep(latency)
 		if _, err := out.Write(buf[:n]); err != nil {
@@ -113,7 +115,9 @@ func (w *world) disk(p *process, dir string) func(string) error {
 			p.torn.Store(&dir)
 			w.set(func() { p.dead.Store(true) })
 		}
-		w.while(func() bool { return !p.dead.Load() && (time.Now().Before(done) || p.hanging.Load() || p.paused.Load()) })
+		w.while(func() bool {
+			return !p.dead.Load() && (time.Now().Before(done) || p.hanging.Load() || p.paused.Load())
+		})
 		if p.dead.Load() {
 			return errDead
 		}
@@ -121,7 +125,8 @@ func (w *world) disk(p *process, dir string) func(string) error {
 	}
 }
 
-// tear leaves a log as a power cut within its last write does: the pages are on the disk, and the meta page that would name them is not.
+// tear leaves a log as a power cut within its last write does: the pages are on the disk, and the meta page that would
+// name them is not.
 func tear(dir string) error {
 	const metaAt, metaSize, transactionAt = 16, 64, 48
 	f, err := os.OpenFile(filepath.Join(dir, "raft.db"), os.O_RDWR, 0)

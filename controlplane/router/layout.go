@@ -12,8 +12,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// editTries limits the attempts of an edit that conflicts with others. Each conflict means that another server's edit succeeded, and there
-// are few servers.
+// editTries limits the attempts of an edit that conflicts with others. Each conflict means that another server's edit
+// succeeded, and there are few servers.
 const editTries = 4 * state.MaxServers
 
 // Edit changes the layout. The function may be called again, also with a layout that has its change already.
@@ -33,15 +33,16 @@ func (r *Router) Edit(ctx context.Context, change func(*mobulav1.Layout) error) 
 			return err
 		}
 		next.Version++
-		err = ApplyOwn(ctx, zero, &mobulav1.Command{Kind: &mobulav1.Command_SetLayout{SetLayout: &mobulav1.SetLayout{Layout: next}}})
+		err = ApplyOwn(ctx, zero,
+			&mobulav1.Command{Kind: &mobulav1.Command_SetLayout{SetLayout: &mobulav1.SetLayout{Layout: next}}})
 		if !errors.Is(err, errConflict) || try == editTries {
 			return err
 		}
 	}
 }
 
-// Split moves slots to the first shard of the layout that does not serve yet, or resumes an interrupted move. Package state describes the
-// steps.
+// Split moves slots to the first shard of the layout that does not serve yet, or resumes an interrupted move. Package
+// state describes the steps.
 func (r *Router) Split(ctx context.Context) error {
 	shards := r.shards()
 	zero, err := shards[0].Linearizable(ctx)
@@ -72,7 +73,9 @@ func (r *Router) Split(ctx context.Context) error {
 }
 
 func splitCommand(child int, adopted bool) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: uint32(child), Adopted: adopted}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: uint32(child), Adopted: adopted}},
+	}
 }
 
 // transferSlots freezes a child's slots in its parent, and copies their records to the child.

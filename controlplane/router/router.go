@@ -1,8 +1,9 @@
-// Package router makes several shards look like one. It sends each command to the shard that owns its slot, keeps the other shards' mirrors of
-// nodes and jobs up to date, and moves slots to new shards. It holds no state: every server has a router, and any may be interrupted anywhere.
+// Package router makes several shards look like one. It sends each command to the shard that owns its slot, keeps the
+// other shards' mirrors of nodes and jobs up to date, and moves slots to new shards. It holds no state: every server
+// has a router, and any may be interrupted anywhere.
 //
-// Before any other shard is read or written, the router reads shard 0 and updates that shard's mirror. So once anyone can see that a job
-// has finished, no shard reports its actors as alive.
+// Before any other shard is read or written, the router reads shard 0 and updates that shard's mirror. So once anyone
+// can see that a job has finished, no shard reports its actors as alive.
 package router
 
 import (
@@ -32,8 +33,8 @@ type Router struct {
 	mirroring   [state.MaxShards]chan struct{} // Each holds a token while that shard is brought up to date from here.
 }
 
-// New returns a router for the shards that are open on this server, a list that only grows. A call waits up to moveTimeout for slots that
-// are moving.
+// New returns a router for the shards that are open on this server, a list that only grows. A call waits up to
+// moveTimeout for slots that are moving.
 func New(shards func() []Shard, moveTimeout time.Duration) *Router {
 	r := &Router{shards: shards, moveTimeout: moveTimeout}
 	for i := range r.mirroring {
@@ -65,7 +66,8 @@ func (r *Router) Read(ctx context.Context, spread bool) (views state.Views, err 
 	return views, err
 }
 
-// withLayout calls try with a fresh view of shard 0, and retries for up to moveTimeout while try returns shardcore.ErrMoving.
+// withLayout calls try with a fresh view of shard 0, and retries for up to moveTimeout while try returns
+// shardcore.ErrMoving.
 func (r *Router) withLayout(ctx context.Context, try func(zero *state.View) error) error {
 	began, retry := time.Now(), backoff.New(time.Millisecond, r.moveTimeout/32)
 	for {
@@ -116,12 +118,15 @@ func (r *Router) Mirror(ctx context.Context, zero *state.View, number int) error
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	for s.Stale().ClusterRevision() < zero.ClusterRevision() { // Each pass but the last copies a megabyte of bounded tables.
+	// Each pass but the last copies a megabyte of bounded tables.
+	for s.Stale().ClusterRevision() < zero.ClusterRevision() {
 		v, err := s.Linearizable(ctx)
 		if err != nil || v.ClusterRevision() >= zero.ClusterRevision() {
 			return err
 		}
-		if err := ApplyOwn(ctx, s, &mobulav1.Command{Kind: &mobulav1.Command_Mirror{Mirror: state.MirrorOf(r.shards()[0].Stale(), v)}}); err != nil {
+		if err := ApplyOwn(ctx, s, &mobulav1.Command{
+			Kind: &mobulav1.Command_Mirror{Mirror: state.MirrorOf(r.shards()[0].Stale(), v)},
+		}); err != nil {
 			return err
 		}
 	}

@@ -37,7 +37,9 @@ func (f *fake) Apply(_ context.Context, b *mobulav1.Batch) (*mobulav1.BatchResul
 	if err := state.ValidateBatch(b); err != nil || f.loses() {
 		return nil, errors.Join(err, errLost)
 	}
-	out, err := f.State.Apply(&mobulav1.LogEntry{Version: state.EntryVersion, Batches: []*mobulav1.Batch{proto.CloneOf(b)}})
+	out, err := f.State.Apply(&mobulav1.LogEntry{
+		Version: state.EntryVersion, Batches: []*mobulav1.Batch{proto.CloneOf(b)},
+	})
 	if err != nil || f.loses() {
 		return nil, errors.Join(err, errLost)
 	}
@@ -119,16 +121,24 @@ func (r *rig) spread(views state.Views) (records []string) {
 func id16(n int) []byte { return fmt.Appendf(nil, "%016d", n) }
 
 func register(node int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(node)}}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{
+			RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(node)}},
+		},
+	}
 }
 
 func startJob(job int, at *mobulav1.NodeRef) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(job), Namespace: "ns", Node: at}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(job), Namespace: "ns", Node: at}},
+	}
 }
 
 func finishJob(job int, why string) *mobulav1.Command {
 	return &mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{
-		JobId: id16(job), Status: mobulav1.JobStatus_JOB_STATUS_FAILED, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: why},
+		JobId:  id16(job),
+		Status: mobulav1.JobStatus_JOB_STATUS_FAILED,
+		Cause:  &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: why},
 	}}}
 }
 
@@ -140,27 +150,47 @@ func drawCommand(t *rapid.T, v *state.View) *mobulav1.Command {
 	crashed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}
 	switch n("kind", 0, 15) {
 	case 0, 1, 2, 3:
-		c := &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(job), Class: "C", Node: at, MaxRestarts: 1, Detached: actor%6 == 0}
+		c := &mobulav1.CreateActor{
+			ActorId: id16(actor), JobId: id16(job), Class: "C", Node: at, MaxRestarts: 1, Detached: actor%6 == 0,
+		}
 		c.OutlivesDriver = actor%2 == 1
 		if actor%6 == 1 {
 			c.Namespace, c.Name = "ns", "name"
 		}
 		return &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: c}}
 	case 4, 5, 6:
-		return &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{ActorId: id16(actor), Incarnation: 1, Node: at, WorkerId: id16(0)}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_MarkActorAlive{
+				MarkActorAlive: &mobulav1.MarkActorAlive{
+					ActorId: id16(actor), Incarnation: 1, Node: at, WorkerId: id16(0),
+				},
+			},
+		}
 	case 7:
-		return &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{ActorId: id16(actor), Incarnation: 1, Cause: crashed}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_MarkActorDead{
+				MarkActorDead: &mobulav1.MarkActorDead{ActorId: id16(actor), Incarnation: 1, Cause: crashed},
+			},
+		}
 	case 8, 9:
-		records := []*mobulav1.LineageRecord{{TaskId: id16(100*job + actor), JobId: id16(job)}, {TaskId: id16(100*job + actor + 1), JobId: id16(job)}}
+		records := []*mobulav1.LineageRecord{
+			{TaskId: id16(100*job + actor), JobId: id16(job)}, {TaskId: id16(100*job + actor + 1), JobId: id16(job)},
+		}
 		return &mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: &mobulav1.PutLineage{Records: records}}}
 	case 10:
-		return &mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: append(id16(100*job+actor), id16(100*job+actor+2)...)}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_DeleteLineage{
+				DeleteLineage: &mobulav1.DeleteLineage{TaskIds: append(id16(100*job+actor), id16(100*job+actor+2)...)},
+			},
+		}
 	case 11:
 		return finishJob(job, "")
 	case 12:
 		return register(node)
 	case 13:
-		return &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: at, Cause: crashed}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: at, Cause: crashed}},
+		}
 	case 14:
 		return &mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: at}}}
 	default:
@@ -168,13 +198,16 @@ func drawCommand(t *rapid.T, v *state.View) *mobulav1.Command {
 	}
 }
 
-// TestShardsBehaveAsOne gives the same batches to one shard, and to a router whose shards split, lose messages and start from snapshots.
+// TestShardsBehaveAsOne gives the same batches to one shard, and to a router whose shards split, lose messages and
+// start from snapshots.
 func TestShardsBehaveAsOne(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	rapid.Check(t, func(t *rapid.T) {
 		r, one, sequence := newRig(t), &fake{State: state.Empty(0)}, uint64(0)
-		commands := []*mobulav1.Command{register(1), register(2), startJob(10, &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1})}
+		commands := []*mobulav1.Command{
+			register(1), register(2), startJob(10, &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}),
+		}
 		for range 12 {
 			batch := &mobulav1.Batch{ClientId: id16(0), Acked: sequence, Commands: commands}
 			for _, c := range commands {
@@ -210,7 +243,8 @@ func TestShardsBehaveAsOne(t *testing.T) {
 				c := drawCommand(t, one.View())
 				if made := c.GetCreateActor(); made != nil && !state.Spread(c) { // The exception that Apply names.
 					commands = slices.DeleteFunc(commands, func(early *mobulav1.Command) bool {
-						return bytes.Equal(early.GetMarkActorAlive().GetActorId(), made.GetActorId()) || bytes.Equal(early.GetMarkActorDead().GetActorId(), made.GetActorId())
+						return bytes.Equal(early.GetMarkActorAlive().GetActorId(), made.GetActorId()) ||
+							bytes.Equal(early.GetMarkActorDead().GetActorId(), made.GetActorId())
 					})
 				}
 				commands = append(commands, c)
@@ -227,18 +261,23 @@ func TestShardsBehaveAsOne(t *testing.T) {
 	})
 }
 
-// TestMuchIsMovedAndMirroredInParts has more than a batch holds of both, and ends so many jobs that shard 0 forgets the first.
+// TestMuchIsMovedAndMirroredInParts has more than a batch holds of both, and ends so many jobs that shard 0 forgets the
+// first.
 func TestMuchIsMovedAndMirroredInParts(t *testing.T) {
 	t.Parallel()
 	r, ctx, at, sequence := newRig(t), t.Context(), &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}, uint64(0)
 	apply := func(c *mobulav1.Command) {
 		sequence++
 		c.Sequence = sequence
-		_, err := r.Apply(ctx, &mobulav1.Batch{ClientId: id16(0), Acked: sequence - 1, Commands: []*mobulav1.Command{c}})
+		_, err := r.Apply(ctx, &mobulav1.Batch{
+			ClientId: id16(0), Acked: sequence - 1, Commands: []*mobulav1.Command{c},
+		})
 		r.must(err)
 	}
 	wantLive := func(when string, views state.Views, want int) {
-		if got := len(slices.DeleteFunc(r.spread(views), func(s string) bool { return strings.Contains(s, "DEAD") })); got != want {
+		if got := len(slices.DeleteFunc(r.spread(views), func(s string) bool {
+			return strings.Contains(s, "DEAD")
+		})); got != want {
 			t.Errorf("%s: %d actors live, want %d", when, got, want)
 		}
 	}
@@ -308,7 +347,9 @@ func TestEveryShardOrdersACommandAndTheDeathOfItsSender(t *testing.T) {
 			}
 			die := func() {
 				cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}
-				apply(&mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: dies, Cause: cause}}})
+				apply(&mobulav1.Command{
+					Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: dies, Cause: cause}},
+				})
 				if c.mirrored {
 					r.must(r.Mirror(ctx, r.fakes[0].Stale(), 1))
 				}
@@ -325,16 +366,21 @@ func TestEveryShardOrdersACommandAndTheDeathOfItsSender(t *testing.T) {
 			for state.ShardOf(state.SlotOf(id16(actor)), 2) != 1 {
 				actor++
 			}
-			create := &mobulav1.Command_CreateActor{CreateActor: &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(10), Class: "C", Node: dies}}
+			create := &mobulav1.Command_CreateActor{
+				CreateActor: &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(10), Class: "C", Node: dies},
+			}
 			slow := New(func() []Shard { return []Shard{r.fakes[0], delayed{r.fakes[1], die}} }, 0)
-			got, err := slow.Apply(ctx, &mobulav1.Batch{ClientId: id16(2), Sender: dies, Commands: []*mobulav1.Command{{Sequence: 1, Kind: create}}})
+			got, err := slow.Apply(ctx, &mobulav1.Batch{
+				ClientId: id16(2), Sender: dies, Commands: []*mobulav1.Command{{Sequence: 1, Kind: create}},
+			})
 			r.must(err)
 			if code := got.GetResults()[0].GetCode(); code != c.want {
 				t.Errorf("the result is %v, want %v", code, c.want)
 			}
 			views, err := r.Read(ctx, true)
 			r.must(err)
-			if actors := r.spread(views); (len(actors) == 1) != (c.want == accepted) || len(actors) == 1 && !strings.Contains(actors[0], "DEAD") {
+			if actors := r.spread(views); (len(actors) == 1) != (c.want == accepted) ||
+				len(actors) == 1 && !strings.Contains(actors[0], "DEAD") {
 				t.Errorf("after the death, the actors are %q", actors)
 			}
 		})

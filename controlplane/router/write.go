@@ -10,11 +10,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Apply applies a batch, with the same outcome as applying its commands in order. Each shard remembers the results of its own commands, so
-// a partly applied batch can be repeated whole. Each shard accepts or refuses its part of a lineage command independently.
+// Apply applies a batch, with the same outcome as applying its commands in order. Each shard remembers the results of
+// its own commands, so a partly applied batch can be repeated whole. Each shard accepts or refuses its part of a
+// lineage command independently.
 //
-// One refusal is not remembered. If a command arrives before the named or detached actor that it refers to, a later repetition goes to a
-// different shard and is applied there.
+// One refusal is not remembered. If a command arrives before the named or detached actor that it refers to, a later
+// repetition goes to a different shard and is applied there.
 func (r *Router) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	if shards := r.shards(); len(shards) == 1 || !slices.ContainsFunc(batch.GetCommands(), state.Spread) {
 		result, err := shards[0].Apply(ctx, batch)
@@ -54,12 +55,16 @@ type share struct {
 }
 
 // applyStage applies commands of a batch in all their shards at once. It returns no results with an error.
-func (r *Router) applyStage(ctx context.Context, zero *state.View, of *mobulav1.Batch, commands []*mobulav1.Command) ([]*mobulav1.CommandResult, error) {
+func (r *Router) applyStage(
+	ctx context.Context, zero *state.View, of *mobulav1.Batch, commands []*mobulav1.Command,
+) ([]*mobulav1.CommandResult, error) {
 	results, shares := make([]*mobulav1.CommandResult, len(commands)), make([]share, zero.Shards())
 	for place, c := range commands {
 		state.Route(zero, c, func(to int, part *mobulav1.Command) {
 			if to >= len(shares) {
-				results[place] = &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, Message: fmt.Sprintf("there is no shard %d", to)}
+				results[place] = &mobulav1.CommandResult{
+					Code: mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, Message: fmt.Sprintf("there is no shard %d", to),
+				}
 				return
 			}
 			s := &shares[to]
@@ -70,7 +75,9 @@ func (r *Router) applyStage(ctx context.Context, zero *state.View, of *mobulav1.
 	err := each(len(shares), func(i int) (err error) {
 		s := &shares[i]
 		if err = r.Mirror(ctx, zero, s.shard); err == nil {
-			part := &mobulav1.Batch{ClientId: of.GetClientId(), Acked: of.GetAcked(), Sender: of.GetSender(), Commands: s.commands}
+			part := &mobulav1.Batch{
+				ClientId: of.GetClientId(), Acked: of.GetAcked(), Sender: of.GetSender(), Commands: s.commands,
+			}
 			s.result, err = r.shards()[s.shard].Apply(ctx, part)
 		}
 		return err

@@ -1,5 +1,5 @@
-// Package service serves shards over gRPC: it checks requests at the edge, turns errors into status codes with details, and bounds
-// what one client can make the server hold.
+// Package service serves shards over gRPC: it checks requests at the edge, turns errors into status codes with details,
+// and bounds what one client can make the server hold.
 package service
 
 import (
@@ -24,12 +24,13 @@ const (
 	maxResponseBytes = 3 << 20
 	// pieceBytes is about how much one message of a stream holds; a record may be larger.
 	pieceBytes = 256 << 10
-	// bookmarkEvery is how many revisions may pass before a watcher is sent a message without events, so that it always has a recent
-	// revision from which to resume.
+	// bookmarkEvery is how many revisions may pass before a watcher is sent a message without events, so that it always
+	// has a recent revision from which to resume.
 	bookmarkEvery = 1000
 )
 
-// DefaultMaxStreams allows for the largest cluster on one server. Each node has four streams, and as many are left for other clients.
+// DefaultMaxStreams allows for the largest cluster on one server. Each node has four streams, and as many are left for
+// other clients.
 const DefaultMaxStreams = 8 * state.MaxLiveNodes
 
 // Handler implements ControlPlaneService.
@@ -41,7 +42,8 @@ type Handler struct {
 	streams    atomic.Int64 // Streams that are open.
 }
 
-// New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is DefaultMaxStreams.
+// New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is
+// DefaultMaxStreams.
 func New(s Store, m *members.Members, maxStreams int) *Handler {
 	return &Handler{store: s, members: m, maxStreams: int64(cmp.Or(maxStreams, DefaultMaxStreams))}
 }
@@ -57,7 +59,9 @@ func (h *Handler) FindRoom(_ context.Context, req *mobulav1.FindRoomRequest) (*m
 }
 
 // PlaceBundles selects nodes for the bundles of a placement group.
-func (h *Handler) PlaceBundles(_ context.Context, req *mobulav1.PlaceBundlesRequest) (*mobulav1.PlaceBundlesResponse, error) {
+func (h *Handler) PlaceBundles(
+	_ context.Context, req *mobulav1.PlaceBundlesRequest,
+) (*mobulav1.PlaceBundlesResponse, error) {
 	return h.members.PlaceBundles(req)
 }
 
@@ -67,9 +71,12 @@ func (h *Handler) GetLoads(context.Context, *mobulav1.GetLoadsRequest) (*mobulav
 }
 
 // ApplyCommands applies a batch.
-func (h *Handler) ApplyCommands(ctx context.Context, req *mobulav1.ApplyCommandsRequest) (*mobulav1.ApplyCommandsResponse, error) {
+func (h *Handler) ApplyCommands(
+	ctx context.Context, req *mobulav1.ApplyCommandsRequest,
+) (*mobulav1.ApplyCommandsResponse, error) {
 	if state.IsOwn(req.GetBatch()) {
-		return nil, status.Error(codes.PermissionDenied, "limits, servers and shards are set by the control plane itself")
+		return nil, status.Error(codes.PermissionDenied,
+			"limits, servers and shards are set by the control plane itself")
 	}
 	result, err := h.store.Apply(ctx, req.GetBatch())
 	if err != nil {
@@ -115,11 +122,15 @@ func (h *Handler) local(number uint32) (shardcore.Local, error) {
 }
 
 // GetRecords reads records by key.
-func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsRequest) (*mobulav1.GetRecordsResponse, error) {
+func (h *Handler) GetRecords(
+	ctx context.Context, req *mobulav1.GetRecordsRequest,
+) (*mobulav1.GetRecordsResponse, error) {
 	if n := len(req.GetKeys()); n > maxKeys {
 		return nil, status.Errorf(codes.InvalidArgument, "%d keys, the limit is %d", n, maxKeys)
 	}
-	spread := slices.ContainsFunc(req.GetKeys(), func(k *mobulav1.RecordKey) bool { return state.SpreadTable(k.GetTable()) })
+	spread := slices.ContainsFunc(req.GetKeys(), func(k *mobulav1.RecordKey) bool {
+		return state.SpreadTable(k.GetTable())
+	})
 	v, err := h.views(ctx, req.GetConsistency(), spread)
 	if err != nil {
 		return nil, Status(err)
@@ -132,7 +143,8 @@ func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsReques
 			return nil, Status(err)
 		}
 		if size += record.SizeVT(); size > maxResponseBytes {
-			return nil, status.Errorf(codes.ResourceExhausted, "the records have more than %d bytes: ask for fewer keys at a time", maxResponseBytes)
+			return nil, status.Errorf(codes.ResourceExhausted,
+				"the records have more than %d bytes: ask for fewer keys at a time", maxResponseBytes)
 		}
 		resp.Records = append(resp.Records, record)
 	}
@@ -140,7 +152,9 @@ func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsReques
 }
 
 // ListRecords reads one page of a table.
-func (h *Handler) ListRecords(ctx context.Context, req *mobulav1.ListRecordsRequest) (*mobulav1.ListRecordsResponse, error) {
+func (h *Handler) ListRecords(
+	ctx context.Context, req *mobulav1.ListRecordsRequest,
+) (*mobulav1.ListRecordsResponse, error) {
 	v, err := h.views(ctx, req.GetConsistency(), state.SpreadTable(req.GetPrefix().GetTable()))
 	if err != nil {
 		return nil, Status(err)

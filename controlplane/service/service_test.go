@@ -50,7 +50,9 @@ func newRig(t *testing.T, cfg shard.Config, maxStreams int) *rig {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	conn, err := grpc.NewClient("passthrough:///bufconn", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return listener.DialContext(ctx)
+		}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,11 +93,15 @@ func (r *rig) apply(commands ...*mobulav1.Command) []*mobulav1.CommandResult {
 }
 
 func put(key, value string) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}},
+	}
 }
 
 func remove(key string) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: key}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: key}},
+	}
 }
 
 func keys(prefix string) *mobulav1.RecordKey {
@@ -103,11 +109,17 @@ func keys(prefix string) *mobulav1.RecordKey {
 }
 
 func register(n int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(n)}}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{
+			RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: id16(n)}},
+		},
+	}
 }
 
 func drain(n int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: &mobulav1.NodeRef{NodeId: id16(n)}}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: &mobulav1.NodeRef{NodeId: id16(n)}}},
+	}
 }
 
 func wantCode(t *testing.T, err error, code codes.Code, kind mobulav1.ErrorKind) {
@@ -182,7 +194,8 @@ func TestWatchResumesWhereItEnded(t *testing.T) {
 	if got := read(3); !slices.Equal(got, []string{"a=2", "b=3"}) {
 		t.Errorf("resumed: %v", got)
 	}
-	stream, err := r.client.WatchRecords(t.Context(), &mobulav1.WatchRecordsRequest{Prefix: keys(""), AfterRevision: 99})
+	stream, err := r.client.WatchRecords(t.Context(),
+		&mobulav1.WatchRecordsRequest{Prefix: keys(""), AfterRevision: 99})
 	if err == nil {
 		_, err = stream.Recv()
 	}
@@ -206,8 +219,8 @@ func TestWatchOfChangesThatDoNotMatchGetsBookmarks(t *testing.T) {
 	}
 }
 
-// TestSlowWatcherIsCutWithABookmark writes much more than is kept to a watcher that does not read, and then reads: what comes is in
-// order and complete up to the cut.
+// TestSlowWatcherIsCutWithABookmark writes much more than is kept to a watcher that does not read, and then reads: what
+// comes is in order and complete up to the cut.
 func TestSlowWatcherIsCutWithABookmark(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, shard.Config{HistoryBytes: 64 << 10}, 10)
@@ -249,14 +262,16 @@ func TestSlowWatcherIsCutWithABookmark(t *testing.T) {
 	}
 }
 
-// TestCommandLargerThanAMessageIsSentInPieces ends a job of which so many actors die that their changes are above what gRPC takes
-// at once.
+// TestCommandLargerThanAMessageIsSentInPieces ends a job of which so many actors die that their changes are above what
+// gRPC takes at once.
 func TestCommandLargerThanAMessageIsSentInPieces(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, shard.Config{HistoryBytes: 64 << 20}, 10)
 	node := &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}
 	job := id16(2)
-	r.apply(register(1), &mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: job, Namespace: "ns", Node: node}}})
+	r.apply(register(1), &mobulav1.Command{
+		Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: job, Namespace: "ns", Node: node}},
+	})
 	const actors = 8000
 	for i := 0; i < actors; i += 2000 {
 		var cs []*mobulav1.Command
@@ -267,7 +282,8 @@ func TestCommandLargerThanAMessageIsSentInPieces(t *testing.T) {
 		}
 		r.apply(cs...)
 	}
-	stream, err := r.client.WatchRecords(t.Context(), &mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}})
+	stream, err := r.client.WatchRecords(t.Context(),
+		&mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +292,9 @@ func TestCommandLargerThanAMessageIsSentInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{
-		JobId: job, Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED},
+		JobId:  job,
+		Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED,
+		Cause:  &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED},
 	}}})
 	pieces, events := 0, 0
 	for told := begin.GetRevision(); told == begin.GetRevision(); pieces++ {
@@ -316,7 +334,11 @@ func TestEffectsComeAgainUntilAcknowledged(t *testing.T) {
 	if again, err := stream.Recv(); err != nil || !proto.Equal(again, first) {
 		t.Fatalf("after a reconnect: %v, %v", again, err)
 	}
-	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref, Through: first.GetEffects()[0].GetId()}}})
+	r.apply(&mobulav1.Command{
+		Kind: &mobulav1.Command_AckEffects{
+			AckEffects: &mobulav1.AckEffects{Node: ref, Through: first.GetEffects()[0].GetId()},
+		},
+	})
 	r.apply(register(1)) // A new epoch closes the stream of the old one.
 	_, err = stream.Recv()
 	wantCode(t, err, codes.FailedPrecondition, 0)
@@ -326,10 +348,16 @@ func TestReadsByKeyAndByPage(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, shard.Config{}, 10)
 	r.apply(put("a", "1"), put("b", "2"))
-	for _, c := range []mobulav1.Consistency{0, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE, mobulav1.Consistency_CONSISTENCY_STALE} {
-		got, err := r.client.GetRecords(t.Context(), &mobulav1.GetRecordsRequest{Consistency: c, Keys: []*mobulav1.RecordKey{keys("b"), keys("nope"), keys("a")}})
+	for _, c := range []mobulav1.Consistency{
+		0, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE, mobulav1.Consistency_CONSISTENCY_STALE,
+	} {
+		got, err := r.client.GetRecords(t.Context(),
+			&mobulav1.GetRecordsRequest{
+				Consistency: c, Keys: []*mobulav1.RecordKey{keys("b"), keys("nope"), keys("a")},
+			})
 		if err != nil || len(got.GetRecords()) != 3 || string(got.GetRecords()[0].GetKey().GetValue()) != "2" ||
-			got.GetRecords()[1].GetKind() != nil || string(got.GetRecords()[2].GetKey().GetValue()) != "1" || got.GetRevision() != 2 {
+			got.GetRecords()[1].GetKind() != nil || string(got.GetRecords()[2].GetKey().GetValue()) != "1" ||
+			got.GetRevision() != 2 {
 			t.Errorf("%v: %v, %v", c, got, err)
 		}
 	}
@@ -361,8 +389,11 @@ func TestBadRequestsAreRefusedWithACode(t *testing.T) {
 	wantCode(t, applyOf(one(&mobulav1.Command{})), invalid, kind)
 	wantCode(t, applyOf(one(put("", "v"))), invalid, kind)
 	wantCode(t, applyOf(one(put("k", strings.Repeat("v", state.MaxValue+1)))), invalid, kind)
-	wantCode(t, applyOf(&mobulav1.Batch{ClientId: id16(1), Commands: make([]*mobulav1.Command, state.MaxBatch+1)}), invalid, kind)
-	wantCode(t, applyOf(one(&mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: state.DefaultLimits()}}})), codes.PermissionDenied, 0)
+	wantCode(t, applyOf(&mobulav1.Batch{ClientId: id16(1), Commands: make([]*mobulav1.Command, state.MaxBatch+1)}),
+		invalid, kind)
+	wantCode(t, applyOf(one(&mobulav1.Command{
+		Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: state.DefaultLimits()}},
+	})), codes.PermissionDenied, 0)
 	_, err := r.client.GetRecords(t.Context(), &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{}}})
 	wantCode(t, err, invalid, kind)
 	_, err = r.client.GetRecords(t.Context(), &mobulav1.GetRecordsRequest{Consistency: 9})
@@ -372,7 +403,9 @@ func TestBadRequestsAreRefusedWithACode(t *testing.T) {
 	_, err = r.client.ListRecords(t.Context(), &mobulav1.ListRecordsRequest{})
 	wantCode(t, err, invalid, kind)
 	for _, req := range []*mobulav1.WatchRecordsRequest{
-		{}, {Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE}}, {Prefix: keys(""), AfterRevision: 1, IncludeExisting: true},
+		{}, {Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE}}, {
+			Prefix: keys(""), AfterRevision: 1, IncludeExisting: true,
+		},
 	} {
 		stream, err := r.client.WatchRecords(t.Context(), req)
 		if err == nil {
@@ -399,7 +432,10 @@ func TestDeadlineSaysWhetherTheWriteMayHaveHappened(t *testing.T) {
 		execution mobulav1.Execution
 	}{
 		{context.DeadlineExceeded, codes.DeadlineExceeded, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{fmt.Errorf("write: %w", shardcore.ErrBusy), codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{
+			fmt.Errorf("write: %w", shardcore.ErrBusy), codes.ResourceExhausted,
+			mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		},
 		{shardcore.ErrDiskFull, codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
 		{shardcore.ErrNoLeader, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
 		{shardcore.ErrDiskStalled, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},

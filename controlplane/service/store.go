@@ -8,16 +8,18 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Store is the shards behind a handler. Its methods are called from many goroutines, and their errors are those of package shardcore.
+// Store is the shards behind a handler. Its methods are called from many goroutines, and their errors are those of
+// package shardcore.
 type Store interface {
 	// Apply applies a batch, in whichever shards it concerns.
 	Apply(context.Context, *mobulav1.Batch) (*mobulav1.BatchResult, error)
-	// Read returns views that hold all that was acknowledged before the call: of shard 0, and with spread of all shards.
+	// Read returns views that hold all that was acknowledged before the call: of shard 0, and with spread of all
+	// shards.
 	Read(ctx context.Context, spread bool) (state.Views, error)
 	// Local returns this server's replicas of the shards, from 0. They share the signal behind Changed.
 	Local() []shardcore.Local
-	// Err says why this server's replicas may be falling behind, so that streams end and their clients turn elsewhere. The signal is fired
-	// when it stops being nil.
+	// Err says why this server's replicas may be falling behind, so that streams end and their clients turn elsewhere.
+	// The signal is fired when it stops being nil.
 	Err() error
 }
 

@@ -14,9 +14,11 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// WatchRecords streams changes. A watch holds only a position in the shard's history. A slow client fills only the transport's buffer, and
-// the watch is cut when its position has left the history.
-func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]) error {
+// WatchRecords streams changes. A watch holds only a position in the shard's history. A slow client fills only the
+// transport's buffer, and the watch is cut when its position has left the history.
+func (h *Handler) WatchRecords(
+	req *mobulav1.WatchRecordsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse],
+) error {
 	if err := h.admit(); err != nil {
 		return err
 	}
@@ -38,7 +40,9 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 	if req.GetShard() >= uint32(len(views)) || (req.Shard == nil && len(views) > 1) {
 		return status.Errorf(codes.InvalidArgument, "the table is in shards 0 to %d: name one of them", len(views)-1)
 	}
-	w := &watch{handler: h, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix}
+	w := &watch{
+		handler: h, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix,
+	}
 	if w.at, w.told = req.GetAfterRevision(), req.GetAfterRevision(); w.at == 0 {
 		v := views[req.GetShard()]
 		if req.GetIncludeExisting() {
@@ -80,7 +84,9 @@ func (w *watch) sendExisting(v *state.View) error {
 	}
 	piece, size := &mobulav1.WatchRecordsResponse{}, 0
 	for record := range records {
-		event := &mobulav1.RecordEvent{Type: mobulav1.EventType_EVENT_TYPE_PUT, Key: state.KeyOf(record), Record: record, Revision: v.Revision()}
+		event := &mobulav1.RecordEvent{
+			Type: mobulav1.EventType_EVENT_TYPE_PUT, Key: state.KeyOf(record), Record: record, Revision: v.Revision(),
+		}
 		piece.Events = append(piece.Events, event)
 		if size += event.SizeVT(); size < pieceBytes {
 			continue
@@ -123,14 +129,16 @@ func (w *watch) follow(ctx context.Context) error {
 	}
 }
 
-// sendEvents sends the events up to a revision. If one command's changes span several messages, only the last of them reports that
-// revision.
+// sendEvents sends the events up to a revision. If one command's changes span several messages, only the last of them
+// reports that revision.
 func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 	first, size := 0, 0
 	for i, e := range events {
 		n := e.SizeVT()
 		if i > first && size+n > 2*pieceBytes {
-			if err := w.send(&mobulav1.WatchRecordsResponse{Events: events[first:i], Revision: e.GetRevision() - 1}); err != nil {
+			if err := w.send(&mobulav1.WatchRecordsResponse{
+				Events: events[first:i], Revision: e.GetRevision() - 1,
+			}); err != nil {
 				return err
 			}
 			first, size = i, 0
@@ -140,11 +148,13 @@ func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 	return w.send(&mobulav1.WatchRecordsResponse{Events: events[first:], Revision: upTo})
 }
 
-// Every entry of the log wakes every stream, although few entries concern it. So a stream that was woken in vain pauses for idlePausePerStream
-// times the number of open streams. Idle streams then cost the same in a cluster of any size. A pause below shortestIdlePause is left out.
+// Every entry of the log wakes every stream, although few entries concern it. So a stream that was woken in vain pauses
+// for idlePausePerStream times the number of open streams. Idle streams then cost the same in a cluster of any size. A
+// pause below shortestIdlePause is left out.
 const idlePausePerStream, shortestIdlePause = 50 * time.Microsecond, 2 * time.Millisecond
 
-// wait waits for the next change, or returns the status with which the stream ends. idle says that the last change has not concerned the stream.
+// wait waits for the next change, or returns the status with which the stream ends. idle says that the last change has
+// not concerned the stream.
 func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) error {
 	s := h.store
 	if err := s.Err(); err != nil {
@@ -164,7 +174,9 @@ func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) 
 }
 
 // WatchEffects streams a node's effects, starting with the oldest that it has not acknowledged.
-func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchEffectsResponse]) error {
+func (h *Handler) WatchEffects(
+	req *mobulav1.WatchEffectsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchEffectsResponse],
+) error {
 	if err := h.admit(); err != nil {
 		return err
 	}

@@ -26,20 +26,22 @@ type recovered struct {
 	term  uint64
 }
 
-// checkDir reads the newest snapshot of a directory that has been in use, checks the log after it, and returns the log's last index.
+// checkDir reads the newest snapshot of a directory that has been in use, checks the log after it, and returns the
+// log's last index.
 func (d *Disk) checkDir(dir string, id identity, snaps raft.SnapshotStore) (from recovered, last uint64, err error) {
 	if from, err = readSnapshot(dir, snaps, id.Shard); err != nil {
 		return from, 0, err
 	}
 	last, err = d.checkLog(dir, from.index)
-	if err == nil && last == 0 && from.index > 0 && id.Format == formatAlone { // Only a leader's snapshot replaces a whole log.
+	// Only a leader's snapshot replaces a whole log.
+	if err == nil && last == 0 && from.index > 0 && id.Format == formatAlone {
 		err = corrupt(filepath.Join(dir, logFile), "it is empty, but there is a snapshot of entry %d", from.index)
 	}
 	return from, last, err
 }
 
-// readSnapshot reads the newest snapshot, or returns an empty state if there is none. The Raft library would pass over a snapshot
-// that it cannot read and go on with an older one; here that is an error.
+// readSnapshot reads the newest snapshot, or returns an empty state if there is none. The Raft library would pass over
+// a snapshot that it cannot read and go on with an older one; here that is an error.
 func readSnapshot(dir string, snaps raft.SnapshotStore, shard uint32) (recovered, error) {
 	newest, err := newestSnapshot(filepath.Join(dir, snapshotDir))
 	if err != nil || newest == "" {
@@ -50,7 +52,8 @@ func readSnapshot(dir string, snaps raft.SnapshotStore, shard uint32) (recovered
 	if err != nil {
 		return recovered{}, fmt.Errorf("list snapshots: %w", err)
 	}
-	if len(metas) == 0 || metas[0].ID != newest || !strings.HasPrefix(newest, fmt.Sprintf("%d-%d-", metas[0].Term, metas[0].Index)) {
+	if len(metas) == 0 || metas[0].ID != newest ||
+		!strings.HasPrefix(newest, fmt.Sprintf("%d-%d-", metas[0].Term, metas[0].Index)) {
 		return recovered{}, corrupt(path, "its meta.json cannot be read")
 	}
 	meta, source, err := snaps.Open(newest)
@@ -64,8 +67,8 @@ func readSnapshot(dir string, snaps raft.SnapshotStore, shard uint32) (recovered
 	return recovered{state: s, index: meta.Index, term: meta.Term}, nil
 }
 
-// newestSnapshot returns the name of the newest complete snapshot, "term-index-milliseconds", or "" if there is none, and
-// removes what was left incomplete.
+// newestSnapshot returns the name of the newest complete snapshot, "term-index-milliseconds", or "" if there is none,
+// and removes what was left incomplete.
 func newestSnapshot(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -89,15 +92,17 @@ func newestSnapshot(dir string) (string, error) {
 				return "", corrupt(filepath.Join(dir, e.Name()), "not the name of a snapshot")
 			}
 		}
-		if newest == "" || at[0] > best[0] || (at[0] == best[0] && (at[1] > best[1] || (at[1] == best[1] && at[2] > best[2]))) {
+		if newest == "" || at[0] > best[0] ||
+			(at[0] == best[0] && (at[1] > best[1] || (at[1] == best[1] && at[2] > best[2]))) {
 			newest, best = e.Name(), at
 		}
 	}
 	return newest, nil
 }
 
-// checkLog reads all that will be replayed from the log, the entries after the snapshot, and returns how many entries there are in all.
-// Damage that bbolt would meet with a panic, a fault of the memory map or an older state of the file is an error here.
+// checkLog reads all that will be replayed from the log, the entries after the snapshot, and returns how many entries
+// there are in all. Damage that bbolt would meet with a panic, a fault of the memory map or an older state of the file
+// is an error here.
 func (d *Disk) checkLog(dir string, snapshotIndex uint64) (entries uint64, err error) {
 	path := filepath.Join(dir, logFile)
 	if err := checkMeta(path); err != nil {
@@ -137,7 +142,8 @@ func checkEntries(path string, s Log, snapshotIndex uint64) (uint64, error) {
 			return 0, corrupt(path, "entry %d: %w", i, err)
 		}
 		if l.Index != i || l.Term < term {
-			return 0, corrupt(path, "entry %d says that it is entry %d of term %d, after term %d", i, l.Index, l.Term, term)
+			return 0, corrupt(path, "entry %d says that it is entry %d of term %d, after term %d", i,
+				l.Index, l.Term, term)
 		}
 		if err := unseal(&l); err != nil {
 			return 0, corrupt(path, "entry %d: %w", i, err)
@@ -150,9 +156,9 @@ func checkEntries(path string, s Log, snapshotIndex uint64) (uint64, error) {
 	return last, nil
 }
 
-// checkMeta reads the two meta pages with which a bbolt file begins and compares the size that the newer one states with that of the file.
-// bbolt would go on with the older page if the newer one is damaged, and so lose the last commit; a torn write does not look
-// like that, because a meta page's content is within one sector.
+// checkMeta reads the two meta pages with which a bbolt file begins and compares the size that the newer one states
+// with that of the file. bbolt would go on with the older page if the newer one is damaged, and so lose the last
+// commit; a torn write does not look like that, because a meta page's content is within one sector.
 func checkMeta(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -182,7 +188,8 @@ func readMeta(f *os.File, offset int64) (pageSize int64, pages uint64, err error
 	const (
 		pageHead = 16 // Before the meta in its page.
 		magic    = 0xED0CDAED
-		sumAt    = 56 // After magic, version, page size, flags (4 bytes each), root (16), free list, pages, transaction (8 each).
+		// After magic, version, page size, flags (4 bytes each), root (16), free list, pages, transaction (8 each).
+		sumAt = 56
 	)
 	buf := make([]byte, pageHead+sumAt+8)
 	if _, err := f.ReadAt(buf, offset); err != nil {

@@ -31,7 +31,8 @@ func filled(t *testing.T, snapshot bool) string {
 	return dir
 }
 
-// TestDamageIsNamedAndNothingIsSkipped damages one file at a time, in ways that the libraries below would pass over or panic on.
+// TestDamageIsNamedAndNothingIsSkipped damages one file at a time, in ways that the libraries below would pass over or
+// panic on.
 func TestDamageIsNamedAndNothingIsSkipped(t *testing.T) {
 	t.Parallel()
 	edit := func(change func([]byte) []byte) func(*testing.T, string) {
@@ -67,20 +68,32 @@ func TestDamageIsNamedAndNothingIsSkipped(t *testing.T) {
 		damage   func(*testing.T, string)
 		named    string // What the error must name.
 	}{
-		"bit of a log entry":     {false, logFile, edit(flip("value37")), logFile},
-		"log cut short":          {false, logFile, edit(func(d []byte) []byte { return d[:3*os.Getpagesize()] }), logFile},
-		"log cut to nothing":     {false, logFile, edit(func(d []byte) []byte { return nil }), logFile},
-		"log of zeros":           {false, logFile, edit(func(d []byte) []byte { return make([]byte, len(d)) }), logFile},
-		"first meta page":        {false, logFile, edit(func(d []byte) []byte { d[16+20] ^= 1; return d }), logFile},
-		"second meta page":       {false, logFile, edit(func(d []byte) []byte { d[os.Getpagesize()+16+40] ^= 1; return d }), logFile},
-		"pages of nonsense":      {false, logFile, edit(func(d []byte) []byte { fillNonsense(d[2*os.Getpagesize():]); return d }), logFile},
-		"log removed":            {false, logFile, remove, logFile},
-		"identity removed":       {false, identityFile, remove, identityFile},
-		"identity of nonsense":   {false, identityFile, edit(func([]byte) []byte { return []byte("{") }), identityFile},
-		"log behind a snapshot":  {true, snapshotDir, remove, logFile},
-		"bit of a snapshot":      {true, snapshotDir + "/*/state.bin", edit(flip("value37")), snapshotDir},
-		"snapshot's meta":        {true, snapshotDir + "/*/meta.json", edit(func([]byte) []byte { return []byte("{") }), snapshotDir},
-		"snapshot cut short":     {true, snapshotDir + "/*/state.bin", edit(func(d []byte) []byte { return d[:len(d)-20] }), snapshotDir},
+		"bit of a log entry": {false, logFile, edit(flip("value37")), logFile},
+		"log cut short": {
+			false, logFile, edit(func(d []byte) []byte { return d[:3*os.Getpagesize()] }), logFile,
+		},
+		"log cut to nothing": {false, logFile, edit(func(d []byte) []byte { return nil }), logFile},
+		"log of zeros": {
+			false, logFile, edit(func(d []byte) []byte { return make([]byte, len(d)) }), logFile,
+		},
+		"first meta page": {false, logFile, edit(func(d []byte) []byte { d[16+20] ^= 1; return d }), logFile},
+		"second meta page": {
+			false, logFile, edit(func(d []byte) []byte { d[os.Getpagesize()+16+40] ^= 1; return d }), logFile,
+		},
+		"pages of nonsense": {
+			false, logFile, edit(func(d []byte) []byte { fillNonsense(d[2*os.Getpagesize():]); return d }), logFile,
+		},
+		"log removed":           {false, logFile, remove, logFile},
+		"identity removed":      {false, identityFile, remove, identityFile},
+		"identity of nonsense":  {false, identityFile, edit(func([]byte) []byte { return []byte("{") }), identityFile},
+		"log behind a snapshot": {true, snapshotDir, remove, logFile},
+		"bit of a snapshot":     {true, snapshotDir + "/*/state.bin", edit(flip("value37")), snapshotDir},
+		"snapshot's meta": {
+			true, snapshotDir + "/*/meta.json", edit(func([]byte) []byte { return []byte("{") }), snapshotDir,
+		},
+		"snapshot cut short": {
+			true, snapshotDir + "/*/state.bin", edit(func(d []byte) []byte { return d[:len(d)-20] }), snapshotDir,
+		},
 		"snapshot's file is not": {true, snapshotDir + "/*/state.bin", remove, snapshotDir},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -172,7 +185,8 @@ func TestSealCoversTheWholeEntry(t *testing.T) {
 	}
 }
 
-// FuzzDirectory writes any bytes over a part of one file of a directory. Reading that gives an error or a state, and never a panic.
+// FuzzDirectory writes any bytes over a part of one file of a directory. Reading that gives an error or a state, and
+// never a panic.
 func FuzzDirectory(f *testing.F) {
 	dir := f.TempDir()
 	s := open(f, Config{Disk: disk, Dir: dir})
@@ -183,7 +197,8 @@ func FuzzDirectory(f *testing.F) {
 	mustPut(f, s, 1, 2, "in the log", "v")
 	closeShard(f, s)
 	files, err := fs.Glob(os.DirFS(dir), snapshotDir+"/*/*")
-	if err := errors.Join(err, os.Truncate(filepath.Join(dir, logFile), 32*int64(os.Getpagesize()))); err != nil { // The rest is a hole.
+	// The rest is a hole.
+	if err := errors.Join(err, os.Truncate(filepath.Join(dir, logFile), 32*int64(os.Getpagesize()))); err != nil {
 		f.Fatal(err)
 	}
 	files = append(files, logFile, identityFile)

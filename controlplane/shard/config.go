@@ -30,15 +30,16 @@ type Config struct {
 	QueueBatches int
 	// HistoryBytes bounds the changes that are kept for watchers to resume from; 0 is 16 MiB.
 	HistoryBytes int
-	// SnapshotBytes is how much log is written before a snapshot is taken; 0 is 64 MiB. A start replays up to that much.
+	// SnapshotBytes is how much log is written before a snapshot is taken; 0 is 64 MiB. A start replays up to that
+	// much.
 	SnapshotBytes int
 	// TrailingEntries is how many entries stay in the log behind a snapshot, for followers that lag a little; 0 is 256.
 	TrailingEntries uint64
-	// DiskReserve is the free disk space below which writes are refused; 0 is 32 MiB. It keeps a filling disk from failing in the middle of
-	// an operation.
+	// DiskReserve is the free disk space below which writes are refused; 0 is 32 MiB. It keeps a filling disk from
+	// failing in the middle of an operation.
 	DiskReserve uint64
-	// DiskTimeout is how long a caller waits for a stalled disk; see ErrDiskStalled. 0 is 3 s, which is shorter than a node's timeout for a
-	// batch, so that the node learns the reason.
+	// DiskTimeout is how long a caller waits for a stalled disk; see ErrDiskStalled. 0 is 3 s, which is shorter than a
+	// node's timeout for a batch, so that the node learns the reason.
 	DiskTimeout time.Duration
 	// Now is the clock that entries carry; nil is time.Now.
 	Now func() time.Time
@@ -46,8 +47,8 @@ type Config struct {
 	Changed *shardcore.Signal
 	// Replica makes the shard one of several replicas; nil means a standalone shard.
 	Replica *Replica
-	// Fault is called before a term or vote is written ("save"), and before and after entries are ("store logs", "stored logs"). It may block,
-	// or fail the write. It is for tests; nil does nothing.
+	// Fault is called before a term or vote is written ("save"), and before and after entries are ("store logs",
+	// "stored logs"). It may block, or fail the write. It is for tests; nil does nothing.
 	Fault func(op string) error
 }
 
@@ -55,8 +56,8 @@ type Config struct {
 type Replica struct {
 	// Server is the id of this server.
 	Server string
-	// Founders are the initial voters, and must be the same list on each of them. The list is used only for a new directory. A server that
-	// is not in it waits until a leader adds it.
+	// Founders are the initial voters, and must be the same list on each of them. The list is used only for a new
+	// directory. A server that is not in it waits until a leader adds it.
 	Founders []string
 	// Transport reaches the other servers, and this one.
 	Transport raft.Transport

@@ -16,12 +16,13 @@ import (
 
 const (
 	identityFile = "shard.json"
-	// newLogFile is the log until the first configuration is in it, so that a start that was cut off leaves no log behind.
+	// newLogFile is the log until the first configuration is in it, so that a start that was cut off leaves no log
+	// behind.
 	newLogFile = "raft.db.new"
 	// formatAlone is the format of a directory that only ever had a shard that is alone.
 	formatAlone = 1
-	// formatReplica is that of a replica. Its files are the same, but builds that know only the first would misread what they may hold: other
-	// voters, fewer slots, a snapshot without a log.
+	// formatReplica is that of a replica. Its files are the same, but builds that know only the first would misread
+	// what they may hold: other voters, fewer slots, a snapshot without a log.
 	formatReplica = 2
 )
 
@@ -32,7 +33,8 @@ type identity struct {
 	Format int `json:"format"`
 	// Shard is the number of the shard.
 	Shard uint32 `json:"shard"`
-	// ServerID is this server's id in the Raft group; random, so that a server that lost its disk is not taken for itself.
+	// ServerID is this server's id in the Raft group; random, so that a server that lost its disk is not taken for
+	// itself.
 	ServerID string `json:"server_id"`
 }
 
@@ -71,7 +73,8 @@ func readIdentity(dir string, shard uint32) (identity, bool, error) {
 	case err != nil:
 		return identity{}, false, &CorruptError{Path: path, Err: err}
 	case id.Format > formatReplica:
-		return identity{}, false, fmt.Errorf("%s has format %d, this build knows %d: run a newer mobula", path, id.Format, formatReplica)
+		return identity{}, false, fmt.Errorf("%s has format %d, this build knows %d: run a newer mobula", path,
+			id.Format, formatReplica)
 	case id.Format < formatAlone || id.ServerID == "" || id.Shard != shard:
 		return identity{}, false, corrupt(path, "it is not about shard %d", shard)
 	}
@@ -145,7 +148,8 @@ func (s *Shard) bootstrap(conf *raft.Config, d Log, snaps raft.SnapshotStore) er
 	if !slices.Contains(founders, s.id.ServerID) {
 		return nil
 	}
-	if err := raft.BootstrapCluster(conf, newStore(d, s.cfg.Logger, nil), d, snaps, s.trans, configuration(founders...)); err != nil {
+	if err := raft.BootstrapCluster(conf, newStore(d, s.cfg.Logger, nil), d, snaps, s.trans,
+		configuration(founders...)); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	return nil
@@ -153,7 +157,9 @@ func (s *Shard) bootstrap(conf *raft.Config, d Log, snaps raft.SnapshotStore) er
 
 func configuration(voters ...string) (c raft.Configuration) {
 	for _, id := range voters {
-		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+		c.Servers = append(c.Servers, raft.Server{
+			Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id),
+		})
 	}
 	return c
 }

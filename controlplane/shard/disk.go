@@ -11,7 +11,8 @@ type Disk struct {
 	openFile func(path string, readOnly bool) (Log, error)
 }
 
-// NewDisk returns a Disk that opens log files with open. That must be boltlog.Open, because the checks for damage read bbolt's format.
+// NewDisk returns a Disk that opens log files with open. That must be boltlog.Open, because the checks for damage read
+// bbolt's format.
 func NewDisk(open func(path string, readOnly bool) (Log, error)) *Disk {
 	return &Disk{openFile: open}
 }

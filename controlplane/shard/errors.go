@@ -34,7 +34,8 @@ type CorruptError struct {
 
 // Error says what is wrong and what to do.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is damaged: %v; restore the directory from a backup, or move it away to start empty, or to catch up from other servers", e.Path, e.Err)
+	return fmt.Sprintf("%s is damaged: %v; restore the directory from a backup, or move it away to start empty, "+
+		"or to catch up from other servers", e.Path, e.Err)
 }
 
 // Unwrap returns what is wrong.

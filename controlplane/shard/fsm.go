@@ -17,7 +17,8 @@ type applied struct {
 	err     error
 }
 
-// fsm connects the state machine to Raft. Raft calls Apply, Snapshot and Restore from one goroutine; everybody else reads views.
+// fsm connects the state machine to Raft. Raft calls Apply, Snapshot and Restore from one goroutine; everybody else
+// reads views.
 type fsm struct {
 	*shardcore.Machine
 	due chan struct{} // Holds a token when snapshotBytes of log have been applied.
@@ -29,7 +30,11 @@ var _ raft.FSM = (*fsm)(nil)
 
 // newFSM returns an fsm whose state s includes the entries up to index.
 func newFSM(s *state.State, index uint64, cfg *Config) *fsm {
-	return &fsm{Machine: shardcore.NewMachine(s, index, cfg.HistoryBytes, cfg.Changed), due: make(chan struct{}, 1), snapshotBytes: cfg.SnapshotBytes}
+	return &fsm{
+		Machine:       shardcore.NewMachine(s, index, cfg.HistoryBytes, cfg.Changed),
+		due:           make(chan struct{}, 1),
+		snapshotBytes: cfg.SnapshotBytes,
+	}
 }
 
 // Apply applies one committed entry.

@@ -21,7 +21,9 @@ func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 	if _, err := s.Apply(t.Context(), unknown); !errors.As(err, &invalid) {
 		t.Fatalf("at the edge: %v", err)
 	}
-	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{Version: state.EntryVersion, Batches: []*mobulav1.Batch{unknown}})
+	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{
+		Version: state.EntryVersion, Batches: []*mobulav1.Batch{unknown},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +46,9 @@ func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{Version: 1, Batches: []*mobulav1.Batch{putBatch(1, 1, "k", "v")}})
+	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{
+		Version: 1, Batches: []*mobulav1.Batch{putBatch(1, 1, "k", "v")},
+	})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger sends the Raft library's log to slog. The library logs routine events at Info, and elections at Warn, although a sole voter
-// holds one at every start. Both become Debug. Its errors become warnings, because the affected caller gets its own error.
+// raftLogger sends the Raft library's log to slog. The library logs routine events at Info, and elections at Warn,
+// although a sole voter holds one at every start. Both become Debug. Its errors become warnings, because the affected
+// caller gets its own error.
 type raftLogger struct {
 	log  *slog.Logger
 	name string
@@ -32,7 +33,8 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
 	switch msg {
 	case "failed to heartbeat to", "failed to appendEntries to", "failed to make requestVote RPC":
-		to = slog.LevelDebug // These repeat several times a second while a server is down, which is logged once elsewhere.
+		// These repeat several times a second while a server is down, which is logged once elsewhere.
+		to = slog.LevelDebug
 	}
 	if !l.log.Enabled(context.Background(), to) {
 		return
@@ -110,7 +112,9 @@ func (l *raftLogger) GetLevel() hclog.Level {
 }
 
 // StandardLogger returns a logger of the standard library; nothing in the Raft library asks for it.
-func (l *raftLogger) StandardLogger(opts *hclog.StandardLoggerOptions) *log.Logger { //nolint:forbidigo // The interface wants it.
+//
+//nolint:forbidigo // The interface wants it.
+func (l *raftLogger) StandardLogger(opts *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(opts), "", 0) //nolint:forbidigo // The interface wants it.
 }
 

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 )
 
-// Lock makes this process the only one that uses the directory until the returned file is closed. Without file locks, the file
-// that bbolt locks is the only guard.
+// Lock makes this process the only one that uses the directory until the returned file is closed. Without file locks,
+// the file that bbolt locks is the only guard.
 func Lock(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

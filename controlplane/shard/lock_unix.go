@@ -15,8 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// Lock makes this process the only one that uses the directory until the returned file is closed. The lock goes with the
-// process, however it ends.
+// Lock makes this process the only one that uses the directory until the returned file is closed. The lock goes with
+// the process, however it ends.
 func Lock(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -57,7 +57,8 @@ func Inspect(disk *Disk, dir string, number uint32) (_ *OfflineState, err error)
 }
 
 func offlineSnapshots(dir string) (raft.SnapshotStore, error) {
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, &raftLogger{log: slog.New(slog.DiscardHandler)})
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots,
+		&raftLogger{log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}

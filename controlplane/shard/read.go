@@ -11,8 +11,9 @@ import (
 // Stale returns what this server has applied. It works without a leader.
 func (s *Shard) Stale() *state.View { return s.fsm.View() }
 
-// Linearizable returns a view that holds everything that was acknowledged before the call, provided that the shard is alone. What it has
-// acknowledged it had applied before, and nobody else can acknowledge anything: so this works with a disk that is full or hangs, too.
+// Linearizable returns a view that holds everything that was acknowledged before the call, provided that the shard is
+// alone. What it has acknowledged it had applied before, and nobody else can acknowledge anything: so this works with a
+// disk that is full or hangs, too.
 func (s *Shard) Linearizable(context.Context) (*state.View, error) {
 	if s.closing.Err() != nil {
 		return nil, shardcore.ErrClosed
@@ -23,14 +24,18 @@ func (s *Shard) Linearizable(context.Context) (*state.View, error) {
 	return s.Stale(), nil
 }
 
-// Changed returns a channel that is closed when the next entry is applied. Look at the state after calling it, not before.
+// Changed returns a channel that is closed when the next entry is applied. Look at the state after calling it, not
+// before.
 func (s *Shard) Changed() <-chan struct{} { return s.fsm.Changed() }
 
 // Closing returns a channel that is closed when Close begins.
 func (s *Shard) Closing() <-chan struct{} { return s.closing.Done() }
 
-// Changes returns the changes of a table after a revision whose keys begin with prefix (see [state.Prefix]), whole revisions up to about maxBytes, and the
-// revision up to which they are complete. It returns ErrForgotten if the revision is too old, or from a state that never was.
-func (s *Shard) Changes(after uint64, table mobulav1.Table, prefix string, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error) {
+// Changes returns the changes of a table after a revision whose keys begin with prefix (see [state.Prefix]), whole
+// revisions up to about maxBytes, and the revision up to which they are complete. It returns ErrForgotten if the
+// revision is too old, or from a state that never was.
+func (s *Shard) Changes(
+	after uint64, table mobulav1.Table, prefix string, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
 	return s.fsm.Changes(after, table, prefix, maxBytes)
 }

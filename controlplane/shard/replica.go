@@ -50,8 +50,8 @@ func (s *Shard) Broken() error {
 	return s.fsm.Halted()
 }
 
-// snapshots tells the state machine up to which entry a snapshot reaches, which Raft does not, and notes one that is damaged: Raft would
-// try for ever to send it.
+// snapshots tells the state machine up to which entry a snapshot reaches, which Raft does not, and notes one that is
+// damaged: Raft would try for ever to send it.
 type snapshots struct {
 	raft.SnapshotStore
 	store *store

@@ -19,7 +19,8 @@ func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 func open(tb testing.TB, cfg Config) *Shard {
 	tb.Helper()
-	cfg.DiskTimeout = cmp.Or(cfg.DiskTimeout, time.Minute) // The disk of a busy machine is slow, and some tests hold up a write.
+	// The disk of a busy machine is slow, and some tests hold up a write.
+	cfg.DiskTimeout = cmp.Or(cfg.DiskTimeout, time.Minute)
 	s, err := Open(tb.Context(), cfg)
 	if err != nil {
 		tb.Fatalf("open: %v", err)
@@ -38,7 +39,10 @@ func closeShard(tb testing.TB, s *Shard) {
 func clientID(n int) []byte { return fmt.Appendf(nil, "client%010d", n) }
 
 func put(sequence uint64, key, value string) *mobulav1.Command {
-	return &mobulav1.Command{Sequence: sequence, Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}}}
+	return &mobulav1.Command{
+		Sequence: sequence,
+		Kind:     &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}},
+	}
 }
 
 func putBatch(client int, sequence uint64, key, value string) *mobulav1.Batch {

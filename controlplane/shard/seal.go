@@ -13,8 +13,9 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal returns the checksum of a whole entry, which is stored as its extension. The checksum in a command's data does not cover the
-// entry's type, in which one bit makes a command an entry that is passed over, and configurations have none.
+// seal returns the checksum of a whole entry, which is stored as its extension. The checksum in a command's data does
+// not cover the entry's type, in which one bit makes a command an entry that is passed over, and configurations have
+// none.
 func seal(l *raft.Log) []byte {
 	head := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64([]byte{byte(l.Type)}, l.Index), l.Term)
 	return binary.LittleEndian.AppendUint32(nil, crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, l.Data))

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// raftTimeout is how long a server waits for its leader. A sole voter never waits, because Open tells it to campaign at once. The
-	// timeout can therefore be as long as in a cluster, and costs an idle process almost nothing.
+	// raftTimeout is how long a server waits for its leader. A sole voter never waits, because Open tells it to
+	// campaign at once. The timeout can therefore be as long as in a cluster, and costs an idle process almost nothing.
 	raftTimeout = time.Second
 	// campaignTimeout limits the wait for Raft to accept the request to start an election.
 	campaignTimeout = time.Second
@@ -53,8 +53,8 @@ type Shard struct {
 	closeErr  error
 }
 
-// Open starts the shard, and creates its directory at the first start. A sole voter is serving reads and writes when Open returns. One of
-// several voters does not wait for the others.
+// Open starts the shard, and creates its directory at the first start. A sole voter is serving reads and writes when
+// Open returns. One of several voters does not wait for the others.
 func Open(ctx context.Context, cfg Config) (*Shard, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -85,11 +85,14 @@ func (s *Shard) open() error {
 	conf := raft.DefaultConfig()
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
 	if r := s.cfg.Replica; r != nil {
-		conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = r.ElectionTimeout, r.ElectionTimeout, r.ElectionTimeout
-		conf.CommitTimeout = r.ElectionTimeout / 5 // A follower without readers may learn of a commit after up to twice this time.
+		conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = r.ElectionTimeout,
+			r.ElectionTimeout, r.ElectionTimeout
+			// A follower without readers may learn of a commit after up to twice this time.
+		conf.CommitTimeout = r.ElectionTimeout / 5
 	}
 	conf.MaxAppendEntries = MaxAppend
-	conf.BatchApplyCh = false // Raft answers what it takes, but drops what is in its queue when it is shut down; the committer makes batches.
+	// Raft answers what it takes, but drops what is in its queue when it is shut down; the committer makes batches.
+	conf.BatchApplyCh = false
 	conf.ShutdownOnRemove = false
 	conf.TrailingLogs = or(s.cfg.TrailingEntries, trailingLogs)
 	conf.NoSnapshotRestoreOnStart = true // readSnapshot has done it.
@@ -177,7 +180,8 @@ func (s *Shard) openDir(conf *raft.Config) (Log, raft.SnapshotStore, error) {
 	if !known {
 		id = s.newIdentity()
 	} else if r := s.cfg.Replica; r != nil && r.Server != id.ServerID {
-		return nil, nil, corrupt(filepath.Join(dir, identityFile), "it belongs to server %s, not to %s", id.ServerID, r.Server)
+		return nil, nil, corrupt(filepath.Join(dir, identityFile), "it belongs to server %s, not to %s",
+			id.ServerID, r.Server)
 	}
 	s.id = id
 	s.connect(conf)
@@ -211,7 +215,8 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	if last > 0 && last < from.index { // The process ended between taking a leader's snapshot and dropping the log that it replaces.
+	// The process ended between taking a leader's snapshot and dropping the log that it replaces.
+	if last > 0 && last < from.index {
 		if err := d.DeleteRange(0, last); err != nil {
 			return nil, errors.Join(fmt.Errorf("drop replaced log: %w", err), d.Close())
 		}
@@ -219,8 +224,8 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (Log, error) {
 	return d, nil
 }
 
-// fill creates a new log and writes shard.json, which marks the directory as in use. A log without shard.json is left over from an
-// interrupted first start, provided that it holds only the first configuration.
+// fill creates a new log and writes shard.json, which marks the directory as in use. A log without shard.json is left
+// over from an interrupted first start, provided that it holds only the first configuration.
 func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (Log, error) {
 	dir := s.cfg.Dir
 	if logged {
@@ -229,7 +234,8 @@ func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (
 			return nil, err
 		}
 		if entries > 1 {
-			return nil, corrupt(filepath.Join(dir, identityFile), "it is missing, but the log holds %d entries", entries)
+			return nil, corrupt(filepath.Join(dir, identityFile),
+				"it is missing, but the log holds %d entries", entries)
 		}
 		if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
 			return nil, fmt.Errorf("remove incomplete log: %w", err)
@@ -265,7 +271,8 @@ func (s *Shard) lead(ctx context.Context) error {
 	return shardcore.SetLimits(ctx, s, s.cfg.Limits)
 }
 
-// campaign makes the sole voter start an election now. Waiting for the timeout is pointless, because no other server can appear.
+// campaign makes the sole voter start an election now. Waiting for the timeout is pointless, because no other server
+// can appear.
 func (s *Shard) campaign() {
 	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id.ServerID), Addr: []byte(s.trans.LocalAddr()),
@@ -280,8 +287,8 @@ func (s *Shard) onlyVoter() bool {
 	return len(voters) == 1 && voters[0] == s.id.ServerID
 }
 
-// Await waits for a future, which has no timeout, until ctx is done. Its goroutine exits when Raft answers, at the latest when Raft shuts
-// down.
+// Await waits for a future, which has no timeout, until ctx is done. Its goroutine exits when Raft answers, at the
+// latest when Raft shuts down.
 func Await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -298,15 +305,15 @@ func (s *Shard) Status() shardcore.Status {
 	return shardcore.Status{Applied: s.fsm.Applied(), Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
 }
 
-// Close stops the shard. Writes that are under way end with an UnknownError or with ErrClosed. It may be called more than once, and
-// returns the first call's error; it gives up after five seconds if the disk hangs.
+// Close stops the shard. Writes that are under way end with an UnknownError or with ErrClosed. It may be called more
+// than once, and returns the first call's error; it gives up after five seconds if the disk hangs.
 func (s *Shard) Close() error {
 	s.closeOnce.Do(func() { s.closeErr = s.shutdown() })
 	return s.closeErr
 }
 
-// awaitLoops waits a limited time for the goroutines of Open. One of them may be stuck on a future that Raft dropped when it stopped. That
-// goroutine does nothing more, and the watchdog answers its callers.
+// awaitLoops waits a limited time for the goroutines of Open. One of them may be stuck on a future that Raft dropped
+// when it stopped. That goroutine does nothing more, and the watchdog answers its callers.
 func (s *Shard) awaitLoops() {
 	ended := make(chan struct{})
 	go func() {

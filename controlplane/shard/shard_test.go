@@ -46,7 +46,8 @@ func TestRestartFromASnapshotGivesTheSameState(t *testing.T) {
 	mustPut(t, s, 2, 1, "last", "one")
 	hash, status := s.Stale().Hash(), s.Status()
 	closeShard(t, s)
-	if names, err := os.ReadDir(filepath.Join(dir, snapshotDir)); err != nil || len(names) == 0 || len(names) > keptSnapshots {
+	if names, err := os.ReadDir(filepath.Join(dir, snapshotDir)); err != nil || len(names) == 0 ||
+		len(names) > keptSnapshots {
 		t.Fatalf("snapshots: %v, %v", names, err)
 	}
 	s = open(t, Config{Disk: disk, Dir: dir})
@@ -63,7 +64,8 @@ func TestSecondOpenerLearnsWhoHasTheDirectory(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, Config{Disk: disk, Dir: dir})
 	var locked *LockedError
-	if _, err := Open(t.Context(), Config{Disk: disk, Dir: dir}); !errors.As(err, &locked) || locked.PID != os.Getpid() {
+	if _, err := Open(t.Context(), Config{Disk: disk, Dir: dir}); !errors.As(err, &locked) ||
+		locked.PID != os.Getpid() {
 		t.Errorf("second opener: %v", err)
 	}
 	mustPut(t, s, 1, 1, "k", "v")

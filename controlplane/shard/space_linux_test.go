@@ -32,7 +32,8 @@ func TestRealFullDisk(t *testing.T) {
 		t.Fatalf("fill: %v", err)
 	}
 	var unknown *shardcore.UnknownError
-	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, shardcore.ErrDiskFull) || errors.As(err, &unknown) {
+	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, shardcore.ErrDiskFull) ||
+		errors.As(err, &unknown) {
 		t.Errorf("write: %v", err)
 	}
 	if v, err := s.Linearizable(t.Context()); err != nil || get(t, v, "before") != "v" {

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// TestFullDiskRefusesWritesAndServesReads fails the log as a full disk does, through the library's own step-down, and lets the
-// disk recover.
+// TestFullDiskRefusesWritesAndServesReads fails the log as a full disk does, through the library's own step-down, and
+// lets the disk recover.
 func TestFullDiskRefusesWritesAndServesReads(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool

@@ -11,20 +11,21 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
-// This file is the disk watchdog. The Raft library writes to the disk on its main goroutine, and its futures have no timeout. A write that
-// hangs, for example on a dead network disk, therefore blocks everything that waits for the library. Callers of a Shard must not hang, so
-// the watchdog monitors the commit loop. When that loop has waited for Config.DiskTimeout, all waiting and new writes fail with
-// [shardcore.ErrDiskStalled] until the disk responds. For writes that were already proposed, the error is wrapped in an [shardcore.UnknownError]. A sole voter
-// still serves reads from its applied state.
+// This file is the disk watchdog. The Raft library writes to the disk on its main goroutine, and its futures have no
+// timeout. A write that hangs, for example on a dead network disk, therefore blocks everything that waits for the
+// library. Callers of a Shard must not hang, so the watchdog monitors the commit loop. When that loop has waited for
+// Config.DiskTimeout, all waiting and new writes fail with [shardcore.ErrDiskStalled] until the disk responds. For
+// writes that were already proposed, the error is wrapped in an [shardcore.UnknownError]. A sole voter still serves
+// reads from its applied state.
 //
-// A stuck write cannot be canceled. When the disk responds, the write completes and the shard resumes. The reads that Open makes before
-// Raft starts are not watched, because only the caller of Open waits for them.
+// A stuck write cannot be canceled. When the disk responds, the write completes and the shard resumes. The reads that
+// Open makes before Raft starts are not watched, because only the caller of Open waits for them.
 
 // startWaits is how many DiskTimeouts a start waits for its election, and for each entry of the log to be applied.
 const startWaits = 10
 
-// watch monitors the operations of one goroutine, which do not overlap. Its callbacks run with mu held, so no other lock may be held when
-// mu is taken.
+// watch monitors the operations of one goroutine, which do not overlap. Its callbacks run with mu held, so no other
+// lock may be held when mu is taken.
 type watch struct {
 	cfg    *Config
 	resume func() // Undoes stall.
@@ -71,7 +72,8 @@ func (w *watch) late() {
 		return
 	}
 	w.stalled = true
-	w.cfg.Logger.Warn("control plane's disk does not answer; waiting callers get an error", "for", w.cfg.DiskTimeout, "dir", w.cfg.Dir)
+	w.cfg.Logger.Warn("control plane's disk does not answer; waiting callers get an error", "for",
+		w.cfg.DiskTimeout, "dir", w.cfg.Dir)
 	w.stall()
 }
 
@@ -116,7 +118,8 @@ func (s *Shard) replay(ctx context.Context) error {
 		case <-tick.C:
 			index := s.fsm.Applied()
 			if index == last {
-				return fmt.Errorf("replay log %s: no progress after entry %d: %w", path, index, shardcore.ErrDiskStalled)
+				return fmt.Errorf("replay log %s: no progress after entry %d: %w", path, index,
+					shardcore.ErrDiskStalled)
 			}
 			last = index
 		}

@@ -67,7 +67,8 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 		second := read(t, s, "before")
 
 		var unknown *shardcore.UnknownError
-		if o := <-proposed; !errors.Is(o.err, shardcore.ErrDiskStalled) || !errors.As(o.err, &unknown) || o.took != limit {
+		if o := <-proposed; !errors.Is(o.err, shardcore.ErrDiskStalled) ||
+			!errors.As(o.err, &unknown) || o.took != limit {
 			t.Errorf("proposed write ended after %v with %v", o.took, o.err)
 		}
 		if o := <-queued; !errors.Is(o.err, shardcore.ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != limit {
@@ -78,7 +79,8 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 				t.Errorf("read ended after %v with %q, %v", o.took, o.value, o.err)
 			}
 		}
-		if o := <-write(t, s, 3, "queued"); !errors.Is(o.err, shardcore.ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != 0 {
+		if o := <-write(t, s, 3, "queued"); !errors.Is(o.err, shardcore.ErrDiskStalled) ||
+			errors.As(o.err, &unknown) || o.took != 0 {
 			t.Errorf("later write ended after %v with %v", o.took, o.err)
 		}
 		if o := <-read(t, s, "before"); o.value != "v" || o.err != nil || o.took != 0 {
@@ -189,12 +191,16 @@ func TestStartOnAFullDiskSaysSo(t *testing.T) {
 	})
 }
 
-// TestStartOfAnEmptyReplicaSavesNoTerm has a log that was never bootstrapped: nothing could end the retries of a term that is saved within Open.
+// TestStartOfAnEmptyReplicaSavesNoTerm has a log that was never bootstrapped: nothing could end the retries of a term
+// that is saved within Open.
 func TestStartOfAnEmptyReplicaSavesNoTerm(t *testing.T) {
 	t.Parallel()
 	_, trans := raft.NewInmemTransport("joiner")
-	open(t, Config{Disk: disk, Dir: t.TempDir(), Replica: &Replica{Server: "joiner", Transport: trans, ElectionTimeout: time.Hour}, Fault: func(op string) error {
-		t.Errorf("the start waits for %q", op)
-		return nil
-	}})
+	open(t, Config{Disk: disk,
+		Dir:     t.TempDir(),
+		Replica: &Replica{Server: "joiner", Transport: trans, ElectionTimeout: time.Hour},
+		Fault: func(op string) error {
+			t.Errorf("the start waits for %q", op)
+			return nil
+		}})
 }

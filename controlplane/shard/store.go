@@ -36,12 +36,12 @@ const (
 	retryMost  = time.Second
 )
 
-// store wraps a Log. The Raft library panics if it cannot save a term, so a full disk would crash the process. store therefore retries
-// until the save succeeds, and meanwhile there is no leader. It passes errors of the log on to the library, which then steps down and
-// starts a new election.
+// store wraps a Log. The Raft library panics if it cannot save a term, so a full disk would crash the process. store
+// therefore retries until the save succeeds, and meanwhile there is no leader. It passes errors of the log on to the
+// library, which then steps down and starts a new election.
 //
-// While the store closes, saving a term pretends to succeed. That is safe: the store accepts no more log entries and the transport sends
-// nothing, so no vote or entry of that term leaves this process.
+// While the store closes, saving a term pretends to succeed. That is safe: the store accepts no more log entries and
+// the transport sends nothing, so no vote or entry of that term leaves this process.
 type store struct {
 	Log
 	log     *slog.Logger
@@ -121,8 +121,8 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// IsMonotonic makes Raft drop the whole log when it installs a leader's snapshot. Otherwise it would keep the newest entries, which may
-// never have been committed, and could send them to others when it leads.
+// IsMonotonic makes Raft drop the whole log when it installs a leader's snapshot. Otherwise it would keep the newest
+// entries, which may never have been committed, and could send them to others when it leads.
 func (s *store) IsMonotonic() bool { return true }
 
 // Set saves a value, however long it takes.
@@ -135,8 +135,8 @@ func (s *store) SetUint64(key []byte, n uint64) error {
 	return s.save(key, fmt.Appendf(nil, "%d", n), func() error { return s.Log.SetUint64(key, n) })
 }
 
-// save saves what is not saved already. The library saves its term at each start although it has just read it: skipping that makes a
-// start on a full disk possible.
+// save saves what is not saved already. The library saves its term at each start although it has just read it: skipping
+// that makes a start on a full disk possible.
 func (s *store) save(key, value []byte, write func() error) error {
 	s.mu.Lock()
 	same := bytes.Equal(s.saved[string(key)], value)
@@ -185,5 +185,6 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 
 // isFull reports whether an error says that there is no room on the disk.
 func isFull(err error) bool {
-	return errors.Is(err, shardcore.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
+	return errors.Is(err, shardcore.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		errors.Is(err, syscall.EFBIG)
 }

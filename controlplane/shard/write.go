@@ -20,8 +20,8 @@ const (
 	slowCommit = time.Second
 )
 
-// Apply applies a batch and returns when that is durable. If ctx ends first, the error is ctx's own if the batch was not proposed
-// yet, and an UnknownError if it was.
+// Apply applies a batch and returns when that is durable. If ctx ends first, the error is ctx's own if the batch was
+// not proposed yet, and an UnknownError if it was.
 func (s *Shard) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	r, err := s.submit(ctx, batch)
 	if err != nil {
@@ -30,7 +30,8 @@ func (s *Shard) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Bat
 	return s.answer(ctx, r)
 }
 
-// ApplyAll applies batches together, and returns the results of all their commands in order. After an error any of them may have been applied.
+// ApplyAll applies batches together, and returns the results of all their commands in order. After an error any of them
+// may have been applied.
 func (s *Shard) ApplyAll(ctx context.Context, batches []*mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	requests := make([]*request, len(batches))
 	for i, b := range batches {
@@ -97,7 +98,8 @@ func (s *Shard) commitLoop() {
 	}
 }
 
-// commit makes one entry of a group, and answers each of its requests when the entry is applied, or when the disk has stalled.
+// commit makes one entry of a group, and answers each of its requests when the entry is applied, or when the disk has
+// stalled.
 func (s *Shard) commit(group []*request) {
 	s.watch.begin(func() {
 		s.queue.stall()
@@ -148,8 +150,8 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 	}
 }
 
-// ready refuses a write of which it is clear that it cannot be made durable now. While the store tries to save a term, Raft
-// answers nobody, so it is not asked.
+// ready refuses a write of which it is clear that it cannot be made durable now. While the store tries to save a term,
+// Raft answers nobody, so it is not asked.
 func (s *Shard) ready(bytes int) error {
 	if s.raft.State() != raft.Leader {
 		if isFull(s.store.failure()) {
@@ -170,7 +172,8 @@ func (s *Shard) room(bytes int) error {
 		return err
 	}
 	if free < s.cfg.DiskReserve+uint64(bytes) {
-		return fmt.Errorf("%w: %d bytes are free in %s, %d must stay", shardcore.ErrDiskFull, free, s.cfg.Dir, s.cfg.DiskReserve)
+		return fmt.Errorf("%w: %d bytes are free in %s, %d must stay", shardcore.ErrDiskFull, free,
+			s.cfg.Dir, s.cfg.DiskReserve)
 	}
 	return nil
 }
@@ -196,7 +199,8 @@ func (s *Shard) snapshotLoop() {
 		case <-s.closing.Done():
 			return
 		}
-		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && s.closing.Err() == nil {
+		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) &&
+			s.closing.Err() == nil {
 			s.cfg.Logger.Warn("control plane snapshot was not taken; the log grows until the next one", "error", err)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// The data of a log entry is a format byte, the CRC-32C of the rest (little-endian) and a LogEntry. The log store checks nothing
-// that it reads back.
+// The data of a log entry is a format byte, the CRC-32C of the rest (little-endian) and a LogEntry. The log store
+// checks nothing that it reads back.
 const (
 	dataFormat = 1
 	dataHead   = 5

@@ -15,8 +15,8 @@ var (
 	ErrMoving = errors.New("control plane is moving records to a new shard")
 	// ErrDiskFull says that the disk is full. Reads continue, and writes resume as soon as there is space.
 	ErrDiskFull = errors.New("control plane refuses writes: its disk is full")
-	// ErrDiskStalled says that the disk has not responded within the timeout. Reads on a sole voter continue, and writes resume as soon as
-	// the disk responds.
+	// ErrDiskStalled says that the disk has not responded within the timeout. Reads on a sole voter continue, and
+	// writes resume as soon as the disk responds.
 	ErrDiskStalled = errors.New("control plane refuses writes: its disk does not answer")
 	// ErrClosed says that the shard is closing or closed.
 	ErrClosed = errors.New("control plane is closed")
@@ -26,7 +26,8 @@ var (
 	ErrForgotten = errors.New("changes after that revision are not known")
 )
 
-// UnknownError says that a write may have been executed, or may be executed later. Repeating it with the same request ids gives its result.
+// UnknownError says that a write may have been executed, or may be executed later. Repeating it with the same request
+// ids gives its result.
 type UnknownError struct{ cause error }
 
 // Unknown returns the error of a write that may have been executed before it failed.

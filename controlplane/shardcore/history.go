@@ -41,8 +41,8 @@ const DefaultHistoryBytes = 16 << 20
 // changeOverhead is what a change costs in memory beside its record, roughly.
 const changeOverhead = 256
 
-// history holds the newest changes, for watchers. A watcher is a position in it and has no buffer of its own, so that the memory
-// for all watchers is one bound, and a slow one costs nothing until it has lost its place.
+// history holds the newest changes, for watchers. A watcher is a position in it and has no buffer of its own, so that
+// the memory for all watchers is one bound, and a slow one costs nothing until it has lost its place.
 type history struct {
 	limit int // Bytes.
 
@@ -87,9 +87,11 @@ func (h *history) reset(revision uint64) {
 	h.floor, h.latest = revision, revision
 }
 
-// after returns the changes of a table after a revision whose keys begin with prefix, up to about maxBytes, and the revision up to which
-// they are complete. It reports ErrForgotten if changes after the revision are not all known.
-func (h *history) after(revision uint64, table mobulav1.Table, prefix string, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error) {
+// after returns the changes of a table after a revision whose keys begin with prefix, up to about maxBytes, and the
+// revision up to which they are complete. It reports ErrForgotten if changes after the revision are not all known.
+func (h *history) after(
+	revision uint64, table mobulav1.Table, prefix string, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if revision < h.floor || revision > h.latest {

@@ -11,8 +11,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// TestHistoryHasEveryChangeOnceInOrder compares what a watcher reads, from any revision and in pieces of any size, with a plain
-// list.
+// TestHistoryHasEveryChangeOnceInOrder compares what a watcher reads, from any revision and in pieces of any size, with
+// a plain list.
 func TestHistoryHasEveryChangeOnceInOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -25,9 +25,13 @@ func TestHistoryHasEveryChangeOnceInOrder(t *testing.T) {
 			for range rapid.IntRange(0, 3).Draw(t, "revisions") {
 				revision++
 				for range rapid.IntRange(0, 3).Draw(t, "changes") {
-					table := rapid.SampledFrom([]mobulav1.Table{mobulav1.Table_TABLE_KEYS, mobulav1.Table_TABLE_NAMES}).Draw(t, "table")
+					table := rapid.SampledFrom([]mobulav1.Table{
+						mobulav1.Table_TABLE_KEYS, mobulav1.Table_TABLE_NAMES,
+					}).Draw(t, "table")
 					key := rapid.SampledFrom([]string{"a", "ab", "b"}).Draw(t, "key")
-					changes = append(changes, state.Change{Table: table, Key: key, Event: &mobulav1.RecordEvent{Revision: revision}})
+					changes = append(changes, state.Change{
+						Table: table, Key: key, Event: &mobulav1.RecordEvent{Revision: revision},
+					})
 				}
 			}
 			all = append(all, changes...)
@@ -48,7 +52,8 @@ func TestHistoryHasEveryChangeOnceInOrder(t *testing.T) {
 		}
 		var got []*mobulav1.RecordEvent
 		for at < revision {
-			events, next, err := h.after(at, mobulav1.Table_TABLE_KEYS, "a", rapid.IntRange(1, 5*changeOverhead).Draw(t, "piece"))
+			events, next, err := h.after(at, mobulav1.Table_TABLE_KEYS, "a",
+				rapid.IntRange(1, 5*changeOverhead).Draw(t, "piece"))
 			if err != nil || next <= at {
 				t.Fatalf("after %d: next %d, %v", at, next, err)
 			}

@@ -17,12 +17,15 @@ type Local interface {
 	Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error)
 	// Stale returns what this copy has applied. It works without a leader.
 	Stale() *state.View
-	// Linearizable returns a view with everything that was acknowledged before the call, provided that the shard has no other copy.
+	// Linearizable returns a view with everything that was acknowledged before the call, provided that the shard has no
+	// other copy.
 	Linearizable(ctx context.Context) (*state.View, error)
-	// Changed returns a channel that is closed when the next entry is applied. Look at the state after calling it, not before.
+	// Changed returns a channel that is closed when the next entry is applied. Look at the state after calling it, not
+	// before.
 	Changed() <-chan struct{}
-	// Changes returns the changes of a table after a revision whose keys begin with prefix (see [state.Prefix]), whole revisions up to about
-	// maxBytes, and the revision up to which they are complete. It returns ErrForgotten if the revision is too old or unknown.
+	// Changes returns the changes of a table after a revision whose keys begin with prefix (see [state.Prefix]), whole
+	// revisions up to about maxBytes, and the revision up to which they are complete. It returns ErrForgotten if the
+	// revision is too old or unknown.
 	Changes(after uint64, table mobulav1.Table, prefix string, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error)
 	// Status returns this copy's progress and role.
 	Status() Status

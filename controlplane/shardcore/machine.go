@@ -1,7 +1,8 @@
-// Package shardcore has the parts of a shard that need neither Raft nor a disk: the state with its history of changes ([Machine]), the
-// format of log entries, and the errors of writes.
+// Package shardcore has the parts of a shard that need neither Raft nor a disk: the state with its history of changes
+// ([Machine]), the format of log entries, and the errors of writes.
 //
-// Package shard replicates a Machine with Raft. [Memory] runs a Machine alone, so that the node inside a user's program links no Raft.
+// Package shard replicates a Machine with Raft. [Memory] runs a Machine alone, so that the node inside a user's program
+// links no Raft.
 package shardcore
 
 import (
@@ -12,7 +13,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Machine applies log entries to a shard's state. One goroutine at a time calls Apply and Replace, and any goroutine may read.
+// Machine applies log entries to a shard's state. One goroutine at a time calls Apply and Replace, and any goroutine
+// may read.
 type Machine struct {
 	changed *Signal // Fires after each entry.
 	history *history
@@ -24,15 +26,16 @@ type Machine struct {
 	halted error        // Why no more entries are applied.
 }
 
-// NewMachine returns a Machine whose state s includes the entries up to index. It keeps historyBytes of changes for watchers.
+// NewMachine returns a Machine whose state s includes the entries up to index. It keeps historyBytes of changes for
+// watchers.
 func NewMachine(s *state.State, index uint64, historyBytes int, changed *Signal) *Machine {
 	h := &history{limit: historyBytes}
 	h.reset(s.Revision())
 	return &Machine{changed: changed, history: h, state: s, index: index}
 }
 
-// Apply applies one committed entry. An entry that cannot be understood halts the machine: whatever is committed after it stays in the
-// log, for a newer build to apply.
+// Apply applies one committed entry. An entry that cannot be understood halts the machine: whatever is committed after
+// it stays in the log, for a newer build to apply.
 func (m *Machine) Apply(index uint64, data []byte) ([]*mobulav1.BatchResult, error) {
 	defer m.changed.Fire()
 	m.mu.Lock()
@@ -74,7 +77,8 @@ func (m *Machine) View() *state.View {
 	return m.view
 }
 
-// Applied returns the index of the last entry in the state. It takes no view, after which the next entry would have to copy what it changes.
+// Applied returns the index of the last entry in the state. It takes no view, after which the next entry would have to
+// copy what it changes.
 func (m *Machine) Applied() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,6 +96,8 @@ func (m *Machine) Halted() error {
 func (m *Machine) Changed() <-chan struct{} { return m.changed.Wait() }
 
 // Changes implements the method of Local.
-func (m *Machine) Changes(after uint64, table mobulav1.Table, prefix string, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error) {
+func (m *Machine) Changes(
+	after uint64, table mobulav1.Table, prefix string, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
 	return m.history.after(after, table, prefix, maxBytes)
 }

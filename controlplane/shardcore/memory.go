@@ -10,7 +10,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Memory is a shard that has no disk and no other replica. It needs no log, so it applies each batch on the caller's goroutine.
+// Memory is a shard that has no disk and no other replica. It needs no log, so it applies each batch on the caller's
+// goroutine.
 type Memory struct {
 	*Machine
 	closing context.Context
@@ -40,7 +41,9 @@ func (m *Memory) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Ba
 		return nil, ErrClosed
 	}
 	// The state keeps parts of the entry, so it gets a copy by way of the encoding.
-	data, err := EncodeEntry(&mobulav1.LogEntry{Version: state.EntryVersion, TimeUnixNs: time.Now().UnixNano(), Batches: []*mobulav1.Batch{batch}})
+	data, err := EncodeEntry(&mobulav1.LogEntry{
+		Version: state.EntryVersion, TimeUnixNs: time.Now().UnixNano(), Batches: []*mobulav1.Batch{batch},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,8 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 			r.Existed = true
 			return r
 		} else if taken {
-			return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "name %q in namespace %q belongs to actor %x",
+			return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS,
+				"name %q in namespace %q belongs to actor %x",
 				c.GetName(), c.GetNamespace(), holder.GetActorId()), holder)
 		}
 	}
@@ -31,7 +32,8 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 		return refused
 	}
 	if live := s.liveActorsByJob.len(); live >= int(s.limits.GetLiveActors()) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d actors are alive, the limit is %d", live, s.limits.GetLiveActors())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d actors are alive, the limit is %d", live,
+			s.limits.GetLiveActors())
 	}
 	actor := &mobulav1.ActorRecord{
 		ActorId:        c.GetActorId(),
@@ -62,8 +64,8 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	return about(ok(), actor)
 }
 
-// mayCreate returns a refusal if a job cannot create another actor. A detached actor opens a closed job again, because its record may come
-// from another node than the job's end, and may have been overtaken.
+// mayCreate returns a refusal if a job cannot create another actor. A detached actor opens a closed job again, because
+// its record may come from another node than the job's end, and may have been overtaken.
 func (s *State) mayCreate(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	job, exists := s.jobs.get(string(c.GetJobId()))
 	if s.keepsJobsOpen() && (c.GetDetached() && exists || c.GetOutlivesDriver() && job.GetOpen()) {
@@ -87,10 +89,12 @@ func (s *State) markActorAlive(c *mobulav1.MarkActorAlive) *mobulav1.CommandResu
 		return refused
 	}
 	if actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {
-		if string(actor.GetWorkerId()) == string(c.GetWorkerId()) && epochKey(actor.GetNode()) == epochKey(c.GetNode()) {
+		if string(actor.GetWorkerId()) == string(c.GetWorkerId()) &&
+			epochKey(actor.GetNode()) == epochKey(c.GetNode()) {
 			return about(ok(), actor)
 		}
-		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "incarnation %d of actor %x is alive in worker %x",
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+			"incarnation %d of actor %x is alive in worker %x",
 			c.GetIncarnation(), c.GetActorId(), actor.GetWorkerId()), actor)
 	}
 	next := proto.CloneOf(actor)
@@ -124,15 +128,18 @@ func (s *State) markActorDead(c *mobulav1.MarkActorDead) *mobulav1.CommandResult
 	return about(ok(), markedDead)
 }
 
-// awaits reports whether c comes from the node that must restart an actor, and reports the death of the previous incarnation. The loss of
-// the actor's node has already recorded that death.
+// awaits reports whether c comes from the node that must restart an actor, and reports the death of the previous
+// incarnation. The loss of the actor's node has already recorded that death.
 func (s *State) awaits(a *mobulav1.ActorRecord, c *mobulav1.MarkActorDead) bool {
-	return a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING && c.GetIncarnation()+1 == a.GetIncarnation() &&
+	return a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING &&
+		c.GetIncarnation()+1 == a.GetIncarnation() &&
 		c.GetCause().GetNode() != nil && epochKey(c.GetCause().GetNode()) == epochKey(a.GetNode())
 }
 
 // restartActor starts an actor's next incarnation, which the node by must create, and returns the new record.
-func (s *State) restartActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause, by *mobulav1.NodeRef) *mobulav1.ActorRecord {
+func (s *State) restartActor(
+	a *mobulav1.ActorRecord, cause *mobulav1.Cause, by *mobulav1.NodeRef,
+) *mobulav1.ActorRecord {
 	next := proto.CloneOf(a)
 	next.Status, next.Cause, next.Node = mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING, cause, by
 	next.Incarnation++
@@ -149,7 +156,8 @@ func (s *State) restartActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause, by 
 // mayRestart reports whether the cause allows a restart and the actor has a restart left.
 func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	switch kind {
-	case mobulav1.CauseKind_CAUSE_KIND_CRASHED, mobulav1.CauseKind_CAUSE_KIND_KILLED, mobulav1.CauseKind_CAUSE_KIND_NODE_LOST:
+	case mobulav1.CauseKind_CAUSE_KIND_CRASHED, mobulav1.CauseKind_CAUSE_KIND_KILLED,
+		mobulav1.CauseKind_CAUSE_KIND_NODE_LOST:
 		return a.GetMaxRestarts() < 0 || uint64(a.GetRestarts()-a.GetSpared()) < uint64(a.GetMaxRestarts())
 	case mobulav1.CauseKind_CAUSE_KIND_DRAINED:
 		return a.GetMaxRestarts() != 0
@@ -158,11 +166,12 @@ func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	}
 }
 
-// transferActor transfers the ownership of an actor to another node. The actor must be recorded as lost with its node. Before
-// version 4, a node could also take it from a live owner.
+// transferActor transfers the ownership of an actor to another node. The actor must be recorded as lost with its node.
+// Before version 4, a node could also take it from a live owner.
 func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	actor, _ := s.actors.get(string(c.GetActorId()))
-	if _, refused := s.alive(c.GetActorId()); refused != nil && actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+	if _, refused := s.alive(c.GetActorId()); refused != nil &&
+		actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return refused
 	}
 	job, _ := s.jobs.get(string(actor.GetJobId()))
@@ -178,13 +187,18 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	lost := actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 	switch from := string(c.GetFrom()); {
 	case actor.GetDetached() && durableOf(s).knowsWaiting() && !actor.GetWaiting(),
-		actor.GetDetached() && !durableOf(s).knowsWaiting() && (!lost || len(c.GetJobId()) != idSize), s.knowsClaims() && !lost,
-		!s.knowsClaims() && !actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
-		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId())
+		actor.GetDetached() && !durableOf(s).knowsWaiting() && (!lost || len(c.GetJobId()) != idSize),
+		s.knowsClaims() && !lost,
+		!s.knowsClaims() && !actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from,
+		string(actor.GetNode().GetNodeId()) != from:
+		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+			"actor %x belongs to another node, or runs on another node", c.GetActorId())
 	case !mayRestart(actor, cause.GetKind()):
-		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()),
+			actor)
 	case !s.hasItsName(actor):
-		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName()), actor)
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q",
+			c.GetActorId(), actor.GetName()), actor)
 	}
 	actor = withoutOffer(actor)
 	actor.Home, actor.EndedUnixNs, actor.EndedRevision = newOwner.GetRef(), 0, 0
@@ -199,14 +213,18 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	return r
 }
 
-// lossOf returns the cause of the restart of an actor that was lost with its node. If spareShutdown is set, an orderly shutdown counts as a drain.
-// So does the loss of a node that had not begun the incarnation.
+// lossOf returns the cause of the restart of an actor that was lost with its node. If spareShutdown is set, an orderly
+// shutdown counts as a drain. So does the loss of a node that had not begun the incarnation.
 func lossOf(a *mobulav1.ActorRecord, spareShutdown bool) *mobulav1.Cause {
-	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the node stopped.
-	if orderly := epochText(a.GetNode()) + shutDown; spareShutdown && strings.HasPrefix(a.GetCause().GetMessage(), orderly) {
+	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the
+	// node stopped.
+	if orderly := epochText(a.GetNode()) + shutDown; spareShutdown &&
+		strings.HasPrefix(a.GetCause().GetMessage(), orderly) {
 		return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: orderly, Node: a.GetNode()}
 	}
-	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(a.GetNode()) + " was lost", Node: a.GetNode()}
+	cause := &mobulav1.Cause{
+		Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(a.GetNode()) + " was lost", Node: a.GetNode(),
+	}
 	if a.GetUnclaimed() {
 		cause.Kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
 	}
@@ -219,7 +237,8 @@ func (t *tables) hasItsName(a *mobulav1.ActorRecord) bool {
 	return a.GetName() == "" || string(name.GetActorId()) == string(a.GetActorId())
 }
 
-// endActor asks the actor's node to kill the current incarnation. A waiting actor has no incarnation, so only a final kill concerns it.
+// endActor asks the actor's node to kill the current incarnation. A waiting actor has no incarnation, so only a final
+// kill concerns it.
 func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 	killed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: c.GetReason()}
 	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && c.GetNoRestart() {
@@ -233,9 +252,11 @@ func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 	if refused := s.roomForEffects(1); refused != nil {
 		return refused
 	}
-	s.addEffect(&mobulav1.Effect{Node: actor.GetNode(), Kind: &mobulav1.Effect_EndActor{EndActor: &mobulav1.EndActorEffect{
-		ActorId: actor.GetActorId(), Incarnation: actor.GetIncarnation(), Reason: c.GetReason(),
-	}}})
+	s.addEffect(
+		&mobulav1.Effect{Node: actor.GetNode(), Kind: &mobulav1.Effect_EndActor{EndActor: &mobulav1.EndActorEffect{
+			ActorId: actor.GetActorId(), Incarnation: actor.GetIncarnation(), Reason: c.GetReason(),
+		}}},
+	)
 	if c.GetNoRestart() {
 		actor = s.finalizeActor(actor, killed)
 		s.releaseName(actor)
@@ -243,7 +264,8 @@ func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 	return about(ok(), actor)
 }
 
-// finalizeActor marks an actor permanently dead and returns its last record. The caller decides whether to release its name.
+// finalizeActor marks an actor permanently dead and returns its last record. The caller decides whether to release its
+// name.
 func (s *State) finalizeActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *mobulav1.ActorRecord {
 	next := afterDeath(a, cause, s.now, s.advance())
 	s.putActor(next)
@@ -269,13 +291,15 @@ func (s *State) holder(namespace, name string) (*mobulav1.ActorRecord, bool) {
 		return nil, false
 	}
 	actor, exists := s.actors.get(string(record.GetActorId()))
-	return actor, exists && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || actor.GetOfferedTo() != nil && knowsUnclaimed(s))
+	return actor, exists && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD ||
+		actor.GetOfferedTo() != nil && knowsUnclaimed(s))
 }
 
 // releaseName deletes an actor's name if the name still refers to the actor.
 func (s *State) releaseName(a *mobulav1.ActorRecord) {
 	key := pair(a.GetNamespace(), a.GetName())
-	if record, exists := s.names.get(key); a.GetName() != "" && exists && string(record.GetActorId()) == string(a.GetActorId()) {
+	if record, exists := s.names.get(key); a.GetName() != "" && exists &&
+		string(record.GetActorId()) == string(a.GetActorId()) {
 		s.names.delete(key)
 		s.deleted(nameKey(a.GetNamespace(), a.GetName()))
 	}
@@ -288,20 +312,22 @@ func (s *State) alive(id []byte) (*mobulav1.ActorRecord, *mobulav1.CommandResult
 	case !exists:
 		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "actor %x is not known", id)
 	case actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD:
-		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x is dead: %s", id, actor.GetCause().GetMessage()), actor)
+		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x is dead: %s", id,
+			actor.GetCause().GetMessage()), actor)
 	}
 	return actor, nil
 }
 
-// incarnation is like alive, for a command about one incarnation. That incarnation may be later than the recorded one, because a lost node
-// may not have reported the deaths in between.
+// incarnation is like alive, for a command about one incarnation. That incarnation may be later than the recorded one,
+// because a lost node may not have reported the deaths in between.
 func (s *State) incarnation(id []byte, n uint32) (*mobulav1.ActorRecord, *mobulav1.CommandResult) {
 	actor, refused := s.alive(id)
 	switch {
 	case refused != nil:
 		return nil, refused
 	case n < actor.GetIncarnation():
-		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "incarnation %d of actor %x has ended; the current incarnation is %d",
+		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_STALE,
+			"incarnation %d of actor %x has ended; the current incarnation is %d",
 			n, id, actor.GetIncarnation()), actor)
 	case n > actor.GetIncarnation():
 		actor = proto.CloneOf(actor)
@@ -317,7 +343,8 @@ func about(r *mobulav1.CommandResult, a *mobulav1.ActorRecord) *mobulav1.Command
 	return r
 }
 
-// forgetActor deletes the record of a dead actor, given its key in deadActors. It also deletes the name if that still refers to the actor.
+// forgetActor deletes the record of a dead actor, given its key in deadActors. It also deletes the name if that still
+// refers to the actor.
 func (s *State) forgetActor(key string) {
 	id := key[len(key)-idSize:]
 	actor, _ := s.actors.get(id)

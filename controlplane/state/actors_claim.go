@@ -35,21 +35,29 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 	}
 	next, started := proto.CloneOf(actor), actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
 	_, ownerIsGone := s.liveNode(actor.GetHome())
-	isOwner, isHost := epochKey(actor.GetHome()) == epochKey(node.GetRef()), epochKey(actor.GetNode()) == epochKey(node.GetRef())
+	isOwner, isHost := epochKey(actor.GetHome()) == epochKey(node.GetRef()),
+		epochKey(actor.GetNode()) == epochKey(node.GetRef())
 	switch kind := c.GetKind(); {
 	case kind == mobulav1.ClaimActor_KIND_HOST && !started:
 		next.Node, next.Unclaimed = node.GetRef(), false
-	case kind == mobulav1.ClaimActor_KIND_OWN && (ownerIsGone != nil || isOwner || epochKey(actor.GetHome()) == epochKey(c.GetPreviousOwner())):
+	case kind == mobulav1.ClaimActor_KIND_OWN &&
+		(ownerIsGone != nil || isOwner || epochKey(actor.GetHome()) == epochKey(c.GetPreviousOwner())):
 		next.Home = node.GetRef()
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && !isHost:
 		next.Home = actor.GetNode()
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner: // The host was lost, and nobody wants the actor any more.
 		s.releaseName(actor)
-		return about(ok(), s.finalizeActor(actor, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "no handle of it was left"}))
+		return about(ok(), s.finalizeActor(actor,
+			&mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "no handle of it was left"}))
 	case kind != mobulav1.ClaimActor_KIND_RELEASE || started || !isHost:
-		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId()), actor)
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+			"actor %x belongs to another node, or runs on another node", c.GetActorId()), actor)
 	case ownerIsGone != nil:
-		lost := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetHome()) + " was lost", Node: actor.GetHome()}
+		lost := &mobulav1.Cause{
+			Kind:    mobulav1.CauseKind_CAUSE_KIND_NODE_LOST,
+			Message: epochText(actor.GetHome()) + " was lost",
+			Node:    actor.GetHome(),
+		}
 		awaitClaim(s, next)
 		return about(ok(), durableOf(s).loseActor(next, lost))
 	default:

@@ -39,7 +39,8 @@ func claimedRig(t *testing.T) *rig {
 func (r *rig) wantActor(status mobulav1.ActorStatus, owner, host int, restarts uint32) {
 	r.t.Helper()
 	a := r.restore().actor(claimed)
-	if a.GetStatus() != status || !proto.Equal(a.GetHome(), ref(owner, 1)) || !proto.Equal(a.GetNode(), ref(host, 1)) || a.GetRestarts() != restarts {
+	if a.GetStatus() != status || !proto.Equal(a.GetHome(), ref(owner, 1)) ||
+		!proto.Equal(a.GetNode(), ref(host, 1)) || a.GetRestarts() != restarts {
 		r.t.Errorf("the record is %v", a)
 	}
 }

@@ -48,7 +48,8 @@ func TestDetachedActorOutlivesItsJob(t *testing.T) {
 	if got := r.actor(20).GetStatus(); got != mobulav1.ActorStatus_ACTOR_STATUS_PENDING || r.name("kept") == nil {
 		t.Errorf("detached actor is %v", got)
 	}
-	if got := r.actor(21); got.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED || r.name("lost") != nil {
+	if got := r.actor(21); got.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED ||
+		r.name("lost") != nil {
 		t.Errorf("actor of the job is %v", got)
 	}
 	r.want(codeEnded, create(createActor(22, 10, 1, 1, "")))
@@ -67,7 +68,8 @@ func TestIncarnationsFenceZombies(t *testing.T) {
 	if got := r.ok(actorDead(20, 1, crashed)); got.GetIncarnation() != 2 {
 		t.Fatalf("incarnation after a crash is %d", got.GetIncarnation())
 	}
-	if got := r.actor(20); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || got.GetRestarts() != 1 || len(got.GetWorkerId()) != 0 {
+	if got := r.actor(20); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || got.GetRestarts() != 1 ||
+		len(got.GetWorkerId()) != 0 {
 		t.Fatalf("restarting actor is %v", got)
 	}
 	r.want(codeStale, actorAlive(20, 1, 1, 1))
@@ -105,7 +107,8 @@ func deadFor(node, actor int, incarnation uint32, final bool) *mobulav1.Command 
 func TestActorOfALostNodeIsRestartedByItsOwner(t *testing.T) {
 	t.Parallel()
 	r := restarting(t)
-	if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetIncarnation() != 2 || !bytes.Equal(a.GetNode().GetNodeId(), id16(1)) {
+	if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetIncarnation() != 2 ||
+		!bytes.Equal(a.GetNode().GetNodeId(), id16(1)) {
 		t.Fatalf("its node is lost, and the actor is %v", a)
 	}
 	r.ok(deadFor(1, 20, 1, false)) // its owner has noticed too
@@ -145,7 +148,9 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 			r.ok(create(c))
 			r.ok(actorAlive(actor, 1, 2, 1))
 		}
-		r.ok(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(2, 1), Reason: "test"}}})
+		r.ok(&mobulav1.Command{
+			Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(2, 1), Reason: "test"}},
+		})
 		told := deadFor(1, 20, 1, false)
 		told.GetMarkActorDead().Cause.Kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
 		if ownerFirst {
@@ -155,7 +160,8 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 		if !ownerFirst {
 			r.ok(told)
 		}
-		if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetRestarts() != 1 || a.GetSpared() != 1 || a.GetIncarnation() != 2 {
+		if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetRestarts() != 1 ||
+			a.GetSpared() != 1 || a.GetIncarnation() != 2 {
 			t.Errorf("%s: %v", name, a)
 		}
 		if a := r.actor(21); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
@@ -172,7 +178,11 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 func TestAnActorGetsOnlyOneNewOwner(t *testing.T) {
 	t.Parallel()
 	transfer := func(actor, newOwner int) *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(actor), From: id16(2), Node: ref(newOwner, 1)}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_InheritActor{
+				InheritActor: &mobulav1.InheritActor{ActorId: id16(actor), From: id16(2), Node: ref(newOwner, 1)},
+			},
+		}
 	}
 	for _, markedDead := range []bool{false, true} {
 		r := newRig(t)
@@ -201,7 +211,9 @@ func TestAnActorGetsOnlyOneNewOwner(t *testing.T) {
 		r.want(codeEnded, transfer(mortal, 1))
 		r.apply(nodeDead(2, 1))
 		r.ok(actorAlive(named, 2, 1, 1))
-		if got := r.restore().name(string(id16(named))).GetActor(); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {
+		if got := r.restore().name(
+			string(id16(named)),
+		).GetActor(); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {
 			t.Errorf("its name leads to %v", got)
 		}
 	}

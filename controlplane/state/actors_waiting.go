@@ -10,8 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// durableActors has the transitions of the actors whose specs are keys in keyspace.DurableActors. If such an actor is lost together with its
-// owner, it waits for a node, and keeps its job open meanwhile. It is offered to one node after the other, until one of them inherits it.
+// durableActors has the transitions of the actors whose specs are keys in keyspace.DurableActors. If such an actor is
+// lost together with its owner, it waits for a node, and keeps its job open meanwhile. It is offered to one node after
+// the other, until one of them inherits it.
 //
 // Invariants after each command:
 //   - A dead actor has a spec exactly if it is waiting.
@@ -54,10 +55,12 @@ func (d durableActors) onKeyChanged(namespace, key string) {
 
 // onNodeLost notes the waiting actors, which may have been offered to that node.
 func (d durableActors) onNodeLost() {
-	d.state.affectedActors = append(d.state.affectedActors, d.state.waitingActors.keys("", d.state.waitingActors.len())...)
+	d.state.affectedActors = append(d.state.affectedActors,
+		d.state.waitingActors.keys("", d.state.waitingActors.len())...)
 }
 
-// onNodeRegistered notes every actor that has a spec. That includes the actors that were lost before version 5, which are not marked as waiting.
+// onNodeRegistered notes every actor that has a spec. That includes the actors that were lost before version 5, which
+// are not marked as waiting.
 func (d durableActors) onNodeRegistered() {
 	for _, name := range d.state.keys.keys(pair(keyspace.DurableActors, ""), d.state.keys.len()) {
 		key, _ := d.state.keys.get(name)
@@ -65,8 +68,8 @@ func (d durableActors) onNodeRegistered() {
 	}
 }
 
-// reviewActors restores the invariants for the actors that the command has affected. It runs after the command, when the table of nodes is
-// complete.
+// reviewActors restores the invariants for the actors that the command has affected. It runs after the command, when
+// the table of nodes is complete.
 func (d durableActors) reviewActors() {
 	if d.knowsWaiting() {
 		for _, id := range d.state.affectedActors { // It does not visit what reviewActor appends.
@@ -121,8 +124,9 @@ func (d durableActors) isLive(node *mobulav1.NodeRef) bool {
 	return exists && !dead(r) && r.GetRef().GetEpoch() == node.GetEpoch()
 }
 
-// chooseRestorer returns a node that has not declined a waiting actor, or nil. It prefers the node of a running driver, and then the nodes
-// that have had the actor before they started again, because all of these have its program. Otherwise the oldest node is the likeliest to stay.
+// chooseRestorer returns a node that has not declined a waiting actor, or nil. It prefers the node of a running driver,
+// and then the nodes that have had the actor before they started again, because all of these have its program.
+// Otherwise the oldest node is the likeliest to stay.
 func (d durableActors) chooseRestorer(a *mobulav1.ActorRecord) *mobulav1.NodeRef {
 	declined := make(map[string]bool)
 	for _, node := range a.GetDeclined() {

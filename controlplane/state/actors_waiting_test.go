@@ -11,7 +11,9 @@ import (
 )
 
 func putSpec(actor int) *mobulav1.Command {
-	m := &mobulav1.PutKey{Namespace: keyspace.DurableActors, Key: hex.EncodeToString(id16(actor)), Value: []byte("spec")}
+	m := &mobulav1.PutKey{
+		Namespace: keyspace.DurableActors, Key: hex.EncodeToString(id16(actor)), Value: []byte("spec"),
+	}
 	return &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: m}}
 }
 
@@ -27,7 +29,8 @@ func inheritWaiting(from, node int) *mobulav1.Command {
 
 func decline(node int) *mobulav1.Command { return claim(mobulav1.ClaimActor_KIND_DECLINE, node, 0) }
 
-// durableRig has a job on node 3, whose durable actor with one restart is owned by node 4 and runs there. The actor's child runs on node 3.
+// durableRig has a job on node 3, whose durable actor with one restart is owned by node 4 and runs there. The actor's
+// child runs on node 3.
 func durableRig(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
@@ -51,7 +54,8 @@ func (r *rig) wantOffer(node int) {
 	if !a.GetWaiting() || node == 0 && a.GetOfferedTo() != nil {
 		r.t.Fatalf("the record is %v", a)
 	}
-	if node != 0 && (string(a.GetOfferedTo().GetNodeId()) != string(id16(node)) || len(effects) != 1 || effects[0].GetPlaceActor() == nil) {
+	if node != 0 && (string(a.GetOfferedTo().GetNodeId()) != string(id16(node)) || len(effects) != 1 ||
+		effects[0].GetPlaceActor() == nil) {
 		r.t.Fatalf("node %d has the effects %v, and the record is %v", node, effects, a)
 	}
 }
@@ -104,7 +108,9 @@ func TestANodeThatIsLostBeforeItsClaimUsesNoRestart(t *testing.T) {
 func TestAWaitingActorKeepsItsJobOpen(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]*mobulav1.Command{
-		"it is killed": endActor(claimed, true), "its spec is deleted": dropSpec(claimed), "its name is taken": create(createActor(22, 11, 1, 1, "durable")),
+		"it is killed":        endActor(claimed, true),
+		"its spec is deleted": dropSpec(claimed),
+		"its name is taken":   create(createActor(22, 11, 1, 1, "durable")),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -148,7 +154,9 @@ func TestAnActorThatWasLostBeforeVersion5WaitsOnceANodeRegisters(t *testing.T) {
 	r.ok(finishJob(10))
 	death := nodeDead(4, 1)
 	death.Sequence = 1
-	if _, err := r.s.Apply(&mobulav1.LogEntry{Version: 4, Batches: []*mobulav1.Batch{{ClientId: id16(201), Commands: []*mobulav1.Command{death}}}}); err != nil {
+	if _, err := r.s.Apply(&mobulav1.LogEntry{
+		Version: 4, Batches: []*mobulav1.Batch{{ClientId: id16(201), Commands: []*mobulav1.Command{death}}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if r.actor(claimed).GetWaiting() || r.job(10).GetOpen() {

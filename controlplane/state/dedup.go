@@ -6,8 +6,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// openClient returns the record of a batch's client, touched by this batch, after forgetting what the client will not repeat. The
-// record is in the table already and may be changed until the batch is done, because no view is taken meanwhile.
+// openClient returns the record of a batch's client, touched by this batch, after forgetting what the client will not
+// repeat. The record is in the table already and may be changed until the batch is done, because no view is taken
+// meanwhile.
 func (s *State) openClient(b *mobulav1.Batch) *mobulav1.ClientRecord {
 	s.batches++
 	client := &mobulav1.ClientRecord{ClientId: b.GetClientId()}
@@ -73,8 +74,8 @@ func (s *State) firstResult(id string) string {
 	return ""
 }
 
-// forgetClients forgets whole clients, those that were silent longest first, until the limits hold. The client that is being
-// served stays.
+// forgetClients forgets whole clients, those that were silent longest first, until the limits hold. The client that is
+// being served stays.
 func (s *State) forgetClients(current *mobulav1.ClientRecord) {
 	for s.clients.len() > int(s.limits.GetClients()) || s.results.len() > int(s.limits.GetResults()) {
 		oldest := s.idleClients.first()

@@ -20,7 +20,8 @@ func TestRequestIDsAreAppliedOnce(t *testing.T) {
 		return r.batch(&mobulav1.Batch{ClientId: id16(client), Acked: acked, Commands: commands}).GetResults()
 	}
 	first := send(1, 0, numbered(1, register(1, 0)), numbered(3, putKey("k", "1")))
-	again := send(1, 0, numbered(3, putKey("k", "ignored")), numbered(1, register(1, 0)), numbered(2, putKey("late", "x")))
+	again := send(1, 0, numbered(3, putKey("k", "ignored")), numbered(1, register(1, 0)),
+		numbered(2, putKey("late", "x")))
 	if !proto.Equal(again[0], first[1]) || !proto.Equal(again[1], first[0]) {
 		t.Errorf("repeated: %v, first: %v", again, first)
 	}
@@ -46,7 +47,9 @@ func TestRequestIDsAreAppliedOnce(t *testing.T) {
 func TestMemoryOfRequestIDsIsBounded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.ok(setLimits(func(l *mobulav1.StateLimits) { l.Clients, l.ResultsPerClient, l.Results = 3, MaxBatch, MaxBatch+10 }))
+	r.ok(setLimits(func(l *mobulav1.StateLimits) {
+		l.Clients, l.ResultsPerClient, l.Results = 3, MaxBatch, MaxBatch+10
+	}))
 	batch := func(client, from, n int) *mobulav1.Batch {
 		b := &mobulav1.Batch{ClientId: id16(client)}
 		for i := range n {

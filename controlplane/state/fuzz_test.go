@@ -8,22 +8,26 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// FuzzApply decodes and applies any bytes: an entry is refused or applied, the same way twice, and the state can be saved and
-// read back.
+// FuzzApply decodes and applies any bytes: an entry is refused or applied, the same way twice, and the state can be
+// saved and read back.
 func FuzzApply(f *testing.F) {
 	seed := func(commands ...*mobulav1.Command) {
 		for i, c := range commands {
 			c.Sequence = uint64(i + 1)
 		}
-		e := &mobulav1.LogEntry{Version: EntryVersion, TimeUnixNs: 1, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: commands}}}
+		e := &mobulav1.LogEntry{
+			Version: EntryVersion, TimeUnixNs: 1, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: commands}},
+		}
 		data, err := e.MarshalVT()
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(data)
 	}
-	seed(register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "n")), actorAlive(20, 1, 1, 1), endActor(20, true))
-	seed(register(1, 1), startJob(10, 1, 1), putLineage(10, 1, 2), finishJob(10), putKey("k", "v"), register(1, 2), drain(1), nodeDead(1, 2))
+	seed(register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "n")),
+		actorAlive(20, 1, 1, 1), endActor(20, true))
+	seed(register(1, 1), startJob(10, 1, 1), putLineage(10, 1, 2), finishJob(10), putKey("k", "v"), register(1, 2),
+		drain(1), nodeDead(1, 2))
 	seed(setLimits(func(l *mobulav1.StateLimits) { l.DeadNodes = 1 }))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -59,7 +63,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// FuzzAdoptAndMirror gives a new shard any commands of the control plane's own. Its state can be saved and read back after them.
+// FuzzAdoptAndMirror gives a new shard any commands of the control plane's own. Its state can be saved and read back
+// after them.
 func FuzzAdoptAndMirror(f *testing.F) {
 	zero := Empty(0)
 	entry := func(c *mobulav1.Command) *mobulav1.LogEntry {
@@ -73,7 +78,8 @@ func FuzzAdoptAndMirror(f *testing.F) {
 		}
 		return zero.View()
 	}
-	split := after(register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "")), create(createActor(21, 10, 1, 1, "")), putLineage(10, 1, 2, 3),
+	split := after(register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "")),
+		create(createActor(21, 10, 1, 1, "")), putLineage(10, 1, 2, 3),
 		&mobulav1.Command{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: 1}}})
 	seed, err := (&mobulav1.Batch{Commands: []*mobulav1.Command{
 		{Kind: &mobulav1.Command_Adopt{Adopt: Adoption(split, 1, 7)[0]}},
@@ -104,9 +110,14 @@ func FuzzAdoptAndMirror(f *testing.F) {
 // FuzzRestore reads any bytes as a snapshot: it is refused with ErrSnapshot, or read and usable.
 func FuzzRestore(f *testing.F) {
 	s := New(0, AllSlots())
-	for i, c := range []*mobulav1.Command{register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "n")), putLineage(10, 1), drain(1), putKey("k", "v")} {
+	for i, c := range []*mobulav1.Command{
+		register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "n")), putLineage(10, 1),
+		drain(1), putKey("k", "v"),
+	} {
 		c.Sequence = uint64(i + 1)
-		if _, err := s.Apply(&mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{c}}}}); err != nil {
+		if _, err := s.Apply(&mobulav1.LogEntry{
+			Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{c}}},
+		}); err != nil {
 			f.Fatal(err)
 		}
 	}
@@ -127,7 +138,9 @@ func FuzzRestore(f *testing.F) {
 		}
 		c := nodeDead(1, 1)
 		c.Sequence = 1
-		if _, err := s.Apply(&mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(2), Commands: []*mobulav1.Command{c}}}}); err != nil {
+		if _, err := s.Apply(&mobulav1.LogEntry{
+			Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(2), Commands: []*mobulav1.Command{c}}},
+		}); err != nil {
 			t.Fatalf("apply: %v", err)
 		}
 	})
@@ -160,14 +173,18 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 func BenchmarkApplyLineage(b *testing.B) {
 	s := New(0, AllSlots())
 	apply := func(commands ...*mobulav1.Command) {
-		if _, err := s.Apply(&mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Acked: 1 << 60, Commands: commands}}}); err != nil {
+		if _, err := s.Apply(&mobulav1.LogEntry{
+			Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Acked: 1 << 60, Commands: commands}},
+		}); err != nil {
 			b.Fatal(err)
 		}
 	}
 	s.limits.LineageBytes = 1 << 50
 	first := []*mobulav1.Command{register(1, 1), startJob(10, 1, 1)}
 	first[0].Sequence, first[1].Sequence = 1, 2
-	if _, err := s.Apply(&mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(2), Commands: first}}}); err != nil {
+	if _, err := s.Apply(&mobulav1.LogEntry{
+		Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(2), Commands: first}},
+	}); err != nil {
 		b.Fatal(err)
 	}
 	const records = 64
@@ -175,7 +192,8 @@ func BenchmarkApplyLineage(b *testing.B) {
 	for i := 0; b.Loop(); i += records {
 		c := &mobulav1.PutLineage{}
 		for j := range records {
-			c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: id16(i + j), JobId: id16(10), Spec: make([]byte, 256)})
+			c.Records = append(c.Records,
+				&mobulav1.LineageRecord{TaskId: id16(i + j), JobId: id16(10), Spec: make([]byte, 256)})
 		}
 		apply(&mobulav1.Command{Sequence: 1<<60 + uint64(i) + 1, Kind: &mobulav1.Command_PutLineage{PutLineage: c}})
 	}

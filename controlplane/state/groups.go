@@ -6,13 +6,15 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// The record of a placement group decides whether the group exists, which node manages it, and where its bundles are (ADR 55). Every node
-// watches these records. The manager writes the hosts, and each host answers whether it has reserved its bundles.
+// The record of a placement group decides whether the group exists, which node manages it, and where its bundles are
+// (ADR 55). Every node watches these records. The manager writes the hosts, and each host answers whether it has
+// reserved its bundles.
 //
 // Invariants:
 //   - The manager and the hosts of a group are alive. A removed group has neither.
 //   - A group lacks a manager only while no node is alive.
-//   - A group that is not detached is removed when its job closes. It is removed when its driver exits, unless it outlives the driver.
+//   - A group that is not detached is removed when its job closes. It is removed when its driver exits, unless it
+//     outlives the driver.
 
 // groupOverhead is roughly what the record of a group costs beside its request.
 const groupOverhead = 256
@@ -32,10 +34,12 @@ func (s *State) createGroup(c *mobulav1.GroupRecord) *mobulav1.CommandResult {
 		return refused
 	}
 	if s.groupNames.has(pair(c.GetNamespace(), c.GetName())) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "a placement group with the name %q exists in namespace %q", c.GetName(), c.GetNamespace())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+			"a placement group with the name %q exists in namespace %q", c.GetName(), c.GetNamespace())
 	}
 	if bytes := s.liveGroupBytes + groupSize(c); bytes > MaxGroupBytes {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "the cluster's placement groups would take %d bytes, the limit is %d", bytes, MaxGroupBytes)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"the cluster's placement groups would take %d bytes, the limit is %d", bytes, MaxGroupBytes)
 	}
 	g := copyGroup(c)
 	g.Manager, g.Update, g.Hosts, g.Reason, g.Orphaned, g.Removed = c.GetCreator(), 0, nil, "", false, false
@@ -64,7 +68,8 @@ func (s *State) updateGroup(c *mobulav1.GroupRecord) *mobulav1.CommandResult {
 		return refused
 	}
 	if epochKey(c.GetManager()) != epochKey(old.GetManager()) || c.GetUpdate() <= old.GetUpdate() {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "placement group %x has another manager or a later update", c.GetGroupId())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_STALE,
+			"placement group %x has another manager or a later update", c.GetGroupId())
 	}
 	g := copyGroup(old)
 	g.Update, g.Reason, g.Orphaned, g.Hosts = c.GetUpdate(), c.GetReason(), old.GetOrphaned() || c.GetOrphaned(), nil
@@ -77,7 +82,8 @@ func (s *State) updateGroup(c *mobulav1.GroupRecord) *mobulav1.CommandResult {
 	return ok()
 }
 
-// answerGroup passes a host's answer on to the manager. It changes no record, because every node would be sent that record once for each host.
+// answerGroup passes a host's answer on to the manager. It changes no record, because every node would be sent that
+// record once for each host.
 func (s *State) answerGroup(c *mobulav1.GroupAnswer) *mobulav1.CommandResult {
 	g, refused := s.liveGroup(c.GetGroupId())
 	if refused != nil {
@@ -89,7 +95,8 @@ func (s *State) answerGroup(c *mobulav1.GroupAnswer) *mobulav1.CommandResult {
 			return ok()
 		}
 	}
-	return refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "placement group %x does not wait for this answer", c.GetGroupId())
+	return refuse(mobulav1.ResultCode_RESULT_CODE_STALE,
+		"placement group %x does not wait for this answer", c.GetGroupId())
 }
 
 // keepGroup lets a group outlive its driver.
@@ -125,7 +132,8 @@ func (s *State) removeGroupsOf(id string, job *mobulav1.JobRecord) {
 	}
 }
 
-// leaveGroups takes an epoch that has ended out of the records of groups. If it was the manager, the bundles that are not ready are given up.
+// leaveGroups takes an epoch that has ended out of the records of groups. If it was the manager, the bundles that are
+// not ready are given up.
 func (s *State) leaveGroups(ref *mobulav1.NodeRef) {
 	gone := epochKey(ref)
 	for _, key := range s.groupsByNode.keys(gone, s.groups.len()) {
@@ -142,8 +150,9 @@ func (s *State) leaveGroups(ref *mobulav1.NodeRef) {
 	}
 }
 
-// chooseManager returns a live node other than the epoch with the key except, or nil. It avoids draining nodes. It prefers a node that has
-// the group's job, because the manager asks for the work in an orphaned group over that job's links. Next it prefers a host.
+// chooseManager returns a live node other than the epoch with the key except, or nil. It avoids draining nodes. It
+// prefers a node that has the group's job, because the manager asks for the work in an orphaned group over that job's
+// links. Next it prefers a host.
 func (s *State) chooseManager(g *mobulav1.GroupRecord, except string) (draining *mobulav1.NodeRef) {
 	suits := func(ref *mobulav1.NodeRef) bool {
 		node, over := s.liveNode(ref)
@@ -207,9 +216,35 @@ func copyGroup(g *mobulav1.GroupRecord) *mobulav1.GroupRecord {
 		return new(mobulav1.GroupRecord)
 	}
 	return &mobulav1.GroupRecord{
-		GroupId: g.GroupId, JobId: g.JobId, Namespace: g.Namespace, Name: g.Name, Detached: g.Detached, OutlivesDriver: g.OutlivesDriver,
-		Request: g.Request, Priority: g.Priority, Creator: g.Creator, CreatedByActor: g.CreatedByActor, Manager: g.Manager, Update: g.Update,
-		Hosts: g.Hosts, Reason: g.Reason, Orphaned: g.Orphaned, Removed: g.Removed,
+		GroupId: g.GroupId,
+
+		JobId: g.JobId,
+
+		Namespace: g.Namespace,
+
+		Name: g.Name,
+
+		Detached: g.Detached,
+
+		OutlivesDriver: g.OutlivesDriver,
+		Request:        g.Request,
+
+		Priority: g.Priority,
+
+		Creator: g.Creator,
+
+		CreatedByActor: g.CreatedByActor,
+
+		Manager: g.Manager,
+
+		Update: g.Update,
+		Hosts:  g.Hosts,
+
+		Reason: g.Reason,
+
+		Orphaned: g.Orphaned,
+
+		Removed: g.Removed,
 	}
 }
 
@@ -261,7 +296,8 @@ func validateCreateGroup(c *mobulav1.GroupRecord) error {
 	if n := len(c.GetRequest()); n == 0 || n > MaxGroupRequest {
 		return invalid("request has %d bytes, want 1 to %d", n, MaxGroupRequest)
 	}
-	return first(checkID("group_id", c.GetGroupId()), checkID("job_id", c.GetJobId()), checkNamespace(c.GetNamespace()), checkText("name", c.GetName()),
+	return first(checkID("group_id", c.GetGroupId()), checkID("job_id", c.GetJobId()),
+		checkNamespace(c.GetNamespace()), checkText("name", c.GetName()),
 		checkEpoch(c.GetCreator()))
 }
 
@@ -269,7 +305,8 @@ func validateUpdateGroup(c *mobulav1.GroupRecord) error {
 	if n := c.SizeVT(); n > MaxValue {
 		return invalid("the update has %d bytes, the limit is %d", n, MaxValue)
 	}
-	return first(checkID("group_id", c.GetGroupId()), checkEpoch(c.GetManager()), checkMessage("reason", c.GetReason()), checkGroupNodes(c))
+	return first(checkID("group_id", c.GetGroupId()), checkEpoch(c.GetManager()),
+		checkMessage("reason", c.GetReason()), checkGroupNodes(c))
 }
 
 // checkGroupNodes checks the nodes that indexGroup takes apart.

@@ -7,8 +7,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// convertGroupKeys replaces the keys in which entries before version 4 have kept placement groups. A detached group becomes a record with
-// its name. It has no hosts, because an upgrade restarts all nodes. Any other named group has stopped with those nodes, so its name is free.
+// convertGroupKeys replaces the keys in which entries before version 4 have kept placement groups. A detached group
+// becomes a record with its name. It has no hosts, because an upgrade restarts all nodes. Any other named group has
+// stopped with those nodes, so its name is free.
 //
 // It runs before each entry from version 4 on, and finds keys only before the first of them.
 func (s *State) convertGroupKeys() {
@@ -34,11 +35,14 @@ func (s *State) convertGroup(value []byte) {
 	if old.GetRequestWithSelectors() != nil {
 		q = old.GetRequestWithSelectors()
 	}
-	request, err := proto.MarshalOptions{Deterministic: true}.Marshal(q) // It has maps, and all replicas must store the same bytes.
+	// It has maps, and all replicas must store the same bytes.
+	request, err := proto.MarshalOptions{Deterministic: true}.Marshal(q)
 	if err != nil || len(q.GetPlacementGroupId()) != idSize || s.groups.has(string(q.GetPlacementGroupId())) {
 		return
 	}
-	g := &mobulav1.GroupRecord{GroupId: q.GetPlacementGroupId(), Namespace: old.GetNamespace(), Detached: true, Request: request}
+	g := &mobulav1.GroupRecord{
+		GroupId: q.GetPlacementGroupId(), Namespace: old.GetNamespace(), Detached: true, Request: request,
+	}
 	if !s.groupNames.has(pair(old.GetNamespace(), q.GetName())) {
 		g.Name = q.GetName()
 	}

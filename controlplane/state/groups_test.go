@@ -13,7 +13,9 @@ import (
 
 // createGroup creates a group of job 10 on the first epoch of a node.
 func createGroup(group, node int, change ...func(*mobulav1.GroupRecord)) *mobulav1.Command {
-	g := &mobulav1.GroupRecord{GroupId: id16(group), JobId: id16(10), Namespace: "ns", Request: []byte("bundles"), Creator: ref(node, 1)}
+	g := &mobulav1.GroupRecord{
+		GroupId: id16(group), JobId: id16(10), Namespace: "ns", Request: []byte("bundles"), Creator: ref(node, 1),
+	}
 	for _, f := range change {
 		f(g)
 	}
@@ -43,7 +45,9 @@ func (r *rig) group(n int) *mobulav1.GroupRecord {
 
 func (r *rig) namedGroup() []byte {
 	r.t.Helper()
-	return r.get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Namespace: "ns", Name: "name"}).GetGroup().GetGroupId()
+	return r.get(&mobulav1.RecordKey{
+		Table: mobulav1.Table_TABLE_GROUPS, Namespace: "ns", Name: "name",
+	}).GetGroup().GetGroupId()
 }
 
 // reopen replaces the state by its snapshot, whose indexes are rebuilt.
@@ -79,7 +83,8 @@ func TestAGroupGetsAnotherManagerAndKeepsItsReadyBundles(t *testing.T) {
 	r.reopen()
 	r.ok(nodeDead(1, 1))
 	g := r.group(50)
-	if !proto.Equal(g.GetManager(), ref(4, 1)) || len(g.GetHosts()) != 1 || !proto.Equal(g.GetHosts()[0], groupHost(2, true)) {
+	if !proto.Equal(g.GetManager(), ref(4, 1)) || len(g.GetHosts()) != 1 ||
+		!proto.Equal(g.GetHosts()[0], groupHost(2, true)) {
 		t.Errorf("the record is %v", g)
 	}
 	if !g.GetOrphaned() || r.group(51).GetOrphaned() {
@@ -105,8 +110,8 @@ func TestADetachedGroupAvoidsDrainingManagersAndWaitsForANode(t *testing.T) {
 		command *mobulav1.Command
 		manager *mobulav1.NodeRef
 	}{
-		{nodeDead(4, 1), ref(2, 1)}, {nodeDead(2, 1), ref(3, 1)}, {nodeDead(3, 1), ref(1, 1)}, {register(1, 2), ref(1, 2)}, {nodeDead(1, 2), nil},
-		{register(5, 1), ref(5, 1)},
+		{nodeDead(4, 1), ref(2, 1)}, {nodeDead(2, 1), ref(3, 1)}, {nodeDead(3, 1), ref(1, 1)},
+		{register(1, 2), ref(1, 2)}, {nodeDead(1, 2), nil}, {register(5, 1), ref(5, 1)},
 	} {
 		r.ok(step.command)
 		if got := r.group(50).GetManager(); !proto.Equal(got, step.manager) {
@@ -121,7 +126,11 @@ func TestOnlyAnAwaitedAnswerReachesTheManager(t *testing.T) {
 	r.ok(createGroup(50, 1))
 	r.ok(updateGroup(50, 1, 1, groupHost(2, false)))
 	answer := func(node int, since uint64) *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_AnswerGroup{AnswerGroup: &mobulav1.GroupAnswer{GroupId: id16(50), Node: ref(node, 1), Since: since}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_AnswerGroup{
+				AnswerGroup: &mobulav1.GroupAnswer{GroupId: id16(50), Node: ref(node, 1), Since: since},
+			},
+		}
 	}
 	r.changes = nil
 	r.want(mobulav1.ResultCode_RESULT_CODE_STALE, answer(3, 1))
@@ -146,7 +155,9 @@ func TestGroupsEndWithTheirDriverOrTheirJob(t *testing.T) {
 	}}})
 	wantLive := func(want ...int) {
 		t.Helper()
-		got := slices.DeleteFunc([]int{50, 51, 52, 53, 54}, func(n int) bool { return r.group(n) == nil || r.group(n).GetRemoved() })
+		got := slices.DeleteFunc([]int{50, 51, 52, 53, 54}, func(n int) bool {
+			return r.group(n) == nil || r.group(n).GetRemoved()
+		})
 		if !slices.Equal(got, want) {
 			t.Errorf("the live groups are %v, want %v", got, want)
 		}
@@ -203,29 +214,44 @@ func TestTheRecordsOfGroupsHaveALimit(t *testing.T) {
 func TestTheFirstEntryOfVersion4ConvertsTheKeysOfGroups(t *testing.T) {
 	t.Parallel()
 	request := func(group int, name string) *mobulav1.CreatePlacementGroup {
-		bundle := &mobulav1.Bundle{Resources: map[string]int64{"CPU": 1, "GPU": 2, "disk": 3}, LabelSelector: map[string]string{"zone": "b"}}
-		return &mobulav1.CreatePlacementGroup{PlacementGroupId: id16(group), Name: name, Detached: true, Bundles: []*mobulav1.Bundle{bundle}}
+		bundle := &mobulav1.Bundle{
+			Resources: map[string]int64{"CPU": 1, "GPU": 2, "disk": 3}, LabelSelector: map[string]string{"zone": "b"},
+		}
+		return &mobulav1.CreatePlacementGroup{
+			PlacementGroupId: id16(group), Name: name, Detached: true, Bundles: []*mobulav1.Bundle{bundle},
+		}
 	}
-	plain, _ := proto.Marshal(&mobulav1.DetachedGroup{Request: request(50, "name"), Namespace: "ns", Owner: ref(1, 1), BundleNodes: [][]byte{id16(1)}})
-	selective, _ := proto.Marshal(&mobulav1.DetachedGroup{RequestWithSelectors: request(51, ""), Namespace: "ns", Owner: ref(1, 1)})
+	plain, _ := proto.Marshal(&mobulav1.DetachedGroup{
+		Request: request(50, "name"), Namespace: "ns", Owner: ref(1, 1), BundleNodes: [][]byte{id16(1)},
+	})
+	selective, _ := proto.Marshal(&mobulav1.DetachedGroup{
+		RequestWithSelectors: request(51, ""), Namespace: "ns", Owner: ref(1, 1),
+	})
 	r, old := newRig(t), &mobulav1.Batch{ClientId: id16(201)}
 	for i, put := range []*mobulav1.PutKey{
-		{Namespace: keyspace.DetachedGroups, Key: "a", Value: plain}, {Namespace: keyspace.DetachedGroups, Key: "b", Value: selective},
-		{Namespace: keyspace.DetachedGroups, Key: "c", Value: []byte{0xff}}, {Namespace: keyspace.GroupNames, Key: "d"}, {Namespace: "ns", Key: "kept"},
+		{Namespace: keyspace.DetachedGroups, Key: "a", Value: plain}, {
+			Namespace: keyspace.DetachedGroups, Key: "b", Value: selective,
+		},
+		{Namespace: keyspace.DetachedGroups, Key: "c", Value: []byte{0xff}},
+		{Namespace: keyspace.GroupNames, Key: "d"}, {Namespace: "ns", Key: "kept"},
 	} {
-		old.Commands = append(old.Commands, &mobulav1.Command{Sequence: uint64(i + 1), Kind: &mobulav1.Command_PutKey{PutKey: put}})
+		old.Commands = append(old.Commands,
+			&mobulav1.Command{Sequence: uint64(i + 1), Kind: &mobulav1.Command_PutKey{PutKey: put}})
 	}
-	if _, err := r.s.Apply(&mobulav1.LogEntry{Version: 3, Batches: []*mobulav1.Batch{old}}); err != nil || r.s.keys.len() != 5 {
+	if _, err := r.s.Apply(&mobulav1.LogEntry{Version: 3, Batches: []*mobulav1.Batch{old}}); err != nil ||
+		r.s.keys.len() != 5 {
 		t.Fatalf("an entry of version 3 leaves %d keys, %v", r.s.keys.len(), err)
 	}
 	r.reopen()
 	r.ok(register(1, 2))
 	if r.s.keys.len() != 1 || r.s.groups.len() != 2 || !bytes.Equal(r.namedGroup(), id16(50)) {
-		t.Errorf("there are %d keys and %d groups, and the name leads to %s", r.s.keys.len(), r.s.groups.len(), r.namedGroup())
+		t.Errorf("there are %d keys and %d groups, and the name leads to %s", r.s.keys.len(),
+			r.s.groups.len(), r.namedGroup())
 	}
 	for group, name := range map[int]string{50: "name", 51: ""} {
 		g, q := r.group(group), new(mobulav1.CreatePlacementGroup)
-		if err := proto.Unmarshal(g.GetRequest(), q); err != nil || !proto.Equal(q, request(group, name)) || !g.GetDetached() || !proto.Equal(g.GetManager(), ref(1, 2)) {
+		if err := proto.Unmarshal(g.GetRequest(), q); err != nil || !proto.Equal(q, request(group, name)) ||
+			!g.GetDetached() || !proto.Equal(g.GetManager(), ref(1, 2)) {
 			t.Errorf("the record is %v, %v", g, err)
 		}
 	}

@@ -19,7 +19,8 @@ func (s *State) startJob(c *mobulav1.StartJob) *mobulav1.CommandResult {
 		return refused
 	}
 	if s.liveJobsByNode.len() >= MaxLiveJobs {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d jobs are running, which is the limit", MaxLiveJobs)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"%d jobs are running, which is the limit", MaxLiveJobs)
 	}
 	s.putJob(&mobulav1.JobRecord{
 		JobId:         c.GetJobId(),
@@ -56,7 +57,9 @@ func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause
 	s.putJob(next)
 	s.endWorkOf(string(job.GetJobId()))
 	for _, node := range s.toldOfEnd(job) {
-		s.addEffect(&mobulav1.Effect{Node: node, Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}}})
+		s.addEffect(&mobulav1.Effect{
+			Node: node, Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}},
+		})
 	}
 }
 
@@ -66,8 +69,8 @@ func (s *State) keepsJobsOpen() bool { return s.version == 0 || s.version >= 3 }
 // hasDetached reports whether a job has a detached actor that is alive or waiting. Shard 0 has all of those.
 func (s *State) hasDetached(job string) bool { return len(s.detachedByJob.keys(job, 1)) > 0 }
 
-// openOrCloseJobs makes each ended job that the command has affected open if it has a detached actor, and closed otherwise. It runs after the
-// command, because closing a job ends actors that the command may still be going through.
+// openOrCloseJobs makes each ended job that the command has affected open if it has a detached actor, and closed
+// otherwise. It runs after the command, because closing a job ends actors that the command may still be going through.
 func (s *State) openOrCloseJobs() {
 	jobs := s.affectedJobs
 	s.affectedJobs = nil
@@ -81,8 +84,9 @@ func (s *State) openOrCloseJobs() {
 	}
 }
 
-// toldOfEnd returns the nodes that get an effect when a job ends. Only the driver's node gets one, so that it stops the driver. It needs no
-// effect if it has reported the end itself. The other nodes hear of the end from their peers, or read the job's record.
+// toldOfEnd returns the nodes that get an effect when a job ends. Only the driver's node gets one, so that it stops the
+// driver. It needs no effect if it has reported the end itself. The other nodes hear of the end from their peers, or
+// read the job's record.
 func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
 	if s.version == 1 {
 		for _, node := range s.nodes.from("") {
@@ -98,12 +102,14 @@ func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
 	return []*mobulav1.NodeRef{job.GetNode()}
 }
 
-// endWorkOf ends the actors and placement groups of an ended job, except for the detached ones. Their descendants and the lineage stay while the job is open.
+// endWorkOf ends the actors and placement groups of an ended job, except for the detached ones. Their descendants and
+// the lineage stay while the job is open.
 func (s *State) endWorkOf(id string) {
 	job, _ := s.jobs.get(id)
 	ended := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED, Message: fmt.Sprintf("job %x ended", id)}
 	for _, key := range s.liveActorsByJob.keys(id, s.actors.len()) {
-		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() && (!actor.GetOutlivesDriver() || !job.GetOpen()) {
+		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() &&
+			(!actor.GetOutlivesDriver() || !job.GetOpen()) {
 			s.finalizeActor(actor, ended)
 			s.releaseName(actor)
 		}
@@ -121,7 +127,8 @@ func (s *State) running(id []byte) (*mobulav1.JobRecord, *mobulav1.CommandResult
 	case !exists:
 		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "job %x is not known", id)
 	case job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING:
-		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "job %x has ended: %s", id, job.GetCause().GetMessage())
+		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "job %x has ended: %s", id,
+			job.GetCause().GetMessage())
 	}
 	return job, nil
 }
@@ -160,13 +167,15 @@ func (s *State) putFunctions(c *mobulav1.PutFunctions) *mobulav1.CommandResult {
 		case !exists:
 			added[key] = f
 		case old.GetFingerprint() != f.GetFingerprint() || old.GetLanguage() != f.GetLanguage():
-			return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "function %q is recorded with fingerprint %016x (%v), not %016x (%v)",
+			return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+				"function %q is recorded with fingerprint %016x (%v), not %016x (%v)",
 				f.GetName(), old.GetFingerprint(), old.GetLanguage(), f.GetFingerprint(), f.GetLanguage())
 		}
 	}
 	most := int(s.limits.GetFunctionsPerJob())
 	if have := len(s.functions.keys(string(id), most)); have+len(added) > most {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "job %x would have %d functions, the limit is %d", id, have+len(added), most)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"job %x would have %d functions, the limit is %d", id, have+len(added), most)
 	}
 	for _, f := range c.GetFunctions() {
 		if key := string(id) + f.GetName(); added[key] == f {
@@ -176,8 +185,9 @@ func (s *State) putFunctions(c *mobulav1.PutFunctions) *mobulav1.CommandResult {
 	return ok()
 }
 
-// sharedWithLastJob returns a record that equals f. If the job that ended last had the same function, the two records share the memory of
-// their signature and schema. The jobs of a cluster are often runs of one program, and those fields are most of what a finished job leaves.
+// sharedWithLastJob returns a record that equals f. If the job that ended last had the same function, the two records
+// share the memory of their signature and schema. The jobs of a cluster are often runs of one program, and those fields
+// are most of what a finished job leaves.
 func (s *State) sharedWithLastJob(f *mobulav1.FunctionRecord) *mobulav1.FunctionRecord {
 	last := s.endedJobs.last()
 	if last == "" {

@@ -44,12 +44,17 @@ func TestFunctionsOfAJobDoNotChange(t *testing.T) {
 		for _, f := range fs {
 			f.JobId = id16(10)
 		}
-		return &mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: fs}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: fs}},
+		}
 	}
 	r.ok(put(&mobulav1.FunctionRecord{Name: "f", Fingerprint: 1}, &mobulav1.FunctionRecord{Name: "f", Fingerprint: 1}))
-	r.want(codeConflict, put(&mobulav1.FunctionRecord{Name: "g", Fingerprint: 1}, &mobulav1.FunctionRecord{Name: "f", Fingerprint: 2}))
-	r.want(codeConflict, put(&mobulav1.FunctionRecord{Name: "h", Fingerprint: 1}, &mobulav1.FunctionRecord{Name: "h", Fingerprint: 2}))
-	r.want(codeLimit, put(&mobulav1.FunctionRecord{Name: "g", Fingerprint: 1}, &mobulav1.FunctionRecord{Name: "h", Fingerprint: 1}))
+	r.want(codeConflict, put(&mobulav1.FunctionRecord{Name: "g", Fingerprint: 1},
+		&mobulav1.FunctionRecord{Name: "f", Fingerprint: 2}))
+	r.want(codeConflict, put(&mobulav1.FunctionRecord{Name: "h", Fingerprint: 1},
+		&mobulav1.FunctionRecord{Name: "h", Fingerprint: 2}))
+	r.want(codeLimit, put(&mobulav1.FunctionRecord{Name: "g", Fingerprint: 1},
+		&mobulav1.FunctionRecord{Name: "h", Fingerprint: 1}))
 	if got := r.s.View().Counts()[mobulav1.Table_TABLE_FUNCTIONS-1]; got != 1 {
 		t.Errorf("%d functions, want 1", got)
 	}
@@ -62,7 +67,9 @@ func TestRunsOfOneProgramShareTheMemoryOfTheirSchemas(t *testing.T) {
 	run := func(job int, schema string) []byte {
 		r.ok(startJob(job, 1, 1))
 		functions := []*mobulav1.FunctionRecord{{JobId: id16(job), Name: "f", Schema: []byte(schema)}}
-		r.ok(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: functions}}})
+		r.ok(&mobulav1.Command{
+			Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: functions}},
+		})
 		r.ok(finishJob(job))
 		kept, _ := r.s.functions.get(string(id16(job)) + "f")
 		if !proto.Equal(kept, functions[0]) {
@@ -93,7 +100,9 @@ func descendant(actor, job, node int, name string) *mobulav1.Command {
 func TestAJobIsOpenUntilItsLastDetachedActorHasDied(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]*mobulav1.Command{
-		"it exits": actorDead(20, 1, mobulav1.CauseKind_CAUSE_KIND_EXITED), "it is killed": endActor(20, true), "its node is lost": nodeDead(2, 1),
+		"it exits":         actorDead(20, 1, mobulav1.CauseKind_CAUSE_KIND_EXITED),
+		"it is killed":     endActor(20, true),
+		"its node is lost": nodeDead(2, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -110,7 +119,8 @@ func TestAJobIsOpenUntilItsLastDetachedActorHasDied(t *testing.T) {
 				r.ok(startJob(job, 1, 1))
 				r.ok(finishJob(job))
 			}
-			if job := r.job(10); !job.GetOpen() || runs(job) || r.name("child") == nil || r.name("of the driver") != nil {
+			if job := r.job(10); !job.GetOpen() || runs(job) || r.name("child") == nil ||
+				r.name("of the driver") != nil {
 				t.Errorf("the wrong actors have outlived the job %v", job)
 			}
 			r.ok(descendant(23, 10, 1, "later child"))

@@ -8,11 +8,13 @@ func (s *State) putKey(c *mobulav1.PutKey) *mobulav1.CommandResult {
 	var refused *mobulav1.CommandResult
 	switch {
 	case c.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT && exists:
-		refused = refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "key %q exists with version %d", c.GetKey(), old.GetVersion())
+		refused = refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "key %q exists with version %d",
+			c.GetKey(), old.GetVersion())
 	case c.GetCondition() == mobulav1.PutKey_CONDITION_VERSION && !exists:
 		refused = refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "key %q does not exist", c.GetKey())
 	case c.GetCondition() == mobulav1.PutKey_CONDITION_VERSION && c.GetVersion() != old.GetVersion():
-		refused = refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "key %q has version %d, not %d", c.GetKey(), old.GetVersion(), c.GetVersion())
+		refused = refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "key %q has version %d, not %d", c.GetKey(),
+			old.GetVersion(), c.GetVersion())
 	}
 	if refused != nil {
 		refused.Version = old.GetVersion()
@@ -29,7 +31,8 @@ func (s *State) putKey(c *mobulav1.PutKey) *mobulav1.CommandResult {
 	}
 	// A write that makes the table no larger is let through, so that a full table can be made smaller.
 	if bytes > limit && bytes > s.keyBytes {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "keys and values would take %d bytes, the limit is %d", bytes, limit)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"keys and values would take %d bytes, the limit is %d", bytes, limit)
 	}
 	next.Version = s.advance()
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Key{Key: next}})
@@ -47,7 +50,8 @@ func (s *State) deleteKey(c *mobulav1.DeleteKey) *mobulav1.CommandResult {
 	case !exists:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "key %q does not exist", c.GetKey())
 	case c.GetVersion() != 0 && c.GetVersion() != old.GetVersion():
-		r := refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "key %q has version %d, not %d", c.GetKey(), old.GetVersion(), c.GetVersion())
+		r := refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "key %q has version %d, not %d", c.GetKey(),
+			old.GetVersion(), c.GetVersion())
 		r.Version = old.GetVersion()
 		return r
 	}

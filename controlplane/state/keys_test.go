@@ -15,7 +15,11 @@ func TestCompareAndSetIsSafeAcrossDeletion(t *testing.T) {
 		}}}
 	}
 	remove := func(version uint64) *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: "k", Version: version}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_DeleteKey{
+				DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: "k", Version: version},
+			},
+		}
 	}
 	r.want(codeNotFound, put(mobulav1.PutKey_CONDITION_VERSION, 1))
 	v1 := r.ok(put(mobulav1.PutKey_CONDITION_ABSENT, 0)).GetVersion()
@@ -51,7 +55,11 @@ func TestBytesOfKeysAndLineageAreBounded(t *testing.T) {
 	if got := r.s.View().Counts()[mobulav1.Table_TABLE_LINEAGE-1]; got != 2 {
 		t.Errorf("%d lineage records: a refused command left some", got)
 	}
-	r.ok(&mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: append(id16(1), id16(9)...)}}})
+	r.ok(&mobulav1.Command{
+		Kind: &mobulav1.Command_DeleteLineage{
+			DeleteLineage: &mobulav1.DeleteLineage{TaskIds: append(id16(1), id16(9)...)},
+		},
+	})
 	r.ok(putLineage(10, 3))
 }
 

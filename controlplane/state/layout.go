@@ -14,7 +14,8 @@ type sharding struct {
 	adoptParts      uint64
 }
 
-// ownClient sends the commands about servers and shards. Repeating one of them does no harm, so their results are not remembered.
+// ownClient sends the commands about servers and shards. Repeating one of them does no harm, so their results are not
+// remembered.
 const ownClient = "the shard itself"
 
 // OwnBatch returns the batch in which the control plane sends a command of its own.
@@ -26,7 +27,8 @@ func OwnBatch(c *mobulav1.Command) *mobulav1.Batch {
 func IsOwn(b *mobulav1.Batch) bool {
 	return string(b.GetClientId()) == ownClient || slices.ContainsFunc(b.GetCommands(), func(c *mobulav1.Command) bool {
 		switch c.GetKind().(type) {
-		case *mobulav1.Command_SetLimits, *mobulav1.Command_SetLayout, *mobulav1.Command_Split, *mobulav1.Command_Adopt, *mobulav1.Command_Mirror:
+		case *mobulav1.Command_SetLimits, *mobulav1.Command_SetLayout, *mobulav1.Command_Split,
+			*mobulav1.Command_Adopt, *mobulav1.Command_Mirror:
 			return true
 		default:
 			return false
@@ -51,7 +53,8 @@ func (v *View) Shards() int {
 // setLayout replaces the layout by its next version.
 func (s *State) setLayout(next *mobulav1.Layout) *mobulav1.CommandResult {
 	if next.GetVersion() != s.layout.GetVersion()+1 {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "layout %d does not follow layout %d", next.GetVersion(), s.layout.GetVersion())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "layout %d does not follow layout %d",
+			next.GetVersion(), s.layout.GetVersion())
 	}
 	s.advance()
 	s.layout = next
@@ -60,11 +63,13 @@ func (s *State) setLayout(next *mobulav1.Layout) *mobulav1.CommandResult {
 
 func validateLayout(l *mobulav1.Layout) error {
 	if len(l.GetServers()) > MaxServers || len(l.GetShards()) >= MaxShards || len(l.GetRemoved()) > MaxRemoved {
-		return invalid("a control plane has at most %d servers and %d shards, and remembers %d removed servers", MaxServers, MaxShards, MaxRemoved)
+		return invalid("a control plane has at most %d servers and %d shards, and remembers %d removed servers",
+			MaxServers, MaxShards, MaxRemoved)
 	}
 	var err error
 	for _, r := range l.GetServers() {
-		err = first(err, checkName("server id", r.GetId()), checkText("server name", r.GetName()), checkText("server address", r.GetAddress()))
+		err = first(err, checkName("server id", r.GetId()), checkText("server name", r.GetName()),
+			checkText("server address", r.GetAddress()))
 	}
 	ids := l.GetRemoved()
 	for _, r := range l.GetShards() {

@@ -4,14 +4,15 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Bounds on single commands and records. They are part of the rules by which entries are applied, so a change of one needs a new
-// EntryVersion.
+// Bounds on single commands and records. They are part of the rules by which entries are applied, so a change of one
+// needs a new EntryVersion.
 const (
 	// MaxName is the longest name, namespace, key, address or label in bytes.
 	MaxName = 256
 	// MaxValue is the longest value of a key in bytes.
 	MaxValue = 1 << 20
-	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. Only entries of earlier versions have that field.
+	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. Only entries of
+	// earlier versions have that field.
 	KeyReserve = 1 << 20
 	// MaxLineageSpec is the longest lineage spec in bytes; larger arguments become objects.
 	MaxLineageSpec = 4 << 10
@@ -19,7 +20,8 @@ const (
 	MaxActorSpec = 64 << 10
 	// MaxGroupRequest is the longest request of a placement group in bytes.
 	MaxGroupRequest = 768 << 10
-	// MaxGroupBytes limits the placement groups that are not removed. Every node keeps a copy of their records. It is room for 200,000 small ones.
+	// MaxGroupBytes limits the placement groups that are not removed. Every node keeps a copy of their records. It is
+	// room for 200,000 small ones.
 	MaxGroupBytes = 64 << 20
 	// MaxRemovedGroups is how many of the most recently removed placement groups are kept, within MaxRemovedGroupBytes.
 	MaxRemovedGroups = 1000
@@ -27,7 +29,8 @@ const (
 	MaxRemovedGroupBytes = 8 << 20
 	// MaxMessage is the longest text for people in bytes.
 	MaxMessage = 4 << 10
-	// MaxBatchBytes is the largest batch: below the 4 MiB that a gRPC server takes by default, and room for the largest value.
+	// MaxBatchBytes is the largest batch: below the 4 MiB that a gRPC server takes by default, and room for the largest
+	// value.
 	MaxBatchBytes = 3 << 20
 	// MaxBatch is the most commands in a batch, functions or lineage records in a command.
 	MaxBatch = 4096
@@ -47,17 +50,17 @@ const (
 	MaxRemoved = 256
 )
 
-// EntryVersion is the version of the rules in this package. Entries of a newer one halt the state machine. Entries of an older one are applied
-// under their own rules, so that a stored log gives the state that its writer had.
+// EntryVersion is the version of the rules in this package. Entries of a newer one halt the state machine. Entries of
+// an older one are applied under their own rules, so that a stored log gives the state that its writer had.
 //
 //   - Version 1 sends the end of a job to every node, and refuses that end or a drain if the outbox is full.
 //   - Version 2 adds Batch.sender, and refuses the commands of a dead node.
 //   - Version 3 keeps a job open while it has a detached actor, and adds CreateActor.outlives_driver.
-//   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the names of groups.
-//     It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a node that has not started an actor uses no
-//     restart.
-//   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other dead actor.
-//     It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
+//   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the
+//     names of groups. It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a
+//     node that has not started an actor uses no restart.
+//   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other
+//     dead actor. It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
 //   - Version 6 adds ActorRecord.unclaimed, so the loss of an owner that was still looking for a host uses no restart.
 //     A waiting actor keeps its name while it is offered to a node.
 const EntryVersion = 6
@@ -65,8 +68,8 @@ const EntryVersion = 6
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16
 
-// DefaultLimits returns the limits of a new state. The worst case that they allow is about 1 GB, nearly all of it keys and
-// lineage.
+// DefaultLimits returns the limits of a new state. The worst case that they allow is about 1 GB, nearly all of it keys
+// and lineage.
 func DefaultLimits() *mobulav1.StateLimits {
 	return &mobulav1.StateLimits{
 		DeadNodes:        1000,
@@ -88,11 +91,13 @@ func validateLimits(l *mobulav1.StateLimits) error {
 	switch {
 	case l == nil:
 		return invalid("limits are missing")
-	case l.GetDeadNodes() == 0, l.GetEndedJobs() == 0, l.GetDeadActors() == 0, l.GetClients() == 0, l.GetKeyBytes() == 0,
-		l.GetLineageBytes() == 0, l.GetEffects() == 0, l.GetLiveActors() == 0, l.GetFunctionsPerJob() == 0:
+	case l.GetDeadNodes() == 0, l.GetEndedJobs() == 0, l.GetDeadActors() == 0, l.GetClients() == 0,
+		l.GetKeyBytes() == 0, l.GetLineageBytes() == 0, l.GetEffects() == 0, l.GetLiveActors() == 0,
+		l.GetFunctionsPerJob() == 0:
 		return invalid("a limit is zero")
 	case l.GetResultsPerClient() < MaxBatch || l.GetResults() < l.GetResultsPerClient():
-		return invalid("results_per_client must be at least %d, the size of a batch, and results at least as much", MaxBatch)
+		return invalid("results_per_client must be at least %d, the size of a batch, and results at least as much",
+			MaxBatch)
 	}
 	return nil
 }

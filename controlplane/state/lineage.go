@@ -6,11 +6,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// sweepPerEntry is how many lineage records of ended jobs go with each entry of the log. A job may leave a million behind, and
-// dropping them at once would hold everybody up; an entry may add no more than MaxBatch a command, so the sweep keeps up.
+// sweepPerEntry is how many lineage records of ended jobs go with each entry of the log. A job may leave a million
+// behind, and dropping them at once would hold everybody up; an entry may add no more than MaxBatch a command, so the
+// sweep keeps up.
 const sweepPerEntry = 4 * MaxBatch
 
-// takeoverNs is how long the lineage of a dead node is safe from eviction. Its holders take its objects over long before that.
+// takeoverNs is how long the lineage of a dead node is safe from eviction. Its holders take its objects over long
+// before that.
 const takeoverNs = 600e9 // ten minutes
 
 // putLineage records lineage, all of it or none.
@@ -33,7 +35,8 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 	if limit := s.limits.GetLineageBytes(); bytes > limit {
 		victims := evictable(s, bytes-limit)
 		if victims == nil {
-			return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "lineage would take %d bytes, the limit is %d", bytes, limit)
+			return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+				"lineage would take %d bytes, the limit is %d", bytes, limit)
 		}
 		for _, task := range victims {
 			s.dropLineage(task)
@@ -49,8 +52,9 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 	return ok()
 }
 
-// evictable returns records of nodes that have long been dead, which free some bytes together. It returns nil if there are too few. Nobody deletes
-// such records, so they would fill the table during a long job on machines that come and go.
+// evictable returns records of nodes that have long been dead, which free some bytes together. It returns nil if there
+// are too few. Nobody deletes such records, so they would fill the table during a long job on machines that come and
+// go.
 func evictable(s *State, bytes uint64) (tasks []string) {
 	for from, more := "", true; more; {
 		more = false
@@ -70,7 +74,8 @@ func evictable(s *State, bytes uint64) (tasks []string) {
 	return nil
 }
 
-// isLongDead reports whether an epoch of a node has ended more than takeoverNs ago, or so long ago that its record is gone.
+// isLongDead reports whether an epoch of a node has ended more than takeoverNs ago, or so long ago that its record is
+// gone.
 func isLongDead(s *State, node *mobulav1.NodeRef) bool {
 	r, exists := s.nodes.get(string(node.GetNodeId()))
 	if r.GetRef().GetEpoch() > node.GetEpoch() {
@@ -89,8 +94,8 @@ func (s *State) deleteLineage(c *mobulav1.DeleteLineage) *mobulav1.CommandResult
 	return ok()
 }
 
-// sweepLineage drops lineage of ended jobs, oldest job first. It does not advance the revision: nobody may rely on lineage of an
-// ended job.
+// sweepLineage drops lineage of ended jobs, oldest job first. It does not advance the revision: nobody may rely on
+// lineage of an ended job.
 func (s *State) sweepLineage() {
 	for budget := sweepPerEntry; budget > 0 && s.sweeping != ""; {
 		job := s.sweeping[:idSize]

@@ -30,7 +30,8 @@ func TestLineageOfAnEndedJobIsSwept(t *testing.T) {
 	for range 3 {
 		r.ok(putKey("k", "v"))
 	}
-	if got := r.s.View().Counts()[mobulav1.Table_TABLE_LINEAGE-1]; got != 1 || r.s.sweeping != "" || r.s.lineageByJob.len() != 1 {
+	if got := r.s.View().Counts()[mobulav1.Table_TABLE_LINEAGE-1]; got != 1 || r.s.sweeping != "" ||
+		r.s.lineageByJob.len() != 1 {
 		t.Errorf("%d lineage records are left, want that of the other job", got)
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// revisionLeap is how far ForceNewCluster advances the revision. It exceeds any number of lost writes, so that no version of a key is used
-// twice.
+// revisionLeap is how far ForceNewCluster advances the revision. It exceeds any number of lost writes, so that no
+// version of a key is used twice.
 const revisionLeap = 1 << 36
 
-// Merge returns one shard with the records of all shards. The views may be from different moments, even from the middle of a split. Shard 0
-// decides which jobs and nodes are alive, and the work of all other jobs and nodes ends at the given time. Remembered results and effects
-// come from shard 0.
+// Merge returns one shard with the records of all shards. The views may be from different moments, even from the middle
+// of a split. Shard 0 decides which jobs and nodes are alive, and the work of all other jobs and nodes ends at the
+// given time. Remembered results and effects come from shard 0.
 func Merge(views Views, nowUnixNs int64) *State {
 	zero := views[0]
 	s := New(0, AllSlots())
@@ -75,25 +75,35 @@ func ForceNewCluster(s *State, layout *mobulav1.Layout) {
 	s.revision += revisionLeap
 }
 
-// EndAllNodes records that every node of a merged state has shut down, which ends all jobs and actors too. It also deletes the keys of the
-// given namespaces. keyspace.DetachedGroups also stands for the records that have replaced its keys.
+// EndAllNodes records that every node of a merged state has shut down, which ends all jobs and actors too. It also
+// deletes the keys of the given namespaces. keyspace.DetachedGroups also stands for the records that have replaced its
+// keys.
 func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
 	s.now = nowUnixNs
 	var commands []*mobulav1.Command
 	for _, node := range s.nodes.from("") {
 		if !dead(node) {
 			cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: why, Node: node.GetRef()}
-			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: node.GetRef(), Cause: cause}}})
+			commands = append(commands, &mobulav1.Command{
+				Kind: &mobulav1.Command_MarkNodeDead{
+					MarkNodeDead: &mobulav1.MarkNodeDead{Ref: node.GetRef(), Cause: cause},
+				},
+			})
 		}
 	}
 	for _, key := range s.keys.from("") {
 		if slices.Contains(namespaces, key.GetNamespace()) {
-			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: key.GetNamespace(), Key: key.GetKey()}}})
+			commands = append(commands, &mobulav1.Command{
+				Kind: &mobulav1.Command_DeleteKey{
+					DeleteKey: &mobulav1.DeleteKey{Namespace: key.GetNamespace(), Key: key.GetKey()},
+				},
+			})
 		}
 	}
 	for _, g := range s.groups.from("") {
 		if slices.Contains(namespaces, keyspace.DetachedGroups) {
-			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: g.GetGroupId()}})
+			commands = append(commands,
+				&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: g.GetGroupId()}})
 		}
 	}
 	for _, c := range commands {

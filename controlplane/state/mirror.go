@@ -7,17 +7,18 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// An actor depends on its job and its nodes, and dies with them. Every shard except shard 0 therefore keeps a mirror: a copy of the tables
-// of nodes and jobs, which Mirror commands update. The shard applies the same consequences to its own actors and lineage as shard 0 does.
-// Before using such a shard, a caller ensures that its cluster revision has reached that of shard 0. A command that was on its way when its
-// sender died may still arrive before the Mirror. It then counts as older than the death, whose consequences apply to what it has written.
+// An actor depends on its job and its nodes, and dies with them. Every shard except shard 0 therefore keeps a mirror: a
+// copy of the tables of nodes and jobs, which Mirror commands update. The shard applies the same consequences to its
+// own actors and lineage as shard 0 does. Before using such a shard, a caller ensures that its cluster revision has
+// reached that of shard 0. A command that was on its way when its sender died may still arrive before the Mirror. It
+// then counts as older than the death, whose consequences apply to what it has written.
 //
-// A node or job only moves forward (alive, draining, dead, next epoch; a later ended_revision), and a record that is not ahead of the copy is ignored. Any server
-// may therefore send a Mirror, twice or late.
+// A node or job only moves forward (alive, draining, dead, next epoch; a later ended_revision), and a record that is
+// not ahead of the copy is ignored. Any server may therefore send a Mirror, twice or late.
 //
-// Shard 0 keeps a journal of recent changes, so that the other shards apply them one by one, with the same consequences. A mirror that is
-// further behind receives the difference of the tables instead. The same epochs end then, but the mirror may miss that a node was drained
-// first, which costs its actors a restart.
+// Shard 0 keeps a journal of recent changes, so that the other shards apply them one by one, with the same
+// consequences. A mirror that is further behind receives the difference of the tables instead. The same epochs end
+// then, but the mirror may miss that a node was drained first, which costs its actors a restart.
 
 const (
 	// partBytes is about how much a Mirror or an Adopt holds.
@@ -26,7 +27,8 @@ const (
 	journalLength = 1024
 )
 
-// ClusterRevision returns the revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard knows.
+// ClusterRevision returns the revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard
+// knows.
 func (v *View) ClusterRevision() uint64 { return v.clusterRevision }
 
 // mirrored reports whether this is shard 0, and there are others.
@@ -67,8 +69,8 @@ func MirrorOf(zero, shard *View) *mobulav1.Mirror {
 	return m
 }
 
-// difference returns the first records in which shard 0 is ahead, and whether there are more. Dead nodes and finished jobs come last, in
-// the order in which they ended.
+// difference returns the first records in which shard 0 is ahead, and whether there are more. Dead nodes and finished
+// jobs come last, in the order in which they ended.
 func difference(zero, shard *View) ([]*mobulav1.Record, bool) {
 	records := append(changedNodes(zero, shard), changedJobs(zero, shard)...)
 	ended := func(r *mobulav1.Record) uint64 { return r.GetNode().GetEndedRevision() + r.GetJob().GetEndedRevision() }
@@ -104,7 +106,9 @@ func changedJobs(zero, shard *View) (records []*mobulav1.Record) {
 	for id, job := range shard.jobs.from("") {
 		if open := job.GetOpen(); (runs(job) || open) && !zero.jobs.has(id) {
 			last := job.GetEndedRevision()
-			job = &mobulav1.JobRecord{JobId: job.GetJobId(), Node: job.GetNode(), Status: mobulav1.JobStatus_JOB_STATUS_STOPPED}
+			job = &mobulav1.JobRecord{
+				JobId: job.GetJobId(), Node: job.GetNode(), Status: mobulav1.JobStatus_JOB_STATUS_STOPPED,
+			}
 			if open {
 				job.EndedRevision = last + 1
 			}
@@ -115,7 +119,8 @@ func changedJobs(zero, shard *View) (records []*mobulav1.Record) {
 }
 
 func nodeAhead(node, old *mobulav1.NodeRecord) bool {
-	return cmp.Or(cmp.Compare(node.GetRef().GetEpoch(), old.GetRef().GetEpoch()), cmp.Compare(node.GetStatus(), old.GetStatus())) > 0
+	return cmp.Or(cmp.Compare(node.GetRef().GetEpoch(), old.GetRef().GetEpoch()),
+		cmp.Compare(node.GetStatus(), old.GetStatus())) > 0
 }
 
 func jobAhead(job, old *mobulav1.JobRecord) bool {

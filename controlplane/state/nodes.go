@@ -9,7 +9,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// shutDown follows the name of an epoch in the cause of the jobs and actors that ended because the epoch was shut down in order.
+// shutDown follows the name of an epoch in the cause of the jobs and actors that ended because the epoch was shut down
+// in order.
 const shutDown = " shut down"
 
 // registerNode starts an epoch of a node, and ends the previous epoch if it is still alive.
@@ -37,11 +38,13 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 		r.Epoch = newest
 		return r
 	case exists && ref.GetEpoch() == newest:
-		next.Status, next.DrainReason, next.RegisteredUnixNs = old.GetStatus(), old.GetDrainReason(), old.GetRegisteredUnixNs()
+		next.Status, next.DrainReason, next.RegisteredUnixNs = old.GetStatus(), old.GetDrainReason(),
+			old.GetRegisteredUnixNs()
 	case exists && !dead(old):
 		s.supersede(old, ref)
 	case s.nodes.len()-s.deadNodes.len() >= MaxLiveNodes:
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d nodes are alive, which is the limit", MaxLiveNodes)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"%d nodes are alive, which is the limit", MaxLiveNodes)
 	}
 	s.putNode(next)
 	s.adoptGroups(ref)
@@ -53,7 +56,8 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 
 // supersede ends an epoch of a node because a newer one starts.
 func (s *State) supersede(old *mobulav1.NodeRecord, by *mobulav1.NodeRef) {
-	s.endEpoch(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED, fmt.Sprintf("the node started again with epoch %d", by.GetEpoch()))
+	s.endEpoch(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED,
+		fmt.Sprintf("the node started again with epoch %d", by.GetEpoch()))
 }
 
 // drainNode stops new work on a node.
@@ -76,7 +80,9 @@ func (s *State) drainNode(c *mobulav1.DrainNode) *mobulav1.CommandResult {
 	next := proto.CloneOf(node)
 	next.Status, next.DrainReason = mobulav1.NodeStatus_NODE_STATUS_DRAINING, c.GetReason()
 	s.putNode(next)
-	s.addEffect(&mobulav1.Effect{Node: next.GetRef(), Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: c.GetReason()}}})
+	s.addEffect(&mobulav1.Effect{
+		Node: next.GetRef(), Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: c.GetReason()}},
+	})
 	return ok()
 }
 
@@ -94,9 +100,9 @@ func (s *State) markNodeDead(c *mobulav1.MarkNodeDead) *mobulav1.CommandResult {
 	return ok()
 }
 
-// endEpoch applies the consequences of the end of a node's epoch. Its jobs fail, and its effects are dropped. Each of its actors restarts
-// if the actor's owner is alive and a restart is allowed. Otherwise the actor is marked dead but keeps its name. Its placement groups
-// get another manager.
+// endEpoch applies the consequences of the end of a node's epoch. Its jobs fail, and its effects are dropped. Each of
+// its actors restarts if the actor's owner is alive and a restart is allowed. Otherwise the actor is marked dead but
+// keeps its name. Its placement groups get another manager.
 func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why string) {
 	ref := node.GetRef()
 	text := epochText(ref) + " was lost"
@@ -109,13 +115,16 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: cut(text), Node: ref}
 	restartCause := cause // the cause of the actors' restarts
 	if node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
-		restartCause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: cause.GetMessage(), Node: ref}
+		restartCause = &mobulav1.Cause{
+			Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: cause.GetMessage(), Node: ref,
+		}
 	}
 	for _, key := range s.liveActorsByNode.keys(epochKey(ref), s.actors.len()) {
 		actor, _ := s.actors.get(key[len(key)-idSize:])
 		owner, refused := s.liveNode(actor.GetHome())
 		switch owned := refused == nil && epochKey(owner.GetRef()) != epochKey(ref); {
-		case owned && s.knowsClaims() && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE: // The owner knows whether it may have started.
+		case owned && s.knowsClaims() && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE:
+			// The owner knows whether it may have started.
 			next := proto.CloneOf(actor)
 			next.Node = owner.GetRef()
 			s.putActor(next)
@@ -143,17 +152,19 @@ func (s *State) liveNode(ref *mobulav1.NodeRef) (*mobulav1.NodeRecord, *mobulav1
 	case !exists || ref.GetEpoch() > node.GetRef().GetEpoch():
 		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "%s is not registered", epochText(ref))
 	case ref.GetEpoch() < node.GetRef().GetEpoch():
-		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", epochText(ref), node.GetRef().GetEpoch())
+		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", epochText(ref),
+			node.GetRef().GetEpoch())
 		r.Epoch = node.GetRef().GetEpoch()
 		return nil, r
 	case dead(node):
-		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "%s is dead: %s", epochText(ref), node.GetCause().GetMessage())
+		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "%s is dead: %s", epochText(ref),
+			node.GetCause().GetMessage())
 	}
 	return node, nil
 }
 
-// refuseDeadSender returns a refusal if a node has sent the command, and its epoch is not alive. An epoch without a record is refused too,
-// because the records of dead nodes are pruned.
+// refuseDeadSender returns a refusal if a node has sent the command, and its epoch is not alive. An epoch without a
+// record is refused too, because the records of dead nodes are pruned.
 func (s *State) refuseDeadSender(c *mobulav1.Command) *mobulav1.CommandResult {
 	if s.sender == nil || c.GetRegisterNode() != nil {
 		return nil
@@ -177,8 +188,8 @@ func (s *State) putNode(n *mobulav1.NodeRecord) {
 	s.keepForMirrors()
 }
 
-// prune deletes the oldest dead nodes, finished jobs, dead actors and removed groups that exceed the limits. It runs after each command, so that at most a
-// few records are over the limit.
+// prune deletes the oldest dead nodes, finished jobs, dead actors and removed groups that exceed the limits. It runs
+// after each command, so that at most a few records are over the limit.
 func (s *State) prune() {
 	for s.deadNodes.len() > int(s.limits.GetDeadNodes()) {
 		key := s.deadNodes.first()

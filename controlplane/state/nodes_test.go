@@ -29,20 +29,25 @@ func TestRestartOfANodeReportsWhatDiedWithIt(t *testing.T) {
 		t.Fatalf("epoch after the restart is %d", got)
 	}
 	job, actor := r.job(10), r.actor(20)
-	if job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_FAILED || job.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+	if job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_FAILED ||
+		job.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		t.Errorf("running job is %v", job)
 	}
-	if actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || !proto.Equal(actor.GetCause().GetNode(), ref(1, 1)) {
+	if actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD ||
+		!proto.Equal(actor.GetCause().GetNode(), ref(1, 1)) {
 		t.Errorf("actor is %v", actor)
 	}
 	if got := r.job(11).GetStatus(); got != mobulav1.JobStatus_JOB_STATUS_SUCCEEDED {
 		t.Errorf("job that had ended is %v", got)
 	}
-	if got := string(r.get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: "ns", Name: "k"}).GetKey().GetValue()); got != "v" {
+	if got := string(
+		r.get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: "ns", Name: "k"}).GetKey().GetValue(),
+	); got != "v" {
 		t.Errorf("key is %q", got)
 	}
 	// The name still leads to the dead actor, and may be claimed.
-	if got := r.name("held"); !bytes.Equal(got.GetActorId(), id16(20)) || !strings.Contains(got.GetActor().GetCause().GetMessage(), "epoch 1 was lost") {
+	if got := r.name("held"); !bytes.Equal(got.GetActorId(), id16(20)) ||
+		!strings.Contains(got.GetActor().GetCause().GetMessage(), "epoch 1 was lost") {
 		t.Errorf("name leads to %v", got)
 	}
 	r.ok(startJob(12, 1, 2))
@@ -98,9 +103,20 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 			r.sender = ref(1, 1)
 			for _, c := range []*mobulav1.Command{
 				drain(2), nodeDead(2, 1), startJob(11, 2, 1), finishJob(10), putKey("k", "w"), putLineage(10, 41),
-				create(createActor(21, 10, 2, 1, "")), actorAlive(20, 1, 2, 1), actorDead(20, 1, crashed), endActor(20, true),
-				{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(20), From: id16(2), Node: ref(2, 1)}}},
-				{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{{JobId: id16(10), Name: "f"}}}}},
+				create(createActor(21, 10, 2, 1, "")), actorAlive(20, 1, 2, 1),
+				actorDead(20, 1, crashed), endActor(20, true),
+				{
+					Kind: &mobulav1.Command_InheritActor{
+						InheritActor: &mobulav1.InheritActor{ActorId: id16(20), From: id16(2), Node: ref(2, 1)},
+					},
+				},
+				{
+					Kind: &mobulav1.Command_PutFunctions{
+						PutFunctions: &mobulav1.PutFunctions{
+							Functions: []*mobulav1.FunctionRecord{{JobId: id16(10), Name: "f"}},
+						},
+					},
+				},
 				{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: "k"}}},
 				{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: id16(40)}}},
 				{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(2, 1), Through: 1}}},
@@ -128,7 +144,9 @@ func TestACommandThatWasAppliedKeepsItsResultAfterItsSenderHasDied(t *testing.T)
 	early.Sequence, late.Sequence = 1, 2
 	r.batch(&mobulav1.Batch{ClientId: id16(1), Sender: ref(1, 1), Commands: []*mobulav1.Command{early}})
 	r.ok(nodeDead(1, 1))
-	got := r.batch(&mobulav1.Batch{ClientId: id16(1), Sender: ref(1, 1), Commands: []*mobulav1.Command{early, late}}).GetResults()
+	got := r.batch(&mobulav1.Batch{
+		ClientId: id16(1), Sender: ref(1, 1), Commands: []*mobulav1.Command{early, late},
+	}).GetResults()
 	if got[0].GetCode() != codeOK || got[1].GetCode() != codeFenced {
 		t.Errorf("the results are %v", got)
 	}

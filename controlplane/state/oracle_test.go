@@ -13,8 +13,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// drawCommand draws any command over few ids, so that they meet. Four times in five it speaks of the present epoch and incarnation,
-// so that histories get somewhere, else of any.
+// drawCommand draws any command over few ids, so that they meet. Four times in five it speaks of the present epoch and
+// incarnation, so that histories get somewhere, else of any.
 func drawCommand(t *rapid.T, s *State) *mobulav1.Command {
 	n := func(label string, from, to int) int { return rapid.IntRange(from, to).Draw(t, label) }
 	node, job, actor := n("node", 1, 2), n("job", 10, 13), n("actor", 20, 25)
@@ -52,15 +52,27 @@ func drawCommand(t *rapid.T, s *State) *mobulav1.Command {
 	case 11:
 		return endActor(actor, rapid.Bool().Draw(t, "no restart"))
 	case 12:
-		return &mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{
-			{JobId: id16(job), Name: "f" + name, Fingerprint: epoch},
-		}}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_PutFunctions{
+				PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{
+					{JobId: id16(job), Name: "f" + name, Fingerprint: epoch},
+				}},
+			},
+		}
 	case 13:
 		return putLineage(job, n("task", 40, 45), n("task", 40, 45))
 	case 14:
-		return &mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: id16(n("task", 40, 45))}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_DeleteLineage{
+				DeleteLineage: &mobulav1.DeleteLineage{TaskIds: id16(n("task", 40, 45))},
+			},
+		}
 	case 15:
-		return &mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(node, epoch), Through: uint64(n("through", 0, 20))}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_AckEffects{
+				AckEffects: &mobulav1.AckEffects{Node: ref(node, epoch), Through: uint64(n("through", 0, 20))},
+			},
+		}
 	case 16:
 		return setLimits(func(l *mobulav1.StateLimits) {
 			l.DeadNodes, l.EndedJobs, l.DeadActors = 1, uint32(n("jobs kept", 1, 3)), 2
@@ -85,7 +97,8 @@ func drawGroupCommand(t *rapid.T, s *State, job int, node *mobulav1.NodeRef, nam
 	case rapid.IntRange(0, 3).Draw(t, "remove") == 0:
 		return removeGroup(group)
 	default:
-		c := updateGroup(group, 0, old.GetUpdate()+1, &mobulav1.GroupHost{Node: node, Ready: rapid.Bool().Draw(t, "ready")})
+		c := updateGroup(group, 0, old.GetUpdate()+1,
+			&mobulav1.GroupHost{Node: node, Ready: rapid.Bool().Draw(t, "ready")})
 		c.GetUpdateGroup().Manager = old.GetManager()
 		return c
 	}
@@ -95,7 +108,11 @@ func drawKeyCommand(t *rapid.T) *mobulav1.Command {
 	key := rapid.SampledFrom([]string{"k", "kk", "l"}).Draw(t, "key")
 	version := uint64(rapid.IntRange(0, 12).Draw(t, "version"))
 	if rapid.IntRange(0, 3).Draw(t, "delete") == 0 {
-		return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: key, Version: version}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_DeleteKey{
+				DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: key, Version: version},
+			},
+		}
 	}
 	c := &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(fmt.Sprint("value", version))}
 	switch {
@@ -158,9 +175,9 @@ func mustRestore(t *rapid.T, s *State) *State {
 	return restored
 }
 
-// TestReplicasAgree applies one history to three replicas: one straight, one that is thrown away and restored from a snapshot now
-// and then, and one that starts late and replays everything. Their hashes, results and derived tables are equal throughout, and
-// views taken on the way stay as they were.
+// TestReplicasAgree applies one history to three replicas: one straight, one that is thrown away and restored from a
+// snapshot now and then, and one that starts late and replays everything. Their hashes, results and derived tables are
+// equal throughout, and views taken on the way stay as they were.
 func TestReplicasAgree(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -222,12 +239,13 @@ func checkIndexes(t *rapid.T, kept, built *State) {
 		}
 	}
 	if kept.keyBytes != built.keyBytes || kept.lineageBytes != built.lineageBytes {
-		t.Fatalf("bytes: %d and %d kept, %d and %d built", kept.keyBytes, kept.lineageBytes, built.keyBytes, built.lineageBytes)
+		t.Fatalf("bytes: %d and %d kept, %d and %d built", kept.keyBytes, kept.lineageBytes,
+			built.keyBytes, built.lineageBytes)
 	}
 }
 
-// TestChangesMirrorTheTables keeps a copy of all tables from changes alone, as a watcher does, and checks what must hold of them
-// after every entry.
+// TestChangesMirrorTheTables keeps a copy of all tables from changes alone, as a watcher does, and checks what must
+// hold of them after every entry.
 func TestChangesMirrorTheTables(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -274,7 +292,8 @@ func TestChangesMirrorTheTables(t *testing.T) {
 
 // checkInvariants states, dumbly, what must hold of the tables at any revision.
 func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.Record, limits *mobulav1.StateLimits) {
-	nodes, jobs, actors, names := mirror[mobulav1.Table_TABLE_NODES], mirror[mobulav1.Table_TABLE_JOBS], mirror[mobulav1.Table_TABLE_ACTORS], mirror[mobulav1.Table_TABLE_NAMES]
+	nodes, jobs, actors, names := mirror[mobulav1.Table_TABLE_NODES], mirror[mobulav1.Table_TABLE_JOBS],
+		mirror[mobulav1.Table_TABLE_ACTORS], mirror[mobulav1.Table_TABLE_NAMES]
 	lives := func(ref *mobulav1.NodeRef) bool {
 		n := nodes[string(ref.GetNodeId())].GetNode()
 		return n != nil && n.GetRef().GetEpoch() == ref.GetEpoch() && !dead(n)
@@ -303,7 +322,8 @@ func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.
 	for _, r := range mirror[mobulav1.Table_TABLE_GROUPS] {
 		g, job := r.GetGroup(), jobs[string(r.GetGroup().GetJobId())].GetJob()
 		managed := lives(g.GetManager()) || g.GetManager() == nil && int(deadNodes) == len(nodes)
-		if !g.GetRemoved() && (!managed || !runs(job) && !g.GetDetached() && (!g.GetOutlivesDriver() || !job.GetOpen())) ||
+		if !g.GetRemoved() && (!managed ||
+			!runs(job) && !g.GetDetached() && (!g.GetOutlivesDriver() || !job.GetOpen())) ||
 			slices.ContainsFunc(g.GetHosts(), func(h *mobulav1.GroupHost) bool { return !lives(h.GetNode()) }) {
 			t.Fatalf("group lives without its nodes or job: %v", r)
 		}
@@ -333,7 +353,8 @@ func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.
 			t.Fatalf("name %q leads nowhere", key)
 		}
 		a := actors[string(r.GetName().GetActorId())].GetActor()
-		if a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && a.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+		if a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD &&
+			a.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 			t.Fatalf("name %q leads to an actor that died of %v", key, a.GetCause())
 		}
 	}
@@ -388,23 +409,28 @@ func TestKeysBehaveLikeAMap(t *testing.T) {
 					delete(model, key)
 				}
 			}
-			e := &mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{c}}}}
-			if got := mustApply(t, s, e).Results[0].GetResults()[0]; got.GetCode() != want || got.GetRevision() != revision {
+			e := &mobulav1.LogEntry{
+				Version: EntryVersion,
+				Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{c}}},
+			}
+			if got := mustApply(t, s, e).Results[0].GetResults()[0]; got.GetCode() != want ||
+				got.GetRevision() != revision {
 				t.Fatalf("%v: %v, want %v at revision %d", c, got, want, revision)
 			}
 			got, err := s.View().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: "ns", Name: key})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if m, ok := model[key]; (got.GetKey() != nil) != ok || string(got.GetKey().GetValue()) != m.value || got.GetKey().GetVersion() != m.version {
+			if m, ok := model[key]; (got.GetKey() != nil) != ok || string(got.GetKey().GetValue()) != m.value ||
+				got.GetKey().GetVersion() != m.version {
 				t.Fatalf("%q is %v, want %v", key, got, m)
 			}
 		}
 	})
 }
 
-// TestRepeatsChangeNothing delivers batches as an unreliable network does, several times and out of order, and compares with a
-// state that got each command once, when it first arrived.
+// TestRepeatsChangeNothing delivers batches as an unreliable network does, several times and out of order, and compares
+// with a state that got each command once, when it first arrived.
 func TestRepeatsChangeNothing(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -425,7 +451,8 @@ func TestRepeatsChangeNothing(t *testing.T) {
 			for i, c := range b.GetCommands() {
 				if results[c.GetSequence()] == nil {
 					once := &mobulav1.Batch{ClientId: id16(1), Commands: []*mobulav1.Command{c}}
-					r := mustApply(t, clean, &mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{once}})
+					r := mustApply(t, clean,
+						&mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{once}})
 					results[c.GetSequence()] = r.Results[0].GetResults()[0]
 				}
 				if got := out.Results[0].GetResults()[i]; !proto.Equal(got, results[c.GetSequence()]) {

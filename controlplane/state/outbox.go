@@ -11,11 +11,13 @@ func (s *State) addEffect(e *mobulav1.Effect) {
 	s.outbox.set(string(e.GetNode().GetNodeId())+ordinal(e.GetId()), e)
 }
 
-// roomForEffects refuses a command that would add n effects to a full outbox. A drain, the end of a job and the answer of a group's host
-// are never refused, so the outbox may exceed its limit by one effect for each node, each job and each reservation.
+// roomForEffects refuses a command that would add n effects to a full outbox. A drain, the end of a job and the answer
+// of a group's host are never refused, so the outbox may exceed its limit by one effect for each node, each job and
+// each reservation.
 func (s *State) roomForEffects(n int) *mobulav1.CommandResult {
 	if have := s.outbox.len(); have+n > int(s.limits.GetEffects()) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d effects wait for nodes to acknowledge them, the limit is %d", have, s.limits.GetEffects())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
+			"%d effects wait for nodes to acknowledge them, the limit is %d", have, s.limits.GetEffects())
 	}
 	return nil
 }

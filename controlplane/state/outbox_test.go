@@ -18,7 +18,8 @@ func TestEffectsWaitUntilAcknowledgedOrMoot(t *testing.T) {
 	r.ok(drain(2))
 	r.ok(drain(2)) // Said twice.
 	r.ok(finishJob(10))
-	if one, two := r.effects(1), r.effects(2); len(one) != 2 || one[0].GetEndActor() == nil || one[1].GetEndJob() == nil ||
+	if one, two := r.effects(1), r.effects(2); len(one) != 2 || one[0].GetEndActor() == nil ||
+		one[1].GetEndJob() == nil ||
 		len(two) != 1 || two[0].GetDrain() == nil {
 		t.Fatalf("effects: %v, %v", one, two)
 	}
@@ -26,7 +27,9 @@ func TestEffectsWaitUntilAcknowledgedOrMoot(t *testing.T) {
 		t.Error("killed actor keeps its name")
 	}
 	ack := func(node int, through uint64) *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(node, 1), Through: through}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(node, 1), Through: through}},
+		}
 	}
 	r.ok(ack(1, r.effects(1)[0].GetId()))
 	r.ok(ack(1, r.effects(1)[0].GetId()-1)) // An older one, late.
@@ -94,7 +97,8 @@ func TestAllJobsOfALargeClusterCanEndAtOnce(t *testing.T) {
 			}
 			for job := range jobs {
 				if runs(r.job(job)) || r.name(strconv.Itoa(job)) != nil || len(r.effects(job)) != c.effects/jobs {
-					t.Fatalf("job %d is %v, its name is %v, and its node has the effects %v", job, r.job(job), r.name(strconv.Itoa(job)), r.effects(job))
+					t.Fatalf("job %d is %v, its name is %v, and its node has the effects %v", job, r.job(job),
+						r.name(strconv.Itoa(job)), r.effects(job))
 				}
 			}
 			if got := r.s.outbox.len(); got != c.effects {

@@ -27,7 +27,9 @@ func (r *rig) apply(c *mobulav1.Command) *mobulav1.CommandResult {
 	r.t.Helper()
 	r.sequence++
 	c.Sequence = r.sequence
-	return r.batch(&mobulav1.Batch{ClientId: id16(200), Sender: r.sender, Commands: []*mobulav1.Command{c}}).GetResults()[0]
+	return r.batch(&mobulav1.Batch{
+		ClientId: id16(200), Sender: r.sender, Commands: []*mobulav1.Command{c},
+	}).GetResults()[0]
 }
 
 func (r *rig) batch(b *mobulav1.Batch) *mobulav1.BatchResult {
@@ -99,7 +101,9 @@ func cause(kind mobulav1.CauseKind) *mobulav1.Cause {
 }
 
 func register(n int, epoch uint64) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref(n, epoch), Address: "addr"}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref(n, epoch), Address: "addr"}},
+	}
 }
 
 func nodeDead(n int, epoch uint64) *mobulav1.Command {
@@ -109,7 +113,9 @@ func nodeDead(n int, epoch uint64) *mobulav1.Command {
 }
 
 func drain(n int) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(n, 0), Reason: "update"}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(n, 0), Reason: "update"}},
+	}
 }
 
 func startJob(job, node int, epoch uint64) *mobulav1.Command {
@@ -120,7 +126,9 @@ func startJob(job, node int, epoch uint64) *mobulav1.Command {
 
 func finishJob(job int) *mobulav1.Command {
 	return &mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{
-		JobId: id16(job), Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: cause(mobulav1.CauseKind_CAUSE_KIND_EXITED),
+		JobId:  id16(job),
+		Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED,
+		Cause:  cause(mobulav1.CauseKind_CAUSE_KIND_EXITED),
 	}}}
 }
 
@@ -149,17 +157,24 @@ func actorDead(actor int, incarnation uint32, kind mobulav1.CauseKind) *mobulav1
 }
 
 func endActor(actor int, noRestart bool) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: id16(actor), NoRestart: noRestart, Reason: "enough"}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_EndActor{
+			EndActor: &mobulav1.EndActor{ActorId: id16(actor), NoRestart: noRestart, Reason: "enough"},
+		},
+	}
 }
 
 func putKey(key, value string) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: "ns", Key: key, Value: []byte(value)}},
+	}
 }
 
 func putLineage(job int, tasks ...int) *mobulav1.Command {
 	c := &mobulav1.PutLineage{}
 	for _, task := range tasks {
-		c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: id16(task), JobId: id16(job), Spec: []byte("spec")})
+		c.Records = append(c.Records,
+			&mobulav1.LineageRecord{TaskId: id16(task), JobId: id16(job), Spec: []byte("spec")})
 	}
 	return &mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}
 }

@@ -53,7 +53,9 @@ func (s *State) owns(c *mobulav1.Command) bool {
 	}
 	switch k := c.GetKind().(type) {
 	case *mobulav1.Command_PutLineage:
-		return !slices.ContainsFunc(k.PutLineage.GetRecords(), func(r *mobulav1.LineageRecord) bool { return !s.slots.Has(SlotOf(r.GetTaskId())) })
+		return !slices.ContainsFunc(k.PutLineage.GetRecords(), func(r *mobulav1.LineageRecord) bool {
+			return !s.slots.Has(SlotOf(r.GetTaskId()))
+		})
 	case *mobulav1.Command_DeleteLineage:
 		for id := range slices.Chunk(k.DeleteLineage.GetTaskIds(), idSize) {
 			if !s.slots.Has(SlotOf(id)) {
@@ -72,7 +74,8 @@ func (s *State) owns(c *mobulav1.Command) bool {
 
 // Spread reports whether a command may be for another shard than 0.
 func Spread(c *mobulav1.Command) bool {
-	return (actorOf(c) != nil && !anchored(c.GetCreateActor())) || c.GetPutLineage() != nil || c.GetDeleteLineage() != nil ||
+	return (actorOf(c) != nil && !anchored(c.GetCreateActor())) || c.GetPutLineage() != nil ||
+		c.GetDeleteLineage() != nil ||
 		c.GetAckEffects().GetThrough()>>effectShift != 0
 }
 
@@ -81,14 +84,16 @@ func SpreadTable(t mobulav1.Table) bool {
 	return t == mobulav1.Table_TABLE_ACTORS || t == mobulav1.Table_TABLE_LINEAGE
 }
 
-// Stage returns how many commands from the start of a list may be applied by their shards at the same time, with the outcome of applying
-// them in order. What changes nodes or jobs does not share a stage with what is spread, which depends on them. The exception is the
-// death of a job's last detached actor: a descendant that follows it may be recorded, and is then ended by the next Mirror.
+// Stage returns how many commands from the start of a list may be applied by their shards at the same time, with the
+// outcome of applying them in order. What changes nodes or jobs does not share a stage with what is spread, which
+// depends on them. The exception is the death of a job's last detached actor: a descendant that follows it may be
+// recorded, and is then ended by the next Mirror.
 func Stage(commands []*mobulav1.Command) int {
 	cluster, spread := false, false
 	for i, c := range commands {
 		switch c.GetKind().(type) {
-		case *mobulav1.Command_RegisterNode, *mobulav1.Command_DrainNode, *mobulav1.Command_MarkNodeDead, *mobulav1.Command_StartJob, *mobulav1.Command_FinishJob:
+		case *mobulav1.Command_RegisterNode, *mobulav1.Command_DrainNode, *mobulav1.Command_MarkNodeDead,
+			*mobulav1.Command_StartJob, *mobulav1.Command_FinishJob:
 			cluster = true
 		default:
 			// Whether an anchored actor was made decides where later commands about it go.
@@ -102,8 +107,8 @@ func Stage(commands []*mobulav1.Command) int {
 	return len(commands)
 }
 
-// Route calls send for each shard that a valid command concerns, with the command or, if it is about lineage, the part for that shard.
-// The view is one of shard 0.
+// Route calls send for each shard that a valid command concerns, with the command or, if it is about lineage, the part
+// for that shard. The view is one of shard 0.
 func Route(v *View, c *mobulav1.Command, send func(shard int, part *mobulav1.Command)) {
 	shards := v.Shards()
 	switch {
@@ -119,7 +124,9 @@ func Route(v *View, c *mobulav1.Command, send func(shard int, part *mobulav1.Com
 		}
 		for i := range parts {
 			if len(parts[i].GetRecords()) > 0 {
-				send(i, &mobulav1.Command{Sequence: c.GetSequence(), Kind: &mobulav1.Command_PutLineage{PutLineage: &parts[i]}})
+				send(i, &mobulav1.Command{
+					Sequence: c.GetSequence(), Kind: &mobulav1.Command_PutLineage{PutLineage: &parts[i]},
+				})
 			}
 		}
 	case c.GetDeleteLineage() != nil:
@@ -130,7 +137,9 @@ func Route(v *View, c *mobulav1.Command, send func(shard int, part *mobulav1.Com
 		}
 		for i := range parts {
 			if len(parts[i].GetTaskIds()) > 0 {
-				send(i, &mobulav1.Command{Sequence: c.GetSequence(), Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &parts[i]}})
+				send(i, &mobulav1.Command{
+					Sequence: c.GetSequence(), Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &parts[i]},
+				})
 			}
 		}
 	default:

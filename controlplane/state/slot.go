@@ -8,8 +8,8 @@ const SlotCount = 256
 // clusterSlot holds the tables that are not spread: nodes, jobs, names, functions, keys, placement groups.
 const clusterSlot = 0
 
-// SlotOf returns the slot of a task, an object or an actor: that of its first 16 bytes, which are the task's. It is part of the
-// format of stored data and never changes: 64-bit FNV-1a, folded.
+// SlotOf returns the slot of a task, an object or an actor: that of its first 16 bytes, which are the task's. It is
+// part of the format of stored data and never changes: 64-bit FNV-1a, folded.
 func SlotOf(id []byte) uint8 {
 	const offset, prime = 14695981039346656037, 1099511628211
 	h := uint64(offset)
@@ -40,8 +40,8 @@ func (s *Slots) Has(slot uint8) bool { return s[slot/8]&(1<<(slot%8)) != 0 }
 // Remove takes a slot out of the set.
 func (s *Slots) Remove(slot uint8) { s[slot/8] &^= 1 << (slot % 8) }
 
-// ShardOf returns the shard that owns a slot when there are so many shards. Each new shard takes half the slots of one older shard and
-// leaves all others alone, so shards are equal in size when their number is a power of two.
+// ShardOf returns the shard that owns a slot when there are so many shards. Each new shard takes half the slots of one
+// older shard and leaves all others alone, so shards are equal in size when their number is a power of two.
 func ShardOf(slot uint8, shards int) int {
 	shard := int(slot) % (1 << bits.Len(uint(shards-1)))
 	if shard >= shards {

@@ -13,9 +13,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// A snapshot is a magic number and a version, then frames. A frame is the length of its payload, the CRC-32C of its payload (both
-// little-endian, 4 bytes) and the payload, a SnapshotRecord. The header comes first; the records of each table follow in the order
-// of their keys; the trailer has the number of frames and the hash of their payloads. Equal states have equal bytes.
+// A snapshot is a magic number and a version, then frames. A frame is the length of its payload, the CRC-32C of its
+// payload (both little-endian, 4 bytes) and the payload, a SnapshotRecord. The header comes first; the records of each
+// table follow in the order of their keys; the trailer has the number of frames and the hash of their payloads. Equal
+// states have equal bytes.
 const (
 	snapshotMagic   = "mobula/s"
 	snapshotVersion = 1
@@ -28,7 +29,8 @@ var ErrSnapshot = errors.New("unreadable snapshot")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Hash returns the SHA-256 of the state. Replicas that have applied the same entries have the same one. It reads everything.
+// Hash returns the SHA-256 of the state. Replicas that have applied the same entries have the same one. It reads
+// everything.
 func (v *View) Hash() [sha256.Size]byte {
 	f := frames{hash: sha256.New()}
 	f.writeAll(v)
@@ -114,7 +116,8 @@ func (f *frames) write(r *mobulav1.SnapshotRecord) {
 	}
 }
 
-// Restore reads a state that WriteSnapshot wrote; it may read beyond its end. Errors about the content match ErrSnapshot.
+// Restore reads a state that WriteSnapshot wrote; it may read beyond its end. Errors about the content match
+// ErrSnapshot.
 func Restore(r io.Reader) (*State, error) {
 	in := bufio.NewReaderSize(r, 256<<10)
 	head := make([]byte, len(snapshotMagic)+4)

@@ -9,11 +9,13 @@ import (
 // A split gives a new shard half the slots of its parent, in three steps that anybody may repeat:
 //
 //  1. Split: the parent gives the slots up, and keeps their records.
-//  2. Adopt, in parts: the child takes those records, the parent's nodes and jobs, and its remembered results, so that a command which the
-//     parent has applied is not applied again. The last part gives it the slots; from then on it passes over every Adopt.
+//  2. Adopt, in parts: the child takes those records, the parent's nodes and jobs, and its remembered results, so that
+//     a command which the parent has applied is not applied again. The last part gives it the slots; from then on it
+//     passes over every Adopt.
 //  3. Split with adopted: the parent drops the records.
 //
-// Only then does the layout say that the child serves. No slot ever has two owners, and commands for one that has none wait.
+// Only then does the layout say that the child serves. No slot ever has two owners, and commands for one that has none
+// wait.
 
 func validateSplit(c *mobulav1.Split) error {
 	if c.GetChild() == 0 || c.GetChild() >= MaxShards {
@@ -28,7 +30,8 @@ func initialSlots(shard int) Slots { return SlotsOf(shard, shard+1) }
 // split gives up the slots of a child, and drops their records when it has them.
 func (s *State) split(c *mobulav1.Split) *mobulav1.CommandResult {
 	if ParentOf(int(c.GetChild())) != int(s.shard) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d is not the parent of shard %d", s.shard, c.GetChild())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d is not the parent of shard %d",
+			s.shard, c.GetChild())
 	}
 	s.advance()
 	given := initialSlots(int(c.GetChild()))
@@ -67,8 +70,8 @@ func (v *View) inSlots(slots Slots) iter.Seq[*mobulav1.Record] {
 	}
 }
 
-// Adoption returns the commands that initialize a child from a parent that has given up the child's slots. They share the records with the
-// view.
+// Adoption returns the commands that initialize a child from a parent that has given up the child's slots. They share
+// the records with the view.
 func Adoption(parent *View, child int, attempt uint64) []*mobulav1.Adopt {
 	parts, size := []*mobulav1.Adopt{{Attempt: attempt}}, 0
 	add := func(r *mobulav1.SnapshotRecord) {

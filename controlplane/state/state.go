@@ -10,8 +10,8 @@ import (
 // ErrHalt is matched by every HaltError.
 var ErrHalt = errors.New("state machine halted")
 
-// HaltError says that an entry was written by a newer version of these rules. Nothing of the entry was applied, and nothing after
-// it may be.
+// HaltError says that an entry was written by a newer version of these rules. Nothing of the entry was applied, and
+// nothing after it may be.
 type HaltError struct{ reason string }
 
 // Error says what is unknown and what to do.
@@ -41,7 +41,8 @@ type Outcome struct {
 	Effects bool
 }
 
-// State is the state of one shard. It is not safe for concurrent use: one goroutine applies, and takes Views for others.
+// State is the state of one shard. It is not safe for concurrent use: one goroutine applies, and takes Views for
+// others.
 type State struct {
 	tables
 	indexes
@@ -83,7 +84,8 @@ type tables struct {
 	outbox    tree[*mobulav1.Effect]
 	journal   tree[*mobulav1.RecordEvent] // revision, table, id; see mirror.go.
 
-	groupNames tree[string] // The ids of the groups that are not removed. It is derived from groups, and is here because views need it.
+	// The ids of the groups that are not removed. It is derived from groups, and is here because views need it.
+	groupNames tree[string]
 }
 
 // New returns the empty state of a shard that owns the given slots.
@@ -91,7 +93,8 @@ func New(shard uint32, slots Slots) *State {
 	return &State{tables: tables{shard: shard, slots: slots, limits: DefaultLimits()}}
 }
 
-// Empty returns the state with which the log of a shard begins: shard 0 owns all slots, and another one none until it adopts some.
+// Empty returns the state with which the log of a shard begins: shard 0 owns all slots, and another one none until it
+// adopts some.
 func Empty(shard uint32) *State {
 	if shard == 0 {
 		return New(0, AllSlots())
@@ -99,8 +102,8 @@ func Empty(shard uint32) *State {
 	return New(shard, Slots{})
 }
 
-// Apply applies one entry of the log. The entry must not be changed afterwards: the state keeps parts of it. The error is a
-// HaltError.
+// Apply applies one entry of the log. The entry must not be changed afterwards: the state keeps parts of it. The error
+// is a HaltError.
 func (s *State) Apply(entry *mobulav1.LogEntry) (Outcome, error) {
 	if err := checkKnown(entry); err != nil {
 		return Outcome{}, err
@@ -133,7 +136,9 @@ func checkKnown(entry *mobulav1.LogEntry) error {
 	for _, b := range entry.GetBatches() {
 		for _, c := range b.GetCommands() {
 			if c.GetKind() == nil {
-				return &HaltError{fmt.Sprintf("command %d of client %x is unknown to this build", c.GetSequence(), b.GetClientId())}
+				return &HaltError{
+					fmt.Sprintf("command %d of client %x is unknown to this build", c.GetSequence(), b.GetClientId()),
+				}
 			}
 		}
 	}
@@ -157,12 +162,14 @@ func (s *State) applyBatch(b *mobulav1.Batch) *mobulav1.BatchResult {
 		return &mobulav1.BatchResult{Results: results}
 	}
 	client := s.openClient(b)
-	// After a command for another shard, all later commands are refused too, so that they stay in order. This check comes before the lookup
-	// of remembered results and is never remembered, because the results of a slot move with the slot.
+	// After a command for another shard, all later commands are refused too, so that they stay in order. This check
+	// comes before the lookup of remembered results and is never remembered, because the results of a slot move with
+	// the slot.
 	var wrongShard *mobulav1.CommandResult
 	for _, c := range b.GetCommands() {
 		if wrongShard == nil && !s.owns(c) {
-			wrongShard = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d does not own a slot of command %d", s.shard, c.GetSequence())
+			wrongShard = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD,
+				"shard %d does not own a slot of command %d", s.shard, c.GetSequence())
 		}
 		if wrongShard != nil {
 			results = append(results, wrongShard)

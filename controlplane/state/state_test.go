@@ -15,8 +15,14 @@ func TestUnknownCommandHaltsBeforeAnythingIsApplied(t *testing.T) {
 	known := putKey("k", "v")
 	known.Sequence = 1
 	for name, entry := range map[string]*mobulav1.LogEntry{
-		"unknown command": {Version: EntryVersion, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{known, {Sequence: 2}}}}},
-		"unknown version": {Version: EntryVersion + 1, Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{known}}}},
+		"unknown command": {
+			Version: EntryVersion,
+			Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{known, {Sequence: 2}}}},
+		},
+		"unknown version": {
+			Version: EntryVersion + 1,
+			Batches: []*mobulav1.Batch{{ClientId: id16(1), Commands: []*mobulav1.Command{known}}},
+		},
 	} {
 		if _, err := s.Apply(entry); !errors.Is(err, ErrHalt) {
 			t.Errorf("%s: %v", name, err)
@@ -47,7 +53,11 @@ func TestMalformedCommandsAreRefusedWithASentence(t *testing.T) {
 	cursed.GetFinishJob().Cause = nil
 	for _, c := range []*mobulav1.Command{
 		{Kind: &mobulav1.Command_RegisterNode{}},
-		{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: []byte("short")}}}},
+		{
+			Kind: &mobulav1.Command_RegisterNode{
+				RegisterNode: &mobulav1.RegisterNode{Ref: &mobulav1.NodeRef{NodeId: []byte("short")}},
+			},
+		},
 		startJob(11, 1, 0), register(1, MaxEpoch+1), unsorted, running, cursed,
 		create(named), create(lonely), create(fat),
 		putKey("", "v"), putKey(long, "v"), putKey("\xff", "v"), putKey("k", strings.Repeat("v", MaxValue+1)),

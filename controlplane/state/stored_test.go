@@ -12,8 +12,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// storedHashes has, for each version, the hash of the state that the first build with that version has computed from testdata/version-N.jsonl.
-// That file has one entry on each line. Never change a file or a hash: add both for a new version.
+// storedHashes has, for each version, the hash of the state that the first build with that version has computed from
+// testdata/version-N.jsonl. That file has one entry on each line. Never change a file or a hash: add both for a new
+// version.
 var storedHashes = map[int]string{
 	1: "f83c77e40ad85886c325427d3c9a133ce80b630347f0bbc9679b02ef0f458ba6",
 	2: "5da1c98d5f2fb539223d7fd105a41176298411ed2f3d17c6922fc4cca3dc375c",

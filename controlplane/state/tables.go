@@ -8,8 +8,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// indexes is derived from tables: it is not in snapshots but built again from them. Only the set and delete methods below write tables that
-// have an index, so the two agree.
+// indexes is derived from tables: it is not in snapshots but built again from them. Only the set and delete methods
+// below write tables that have an index, so the two agree.
 type indexes struct {
 	liveActorsByJob  tree[struct{}] // job, actor
 	detachedByJob    tree[struct{}] // job, detached actor that is alive or waiting
@@ -214,9 +214,13 @@ func KeyOf(record *mobulav1.Record) *mobulav1.RecordKey {
 	case *mobulav1.Record_Name:
 		return nameKey(k.Name.GetNamespace(), k.Name.GetName())
 	case *mobulav1.Record_Function:
-		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_FUNCTIONS, Id: k.Function.GetJobId(), Name: k.Function.GetName()}
+		return &mobulav1.RecordKey{
+			Table: mobulav1.Table_TABLE_FUNCTIONS, Id: k.Function.GetJobId(), Name: k.Function.GetName(),
+		}
 	case *mobulav1.Record_Key:
-		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: k.Key.GetNamespace(), Name: k.Key.GetKey()}
+		return &mobulav1.RecordKey{
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: k.Key.GetNamespace(), Name: k.Key.GetKey(),
+		}
 	case *mobulav1.Record_Lineage:
 		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE, Id: k.Lineage.GetTaskId()}
 	case *mobulav1.Record_Group:
@@ -278,7 +282,8 @@ func checkKey(k *mobulav1.RecordKey) error {
 func checkFields(k *mobulav1.RecordKey) error {
 	byID, byName := true, false
 	switch k.GetTable() {
-	case mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS, mobulav1.Table_TABLE_LINEAGE, mobulav1.Table_TABLE_GROUPS:
+	case mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS,
+		mobulav1.Table_TABLE_LINEAGE, mobulav1.Table_TABLE_GROUPS:
 	case mobulav1.Table_TABLE_FUNCTIONS:
 		byName = true
 	case mobulav1.Table_TABLE_NAMES, mobulav1.Table_TABLE_KEYS:

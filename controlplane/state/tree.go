@@ -7,14 +7,16 @@ import (
 )
 
 const (
-	// maxItems is how many items a node of a tree holds: a node is then copied in about 1 KiB, and a million items are 4 levels.
+	// maxItems is how many items a node of a tree holds: a node is then copied in about 1 KiB, and a million items are
+	// 4 levels.
 	maxItems = 31
 	// minItems is how many a node other than the root holds at least.
 	minItems = maxItems / 2
 )
 
-// tree is an ordered map from string keys to values: a B-tree whose nodes are copied on the first write after a clone. The zero
-// tree is empty. A tree and its clones may be read at the same time as the tree is written; clones are never written.
+// tree is an ordered map from string keys to values: a B-tree whose nodes are copied on the first write after a clone.
+// The zero tree is empty. A tree and its clones may be read at the same time as the tree is written; clones are never
+// written.
 type tree[V any] struct {
 	root *treeNode[V]
 	size int
@@ -37,8 +39,8 @@ type treeNode[V any] struct {
 	children []*treeNode[V]
 }
 
-// clone returns a tree of the same items that later writes to t do not change. It costs nothing now and one copy of each node
-// that is written later.
+// clone returns a tree of the same items that later writes to t do not change. It costs nothing now and one copy of
+// each node that is written later.
 func (t *tree[V]) clone() tree[V] {
 	t.owner = nil
 	return tree[V]{root: t.root, size: t.size}
@@ -139,8 +141,8 @@ func (t *tree[V]) prefix(prefix string) iter.Seq2[string, V] {
 	}
 }
 
-// keys returns the keys that begin with prefix, at most limit of them, so that the tree may be written while they are gone
-// through.
+// keys returns the keys that begin with prefix, at most limit of them, so that the tree may be written while they are
+// gone through.
 func (t *tree[V]) keys(prefix string, limit int) []string {
 	var keys []string
 	for k := range t.prefix(prefix) {
@@ -176,7 +178,9 @@ func (n *treeNode[V]) leaf() bool { return len(n.children) == 0 }
 
 // find returns the position of key among the items, or the one where it would be.
 func (n *treeNode[V]) find(key string) (int, bool) {
-	return slices.BinarySearchFunc(n.items, key, func(it treeItem[V], key string) int { return strings.Compare(it.key, key) })
+	return slices.BinarySearchFunc(n.items, key, func(it treeItem[V], key string) int {
+		return strings.Compare(it.key, key)
+	})
 }
 
 func (n *treeNode[V]) ascend(from string, yield func(string, V) bool) bool {
@@ -200,7 +204,8 @@ func (t *tree[V]) own() {
 	}
 }
 
-// writable returns n if no clone shares it, else a copy. Inlining it and deleteAt would add about 40 kB to every user's program.
+// writable returns n if no clone shares it, else a copy. Inlining it and deleteAt would add about 40 kB to every user's
+// program.
 //
 //go:noinline
 func (t *tree[V]) writable(n *treeNode[V]) *treeNode[V] {
@@ -239,8 +244,8 @@ func (t *tree[V]) split(n *treeNode[V], i int) {
 	n.children = slices.Insert(n.children, i+1, right)
 }
 
-// remove deletes key, which is there, below the writable node n. Every node on the way down has an item to spare before it is
-// entered, so that nothing has to be repaired on the way up.
+// remove deletes key, which is there, below the writable node n. Every node on the way down has an item to spare before
+// it is entered, so that nothing has to be repaired on the way up.
 func (t *tree[V]) remove(n *treeNode[V], key string) {
 	for {
 		i, found := n.find(key)
@@ -276,7 +281,8 @@ func (t *tree[V]) removeLast(n *treeNode[V]) treeItem[V] {
 	}
 }
 
-// grow gives child i of the writable node n one more item, from a sibling that can spare one or by merging with a sibling.
+// grow gives child i of the writable node n one more item, from a sibling that can spare one or by merging with a
+// sibling.
 func (t *tree[V]) grow(n *treeNode[V], i int) {
 	switch {
 	case i > 0 && len(n.children[i-1].items) > minItems:

@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestTreeBehavesLikeASortedMap drives a tree and a Go map with the same writes, and holds clones of both that must not change.
+// TestTreeBehavesLikeASortedMap drives a tree and a Go map with the same writes, and holds clones of both that must not
+// change.
 func TestTreeBehavesLikeASortedMap(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -63,7 +64,9 @@ func TestTreeBehavesLikeASortedMap(t *testing.T) {
 			t.Fatalf("from %q: %d keys, want %d", from, len(got), len(want))
 		}
 		prefix := from[:3]
-		want = slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(k string) bool { return !strings.HasPrefix(k, prefix) })
+		want = slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(k string) bool {
+			return !strings.HasPrefix(k, prefix)
+		})
 		if got := tr.keys(prefix, 1<<30); !slices.Equal(got, want) {
 			t.Fatalf("prefix %q: %v, want %v", prefix, got, want)
 		}

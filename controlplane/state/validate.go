@@ -16,8 +16,8 @@ func (e *InvalidError) Error() string { return e.message }
 
 func invalid(format string, args ...any) error { return &InvalidError{fmt.Sprintf(format, args...)} }
 
-// ValidateBatch checks everything about a batch that can be checked without the state. The edge calls it, so that a malformed
-// batch costs no entry of the log; Apply checks again, because the log may be older than the edge.
+// ValidateBatch checks everything about a batch that can be checked without the state. The edge calls it, so that a
+// malformed batch costs no entry of the log; Apply checks again, because the log may be older than the edge.
 func ValidateBatch(b *mobulav1.Batch) error {
 	if err := validateBatchHead(b); err != nil {
 		return err
@@ -66,10 +66,12 @@ func validateCommand(c *mobulav1.Command) error {
 		return validateCreateActor(k.CreateActor)
 	case *mobulav1.Command_MarkActorAlive:
 		m := k.MarkActorAlive
-		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkEpoch(m.GetNode()), checkID("worker_id", m.GetWorkerId()))
+		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()),
+			checkEpoch(m.GetNode()), checkID("worker_id", m.GetWorkerId()))
 	case *mobulav1.Command_MarkActorDead:
 		m := k.MarkActorDead
-		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkCause(m.GetCause()))
+		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()),
+			checkCause(m.GetCause()))
 	case *mobulav1.Command_InheritActor:
 		m := k.InheritActor
 		return first(checkID("actor_id", m.GetActorId()), checkID("from", m.GetFrom()), checkEpoch(m.GetNode()))
@@ -93,7 +95,8 @@ func validateCommand(c *mobulav1.Command) error {
 		return validateUpdateGroup(k.UpdateGroup)
 	case *mobulav1.Command_AnswerGroup:
 		m := k.AnswerGroup
-		return first(checkID("group_id", m.GetGroupId()), checkEpoch(m.GetNode()), checkMessage("refusal", m.GetRefusal()))
+		return first(checkID("group_id", m.GetGroupId()), checkEpoch(m.GetNode()),
+			checkMessage("refusal", m.GetRefusal()))
 	case *mobulav1.Command_KeepGroup:
 		return checkID("keep_group", k.KeepGroup)
 	case *mobulav1.Command_RemoveGroup:
@@ -116,7 +119,8 @@ func validateCommand(c *mobulav1.Command) error {
 }
 
 func validateRegisterNode(c *mobulav1.RegisterNode) error {
-	if err := first(checkNode(c.GetRef()), checkText("address", c.GetAddress()), checkText("hostname", c.GetHostname()), checkText("build", c.GetBuild())); err != nil {
+	if err := first(checkNode(c.GetRef()), checkText("address", c.GetAddress()),
+		checkText("hostname", c.GetHostname()), checkText("build", c.GetBuild())); err != nil {
 		return err
 	}
 	if c.GetRef().GetEpoch() > MaxEpoch {
@@ -137,7 +141,8 @@ func validateRegisterNode(c *mobulav1.RegisterNode) error {
 	}
 	previous = ""
 	for _, l := range c.GetLabels() {
-		if err := first(checkName("label", l.GetName()), checkOrder("label", previous, l.GetName()), checkText("label value", l.GetValue())); err != nil {
+		if err := first(checkName("label", l.GetName()), checkOrder("label", previous, l.GetName()),
+			checkText("label value", l.GetValue())); err != nil {
 			return err
 		}
 		previous = l.GetName()
@@ -146,12 +151,14 @@ func validateRegisterNode(c *mobulav1.RegisterNode) error {
 }
 
 func validateStartJob(c *mobulav1.StartJob) error {
-	return first(checkID("job_id", c.GetJobId()), checkNamespace(c.GetNamespace()), checkText("program", c.GetProgram()), checkEpoch(c.GetNode()))
+	return first(checkID("job_id", c.GetJobId()), checkNamespace(c.GetNamespace()),
+		checkText("program", c.GetProgram()), checkEpoch(c.GetNode()))
 }
 
 func validateFinishJob(c *mobulav1.FinishJob) error {
 	switch c.GetStatus() {
-	case mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, mobulav1.JobStatus_JOB_STATUS_FAILED, mobulav1.JobStatus_JOB_STATUS_STOPPED:
+	case mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, mobulav1.JobStatus_JOB_STATUS_FAILED,
+		mobulav1.JobStatus_JOB_STATUS_STOPPED:
 		return first(checkID("job_id", c.GetJobId()), checkCause(c.GetCause()))
 	default:
 		return invalid("status %v does not end a job", c.GetStatus())
@@ -159,7 +166,8 @@ func validateFinishJob(c *mobulav1.FinishJob) error {
 }
 
 func validateCreateActor(c *mobulav1.CreateActor) error {
-	if err := first(checkID("actor_id", c.GetActorId()), checkID("job_id", c.GetJobId()), checkName("class", c.GetClass()), checkEpoch(c.GetNode())); err != nil {
+	if err := first(checkID("actor_id", c.GetActorId()), checkID("job_id", c.GetJobId()),
+		checkName("class", c.GetClass()), checkEpoch(c.GetNode())); err != nil {
 		return err
 	}
 	switch {

@@ -17,18 +17,34 @@ const (
 	maxPageScan = 100_000
 )
 
-// View is the state at one revision. It never changes and may be used by any number of goroutines. What its methods return is
-// shared and must not be changed.
+// View is the state at one revision. It never changes and may be used by any number of goroutines. What its methods
+// return is shared and must not be changed.
 type View struct{ tables }
 
 // View returns the state as it is now. It costs a few hundred nanoseconds whatever the size of the state.
 func (s *State) View() *View {
 	v := &View{tables{
-		shard: s.shard, slots: s.slots, revision: s.revision, lastEffect: s.lastEffect, batches: s.batches,
-		limits: s.limits, sweeping: s.sweeping, sharding: s.sharding,
-		nodes: s.nodes.clone(), jobs: s.jobs.clone(), actors: s.actors.clone(), names: s.names.clone(),
-		functions: s.functions.clone(), keys: s.keys.clone(), lineage: s.lineage.clone(), groups: s.groups.clone(), groupNames: s.groupNames.clone(),
-		clients: s.clients.clone(), results: s.results.clone(), outbox: s.outbox.clone(), journal: s.journal.clone(),
+		shard:      s.shard,
+		slots:      s.slots,
+		revision:   s.revision,
+		lastEffect: s.lastEffect,
+		batches:    s.batches,
+		limits:     s.limits,
+		sweeping:   s.sweeping,
+		sharding:   s.sharding,
+		nodes:      s.nodes.clone(),
+		jobs:       s.jobs.clone(),
+		actors:     s.actors.clone(),
+		names:      s.names.clone(),
+		functions:  s.functions.clone(),
+		keys:       s.keys.clone(),
+		lineage:    s.lineage.clone(),
+		groups:     s.groups.clone(),
+		groupNames: s.groupNames.clone(),
+		clients:    s.clients.clone(),
+		results:    s.results.clone(),
+		outbox:     s.outbox.clone(),
+		journal:    s.journal.clone(),
 	}}
 	return v
 }
@@ -48,7 +64,10 @@ func (v *View) Limits() *mobulav1.StateLimits { return v.limits }
 // Counts returns the number of records of each table, in the order of mobulav1.Table from TABLE_NODES.
 func (v *View) Counts() []uint64 {
 	var counts []uint64
-	for _, n := range []int{v.nodes.len(), v.jobs.len(), v.actors.len(), v.names.len(), v.functions.len(), v.keys.len(), v.lineage.len(), v.groups.len()} {
+	for _, n := range []int{
+		v.nodes.len(), v.jobs.len(), v.actors.len(), v.names.len(), v.functions.len(), v.keys.len(),
+		v.lineage.len(), v.groups.len(),
+	} {
 		counts = append(counts, uint64(n))
 	}
 	return counts
@@ -76,7 +95,8 @@ func (v *View) Get(key *mobulav1.RecordKey) (*mobulav1.Record, error) {
 	return &mobulav1.Record{}, nil
 }
 
-// List returns one page of a table and the token of the next page, which is empty if there is none. The error is an InvalidError.
+// List returns one page of a table and the token of the next page, which is empty if there is none. The error is an
+// InvalidError.
 func (v *View) List(req *mobulav1.ListRecordsRequest) (records []*mobulav1.Record, next []byte, err error) {
 	prefix, err := Prefix(req.GetPrefix())
 	if err != nil {

@@ -43,7 +43,10 @@ func TestListGoesThroughATableInPages(t *testing.T) {
 		{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Name: "a"}},
 		{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Name: "a"}},
 		{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: []byte("short")}},
-		{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: "ns"}, PageToken: []byte("elsewhere")},
+		{
+			Prefix:    &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: "ns"},
+			PageToken: []byte("elsewhere"),
+		},
 	} {
 		var invalid *InvalidError
 		if _, _, err := r.s.View().List(bad); !errors.As(err, &invalid) {

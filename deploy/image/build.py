@@ -1,9 +1,13 @@
-"""Builds the image of deploy/Dockerfile without Docker and without root, as an archive for `docker load` and `ctr images import`.
+"""Builds the image of deploy/Dockerfile without Docker and without root.
 
-The first layer has Debian's packages and the Python packages of the two lists in this directory. It is cached. The second layer has Mobula.
+The result is an archive for `docker load` and `ctr images import`.
 
-Debian's packages come from this machine's apt sources, so the machine must run Debian 12. They are unpacked, and their installation scripts
-do not run. The image therefore has no package manager, and write_system_files does what the scripts would have done.
+The first layer has Debian's packages and the Python packages of the two lists in this directory. It is cached. The
+second layer has Mobula.
+
+Debian's packages come from this machine's apt sources, so the machine must run Debian 12. They are unpacked, and their
+installation scripts do not run. The image therefore has no package manager, and write_system_files does what the
+scripts would have done.
 """
 
 import argparse
@@ -47,7 +51,9 @@ def main() -> None:
         work = Path(temporary)
         layer = mobula_layer(base / "root", options.binary.resolve(), work)
         write_image(options.output, options.name, [base / "layer.tar", layer], dockerfile_settings())
-    print(f"{options.output} has the image {options.name}: {options.output.stat().st_size / 1e6:.0f} MB, not compressed")
+    print(
+        f"{options.output} has the image {options.name}: {options.output.stat().st_size / 1e6:.0f} MB, not compressed"
+    )
 
 
 def cached_base(cache: Path) -> Path:
@@ -75,14 +81,35 @@ def unpack_debian(root: Path) -> None:
         (root / name).symlink_to(f"usr/{name}")
     with tempfile.TemporaryDirectory() as downloads:
         # With an empty status file, apt takes no package as installed.
-        settings = ["Dir::State::status=/dev/null", "Dir::Cache::pkgcache=", f"Dir::Cache::archives={downloads}", "Debug::NoLocking=1"]
+        settings = [
+            "Dir::State::status=/dev/null",
+            "Dir::Cache::pkgcache=",
+            f"Dir::Cache::archives={downloads}",
+            "Debug::NoLocking=1",
+        ]
         apt = ["apt-get", "-qq", "-oAPT::Sandbox::User=root", *(f"-o{setting}" for setting in settings)]
-        subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", "base-files", "libc-bin", "netbase", *listed], check=True)
+        subprocess.run(
+            [
+                *apt,
+                "install",
+                "--download-only",
+                "--no-install-recommends",
+                "base-files",
+                "libc-bin",
+                "netbase",
+                *listed,
+            ],
+            check=True,
+        )
         for package in sorted(Path(downloads).glob("*.deb")):
             if package.name.startswith(("debconf_", "dpkg_", "perl-base_")):  # Only installation scripts use them.
                 continue
             files = subprocess.run(["dpkg-deb", "--fsys-tarfile", package], check=True, stdout=subprocess.PIPE).stdout
-            subprocess.run(["tar", "--extract", "--keep-directory-symlink", "--no-same-owner", "--directory", root], input=files, check=True)
+            subprocess.run(
+                ["tar", "--extract", "--keep-directory-symlink", "--no-same-owner", "--directory", root],
+                input=files,
+                check=True,
+            )
     for name in UNUSED:
         shutil.rmtree(root / name, ignore_errors=True)
     for path in root.glob("usr/share/doc/**/*"):
@@ -113,17 +140,39 @@ def write_system_files(root: Path) -> None:
 def mobula_layer(base: Path, binary: Path, work: Path) -> Path:
     """Builds Mobula's two wheels, and returns a layer in which they are installed."""
     projects = [CHECKOUT / "clients/python", CHECKOUT / "clients/python-ray"]
-    wheel = [sys.executable, "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-build-isolation"]
-    subprocess.run([*wheel, "--wheel-dir", work, *projects], check=True, env={**os.environ, "MOBULA_BUILD_BINARY": str(binary)})
+    wheel = [
+        sys.executable,
+        "-m",
+        "pip",
+        "wheel",
+        "--quiet",
+        "--disable-pip-version-check",
+        "--no-deps",
+        "--no-build-isolation",
+    ]
+    subprocess.run(
+        [*wheel, "--wheel-dir", work, *projects], check=True, env={**os.environ, "MOBULA_BUILD_BINARY": str(binary)}
+    )
     install(base, work / "root", [str(path) for path in sorted(work.glob("*.whl"))])
     write_layer(work / "layer.tar", work / "root")
     return work / "layer.tar"
 
 
 def install(base: Path, root: Path, requirements: list[str]) -> None:
-    """Installs Python packages into the environment below root, for the Python of the first layer, which is unpacked in base."""
+    """Installs Python packages into the environment below root.
+
+    They are for the Python of the first layer, which is unpacked in base.
+    """
     packages = f"{ENVIRONMENT}/lib/python3.11/site-packages"
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--root-user-action=ignore"]
+    pip = [
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        "--root-user-action=ignore",
+    ]
     only_these = ["--no-deps", "--no-compile", "--only-binary=:all:", "--python-version=3.11"]
     subprocess.run([*pip, *only_these, "--target", root / packages, *requirements], check=True)
     (root / ENVIRONMENT / "bin").mkdir(exist_ok=True)
@@ -140,12 +189,24 @@ def install(base: Path, root: Path, requirements: list[str]) -> None:
 def compile_python(base: Path, root: Path, directory: str) -> None:
     """Writes bytecode files, without which every worker would compile its imports again."""
     libraries = ":".join(str(path) for path in base.glob("usr/lib/*-linux-gnu"))
-    command = [str(base / "usr/bin/python3.11"), "-B", "-m", "compileall", "-q", "--invalidation-mode=checked-hash", "-d", f"/{directory}"]
+    command = [
+        str(base / "usr/bin/python3.11"),
+        "-B",
+        "-m",
+        "compileall",
+        "-q",
+        "--invalidation-mode=checked-hash",
+        "-d",
+        f"/{directory}",
+    ]
     subprocess.run([*command, root / directory], check=True, env={"LD_LIBRARY_PATH": libraries})
 
 
 def write_layer(layer: Path, root: Path) -> None:
-    """Archives a directory. The image's user owns its home and the Python environment, so that pip can install more packages."""
+    """Archives a directory.
+
+    The image's user owns its home and the Python environment, so that pip can install more packages.
+    """
 
     def normalize(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.uid = UID if entry.name.startswith((HOME, ENVIRONMENT)) else 0
@@ -182,7 +243,9 @@ def write_image(output: Path, name: str, layers: Collection[Path], settings: dic
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest}" for digest in digests]}
     config = json.dumps({"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}).encode()
     config_name = hashlib.sha256(config).hexdigest() + ".json"
-    manifest = json.dumps([{"Config": config_name, "RepoTags": [name], "Layers": [f"{digest}.tar" for digest in digests]}]).encode()
+    manifest = json.dumps(
+        [{"Config": config_name, "RepoTags": [name], "Layers": [f"{digest}.tar" for digest in digests]}]
+    ).encode()
     output.parent.mkdir(parents=True, exist_ok=True)
     with tarfile.open(output, "w") as archive:
         for layer, digest in zip(layers, digests, strict=True):

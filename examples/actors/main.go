@@ -34,7 +34,9 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer stop()
 	b := &bank{out: out, ann: NewAccountRemote(ctx, "Ann", 100), bob: NewAccountRemote(ctx, "Bob", 50)}
-	for _, step := range []func(context.Context) error{b.transfers, b.concurrentTransfers, b.typedErrors, b.cancellation, b.deadActor} {
+	for _, step := range []func(context.Context) error{
+		b.transfers, b.concurrentTransfers, b.typedErrors, b.cancellation, b.deadActor,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}

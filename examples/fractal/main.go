@@ -35,7 +35,8 @@ var errSize = errors.New("a picture must be 1 to 4096 pixels wide and high, and 
 //
 //mobula:remote
 func Draw(ctx context.Context, view View, from, to int) ([]byte, error) {
-	if view.Columns < 1 || view.Columns > sizeMax || view.Rows < 1 || view.Rows > sizeMax || !(view.Width > 0) || from < 0 || to > view.Rows || from > to {
+	if view.Columns < 1 || view.Columns > sizeMax || view.Rows < 1 || view.Rows > sizeMax || !(view.Width > 0) ||
+		from < 0 || to > view.Rows || from > to {
 		return nil, errSize
 	}
 	pixels := make([]byte, 0, (to-from)*view.Columns)

@@ -29,7 +29,9 @@ class Classifier:
 
 keras.utils.set_random_seed(0)
 points = np.random.default_rng(0).normal(size=(512, 2)).astype(np.float32)
-model = keras.Sequential([keras.Input((2,)), keras.layers.Dense(8, activation="relu"), keras.layers.Dense(1, activation="sigmoid")])
+model = keras.Sequential(
+    [keras.Input((2,)), keras.layers.Dense(8, activation="relu"), keras.layers.Dense(1, activation="sigmoid")]
+)
 model.compile(keras.optimizers.Adam(0.05), "binary_crossentropy")
 model.fit(points, (points.sum(axis=1) > 0).astype(np.float32), epochs=3, verbose=0)
 
@@ -37,7 +39,9 @@ with tempfile.TemporaryDirectory() as directory, ThreadPoolExecutor(8) as client
     model.save(f"{directory}/model.keras")
     url = serve.start(http_options={"port": 0}).root_url  # picks a free port; the default is 8000
     serve.run(Classifier.bind(f"{directory}/model.keras"))
-    answers = list(clients.map(lambda point: requests.post(url, json=point).json()["probability"], points[:32].tolist()))
+    answers = list(
+        clients.map(lambda point: requests.post(url, json=point).json()["probability"], points[:32].tolist())
+    )
     serve.shutdown()
 
 print(np.round(answers, 2))

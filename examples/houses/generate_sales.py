@@ -13,5 +13,13 @@ for _ in range(800):
     bathrooms = max(1, round(rng.gauss(bedrooms / 2, 0.6)))
     age = rng.randrange(80)
     distance = round(rng.uniform(0.5, 25), 1)
-    price = 150_000 + 1_900 * area + 6_000 * bedrooms + 14_000 * bathrooms - 700 * age - 4_000 * distance + rng.gauss(0, 20_000)
+    price = (
+        150_000
+        + 1_900 * area
+        + 6_000 * bedrooms
+        + 14_000 * bathrooms
+        - 700 * age
+        - 4_000 * distance
+        + rng.gauss(0, 20_000)
+    )
     print(area, bedrooms, bathrooms, age, distance, int(round(price, -2)), sep=",")

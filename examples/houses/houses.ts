@@ -15,7 +15,8 @@ interface Sale {
 }
 
 const mean = (values: number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
-const residual = (sale: Sale, weights: number[]) => weights.reduce((sum, weight, i) => sum + weight * sale.features[i], 0) - sale.price;
+const residual = (sale: Sale, weights: number[]) =>
+  weights.reduce((sum, weight, i) => sum + weight * sale.features[i], 0) - sale.price;
 
 /** Keeps the weights of a linear model. */
 const ParameterServer = mobula.actor(
@@ -51,11 +52,16 @@ const learn = mobula.remote("learn", async (server: ReturnType<typeof ParameterS
 
 /** The first feature is always 1. The others are standardized, so that one learning rate suits all weights. */
 function readSales(): Sale[] {
-  const [, ...lines] = readFileSync(new URL("sales.csv", import.meta.url), "utf8").trim().split("\n");
+  const [, ...lines] = readFileSync(new URL("sales.csv", import.meta.url), "utf8")
+    .trim()
+    .split("\n");
   const rows = lines.map((line) => line.split(",").map(Number));
   const means = rows[0].slice(0, -1).map((_, i) => mean(rows.map((row) => row[i])));
   const deviations = means.map((middle, i) => Math.sqrt(mean(rows.map((row) => (row[i] - middle) ** 2))));
-  return rows.map((row) => ({ features: [1, ...means.map((middle, i) => (row[i] - middle) / deviations[i])], price: row[means.length] }));
+  return rows.map((row) => ({
+    features: [1, ...means.map((middle, i) => (row[i] - middle) / deviations[i])],
+    price: row[means.length],
+  }));
 }
 
 await mobula.init();
@@ -64,6 +70,8 @@ const sales = readSales();
 const unseen = sales.splice(0, TEST_SIZE);
 const server = ParameterServer.remote(sales[0].features.length);
 const size = sales.length / WORKERS;
-await mobula.get(Array.from({ length: WORKERS }, (_, i) => learn.remote(server, sales.slice(i * size, (i + 1) * size))));
+await mobula.get(
+  Array.from({ length: WORKERS }, (_, i) => learn.remote(server, sales.slice(i * size, (i + 1) * size))),
+);
 const weights = await mobula.get(server.pull.remote());
 console.log(`mean error on unseen sales: ${mean(unseen.map((sale) => Math.abs(residual(sale, weights)))).toFixed(0)}`);

@@ -44,7 +44,9 @@ with tempfile.TemporaryDirectory() as scratch:
     outputs = Path(scratch, "predictions")
     draw_images(inputs, 200)
 
-    images = data.read_images(inputs, size=(32, 32), include_paths=True, partitioning=data.Partitioning("dir", inputs, ["label"]))
+    images = data.read_images(
+        inputs, size=(32, 32), include_paths=True, partitioning=data.Partitioning("dir", inputs, ["label"])
+    )
     predictions = images.map_batches(Classifier, concurrency=2, batch_size=32)
     predictions.write_parquet(outputs)
     predictions.explain()

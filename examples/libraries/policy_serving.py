@@ -41,8 +41,15 @@ def drive(server: mobula.ActorHandle, seed: int) -> int:
 
 
 def main() -> None:
-    config = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=0, num_envs_per_env_runner=8).debugging(seed=0)
-    algorithm = config.training(lr=2e-3, num_epochs=6, train_batch_size=2000, model={"fcnet_hiddens": [32, 32]}).build_algo()
+    config = (
+        rl.PPOConfig()
+        .environment("CartPole-v1")
+        .env_runners(num_env_runners=0, num_envs_per_env_runner=8)
+        .debugging(seed=0)
+    )
+    algorithm = config.training(
+        lr=2e-3, num_epochs=6, train_batch_size=2000, model={"fcnet_hiddens": [32, 32]}
+    ).build_algo()
     server = PolicyServer.remote()
     for _ in range(50):
         mobula.get(server.update.remote(algorithm.get_policy()))

@@ -45,7 +45,9 @@ def train_func(config):
             optimizer.step()
         with tempfile.TemporaryDirectory() as directory:
             torch.save(unwrapped.state_dict(), Path(directory, "model.pt"))
-            train.report({"accuracy": accuracy(unwrapped, *config["validation"])}, train.Checkpoint.from_directory(directory))
+            train.report(
+                {"accuracy": accuracy(unwrapped, *config["validation"])}, train.Checkpoint.from_directory(directory)
+            )
 
 
 digits = load_digits()
@@ -57,7 +59,9 @@ result = TorchTrainer(
     train_func,
     train_loop_config={"train": data[order[:1300]], "validation": data[order[1300:1500]]},
     scaling_config=train.ScalingConfig(num_workers=2),
-    run_config=train.RunConfig(checkpoint_config=train.CheckpointConfig(num_to_keep=1, checkpoint_score_attribute="accuracy")),
+    run_config=train.RunConfig(
+        checkpoint_config=train.CheckpointConfig(num_to_keep=1, checkpoint_score_attribute="accuracy")
+    ),
 ).fit()
 
 best = network()

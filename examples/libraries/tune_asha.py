@@ -15,7 +15,9 @@ EPOCHS = 18
 def train(config, data):
     """Trains until the scheduler stops the trial."""
     images, test_images, labels, test_labels = data
-    network = MLPClassifier([config["width"]], config["activation"], learning_rate_init=config["lr"], alpha=config["decay"], random_state=0)
+    network = MLPClassifier(
+        [config["width"]], config["activation"], learning_rate_init=config["lr"], alpha=config["decay"], random_state=0
+    )
     while True:
         network.partial_fit(images, labels, classes=range(10))
         tune.report({"accuracy": network.score(test_images, test_labels), "loss": network.loss_})

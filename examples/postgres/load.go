@@ -29,7 +29,9 @@ type Config struct {
 //
 //mobula:setup
 func Setup(ctx context.Context, c Config) (context.Context, func() error, error) {
-	slog.SetDefault(slog.New(mobula.LogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: c.LogLevel}))))
+	slog.SetDefault(
+		slog.New(mobula.LogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: c.LogLevel}))),
+	)
 	pool, err := pgxpool.New(ctx, c.Database)
 	if err != nil {
 		return nil, nil, err

@@ -36,7 +36,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Printf("loaded %d lines of %d files on %d nodes, and skipped %d files that are not text\n", s.lines, s.files, len(s.nodes), s.skipped)
+	fmt.Printf("loaded %d lines of %d files on %d nodes, and skipped %d files that are not text\n", s.lines, s.files,
+		len(s.nodes), s.skipped)
 }
 
 // summary counts what was loaded.
@@ -103,7 +104,8 @@ func loadAll(ctx context.Context, dir fs.FS, output io.Writer) (summary, error) 
 		turn++ // The nodes take turns. Without an option, short tasks would stay on the driver's node.
 		return LoadRemote(ctx, f, mobula.PreferNode(nodes[turn%len(nodes)].ID))
 	}
-	bar := progressbar.NewOptions(len(paths), progressbar.OptionSetWriter(output), progressbar.OptionShowCount(), progressbar.OptionClearOnFinish())
+	bar := progressbar.NewOptions(len(paths), progressbar.OptionSetWriter(output), progressbar.OptionShowCount(),
+		progressbar.OptionClearOnFinish())
 	for r := range mobula.Map(ctx, files, inFlight, load) {
 		switch {
 		case isBadData(r.Err): // The error of pgx keeps its type.

@@ -20,7 +20,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-var unpacked = flag.String("unpacked", "/", "the directory into which Debian's package postgresql is unpacked, unless it is installed")
+var unpacked = flag.String("unpacked", "/",
+	"the directory into which Debian's package postgresql is unpacked, unless it is installed")
 
 // startServer starts PostgreSQL on a socket in a new directory, and returns its connection string and a connection.
 func startServer(t *testing.T) (string, *pgx.Conn) {
@@ -44,10 +45,12 @@ func startServer(t *testing.T) (string, *pgx.Conn) {
 		return cmd
 	}
 	dir := filepath.Join(t.TempDir(), "db")
-	if out, err := command("initdb", "--no-sync", "--auth=trust", "--username=example", "--encoding=UTF8", "--locale=C", dir).CombinedOutput(); err != nil {
+	if out, err := command("initdb", "--no-sync", "--auth=trust", "--username=example", "--encoding=UTF8",
+		"--locale=C", dir).CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	server := command("postgres", "-D", dir, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "log_min_messages=fatal")
+	server := command("postgres", "-D", dir, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c",
+		"log_min_messages=fatal")
 	server.Stderr = t.Output()
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
@@ -92,7 +95,8 @@ func count(t *testing.T, dir fs.FS) (s summary) {
 	return s
 }
 
-// TestTwoNodes loads the source of Go's image packages, whose pictures are not text. The second run must replace the rows of the first.
+// TestTwoNodes loads the source of Go's image packages, whose pictures are not text. The second run must replace the
+// rows of the first.
 func TestTwoNodes(t *testing.T) {
 	database, conn := startServer(t)
 	root, err := exec.Command("go", "env", "GOROOT").Output()
@@ -108,11 +112,13 @@ func TestTwoNodes(t *testing.T) {
 		}
 		defer output.Close()
 		got, err := run(t.Context(), Config{Database: database, LogLevel: slog.LevelInfo}, dir, output)
-		if err != nil || got.files != want.files || got.lines != want.lines || got.skipped != want.skipped || len(got.nodes) != 2 {
+		if err != nil || got.files != want.files || got.lines != want.lines || got.skipped != want.skipped ||
+			len(got.nodes) != 2 {
 			t.Fatalf("run returns %+v, %v, want %+v on two nodes", got, err, want)
 		}
 		var rows int
-		if err := conn.QueryRow(t.Context(), `SELECT count(*) FROM lines`).Scan(&rows); err != nil || rows != want.lines {
+		if err := conn.QueryRow(t.Context(), `SELECT count(*) FROM lines`).Scan(&rows); err != nil ||
+			rows != want.lines {
 			t.Fatalf("the table has %d rows, want %d: %v", rows, want.lines, err)
 		}
 		text, err := os.ReadFile(output.Name())
@@ -124,6 +130,7 @@ func TestTwoNodes(t *testing.T) {
 		if err != nil || record["msg"] != "loaded" || record["task_id"] == nil {
 			t.Errorf("the first log record is %v: %v", record, err)
 		}
-		t.Logf("loaded %d lines of %d files on %d nodes, and skipped %d", got.lines, got.files, len(got.nodes), got.skipped)
+		t.Logf("loaded %d lines of %d files on %d nodes, and skipped %d", got.lines, got.files,
+			len(got.nodes), got.skipped)
 	}
 }

@@ -47,7 +47,9 @@ def main() -> None:
         model = mobula.put(Model())
         pool = ActorPool([Predictor.options(num_cpus=0).remote(model) for _ in range(args.predictors)])
         counts = np.zeros(2048, dtype=int)
-        for labels in pool.map_unordered(lambda actor, seed: actor.predict.remote(seed, args.size), range(args.batches)):
+        for labels in pool.map_unordered(
+            lambda actor, seed: actor.predict.remote(seed, args.size), range(args.batches)
+        ):
             counts += np.bincount(labels, minlength=len(counts))
         print(f"{counts.sum()} predictions, {np.count_nonzero(counts)} of {len(counts)} classes were seen")
 

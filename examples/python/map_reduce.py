@@ -46,7 +46,10 @@ def main() -> None:
     if not files:
         sys.exit(f"no Python files below {args.directory}")
     with mobula.init():
-        mapped = [map_files.options(num_returns=args.parts).remote(files[i :: args.maps], args.parts) for i in range(args.maps)]
+        mapped = [
+            map_files.options(num_returns=args.parts).remote(files[i :: args.maps], args.parts)
+            for i in range(args.maps)
+        ]
         if args.parts == 1:  # each call has returned one ref, instead of a list of refs
             mapped = [[ref] for ref in mapped]
         reduced = [reduce_part.remote(*[refs[part] for refs in mapped]) for part in range(args.parts)]

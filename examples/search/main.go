@@ -62,7 +62,8 @@ func Split(file, markdown string) []Passage {
 	return passages
 }
 
-// Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst.
+// Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to
+// worst.
 //
 //mobula:remote
 func Rerank(query string, matches []Match) []Match {
@@ -80,7 +81,9 @@ func Rerank(query string, matches []Match) []Match {
 }
 
 func words(text string) []string {
-	return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r)
+	})
 }
 
 func main() { mobula.Takeover() }

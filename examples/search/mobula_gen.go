@@ -18,7 +18,8 @@ const _ = stub.V3
 
 // RerankRemote submits Rerank as a task and returns at once.
 //
-// Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst.
+// Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to
+// worst.
 func RerankRemote(ctx context.Context, query string, matches []Match, opts ...mobula.Option) mobula.Ref[[]Match] {
 	call := stub.NewCall(ctx, mobulaFuncs.Rerank, 2, opts)
 	stub.Arg(call, query)
@@ -129,7 +130,7 @@ func _() {
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/search", `
 {"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/search","name":"search","doc":"Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that\na model has found. README.md says how to run the service.","functions":[
-{"name":"Rerank","id":"github.com/mobula-dev/mobula/examples/search.Rerank","doc":"Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst.","parameters":[{"name":"query","type":{"kind":"KIND_STRING"}},{"name":"matches","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}]},
+{"name":"Rerank","id":"github.com/mobula-dev/mobula/examples/search.Rerank","doc":"Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to\nworst.","parameters":[{"name":"query","type":{"kind":"KIND_STRING"}},{"name":"matches","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}]},
 {"name":"Split","id":"github.com/mobula-dev/mobula/examples/search.Split","doc":"Split returns the paragraphs of a Markdown document, without its blocks of code.","parameters":[{"name":"file","type":{"kind":"KIND_STRING"}},{"name":"markdown","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Passage"}}}]}],"definitions":[
 {"id":"github.com/mobula-dev/mobula/examples/search.Match","name":"Match","doc":"Match is a passage with its relevance to a query.","form":"FORM_STRUCTURE","fields":[{"name":"Passage","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Passage"}},{"name":"Score","type":{"kind":"KIND_FLOAT","bits":64}}]},
 {"id":"github.com/mobula-dev/mobula/examples/search.Passage","name":"Passage","doc":"Passage is a paragraph of a document.","form":"FORM_STRUCTURE","fields":[{"name":"File","type":{"kind":"KIND_STRING"}},{"name":"Heading","type":{"kind":"KIND_STRING"}},{"name":"Text","type":{"kind":"KIND_STRING"}}]}]}

@@ -66,14 +66,17 @@ func run(ctx context.Context, l net.Listener) error {
 		return err
 	}
 	defer stop()
-	speller, err := serve.Deploy(ctx, serve.Config{Name: "speller", Replicas: 2}, func(ctx context.Context) SpellerHandle {
-		return NewSpellerRemote(ctx, []string{"actor", "task", "object", "replica"})
-	})
+	speller, err := serve.Deploy(ctx,
+		serve.Config{Name: "speller", Replicas: 2}, func(ctx context.Context) SpellerHandle {
+			return NewSpellerRemote(ctx, []string{"actor", "task", "object", "replica"})
+		})
 	if err != nil {
 		return err
 	}
 	defer speller.Close()
 	ctx, release := signal.NotifyContext(ctx, os.Interrupt)
 	defer release()
-	return serve.HTTP(ctx, l, serve.HTTPConfig{}, serve.Routes{"/correct": serve.Method(speller, SpellerHandle.CorrectRemote)})
+	return serve.HTTP(ctx, l, serve.HTTPConfig{}, serve.Routes{
+		"/correct": serve.Method(speller, SpellerHandle.CorrectRemote),
+	})
 }

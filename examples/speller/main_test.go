@@ -31,13 +31,16 @@ func TestWordsAreCorrected(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	for body, want := range map[string]string{`"akter"`: `200 "actor"`, `""`: "422 The word is empty.", `7`: "400 The body is not the JSON"} {
+	for body, want := range map[string]string{
+		`"akter"`: `200 "actor"`, `""`: "422 The word is empty.", `7`: "400 The body is not the JSON",
+	} {
 		response, err := http.Post("http://"+l.Addr().String()+"/correct", "application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
 		text, err := io.ReadAll(response.Body)
-		if got := fmt.Sprintf("%d %s", response.StatusCode, text); errors.Join(err, response.Body.Close()) != nil || !strings.HasPrefix(got, want) {
+		if got := fmt.Sprintf("%d %s", response.StatusCode, text); errors.Join(err, response.Body.Close()) != nil ||
+			!strings.HasPrefix(got, want) {
 			t.Errorf("%s: %s (%v), want %s", body, got, err, want)
 		}
 	}

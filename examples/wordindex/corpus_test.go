@@ -49,7 +49,8 @@ func TestBatchesCoverTheWholeCorpusInOrder(t *testing.T) {
 			bytes += b.Bytes
 		}
 		if !slices.Equal(paths, c.paths) || bytes != c.bytes {
-			t.Fatalf("the batches have %d files with %d bytes, want %d with %d", len(paths), bytes, len(c.paths), c.bytes)
+			t.Fatalf("the batches have %d files with %d bytes, want %d with %d", len(paths), bytes,
+				len(c.paths), c.bytes)
 		}
 	})
 }

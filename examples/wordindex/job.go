@@ -56,7 +56,9 @@ func start(ctx context.Context, c *corpus, batches []Batch, fan, top int) (*job,
 
 // merge submits a tree of merges that builds one part of an index from the indexes of all batches, and returns its
 // root. At most fan indexes are merged at a time.
-func (j *job) merge(ctx context.Context, part index.Part, indexes []mobula.Ref[*index.Index], fan int) mobula.Ref[*index.Index] {
+func (j *job) merge(
+	ctx context.Context, part index.Part, indexes []mobula.Ref[*index.Index], fan int,
+) mobula.Ref[*index.Index] {
 	for {
 		var merged []mobula.Ref[*index.Index]
 		for group := range slices.Chunk(indexes, fan) {

@@ -132,7 +132,8 @@ func testWrongResult(ctx context.Context) func(*testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(c.root, "a", "z.go"), []byte("package a\n\nvar y = 1\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(c.root, "a", "z.go"), []byte("package a\n\nvar y = 1\n"),
+			0o600); err != nil {
 			t.Fatal(err)
 		}
 		whole, want, err := sequential(ctx, c, 3)
@@ -194,7 +195,8 @@ func TestProgramPrintsTheReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"6 files in 4 packages, 20 lines", "  s                                         6        4         3\n", "  theLongestNameOfAll\n", "in a/b.go", "speed-up",
+		"6 files in 4 packages, 20 lines", "  s                                         6        4         3\n",
+		"  theLongestNameOfAll\n", "in a/b.go", "speed-up",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, &out)
@@ -221,7 +223,8 @@ func TestProgramPrintsTheReportAsJSON(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
 		t.Fatalf("%v:\n%s", err, &out)
 	}
-	if got.Totals.Files != 6 || got.Frequent[0].Name != "s" || got.LongestIn != "a/b.go" || got.Job <= 0 || got.Sequential != nil || got.Tasks != 1+2*parts {
+	if got.Totals.Files != 6 || got.Frequent[0].Name != "s" || got.LongestIn != "a/b.go" || got.Job <= 0 ||
+		got.Sequential != nil || got.Tasks != 1+2*parts {
 		t.Errorf("unexpected report:\n%s", &out)
 	}
 }
@@ -234,7 +237,8 @@ func TestInterruptionIsReported(t *testing.T) {
 	var out, log bytes.Buffer
 	code := exit(ctx, run(ctx, []string{"-dir", sources(t, small)}, &out, &log), &log)
 	if code != exitInterrupted || log.String() != "interrupted\n" || out.Len() > 0 {
-		t.Errorf("exit code %d with %q on standard error and %q on standard output, want %d", code, &log, &out, exitInterrupted)
+		t.Errorf("exit code %d with %q on standard error and %q on standard output, want %d", code, &log,
+			&out, exitInterrupted)
 	}
 }
 
@@ -261,7 +265,8 @@ func TestWrongCommandLinesAreRefused(t *testing.T) {
 			var out, log bytes.Buffer
 			code := exit(t.Context(), run(t.Context(), tt.args, &out, &log), &log)
 			if code != tt.code || !strings.Contains(log.String(), tt.want) || out.Len() > 0 {
-				t.Errorf("exit code %d with %q on standard error and %q on standard output, want code %d and %q", code, &log, &out, tt.code, tt.want)
+				t.Errorf("exit code %d with %q on standard error and %q on standard output, want code %d and %q", code,
+					&log, &out, tt.code, tt.want)
 			}
 		})
 	}

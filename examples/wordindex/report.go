@@ -72,12 +72,14 @@ func (r *report) text(w io.Writer) error {
 	table(&b, "in most packages", r.Widespread)
 	table(&b, "capitalised, in most packages", r.Exported)
 	if r.Longest != "" {
-		fmt.Fprintf(&b, "\nlongest, with %d characters, in %s:\n  %s\n", utf8.RuneCountInString(r.Longest), r.LongestIn, r.Longest)
+		fmt.Fprintf(&b, "\nlongest, with %d characters, in %s:\n  %s\n", utf8.RuneCountInString(r.Longest),
+			r.LongestIn, r.Longest)
 	}
 	fmt.Fprintf(&b, "\nMobula      %6.2f s  %4.0f MB/s  %d tasks on %d batches, after %.2f s to start a node\n",
 		r.Job, r.MBPerSecond, r.Tasks, r.Batches, r.Start)
 	if r.Sequential > 0 {
-		fmt.Fprintf(&b, "sequential  %6.2f s  %4.0f MB/s  the same code without Mobula: the same index, entry by entry\nspeed-up    %6.2f\n",
+		fmt.Fprintf(&b, "sequential  %6.2f s  %4.0f MB/s  the same code without Mobula: the same index, "+
+			"entry by entry\nspeed-up    %6.2f\n",
 			r.Sequential, float64(t.Bytes)/1e6/r.Sequential, r.Speedup)
 	}
 	_, err := io.WriteString(w, b.String())

@@ -1,5 +1,5 @@
-// Package accelerator describes the resources that consist of numbered devices, such as GPUs. It has their environment variables, and the
-// rule by which fractions share a device. The package is pure.
+// Package accelerator describes the resources that consist of numbered devices, such as GPUs. It has their environment
+// variables, and the rule by which fractions share a device. The package is pure.
 package accelerator
 
 // GPU is the resource of the GPUs of all vendors.

@@ -45,22 +45,27 @@ type Environment struct {
 	GPUVariable string
 }
 
-// Restrict returns the variables that restrict a process to its devices, and the description of those devices. The keys of grants and
-// assigned are resources. It fails if an inherited list has no entry for one of the devices.
-func (e Environment) Restrict(grants map[string]Grant) (variables map[string]string, assigned map[string]Assigned, err error) {
+// Restrict returns the variables that restrict a process to its devices, and the description of those devices. The keys
+// of grants and assigned are resources. It fails if an inherited list has no entry for one of the devices.
+func (e Environment) Restrict(
+	grants map[string]Grant,
+) (variables map[string]string, assigned map[string]Assigned, err error) {
 	variables, assigned = make(map[string]string), make(map[string]Assigned)
 	for _, k := range kinds {
 		if k.Resource == GPU && k.Variable != e.gpuVariable() {
 			continue
 		}
 		g, inherited, keep := grants[k.Resource], e.Get(k.Variable), e.enabled(k.NoSet)
-		alias := k.Variable == AMD && e.Get(NVIDIA) != "" // HIP reads CUDA's variable too, and frameworks require that the two agree.
+		// HIP reads CUDA's variable too, and frameworks require that the two agree.
+		alias := k.Variable == AMD && e.Get(NVIDIA) != ""
 		if alias {
 			inherited, keep = cmp.Or(inherited, e.Get(NVIDIA)), keep || e.enabled(noSet+NVIDIA)
 		}
 		list, visible := k.parse(inherited), g.Own
 		if len(g.Own) > 0 {
-			assigned[k.Resource] = Assigned{Indexes: g.Own, IDs: names(list, g.Own, ""), Variable: k.Variable, Listed: len(list) > 0}
+			assigned[k.Resource] = Assigned{
+				Indexes: g.Own, IDs: names(list, g.Own, ""), Variable: k.Variable, Listed: len(list) > 0,
+			}
 		}
 		switch {
 		case len(g.Shared) > 0:
@@ -72,8 +77,10 @@ func (e Environment) Restrict(grants map[string]Grant) (variables map[string]str
 			continue
 		}
 		if len(list) > 0 && slices.ContainsFunc(visible, func(i uint32) bool { return int(i) >= len(list) }) {
-			return nil, nil, fmt.Errorf("%s=%s lists fewer than the node's %d devices, and has no entry for the assigned device: "+
-				"list all of them, or leave the variable out of env_vars", k.Variable, inherited, g.OnNode)
+			return nil,
+				nil, fmt.Errorf("%s=%s lists fewer than the node's %d devices, "+
+					"and has no entry for the assigned device: "+
+					"list all of them, or leave the variable out of env_vars", k.Variable, inherited, g.OnNode)
 		}
 		variables[k.Variable] = strings.Join(names(list, visible, k.Prefix), ",")
 		if alias {
@@ -83,7 +90,8 @@ func (e Environment) Restrict(grants map[string]Grant) (variables map[string]str
 	return variables, assigned, nil
 }
 
-// gpuVariable returns the variable of the node's GPUs. For declared GPUs, it is the first vendor's variable that has a value.
+// gpuVariable returns the variable of the node's GPUs. For declared GPUs, it is the first vendor's variable that has a
+// value.
 func (e Environment) gpuVariable() string {
 	for _, k := range kinds {
 		if e.GPUVariable == "" && k.Resource == GPU && e.Get(k.Variable) != "" {
@@ -97,12 +105,14 @@ func (e Environment) enabled(name string) bool {
 	return e.Get(name) == "1" || strings.EqualFold(e.Get(name), "true")
 }
 
-// restrictTPUs sets the chips of a process, and their layout. A process with all chips keeps the host's settings, which may join several hosts.
+// restrictTPUs sets the chips of a process, and their layout. A process with all chips keeps the host's settings, which
+// may join several hosts.
 func (e Environment) restrictTPUs(variables map[string]string, list []string, g Grant) {
 	if len(g.Own) == g.OnNode {
 		return
 	}
-	perChip, _ := strconv.ParseUint(e.Get("RAY_TPU_RESOURCE_PER_CHIP"), 10, 16) // Without a number, a chip is one device.
+	// Without a number, a chip is one device.
+	perChip, _ := strconv.ParseUint(e.Get("RAY_TPU_RESOURCE_PER_CHIP"), 10, 16)
 	var chips []uint32
 	for _, i := range g.Own {
 		if chip := i / uint32(max(1, perChip)); !slices.Contains(chips, chip) {
@@ -111,7 +121,8 @@ func (e Environment) restrictTPUs(variables map[string]string, list []string, g 
 	}
 	variables[tpuChips] = strings.Join(names(list, chips, ""), ",")
 	if len(chips) <= 2 {
-		variables["TPU_CHIPS_PER_HOST_BOUNDS"], variables["TPU_HOST_BOUNDS"] = "1,"+strconv.Itoa(len(chips))+",1", "1,1,1"
+		variables["TPU_CHIPS_PER_HOST_BOUNDS"], variables["TPU_HOST_BOUNDS"] = "1,"+strconv.Itoa(len(chips))+",1",
+			"1,1,1"
 	}
 }
 

@@ -5,13 +5,15 @@ import "slices"
 const (
 	// Unit is one device, in the fixed-point numbers of resources.
 	Unit = 10_000
-	// MaxDevices is the most devices of one resource that a node numbers. A larger amount is only counted, like a custom resource.
+	// MaxDevices is the most devices of one resource that a node numbers. A larger amount is only counted, like a
+	// custom resource.
 	MaxDevices = 1024
 	// retriesMax limits how many choices one call of Pack may undo, because its callers hold locks.
 	retriesMax = 2000
 )
 
-// Split returns the devices that an amount consists of. Only the last one may be a fraction. It returns nil for more than MaxDevices.
+// Split returns the devices that an amount consists of. Only the last one may be a fraction. It returns nil for more
+// than MaxDevices.
 func Split(amount int64) []int64 {
 	if amount > MaxDevices*Unit {
 		return nil
@@ -31,7 +33,8 @@ type Demand struct {
 	Fractions []int64
 }
 
-// DemandOf returns the demand of the amounts together. An amount above Unit needs whole devices, and a fraction for its remainder.
+// DemandOf returns the demand of the amounts together. An amount above Unit needs whole devices, and a fraction for its
+// remainder.
 func DemandOf(amounts ...int64) Demand {
 	var d Demand
 	for _, amount := range amounts {
@@ -53,10 +56,11 @@ func (d Demand) Units(part int) int64 {
 	return d.Fractions[int64(part)-d.Whole]
 }
 
-// Pack returns the device of each part of the demand, and whether it fits. free has the free units of each device, and is not changed.
+// Pack returns the device of each part of the demand, and whether it fits. free has the free units of each device, and
+// is not changed.
 //
-// Whole devices are the free ones with the lowest indexes. A fraction goes to the fullest device that has room, so that whole devices stay
-// available. If that leaves no room for a later fraction, other choices are tried, up to retriesMax.
+// Whole devices are the free ones with the lowest indexes. A fraction goes to the fullest device that has room, so that
+// whole devices stay available. If that leaves no room for a later fraction, other choices are tried, up to retriesMax.
 func (d Demand) Pack(free []int64) (devices []int, fits bool) {
 	s := search{free: slices.Clone(free)}
 	for i, units := range free {
@@ -74,7 +78,8 @@ func (d Demand) Pack(free []int64) (devices []int, fits bool) {
 	return s.chosen, true
 }
 
-// Take subtracts the demand from free, on the devices that Pack chooses. If the demand does not fit, it changes nothing and returns false.
+// Take subtracts the demand from free, on the devices that Pack chooses. If the demand does not fit, it changes nothing
+// and returns false.
 func (d Demand) Take(free []int64) bool {
 	devices, fits := d.Pack(free)
 	for part, i := range devices {
@@ -126,7 +131,8 @@ func (s *search) place(fractions []int64, sum int64) bool {
 		return false
 	}
 	units := fractions[0]
-	for i := s.fullest(units); i >= 0 && s.retries < retriesMax; i = s.fullest(s.free[i] + 1) { // Equally full devices are interchangeable.
+	// Equally full devices are interchangeable.
+	for i := s.fullest(units); i >= 0 && s.retries < retriesMax; i = s.fullest(s.free[i] + 1) {
 		s.free[i], s.chosen = s.free[i]-units, append(s.chosen, i)
 		if s.place(fractions[1:], sum-units) {
 			return true

@@ -14,16 +14,22 @@ import (
 const (
 	// StatusKey is the key of the report in the namespace keyspace.AutoscalerStatus.
 	StatusKey = "status"
-	// Lease is how long an autoscaler counts as running after a report. During that time no other autoscaler can report.
+	// Lease is how long an autoscaler counts as running after a report. During that time no other autoscaler can
+	// report.
 	Lease = 30 * time.Second
 	// forgottenAfter is the age at which a report is no longer shown.
 	forgottenAfter = time.Hour
 )
 
-// ReadStatus returns the latest report, and the version of its key or 0. The report is nil if there is none, or if it is old or unreadable.
-func ReadStatus(ctx context.Context, control mobulav1.ControlPlaneServiceClient, how mobulav1.Consistency) (*mobulav1.AutoscalerStatus, uint64, error) {
+// ReadStatus returns the latest report, and the version of its key or 0. The report is nil if there is none, or if it
+// is old or unreadable.
+func ReadStatus(
+	ctx context.Context, control mobulav1.ControlPlaneServiceClient, how mobulav1.Consistency,
+) (*mobulav1.AutoscalerStatus, uint64, error) {
 	resp, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{
-		Consistency: how, Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.AutoscalerStatus, Name: StatusKey}},
+		Consistency: how, Keys: []*mobulav1.RecordKey{
+			{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.AutoscalerStatus, Name: StatusKey},
+		},
 	})
 	if err != nil || len(resp.GetRecords()) == 0 {
 		return nil, 0, err

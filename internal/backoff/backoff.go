@@ -1,7 +1,7 @@
 // Package backoff computes the delays of retry loops: exponential backoff with jitter.
 //
-// The delay doubles after each failure, from a first value up to a limit. Jitter shortens each delay by a random amount of up to
-// one fifth, so that callers that failed together do not retry together. No delay exceeds the limit.
+// The delay doubles after each failure, from a first value up to a limit. Jitter shortens each delay by a random amount
+// of up to one fifth, so that callers that failed together do not retry together. No delay exceeds the limit.
 package backoff
 
 import (

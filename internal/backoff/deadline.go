@@ -4,7 +4,8 @@ import "context"
 
 type untilDeadlineKey struct{}
 
-// UntilDeadline marks a context whose caller prefers a late answer to an early failure. The context must have a deadline.
+// UntilDeadline marks a context whose caller prefers a late answer to an early failure. The context must have a
+// deadline.
 func UntilDeadline(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilDeadlineKey{}, true)
 }

@@ -6,12 +6,14 @@ import (
 	"strings"
 )
 
-// CaseName returns the name of the field that stands for a case of a discriminated union. Its parts are escaped as in the query of a URL.
+// CaseName returns the name of the field that stands for a case of a discriminated union. Its parts are escaped as in
+// the query of a URL.
 func CaseName(discriminator, tag string) string {
 	return url.QueryEscape(discriminator) + "=" + url.QueryEscape(tag)
 }
 
-// discriminator returns the name of the field that has the tag of a discriminated union. It returns "" for any other type.
+// discriminator returns the name of the field that has the tag of a discriminated union. It returns "" for any other
+// type.
 func (t *Type) discriminator() string {
 	if len(t.Fields) == 0 {
 		return ""

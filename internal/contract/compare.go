@@ -10,8 +10,8 @@ import (
 type comparison struct {
 	out  []string
 	seen map[[2]*Type]bool
-	// lost is true while arguments are compared. There, a field that the reader lacks is lost. In a result, such a field
-	// is a compatible addition.
+	// lost is true while arguments are compared. There, a field that the reader lacks is lost. In a result, such a
+	// field is a compatible addition.
 	lost bool
 	// noZeros is true if the function fails when an argument lacks a field.
 	noZeros bool
@@ -23,12 +23,14 @@ func Differences(caller, function *Func) []string {
 	c := comparison{seen: map[[2]*Type]bool{}, lost: true, noZeros: function.noZeros}
 	given := make([]bool, len(function.Params))
 	for i, p := range caller.Params {
-		name, taker := "parameter "+strings.TrimSuffix(strings.TrimPrefix(p.Name, anyNumber), byName), function.taker(p, i)
+		name, taker := "parameter "+strings.TrimSuffix(strings.TrimPrefix(p.Name, anyNumber), byName),
+			function.taker(p, i)
 		if taker < 0 {
 			c.add(name + " is gone")
 			continue
 		}
-		if function.Params[taker].Name != p.Name && slices.ContainsFunc(function.Params, func(q Field) bool { return q.Name == p.Name }) {
+		if function.Params[taker].Name != p.Name &&
+			slices.ContainsFunc(function.Params, func(q Field) bool { return q.Name == p.Name }) {
 			c.add(name + " has moved")
 		}
 		given[taker] = true
@@ -42,7 +44,8 @@ func Differences(caller, function *Func) []string {
 	if caller.Stream != function.Stream {
 		c.add("only one side has a stream")
 	}
-	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any // it may be nil, as before
+	// It may be nil, as before.
+	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any
 	if len(caller.Results) != len(function.Results) && !untold {
 		c.add("the number of results differs")
 		return c.out
@@ -121,7 +124,8 @@ func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 		for i := range from.Elems {
 			c.fits(from.Elems[i], to.Elems[i], at+"[]", swapped)
 		}
-	case from.Kind == Int && (to.Kind == Float || to.Kind == Complex), from.Kind == Float && to.Kind == Complex, from.Kind == Nil && takesNil:
+	case from.Kind == Int && (to.Kind == Float || to.Kind == Complex), from.Kind == Float && to.Kind == Complex,
+		from.Kind == Nil && takesNil:
 	default:
 		c.differs(from, to, at, swapped)
 	}

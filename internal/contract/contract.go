@@ -1,5 +1,6 @@
-// Package contract compares the signature that callers expect with the function's signature. Both sides may have changed since they were generated or built. It
-// says whether calls still work, and what differs: a new function breaks nobody, nor does a new field or parameter that may be left out.
+// Package contract compares the signature that callers expect with the function's signature. Both sides may have
+// changed since they were generated or built. It says whether calls still work, and what differs: a new function breaks
+// nobody, nor does a new field or parameter that may be left out.
 //
 // A contract is text, a line for each function and each declared type:
 //
@@ -7,11 +8,13 @@
 //	Order{Cents int, Items [Item], Parent Order?, Placed time}
 //	Item{Name text}
 //
-// so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes, time, duration, error, message and any; [T] is a
-// list or an array, {K: V} a map, (A, B) a tuple, <A|B> a union, *T a ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of
-// arguments, and limit= is given by its name only. The result ...T is a stream.
+// so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes,
+// time, duration, error, message and any; [T] is a list or an array, {K: V} a map, (A, B) a tuple, <A|B> a union, *T a
+// ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of arguments, and limit= is
+// given by its name only. The result ...T is a stream.
 //
-// A discriminated union is written like a structure, with a field for each case: Shape{kind=circle Circle, kind=square Square}.
+// A discriminated union is written like a structure, with a field for each case: Shape{kind=circle Circle, kind=square
+// Square}.
 package contract
 
 import (
@@ -50,8 +53,19 @@ const (
 
 // words are the names of the kinds that contain no other type.
 var words = [...]string{
-	Any: "any", Nil: "nil", Bool: "bool", Int: "int", Float: "float", Complex: "complex", Text: "text", Bytes: "bytes", Time: "time", Duration: "duration",
-	Error: "error", Message: "message", Actor: "@",
+	Any:      "any",
+	Nil:      "nil",
+	Bool:     "bool",
+	Int:      "int",
+	Float:    "float",
+	Complex:  "complex",
+	Text:     "text",
+	Bytes:    "bytes",
+	Time:     "time",
+	Duration: "duration",
+	Error:    "error",
+	Message:  "message",
+	Actor:    "@",
 }
 
 // Type describes the properties of a type that affect calls between programs.
@@ -128,7 +142,8 @@ func OrNil(t *Type) *Type {
 // bare returns the non-optional form of a type, and reports whether the type was optional.
 func (t *Type) bare() (*Type, bool) {
 	optional := t.Optional
-	for depth := 0; t.Kind == Union && len(t.Elems) == 1 && depth < depthMax; depth++ { // a pointer may point to its own type
+	// A pointer may point to its own type.
+	for depth := 0; t.Kind == Union && len(t.Elems) == 1 && depth < depthMax; depth++ {
 		t = t.Elems[0]
 		optional = optional || t.Optional
 	}

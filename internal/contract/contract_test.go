@@ -60,11 +60,18 @@ func TestOnlyWhatBreaksCallersIsADifference(t *testing.T) {
 		{"", "", ""},
 		{"Name text", "Name text, Added int", ""},
 		{"note text?", "note text?, more int?", ""},
-		{"order Order, note text?", "order Order, note text?, more int", "parameter more was added, and has to be given"},
+		{
+			"order Order, note text?", "order Order, note text?, more int",
+			"parameter more was added, and has to be given",
+		},
 		{"order Order, note text?", "order Order", "parameter note is gone"},
 		{"order Order, note text?", "item Order, note text?", ""},
 		{"Cents int", "Cents float", "the result.Cents is float, and its callers have int"},
-		{"Cents int", "Cents text", "parameter order.Cents is text, and its callers have int; the result.Cents is text, and its callers have int"},
+		{
+			"Cents int", "Cents text",
+			"parameter order.Cents is text, and its callers have int; the result.Cents is text, " +
+				"and its callers have int",
+		},
 		{"Name text", "Title text", "parameter order.Items[].Name is gone; the result.Items[].Name is gone"},
 		{"Placed time", "Placed time?", "the result.Placed may be nil now"},
 		{"Parent Order?", "Parent Order", ""},
@@ -81,7 +88,8 @@ func TestOnlyWhatBreaksCallersIsADifference(t *testing.T) {
 		}
 	}
 	old, now := parse(t, shop), parse(t, strings.Replace(shop, "<int|text>", "int", 1))
-	if got := Differences(old.Funcs["Both"], now.Funcs["Both"]); !slices.Equal(got, []string{"parameter d can no longer be text"}) {
+	if got := Differences(old.Funcs["Both"], now.Funcs["Both"]); !slices.Equal(got,
+		[]string{"parameter d can no longer be text"}) {
 		t.Errorf("a union that lost an alternative: %q", got)
 	}
 }
@@ -132,7 +140,8 @@ func TestATypeThatLiesInItselfIsWritten(t *testing.T) {
 
 func TestWhatBreaksCallersOfPython(t *testing.T) {
 	t.Parallel()
-	const old = "f(tree Tree, depth int?, limit= int?)\ng(...xs int?) ...text\nh(a int, b int) float\nTree{left <Tree|int>, right <Tree|int>, label text?}"
+	const old = "f(tree Tree, depth int?, limit= int?)\ng(...xs int?) ...text\nh(a int, b int) float\n" +
+		"Tree{left <Tree|int>, right <Tree|int>, label text?}"
 	for _, c := range []struct{ old, now, want string }{
 		{"", "", ""},
 		{"a int, b int", "b int, a int", "parameter a has moved; parameter b has moved"},

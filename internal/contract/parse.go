@@ -159,7 +159,10 @@ func (p *parser) whole() (*Type, error) {
 		kind               Kind
 		open, between, end string
 		count              int
-	}{{List, "[", "", "]", 1}, {Tuple, "(", ", ", ")", 0}, {Map, "{", ": ", "}", 2}, {Union, "<", "|", ">", 0}, {Ref, "*", "", "", 1}} {
+	}{
+		{List, "[", "", "]", 1}, {Tuple, "(", ", ", ")", 0}, {Map, "{", ": ", "}", 2}, {Union, "<", "|", ">", 0},
+		{Ref, "*", "", "", 1},
+	} {
 		if !p.take(form.open) {
 			continue
 		}

@@ -8,8 +8,8 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// Of returns the contract of a schema, its lines sorted. Functions have their names within the module, and constructors and methods too. Structures without a name
-// count as any value.
+// Of returns the contract of a schema, its lines sorted. Functions have their names within the module, and constructors
+// and methods too. Structures without a name count as any value.
 func Of(s *schemav1.Schema) string {
 	w := writer{schema: s, types: map[string]*schemav1.Definition{}, under: map[string]bool{}}
 	for _, d := range s.GetDefinitions() {
@@ -27,7 +27,8 @@ func Of(s *schemav1.Schema) string {
 	return strings.Join(w.lines, "\n")
 }
 
-// Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit", "Scale[float64]".
+// Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit",
+// "Scale[float64]".
 func Local(s *schemav1.Schema, id string) string { return strings.TrimPrefix(id, s.GetModule()+".") }
 
 // Served returns the functions of a schema, with the calling conventions of their language.
@@ -37,7 +38,8 @@ func Served(s *schemav1.Schema) (*Set, error) {
 		return nil, err
 	}
 	for _, f := range set.Funcs {
-		f.noZeros, f.keywords = s.GetLanguage() != schemav1.Language_LANGUAGE_GO, s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON
+		f.noZeros, f.keywords = s.GetLanguage() != schemav1.Language_LANGUAGE_GO,
+			s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON
 	}
 	if s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON { // where what may be None cannot be left out for that
 		for _, f := range callables(s) {
@@ -135,10 +137,19 @@ func (w *writer) fields(d *schemav1.Definition) string {
 
 // wordKinds are the kinds that a contract writes as one word.
 var wordKinds = map[schemav1.Type_Kind]Kind{
-	schemav1.Type_KIND_NIL: Nil, schemav1.Type_KIND_BOOL: Bool, schemav1.Type_KIND_INT: Int, schemav1.Type_KIND_UINT: Int,
-	schemav1.Type_KIND_FLOAT: Float, schemav1.Type_KIND_COMPLEX: Complex, schemav1.Type_KIND_STRING: Text,
-	schemav1.Type_KIND_BYTES: Bytes, schemav1.Type_KIND_TIME: Time, schemav1.Type_KIND_DURATION: Duration,
-	schemav1.Type_KIND_ERROR: Error, schemav1.Type_KIND_MESSAGE: Message, schemav1.Type_KIND_HANDLE: Actor,
+	schemav1.Type_KIND_NIL:      Nil,
+	schemav1.Type_KIND_BOOL:     Bool,
+	schemav1.Type_KIND_INT:      Int,
+	schemav1.Type_KIND_UINT:     Int,
+	schemav1.Type_KIND_FLOAT:    Float,
+	schemav1.Type_KIND_COMPLEX:  Complex,
+	schemav1.Type_KIND_STRING:   Text,
+	schemav1.Type_KIND_BYTES:    Bytes,
+	schemav1.Type_KIND_TIME:     Time,
+	schemav1.Type_KIND_DURATION: Duration,
+	schemav1.Type_KIND_ERROR:    Error,
+	schemav1.Type_KIND_MESSAGE:  Message,
+	schemav1.Type_KIND_HANDLE:   Actor,
 }
 
 // typ returns a type as contracts write it.

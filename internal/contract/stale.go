@@ -9,7 +9,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Connect is the name of a function that every module has, and that does nothing. Drivers call it with the contract of the whole module when they connect.
+// Connect is the name of a function that every module has, and that does nothing. Drivers call it with the contract of
+// the whole module when they connect.
 const Connect = "<connect>"
 
 // staleMax limits the number of functions that an error lists.
@@ -28,7 +29,8 @@ func Stale(believed, file string, served func(name string) *Func) *mobulav1.Erro
 		if function == nil {
 			broken = append(broken, fmt.Sprintf("%s: it is gone\n  stubs:  %s", name, caller.line(name)))
 		} else if differences := Differences(caller, function); len(differences) > 0 {
-			broken = append(broken, fmt.Sprintf("%s: %s\n  stubs:  %s\n  served: %s", name, strings.Join(differences, "; "), caller.line(name), function.line(name)))
+			broken = append(broken, fmt.Sprintf("%s: %s\n  stubs:  %s\n  served: %s", name,
+				strings.Join(differences, "; "), caller.line(name), function.line(name)))
 		}
 	}
 	if len(broken) == 0 {
@@ -39,8 +41,9 @@ func Stale(believed, file string, served func(name string) *Func) *mobulav1.Erro
 	}
 	return &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		Message: "the caller's stubs were generated for another version of " + file + ":\n" + strings.Join(broken, "\n"),
-		Hint:    "generate them again with mobula-gen, or go back to the version that they were generated for",
+		Message: "the caller's stubs were generated for another version of " + file + ":\n" +
+			strings.Join(broken, "\n"),
+		Hint: "generate them again with mobula-gen, or go back to the version that they were generated for",
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package dashboardconfig has the types with which a node starts its dashboard. The agent and the Go client use them without linking
-// services/dashboard, which implements Open.
+// Package dashboardconfig has the types with which a node starts its dashboard. The agent and the Go client use them
+// without linking services/dashboard, which implements Open.
 package dashboardconfig
 
 import (
@@ -15,8 +15,8 @@ import (
 // DefaultPort is the port on which Ray's users expect a dashboard.
 const DefaultPort = 8265
 
-// Settings say whether a node serves the dashboard and records its jobs. The zero value does neither. The Python and TypeScript clients send
-// these fields by name, as JSON.
+// Settings say whether a node serves the dashboard and records its jobs. The zero value does neither. The Python and
+// TypeScript clients send these fields by name, as JSON.
 type Settings struct {
 	// Serve makes the node serve the dashboard over HTTP.
 	Serve bool
@@ -28,7 +28,8 @@ type Settings struct {
 	AllowedHosts []string
 	// HistoryDir is the directory in which each job leaves a record. If it is empty, no job is recorded.
 	HistoryDir string
-	// HealthAddress is the host:port of the node's health port, which only the mobula program serves. If it is empty, there is none.
+	// HealthAddress is the host:port of the node's health port, which only the mobula program serves. If it is empty,
+	// there is none.
 	HealthAddress string `json:"-"`
 }
 
@@ -51,13 +52,14 @@ type Node struct {
 	Control mobulav1.ControlPlaneServiceClient
 	// CreateLog creates a log in the node's log directory, where ReadLog finds it.
 	CreateLog func(name string) io.WriteCloser
-	// StartTool starts a child process. The caller must call wait once, in place of cmd.Wait. The node takes any other child for the orphan of
-	// a worker, and kills it.
+	// StartTool starts a child process. The caller must call wait once, in place of cmd.Wait. The node takes any other
+	// child for the orphan of a worker, and kills it.
 	StartTool func(cmd *exec.Cmd) (wait func() error, err error)
 }
 
 // Open starts a dashboard. The node closes it before it stops anything else, so that the final records can be written.
 type Open func(Settings, Node) (io.Closer, error)
 
-// AccessFile is the file in a node's directory that has the dashboard's address and tokens. It exists only while the dashboard is served.
+// AccessFile is the file in a node's directory that has the dashboard's address and tokens. It exists only while the
+// dashboard is served.
 const AccessFile = "dashboard.json"

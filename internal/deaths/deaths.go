@@ -1,5 +1,5 @@
-// Package deaths summarizes which epochs of nodes are dead. Heartbeats carry the summary, so that the leader of the control plane can tell when
-// all nodes have handled the same deaths.
+// Package deaths summarizes which epochs of nodes are dead. Heartbeats carry the summary, so that the leader of the
+// control plane can tell when all nodes have handled the same deaths.
 package deaths
 
 import (
@@ -12,7 +12,8 @@ import (
 // Digest stands for a set of deaths. The digest of a table of nodes is the exclusive or of the digests of its records.
 type Digest uint64
 
-// Through returns the latest epoch of a node that is dead according to its record, or 0. A live epoch shows that all earlier ones are dead.
+// Through returns the latest epoch of a node that is dead according to its record, or 0. A live epoch shows that all
+// earlier ones are dead.
 func Through(r *mobulav1.NodeRecord) uint64 {
 	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 		return r.GetRef().GetEpoch()
@@ -20,7 +21,8 @@ func Through(r *mobulav1.NodeRecord) uint64 {
 	return max(r.GetRef().GetEpoch(), 1) - 1
 }
 
-// Of returns the digest of one record, which may be nil. It does not change when a node joins, drains, or starts again after its death.
+// Of returns the digest of one record, which may be nil. It does not change when a node joins, drains, or starts again
+// after its death.
 func Of(r *mobulav1.NodeRecord) Digest {
 	through := Through(r)
 	if through == 0 {

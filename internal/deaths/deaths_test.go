@@ -9,7 +9,10 @@ import (
 )
 
 func record(node, epoch uint64, status mobulav1.NodeStatus) *mobulav1.NodeRecord {
-	return &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: binary.BigEndian.AppendUint64(make([]byte, 8), node), Epoch: epoch}, Status: status}
+	return &mobulav1.NodeRecord{
+		Ref:    &mobulav1.NodeRef{NodeId: binary.BigEndian.AppendUint64(make([]byte, 8), node), Epoch: epoch},
+		Status: status,
+	}
 }
 
 func TestOnlyADeathChangesTheDigest(t *testing.T) {

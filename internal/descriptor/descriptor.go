@@ -1,8 +1,8 @@
 // Package descriptor gives system calls the descriptor number of a file, and keeps the file open while they use it.
 //
-// The number that os.File.Fd returns is valid only until the file is closed. If another goroutine closes the file, the kernel gives the
-// number to the next file that is opened, and the system call changes that file instead. Therefore only this package calls Fd.
-// A rule in tests/importrules enforces that.
+// The number that os.File.Fd returns is valid only until the file is closed. If another goroutine closes the file, the
+// kernel gives the number to the next file that is opened, and the system call changes that file instead. Therefore
+// only this package calls Fd. A rule in tests/importrules enforces that.
 package descriptor
 
 import (
@@ -10,8 +10,9 @@ import (
 	"os"
 )
 
-// Use calls use with the descriptor number of f and returns its error. If f is closed meanwhile, the descriptor stays open until use returns.
-// use must not keep the number. If f is already closed, Use does not call use, and returns an error that wraps os.ErrClosed.
+// Use calls use with the descriptor number of f and returns its error. If f is closed meanwhile, the descriptor stays
+// open until use returns. use must not keep the number. If f is already closed, Use does not call use, and returns an
+// error that wraps os.ErrClosed.
 //
 // Like os.File.Fd, Use puts a pipe into blocking mode, which a process that inherits the pipe expects.
 func Use(f *os.File, use func(fd int) error) error {
@@ -49,8 +50,8 @@ func useRest(files []*os.File, fds []int, use func(fds []int) error) error {
 	return Use(files[0], func(fd int) error { return useRest(files[1:], append(fds, fd), use) })
 }
 
-// Publish returns the descriptor number of f for another process, which opens it as /proc/PID/fd/N. The caller must keep f open for as long
-// as that process may use the number.
+// Publish returns the descriptor number of f for another process, which opens it as /proc/PID/fd/N. The caller must
+// keep f open for as long as that process may use the number.
 func Publish(f *os.File) (uint32, error) {
 	return Get(f, func(fd int) (uint32, error) { return uint32(fd), nil })
 }

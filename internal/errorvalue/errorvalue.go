@@ -1,5 +1,5 @@
-// Package errorvalue reads and writes values that are errors, as every party to a session exchanges them: a Value whose format is ERROR
-// and whose metadata is an ErrorValue.
+// Package errorvalue reads and writes values that are errors, as every party to a session exchanges them: a Value whose
+// format is ERROR and whose metadata is an ErrorValue.
 package errorvalue
 
 import (
@@ -31,7 +31,8 @@ func WithRefs(encoded, refs []byte) []byte {
 	return slices.Concat(encoded, field) // Protobuf merges concatenated messages.
 }
 
-// Decode reads the error of an encoded Value. One that cannot be read is itself an error, of kind INTERNAL, that says so.
+// Decode reads the error of an encoded Value. One that cannot be read is itself an error, of kind INTERNAL, that says
+// so.
 func Decode(encoded []byte) *mobulav1.ErrorValue {
 	var v mobulav1.Value
 	if err := v.UnmarshalVT(encoded); err != nil {
@@ -48,5 +49,7 @@ func Decode(encoded []byte) *mobulav1.ErrorValue {
 }
 
 func unreadable(why string) *mobulav1.ErrorValue {
-	return &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Message: "error value cannot be read: " + why}
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Message: "error value cannot be read: " + why,
+	}
 }

@@ -11,8 +11,12 @@ import (
 func TestAnErrorIsReadAsItWasWritten(t *testing.T) {
 	t.Parallel()
 	e := &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "no luck", Stack: "goroutine 1", Attempt: 3,
-		Cause: &mobulav1.ErrorValue{Message: "root"}, Chain: []*mobulav1.ErrorLink{{Message: "link", Registered: "x.Error"}},
+		Kind:    mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
+		Message: "no luck",
+		Stack:   "goroutine 1",
+		Attempt: 3,
+		Cause:   &mobulav1.ErrorValue{Message: "root"},
+		Chain:   []*mobulav1.ErrorLink{{Message: "link", Registered: "x.Error"}},
 	}
 	if got := Decode(Encode(e)); !proto.Equal(got, e) {
 		t.Errorf("read %v, want %v", got, e)
@@ -23,12 +27,15 @@ func TestWhatIsNoErrorIsReadAsOneThatSaysSo(t *testing.T) {
 	t.Parallel()
 	plain := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: []byte{1}}
 	broken := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_ERROR, Meta: []byte{0xff}}
-	for name, v := range map[string]*mobulav1.Value{"a value": &plain, "an error value that is cut": &broken, "nothing": {}} {
+	for name, v := range map[string]*mobulav1.Value{
+		"a value": &plain, "an error value that is cut": &broken, "nothing": {},
+	} {
 		b, err := v.MarshalVT()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := Decode(b); got.GetKind() != mobulav1.ErrorKind_ERROR_KIND_INTERNAL || !strings.Contains(got.GetMessage(), "cannot be read") {
+		if got := Decode(b); got.GetKind() != mobulav1.ErrorKind_ERROR_KIND_INTERNAL ||
+			!strings.Contains(got.GetMessage(), "cannot be read") {
 			t.Errorf("%s is read as %v", name, got)
 		}
 	}

@@ -1,7 +1,7 @@
 // Package exposition writes Prometheus' text format, version 0.0.4.
 //
-// Prometheus discards a whole scrape if one line is malformed. A Page is therefore valid whatever is added to it: names are corrected, and
-// a series that conflicts with an earlier series is refused.
+// Prometheus discards a whole scrape if one line is malformed. A Page is therefore valid whatever is added to it: names
+// are corrected, and a series that conflicts with an earlier series is refused.
 package exposition
 
 import (
@@ -37,8 +37,9 @@ type Distribution struct {
 	Count, Sum float64
 }
 
-// NewDistribution returns the distribution with counts[i] observations above the previous bound and at most bounds[i]. counts has one
-// more element than bounds, for the observations above all bounds. A bound that is not finite, or below an earlier bound, gets no bucket.
+// NewDistribution returns the distribution with counts[i] observations above the previous bound and at most bounds[i].
+// counts has one more element than bounds, for the observations above all bounds. A bound that is not finite, or below
+// an earlier bound, gets no bucket.
 func NewDistribution(bounds, counts []float64, sum float64) Distribution {
 	d := Distribution{Sum: sum}
 	for i, bound := range bounds {
@@ -55,12 +56,14 @@ func NewDistribution(bounds, counts []float64, sum float64) Distribution {
 	return d
 }
 
-// Plus returns the distribution of the observations of d and other. It has only the bounds that both have, because the counts at other
-// bounds are unknown.
+// Plus returns the distribution of the observations of d and other. It has only the bounds that both have, because the
+// counts at other bounds are unknown.
 func (d Distribution) Plus(other Distribution) Distribution {
 	sum := Distribution{Count: d.Count + other.Count, Sum: d.Sum + other.Sum}
 	for _, b := range d.Buckets {
-		if i, found := slices.BinarySearchFunc(other.Buckets, b.Bound, func(o Bucket, bound float64) int { return cmp.Compare(o.Bound, bound) }); found {
+		if i, found := slices.BinarySearchFunc(other.Buckets, b.Bound, func(o Bucket, bound float64) int {
+			return cmp.Compare(o.Bound, bound)
+		}); found {
 			sum.Buckets = append(sum.Buckets, Bucket{b.Bound, b.Count + other.Buckets[i].Count})
 		}
 	}
@@ -69,8 +72,8 @@ func (d Distribution) Plus(other Distribution) Distribution {
 
 // Page collects the series of one scrape. Its methods must not be called concurrently.
 //
-// Counter, Gauge and Histogram add a series and report whether they did. They refuse a series that the page already has, and a name that
-// a metric of another kind uses. The first series of a metric sets its help text.
+// Counter, Gauge and Histogram add a series and report whether they did. They refuse a series that the page already
+// has, and a name that a metric of another kind uses. The first series of a metric sets its help text.
 type Page struct {
 	common   []Label
 	families map[string]*family
@@ -159,7 +162,8 @@ func (p *Page) admit(name, kind, help string, labels []Label) *family {
 // clashes reports whether a new metric would share a name with a sample of a histogram, or the other way round.
 func (p *Page) clashes(name, kind string) bool {
 	return slices.ContainsFunc(histogramSuffixes, func(suffix string) bool {
-		if base, found := strings.CutSuffix(name, suffix); found && p.families[base] != nil && p.families[base].kind == histogram {
+		if base, found := strings.CutSuffix(name, suffix); found && p.families[base] != nil &&
+			p.families[base].kind == histogram {
 			return true
 		}
 		return kind == histogram && p.families[name+suffix] != nil

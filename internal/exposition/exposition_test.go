@@ -16,8 +16,8 @@ import (
 
 // pieces are joined to random names and values. There are few, so that names often conflict.
 var pieces = []string{
-	"a", "a", "b", ".", "_", "__", ":", "1", " ", "le", "node", "__name__", "quantile", "exported_", "_sum", "_count", "_bucket", "_total",
-	"\"", "\\", "\n", "\r", "\t", "\x00", "\xff", "ü", "{", "}", ",", "=", "#",
+	"a", "a", "b", ".", "_", "__", ":", "1", " ", "le", "node", "__name__", "quantile", "exported_", "_sum", "_count",
+	"_bucket", "_total", "\"", "\\", "\n", "\r", "\t", "\x00", "\xff", "ü", "{", "}", ",", "=", "#",
 }
 
 var numbers = []float64{0, 1, -1, 0.1, 1e6, 1 << 53, 1e300, 5e-324, math.NaN(), math.Inf(1), math.Inf(-1)}
@@ -57,7 +57,8 @@ func TestParserReadsEverySeriesThatThePageAccepts(t *testing.T) {
 				accepted = page.Gauge(name, help, value, labels...)
 			default:
 				bounds := []float64{numbers[r.IntN(len(numbers))], numbers[r.IntN(len(numbers))]}
-				accepted = page.Histogram(name, help, exposition.NewDistribution(bounds, []float64{1, 2, 3}, value), labels...)
+				accepted = page.Histogram(name, help,
+					exposition.NewDistribution(bounds, []float64{1, 2, 3}, value), labels...)
 			}
 			if accepted {
 				want = append(want, describe(value, values))
@@ -73,13 +74,15 @@ func TestParserReadsEverySeriesThatThePageAccepts(t *testing.T) {
 				for _, l := range m.GetLabel() {
 					values = append(values, l.GetValue())
 				}
-				got = append(got, describe(m.GetCounter().GetValue()+m.GetGauge().GetValue()+m.GetHistogram().GetSampleSum(), values))
+				got = append(got, describe(m.GetCounter().GetValue()+m.GetGauge().GetValue()+
+					m.GetHistogram().GetSampleSum(), values))
 			}
 		}
 		slices.Sort(want)
 		slices.Sort(got)
 		if diff := cmp.Diff(want, got); diff != "" || len(want) < 10 {
-			t.Fatalf("seed %d: %d series were accepted, and the parser read others (-added +read):\n%s", seed, len(want), diff)
+			t.Fatalf("seed %d: %d series were accepted, and the parser read others (-added +read):\n%s",
+				seed, len(want), diff)
 		}
 	}
 }
@@ -88,8 +91,10 @@ func TestOnlyConflictingSeriesAreRefused(t *testing.T) {
 	t.Parallel()
 	page, d := exposition.New(), exposition.Distribution{}
 	got := []bool{
-		page.Gauge("g", "", 1), page.Gauge("g", "", 1, exposition.Label{Name: "a", Value: "1"}), page.Histogram("h", "", d), page.Gauge("i_sum", "", 1),
-		page.Gauge("g", "", 2, exposition.Label{Name: "b"}), page.Counter("g", "", 1), page.Gauge("h_count", "", 1), page.Histogram("i", "", d),
+		page.Gauge("g", "", 1), page.Gauge("g", "", 1, exposition.Label{Name: "a", Value: "1"}),
+		page.Histogram("h", "", d), page.Gauge("i_sum", "", 1),
+		page.Gauge("g", "", 2, exposition.Label{Name: "b"}), page.Counter("g", "", 1), page.Gauge("h_count", "", 1),
+		page.Histogram("i", "", d),
 	}
 	if want := []bool{true, true, true, true, false, false, false, false}; !slices.Equal(got, want) {
 		t.Errorf("accepted %v, want %v", got, want)

@@ -9,8 +9,8 @@ import (
 // renamedPrefix is put before the name of a label that is taken. Prometheus renames a scraped label in the same way.
 const renamedPrefix = "exported_"
 
-// SeriesKey returns a text that is equal for two lists of labels if Prometheus takes them for the same series. The order of the labels
-// does not matter, and a label with an empty value is the same as no label.
+// SeriesKey returns a text that is equal for two lists of labels if Prometheus takes them for the same series. The
+// order of the labels does not matter, and a label with an empty value is the same as no label.
 func SeriesKey(labels []Label) string {
 	pairs := make([]string, 0, len(labels))
 	for _, l := range labels {
@@ -22,13 +22,14 @@ func SeriesKey(labels []Label) string {
 	return strings.Join(pairs, "")
 }
 
-// ValidLabels returns the labels with valid and distinct names, none of which is reserved. A character that a name may not contain
-// becomes "_". A name that is taken, or that begins with Prometheus' own prefix "__", gets the prefix "exported_". A name that needs no
-// correction is kept in preference to a corrected name.
+// ValidLabels returns the labels with valid and distinct names, none of which is reserved. A character that a name may
+// not contain becomes "_". A name that is taken, or that begins with Prometheus' own prefix "__", gets the prefix
+// "exported_". A name that needs no correction is kept in preference to a corrected name.
 func ValidLabels(labels []Label, reserved ...string) []Label {
 	valid := make([]Label, len(labels))
 	taken := func(name string) bool {
-		return strings.HasPrefix(name, "__") || slices.Contains(reserved, name) || slices.ContainsFunc(valid, func(l Label) bool { return l.Name == name })
+		return strings.HasPrefix(name, "__") || slices.Contains(reserved, name) ||
+			slices.ContainsFunc(valid, func(l Label) bool { return l.Name == name })
 	}
 	for i, l := range labels {
 		valid[i].Value = validText(l.Value)

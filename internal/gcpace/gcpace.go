@@ -1,5 +1,5 @@
-// Package gcpace adapts GOGC to the size of the heap. By default, Go collects whenever the heap has doubled. That is too often for a small heap,
-// because each collection has a fixed cost, and it wastes much memory in a large heap.
+// Package gcpace adapts GOGC to the size of the heap. By default, Go collects whenever the heap has doubled. That is
+// too often for a small heap, because each collection has a fixed cost, and it wastes much memory in a large heap.
 package gcpace
 
 import (
@@ -13,16 +13,18 @@ import (
 
 const (
 	defaultPercent = 100
-	// percentMin limits the cost of a large heap: the collector reads at most 4 bytes of the heap for each byte that is allocated.
+	// percentMin limits the cost of a large heap: the collector reads at most 4 bytes of the heap for each byte that is
+	// allocated.
 	percentMin = 25
 	// heapMin is the heap below which Go does not collect by default. Go scales it with GOGC.
 	heapMin = 4 << 20
-	// A process is busy after busyStreak collections in a row, each within busyInterval of the previous one. Its start takes fewer.
+	// A process is busy after busyStreak collections in a row, each within busyInterval of the previous one. Its start
+	// takes fewer.
 	busyStreak, busyInterval = 5, time.Second
 )
 
-// Garbage bounds how many bytes may be allocated between two collections. Min applies only to a busy process, so an idle process stays
-// small. A Max of 0 sets no upper bound.
+// Garbage bounds how many bytes may be allocated between two collections. Min applies only to a busy process, so an
+// idle process stays small. A Max of 0 sets no upper bound.
 type Garbage struct{ Min, Max uint64 }
 
 // percent returns the GOGC value for a heap that has the given number of live bytes.
@@ -38,8 +40,8 @@ func (g Garbage) percent(live uint64, busy bool) int {
 	return int(max(percentMin, garbage*100/live))
 }
 
-// Start adjusts GOGC after each collection, until ctx is done. It leaves GOGC alone if the environment sets it, and while the program has set
-// another value.
+// Start adjusts GOGC after each collection, until ctx is done. It leaves GOGC alone if the environment sets it, and
+// while the program has set another value.
 func Start(ctx context.Context, g Garbage) {
 	if os.Getenv("GOGC") == "" {
 		p := &pacer{garbage: g, percent: defaultPercent}

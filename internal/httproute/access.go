@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 )
 
-// AccessFile is the file in a node's directory that has its Access. Only the node's user can read it, and it exists only while the port is served.
+// AccessFile is the file in a node's directory that has its Access. Only the node's user can read it, and it exists
+// only while the port is served.
 const AccessFile = "http-api.json"
 
 // ErrNotServed says that a node serves no HTTP API.
@@ -26,7 +27,8 @@ type Access struct {
 	Certificate []byte `json:"certificate,omitempty"`
 	// DriverPort is the further port for remote drivers, or 0 if there is none.
 	DriverPort int `json:"driver_port,omitempty"`
-	// Authorities are trusted instead of the system's, if there is no Certificate. They come from the client's environment, and may be nil.
+	// Authorities are trusted instead of the system's, if there is no Certificate. They come from the client's
+	// environment, and may be nil.
 	Authorities *x509.CertPool `json:"-"`
 }
 

@@ -17,7 +17,8 @@ const errorBytesMax = 16 << 10
 
 // Client returns an HTTP client for the access's URL. It does not send the token.
 //
-// A certificate rarely names the loopback address, so the client accepts exactly the access's certificate instead of checking a name.
+// A certificate rarely names the loopback address, so the client accepts exactly the access's certificate instead of
+// checking a name.
 func (a Access) Client() *http.Client {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Authorities}}
 	if a.Certificate != nil {
@@ -73,7 +74,8 @@ func Check(response *http.Response) error {
 	if response.StatusCode == http.StatusOK {
 		return nil
 	}
-	body, _ := io.ReadAll(io.LimitReader(response.Body, errorBytesMax)) // The status is the error, however much of the body arrives.
+	// The status is the error, however much of the body arrives.
+	body, _ := io.ReadAll(io.LimitReader(response.Body, errorBytesMax))
 	var inJSON struct{ Msg, Message string }
 	message := strings.TrimSpace(string(body))
 	if json.Unmarshal(body, &inJSON) == nil && inJSON.Msg+inJSON.Message != "" {
@@ -85,8 +87,8 @@ func Check(response *http.Response) error {
 	return &StatusError{response.StatusCode, message}
 }
 
-// Decode checks a response, and decodes its JSON into a value unless that value is nil. It closes the body. Numbers in an interface value
-// are of type json.Number.
+// Decode checks a response, and decodes its JSON into a value unless that value is nil. It closes the body. Numbers in
+// an interface value are of type json.Number.
 func Decode(response *http.Response, into any) error {
 	defer response.Body.Close() //nolint:errcheck // It was only read.
 	if err := Check(response); err != nil || into == nil {

@@ -1,7 +1,8 @@
-// Package httproute has the types with which services share a node's HTTP port. Services do not import each other, so they meet here.
+// Package httproute has the types with which services share a node's HTTP port. Services do not import each other, so
+// they meet here.
 //
-// services/dashboard listens on the port. services/httpapi stands in front of the dashboard's pages: it checks tokens and roles, and passes
-// requests on to the routes of other services. cmd/mobula connects the three.
+// services/dashboard listens on the port. services/httpapi stands in front of the dashboard's pages: it checks tokens
+// and roles, and passes requests on to the routes of other services. cmd/mobula connects the three.
 package httproute
 
 import (
@@ -55,16 +56,18 @@ func (r *Role) UnmarshalText(name []byte) error {
 
 // Route is one route of a service.
 type Route struct {
-	// Pattern is a pattern of http.ServeMux with a method and a path below /api/, such as "GET /api/jobs/{id}". It has no final slash: a
-	// request matches with or without one, and is never redirected.
+	// Pattern is a pattern of http.ServeMux with a method and a path below /api/, such as "GET /api/jobs/{id}". It has
+	// no final slash: a request matches with or without one, and is never redirected.
 	Pattern string
-	// Role is the lowest role that may use the route. A route above Read counts as a write: it is logged, and refused to browsers.
+	// Role is the lowest role that may use the route. A route above Read counts as a write: it is logged, and refused
+	// to browsers.
 	Role Role
-	// Handler gets only requests that have passed the checks of the token, the role, Host and Origin. It must limit the size of the body.
+	// Handler gets only requests that have passed the checks of the token, the role, Host and Origin. It must limit the
+	// size of the body.
 	//
-	// A request has ten seconds to arrive and two minutes to be answered; http.ResponseController changes these deadlines. The request's
-	// context is canceled when its token expires or is revoked, and when the node stops. A handler must return then, also if it has hijacked
-	// its connection.
+	// A request has ten seconds to arrive and two minutes to be answered; http.ResponseController changes these
+	// deadlines. The request's context is canceled when its token expires or is revoked, and when the node stops. A
+	// handler must return then, also if it has hijacked its connection.
 	Handler http.HandlerFunc
 }
 
@@ -88,18 +91,20 @@ type Host struct {
 	AllAddresses bool
 	// Tokens creates tokens for the processes that the service starts.
 	Tokens Issuer
-	// Routes serves all routes of the port, with their checks. A handler may use it to ask another service in the name of its caller.
+	// Routes serves all routes of the port, with their checks. A handler may use it to ask another service in the name
+	// of its caller.
 	Routes http.Handler
 }
 
 // Issuer creates tokens that do not expire. Its methods may be called from any goroutine.
 type Issuer interface {
-	// Issue returns a token that is valid on this node, until it is released or the node stops. The note says what it is for, and appears
-	// in the list of tokens. Issue fails if too many such tokens exist.
+	// Issue returns a token that is valid on this node, until it is released or the node stops. The note says what it
+	// is for, and appears in the list of tokens. Issue fails if too many such tokens exist.
 	Issue(role Role, note string) (id, secret string, err error)
 	// Release revokes a token that Issue has returned, unless it is shared. It may be repeated.
 	Release(id string)
-	// Share makes a token that Issue has returned valid on all nodes, until Revoke is called on any of them. It may be repeated.
+	// Share makes a token that Issue has returned valid on all nodes, until Revoke is called on any of them. It may be
+	// repeated.
 	Share(ctx context.Context, id string) error
 	// Revoke revokes a token, if it exists.
 	Revoke(ctx context.Context, id string) error

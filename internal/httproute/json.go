@@ -9,8 +9,8 @@ import (
 	"net/http"
 )
 
-// ReadJSON decodes the body of a request into value. If the body is too large, is not one JSON value or has unknown keys, ReadJSON answers
-// with an error in plain text and returns false.
+// ReadJSON decodes the body of a request into value. If the body is too large, is not one JSON value or has unknown
+// keys, ReadJSON answers with an error in plain text and returns false.
 func ReadJSON(w http.ResponseWriter, r *http.Request, bytesMax int64, value any) bool {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bytesMax))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {

@@ -1,4 +1,5 @@
-// Package id defines the fixed-size binary ids that name tasks, actors, objects and the rest, on the wire and in memory.
+// Package id defines the fixed-size binary ids that name tasks, actors, objects and the rest, on the wire and in
+// memory.
 package id
 
 import (

@@ -11,13 +11,15 @@ import (
 	"time"
 )
 
-// failureLifetime is how long a failed search answers further requests, so that workers that start together search only once.
+// failureLifetime is how long a failed search answers further requests, so that workers that start together search only
+// once.
 const failureLifetime = time.Second
 
-// Choice chooses the interpreter of one job: the driver's if this machine has it, and otherwise one of its own. Its methods may be called
-// from any goroutine.
+// Choice chooses the interpreter of one job: the driver's if this machine has it, and otherwise one of its own. Its
+// methods may be called from any goroutine.
 type Choice struct {
-	// Driver is the path of the driver's interpreter, and Version is its version. If Version is empty, only Driver is safe to use.
+	// Driver is the path of the driver's interpreter, and Version is its version. If Version is empty, only Driver is
+	// safe to use.
 	Driver, Version string
 	// Local says that the driver is on this machine, so its interpreter needs no check.
 	Local bool
@@ -45,7 +47,8 @@ func (c *Choice) Last() string {
 	return c.Driver
 }
 
-// Choose returns the path of the interpreter. env returns the environment of the workers. A result holds for as long as its file exists.
+// Choose returns the path of the interpreter. env returns the environment of the workers. A result holds for as long as
+// its file exists.
 func (c *Choice) Choose(ctx context.Context, start Starter, env func() []string) (string, error) {
 	c.searching.Lock()
 	defer c.searching.Unlock()
@@ -77,6 +80,8 @@ func (c *Choice) search(ctx context.Context, start Starter, env []string) error 
 		}
 		env = slices.DeleteFunc(env, OfDriver)
 	}
-	return fmt.Errorf("the driver runs Python %.20s (%s), and this node has no such interpreter with the package mobula: %s. "+
-		"Put one on the node's PATH, or start the node with MOBULA_PYTHON", Minor(c.Version), c.Driver, strings.Join(problems, "; "))
+	return fmt.Errorf("the driver runs Python %.20s (%s), and this node has no such interpreter with the package "+
+		"mobula: %s. "+
+		"Put one on the node's PATH, or start the node with MOBULA_PYTHON", Minor(c.Version), c.Driver,
+		strings.Join(problems, "; "))
 }

@@ -41,7 +41,8 @@ func TestTheDriversInterpreterIsPreferredIfItCanRunTheJob(t *testing.T) {
 		if c.want != "" && (err != nil || got != c.want) {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
-		if c.want == "" && (err == nil || !strings.Contains(err.Error(), "3.12 ("+driver) || !strings.Contains(err.Error(), own+" is Python 3.11")) {
+		if c.want == "" && (err == nil || !strings.Contains(err.Error(), "3.12 ("+driver) ||
+			!strings.Contains(err.Error(), own+" is Python 3.11")) {
 			t.Errorf("%s: the error is %v", name, err)
 		}
 	}

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// probeProgram prints the minor version if the interpreter has the package. It avoids the cost of importing the package. It also looks for
-	// a dependency, because PYTHONPATH can show the package's source to an interpreter in which it is not installed.
+	// probeProgram prints the minor version if the interpreter has the package. It avoids the cost of importing the
+	// package. It also looks for a dependency, because PYTHONPATH can show the package's source to an interpreter in
+	// which it is not installed.
 	probeProgram = `import sys; "" in sys.path and sys.path.remove(""); from importlib.util import find_spec
 find_spec("mobula") and find_spec("cloudpickle") and print("%d.%d" % sys.version_info[:2])`
 	probeTimeout = time.Minute
@@ -31,7 +32,8 @@ func Minor(version string) string {
 	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
-// Own returns this machine's interpreters for a minor version, the preferred one first. If MOBULA_PYTHON is set, it names the only one.
+// Own returns this machine's interpreters for a minor version, the preferred one first. If MOBULA_PYTHON is set, it
+// names the only one.
 func Own(minor string) []string {
 	names := []string{"python3", "python", "python" + minor}
 	binary, _ := os.Executable()                                   // Without it, only PATH is searched.
@@ -53,8 +55,8 @@ func Own(minor string) []string {
 	return paths
 }
 
-// Version returns the minor version of an interpreter that has the package mobula. env is its whole environment. An error completes a
-// sentence that begins with the interpreter.
+// Version returns the minor version of an interpreter that has the package mobula. env is its whole environment. An
+// error completes a sentence that begins with the interpreter.
 func Version(ctx context.Context, start Starter, path string, env []string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -11,11 +11,13 @@ const (
 	DurableActors = "mobula.dev/detached"
 	// Snapshots has the archives of the directories that durable actors need, and their large code.
 	Snapshots = "mobula.dev/detached-snapshots"
-	// DetachedGroups is where version 0.2.0 and earlier have kept detached placement groups. The control plane converts its keys into records.
+	// DetachedGroups is where version 0.2.0 and earlier have kept detached placement groups. The control plane converts
+	// its keys into records.
 	DetachedGroups = "mobula.dev/detached-groups"
 	// Fences is where version 0.2.0 and earlier have kept the requests to stop the actors of a lost link.
 	Fences = "mobula.dev/fences"
-	// GroupNames is where version 0.2.0 and earlier have kept the names of placement groups. The control plane deletes its keys.
+	// GroupNames is where version 0.2.0 and earlier have kept the names of placement groups. The control plane deletes
+	// its keys.
 	GroupNames = "mobula.dev/groups"
 	// JoinTokens has the tokens with which machines join the cluster.
 	JoinTokens = "mobula.dev/join-tokens"
@@ -39,14 +41,15 @@ const Supervisors = Submissions + "/"
 // Serve is the namespace of Serve's keys, and of the jobs of its proxies and commands.
 const Serve = "mobula.dev/serve"
 
-// IsReserved reports whether a namespace belongs to the nodes or to a library. A job in such a namespace is one of Mobula's own.
+// IsReserved reports whether a namespace belongs to the nodes or to a library. A job in such a namespace is one of
+// Mobula's own.
 func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Prefix) }
 
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
 func IsInternal(namespace string) bool {
 	switch namespace {
-	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions, SubmissionPackages, SubmissionOrigin,
-		APITokens, AutoscalerStatus:
+	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions,
+		SubmissionPackages, SubmissionOrigin, APITokens, AutoscalerStatus:
 		return true
 	default:
 		return false

@@ -20,13 +20,15 @@ import (
 // retryFirst and retryMax are the shortest and the longest pause before a call is repeated.
 const retryFirst, retryMax = 20 * time.Millisecond, time.Second
 
-// Absent and Any stand for the version in a condition. Absent requires that the key does not exist, and Any requires nothing.
+// Absent and Any stand for the version in a condition. Absent requires that the key does not exist, and Any requires
+// nothing.
 const (
 	Absent uint64 = 0
 	Any    uint64 = math.MaxUint64
 )
 
-// Store has the keys of one namespace. Its methods may be called from any goroutine. After an error, a write may have been applied.
+// Store has the keys of one namespace. Its methods may be called from any goroutine. After an error, a write may have
+// been applied.
 type Store struct {
 	control   mobulav1.ControlPlaneServiceClient
 	namespace string
@@ -94,14 +96,16 @@ func (s *Store) change(ctx context.Context, c *mobulav1.Command) (bool, error) {
 	switch results[0].GetCode() {
 	case mobulav1.ResultCode_RESULT_CODE_OK:
 		return true, nil
-	case mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, mobulav1.ResultCode_RESULT_CODE_CONFLICT, mobulav1.ResultCode_RESULT_CODE_NOT_FOUND:
+	case mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, mobulav1.ResultCode_RESULT_CODE_CONFLICT,
+		mobulav1.ResultCode_RESULT_CODE_NOT_FOUND:
 		return false, nil
 	default:
 		return false, fmt.Errorf("write to the control plane: %s", results[0].GetMessage())
 	}
 }
 
-// Apply runs commands. While the control plane is unavailable, it repeats them with the same numbers, so that each is applied once.
+// Apply runs commands. While the control plane is unavailable, it repeats them with the same numbers, so that each is
+// applied once.
 func (s *Store) Apply(ctx context.Context, commands ...*mobulav1.Command) ([]*mobulav1.CommandResult, error) {
 	batch := s.begin(commands)
 	defer s.end(batch)
@@ -136,7 +140,9 @@ func (s *Store) end(batch *mobulav1.Batch) {
 }
 
 // GetRecord reads one record of any table. The result is empty if there is no such record.
-func GetRecord(ctx context.Context, control mobulav1.ControlPlaneServiceClient, key *mobulav1.RecordKey) (*mobulav1.Record, error) {
+func GetRecord(
+	ctx context.Context, control mobulav1.ControlPlaneServiceClient, key *mobulav1.RecordKey,
+) (*mobulav1.Record, error) {
 	answer, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
 	if len(answer.GetRecords()) == 0 {
 		return nil, err
@@ -145,7 +151,12 @@ func GetRecord(ctx context.Context, control mobulav1.ControlPlaneServiceClient, 
 }
 
 // EachRecord calls use for the records on all pages of a listing.
-func EachRecord(ctx context.Context, control mobulav1.ControlPlaneServiceClient, q *mobulav1.ListRecordsRequest, use func(*mobulav1.Record)) error {
+func EachRecord(
+	ctx context.Context,
+	control mobulav1.ControlPlaneServiceClient,
+	q *mobulav1.ListRecordsRequest,
+	use func(*mobulav1.Record),
+) error {
 	for {
 		page, err := control.ListRecords(ctx, q)
 		if err != nil {

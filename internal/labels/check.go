@@ -7,14 +7,17 @@ import (
 	"strings"
 )
 
-// Check says what is wrong with the first malformed condition, by name. Meets would take such a condition for a value that no node has.
+// Check says what is wrong with the first malformed condition, by name. Meets would take such a condition for a value
+// that no node has.
 func Check(conditions map[string]string) error {
 	for _, label := range slices.Sorted(maps.Keys(conditions)) {
 		if !isWord(label) {
-			return fmt.Errorf("the label %.100q must not be empty, and must have no white space and none of %s", label, operators)
+			return fmt.Errorf("the label %.100q must not be empty, and must have no white space and none of %s", label,
+				operators)
 		}
 		if expression := conditions[label]; !isExpression(expression) {
-			return fmt.Errorf("the label %.100q has the condition %.100q, but a condition is value, in(a,b) or exists(), with an optional ! before it", label, expression)
+			return fmt.Errorf("the label %.100q has the condition %.100q, but a condition is value, "+
+				"in(a,b) or exists(), with an optional ! before it", label, expression)
 		}
 	}
 	return nil
@@ -29,7 +32,9 @@ func isExpression(text string) bool {
 	positive := strings.TrimPrefix(text, "!")
 	if list, isCall := strings.CutPrefix(positive, "in("); isCall {
 		list, closed := strings.CutSuffix(list, ")")
-		return closed && !slices.ContainsFunc(strings.Split(list, ","), func(value string) bool { return !isWord(strings.TrimSpace(value)) })
+		return closed && !slices.ContainsFunc(strings.Split(list, ","), func(value string) bool {
+			return !isWord(strings.TrimSpace(value))
+		})
 	}
 	return text == "" || positive == "exists()" || isWord(positive)
 }

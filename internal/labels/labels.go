@@ -1,7 +1,8 @@
-// Package labels decides whether the labels of a node meet what work asks for. A node asks it about itself, and the control plane about all nodes.
+// Package labels decides whether the labels of a node meet what work asks for. A node asks it about itself, and the
+// control plane about all nodes.
 //
-// A condition is a label and an expression: "value", "!value", "in(a,b)", "!in(a,b)", "exists()" or "!exists()". A selector is conditions in one
-// text: "label=expression,label=expression".
+// A condition is a label and an expression: "value", "!value", "in(a,b)", "!in(a,b)", "exists()" or "!exists()". A
+// selector is conditions in one text: "label=expression,label=expression".
 package labels
 
 import (
@@ -29,7 +30,9 @@ func Meets(has map[string]string, label, expression string) bool {
 	case call && word == "exists":
 		return there != negated
 	case call && word == "in":
-		in := there && slices.ContainsFunc(strings.Split(list, ","), func(v string) bool { return strings.TrimSpace(v) == value })
+		in := there && slices.ContainsFunc(strings.Split(list, ","), func(v string) bool {
+			return strings.TrimSpace(v) == value
+		})
 		return in != negated
 	default:
 		return (there && value == positive) != negated

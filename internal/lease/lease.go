@@ -1,5 +1,5 @@
-// Package lease has what nodes and servers must agree on about a lease, which is the time for which a node keeps running its work while no
-// server answers its heartbeats. ADR 34 has the protocol.
+// Package lease has what nodes and servers must agree on about a lease, which is the time for which a node keeps
+// running its work while no server answers its heartbeats. ADR 34 has the protocol.
 package lease
 
 import (
@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// Default outlasts an outage of 20 seconds. The rest covers the age of the last heartbeat, and the time to connect again.
+	// Default outlasts an outage of 20 seconds. The rest covers the age of the last heartbeat, and the time to connect
+	// again.
 	Default = 30 * time.Second
 	// Shortest is the shortest lease. It is also the fixed lease of the versions that do not know Label.
 	Shortest = 5 * time.Second

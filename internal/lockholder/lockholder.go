@@ -1,7 +1,8 @@
 // Package lockholder sends signals to the process that has locked a file.
 //
-// A recorded pid does not identify that process. On a shared file system it may be a pid of another machine or container, and it may be
-// left from an earlier boot. So the local kernel must confirm that the process with that pid has the file.
+// A recorded pid does not identify that process. On a shared file system it may be a pid of another machine or
+// container, and it may be left from an earlier boot. So the local kernel must confirm that the process with that pid
+// has the file.
 package lockholder
 
 import (
@@ -16,15 +17,18 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// ErrElsewhere says that no process with the pid has the file here. That is also so for a moment while the holder exits.
+// ErrElsewhere says that no process with the pid has the file here. That is also so for a moment while the holder
+// exits.
 var ErrElsewhere = errors.New("its process is on another machine or in another container")
 
-// Signal sends a signal to a process if it has the file at path. Otherwise it returns ErrElsewhere. Only Linux can check that.
+// Signal sends a signal to a process if it has the file at path. Otherwise it returns ErrElsewhere. Only Linux can
+// check that.
 func Signal(path string, pid int, signal syscall.Signal) error {
 	if pid <= 0 || pid == os.Getpid() {
 		return ErrElsewhere
 	}
-	process, err := os.FindProcess(pid) // Where the kernel has pidfds, a later reuse of the pid cannot redirect the signal.
+	// Where the kernel has pidfds, a later reuse of the pid cannot redirect the signal.
+	process, err := os.FindProcess(pid)
 	if err != nil {
 		return err
 	}
@@ -48,7 +52,8 @@ func has(pid int, path string) bool {
 	descriptors, _ := os.ReadDir(dir) // The list of locks is the alternative.
 	for _, d := range descriptors {
 		link := filepath.Join(dir, d.Name())
-		if target, err := os.Readlink(link); err != nil || filepath.Base(target) != file.Name() { // Another file may be on a disk that hangs.
+		// Another file may be on a disk that hangs.
+		if target, err := os.Readlink(link); err != nil || filepath.Base(target) != file.Name() {
 			continue
 		}
 		if open, err := os.Stat(link); err == nil && os.SameFile(file, open) {
@@ -58,8 +63,9 @@ func has(pid int, path string) bool {
 	return isListed(pid, file)
 }
 
-// isListed looks for an exclusive lock in /proc/locks. Everyone may read that, but not the descriptors of a process with another group or
-// with capabilities. The device is not compared, because stat reports another one on btrfs and overlayfs.
+// isListed looks for an exclusive lock in /proc/locks. Everyone may read that, but not the descriptors of a process
+// with another group or with capabilities. The device is not compared, because stat reports another one on btrfs and
+// overlayfs.
 func isListed(pid int, file os.FileInfo) bool {
 	locks, err := os.ReadFile("/proc/locks")
 	st, ok := file.Sys().(*syscall.Stat_t)
@@ -67,7 +73,8 @@ func isListed(pid int, file os.FileInfo) bool {
 		return false
 	}
 	for line := range strings.Lines(string(locks)) { // For example "1: FLOCK ADVISORY WRITE 412 08:01:7864 0 EOF".
-		if f := strings.Fields(line); len(f) > 5 && f[3] == "WRITE" && f[4] == strconv.Itoa(pid) && strings.HasSuffix(f[5], fmt.Sprint(":", st.Ino)) {
+		if f := strings.Fields(line); len(f) > 5 && f[3] == "WRITE" && f[4] == strconv.Itoa(pid) &&
+			strings.HasSuffix(f[5], fmt.Sprint(":", st.Ino)) {
 			return true
 		}
 	}

@@ -2,7 +2,8 @@ package logdir
 
 import "time"
 
-// reserve returns the time of a write of size bytes. Each byte gets a nanosecond of its own. The write counts as unfinished until release.
+// reserve returns the time of a write of size bytes. Each byte gets a nanosecond of its own. The write counts as
+// unfinished until release.
 func (d *Dir) reserve(size int) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()

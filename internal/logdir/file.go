@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// File is a log that is being written. Its file is made by the first write, so that who writes nothing leaves none. It belongs to one goroutine.
+// File is a log that is being written. Its file is made by the first write, so that who writes nothing leaves none. It
+// belongs to one goroutine.
 type File struct {
 	dir   *Dir
 	name  string
@@ -30,7 +31,8 @@ func (d *Dir) Create(name string) *File { return &File{dir: d, name: name} }
 // CreateTimed is Create for the output of a job. Its lines get times, so Search finds them.
 func (d *Dir) CreateTimed(name, job string) *File { return &File{dir: d, name: name, job: job} }
 
-// SetMark says who writes from the next write on: a line of TaskMark, which the caller has written or is about to write. It is kept.
+// SetMark says who writes from the next write on: a line of TaskMark, which the caller has written or is about to
+// write. It is kept.
 func (f *File) SetMark(mark []byte) { f.mark = mark }
 
 // Write appends whole lines. An error leaves the log usable: the disk may have room again later.
@@ -72,7 +74,8 @@ func (f *File) append(lines []byte) (int, error) {
 	return n, nil
 }
 
-// open opens the file, for the first time or after it has become the old one, and says in a new one where it stands in the whole log.
+// open opens the file, for the first time or after it has become the old one, and says in a new one where it stands in
+// the whole log.
 func (f *File) open() error {
 	file, err := os.OpenFile(f.dir.file(f.name), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -90,7 +93,8 @@ func (f *File) open() error {
 	}
 	head := appendMark(nil, "from "+strconv.FormatInt(next, 10))
 	f.base = next - int64(len(head))
-	if _, err := f.append(append(head, f.mark...)); err != nil { // a file without its first line would be taken for the log's beginning
+	// A file without its first line would be taken for the log's beginning.
+	if _, err := f.append(append(head, f.mark...)); err != nil {
 		err = errors.Join(err, f.file.Close(), os.Remove(f.dir.file(f.name)))
 		f.file, f.base, f.size = nil, next, 0
 		return err
@@ -105,7 +109,8 @@ func (f *File) rotate() error {
 	if err != nil {
 		return fmt.Errorf("close log: %w", err)
 	}
-	if err := os.Rename(f.dir.file(f.name), f.dir.file(f.name+oldSuffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(f.dir.file(f.name), f.dir.file(f.name+oldSuffix)); err != nil &&
+		!errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("rotate log: %w", err)
 	}
 	f.dir.rotated(f.entry)

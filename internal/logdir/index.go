@@ -13,7 +13,8 @@ import (
 	"strings"
 )
 
-// blockBytes is the largest size of a block. The index of a full directory has about 4,000 blocks, and one more for each file.
+// blockBytes is the largest size of a block. The index of a full directory has about 4,000 blocks, and one more for
+// each file.
 const blockBytes = 128 << 10
 
 // position is a place in a log, with what the marks before it have said.
@@ -64,7 +65,8 @@ type block struct {
 	tasks       taskFilter
 }
 
-// taskFilter is a Bloom filter of the tasks that have lines in a block. A page of the dashboard searches for the last lines of many tasks.
+// taskFilter is a Bloom filter of the tasks that have lines in a block. A page of the dashboard searches for the last
+// lines of many tasks.
 type taskFilter [256]byte
 
 func (f *taskFilter) bit(task string) (b *byte, mask byte) {
@@ -139,7 +141,8 @@ func (d *Dir) blocks(ctx context.Context, q Search, horizon int64) ([]block, err
 			}
 		}
 		for _, b := range ix.blocks {
-			if !ix.ofOtherJob(q.Job) && b.last > max(q.After, since-1, 0) && b.first <= horizon && b.tasks.mayHave(q.Task) {
+			if !ix.ofOtherJob(q.Job) && b.last > max(q.After, since-1, 0) && b.first <= horizon &&
+				b.tasks.mayHave(q.Task) {
 				b.since = since
 				found = append(found, b)
 			}
@@ -160,7 +163,8 @@ func (d *Dir) extend(ctx context.Context, ix *index, name, job string, buf []byt
 	}
 	defer closeSegments(segments)
 	ix.blocks = slices.DeleteFunc(ix.blocks, func(b block) bool { return b.start.offset < segments[0].start() })
-	if n := len(ix.blocks); n > 0 && ix.blocks[n-1].size < blockBytes/2 { // Otherwise following a log would add a block for each search.
+	// Otherwise following a log would add a block for each search.
+	if n := len(ix.blocks); n > 0 && ix.blocks[n-1].size < blockBytes/2 {
 		ix.end, ix.blocks = ix.blocks[n-1].start, ix.blocks[:n-1]
 	}
 	for _, s := range segments {

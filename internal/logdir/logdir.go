@@ -1,18 +1,21 @@
-// Package logdir keeps the logs of a node and of its workers: files in one directory that stay within a budget, whoever writes them and however much.
+// Package logdir keeps the logs of a node and of its workers: files in one directory that stay within a budget, whoever
+// writes them and however much.
 //
-// A file holds lines. At its limit it becomes the old one, NAME.1, which replaces the one before it, and a new one begins: of each log the newest
-// lines are there. When all files together exceed the budget, the oldest of those that nobody writes any more are removed, and after them the old ones
-// of those that somebody does.
+// A file holds lines. At its limit it becomes the old one, NAME.1, which replaces the one before it, and a new one
+// begins: of each log the newest lines are there. When all files together exceed the budget, the oldest of those that
+// nobody writes any more are removed, and after them the old ones of those that somebody does.
 //
-// A line of the form {"mobula_mark":"TEXT"} is for readers of this package only. Earlier versions wrote the byte 0x1E, a colon and the text. The texts are:
+// A line of the form {"mobula_mark":"TEXT"} is for readers of this package only. Earlier versions wrote the byte 0x1E,
+// a colon and the text. The texts are:
 //
 //	from OFFSET       the first line of a file before which there was another: where its next byte is in the whole log
 //	task TASK NAME    what follows was written by that task; TASK is "-" for nobody in particular
 //	job JOB           the log belongs to that job; each file of a worker's log says so near its beginning
 //	time NS           when the next line was written, in Unix nanoseconds; each further byte adds one nanosecond
 //
-// So a place in a log is one number, however often the file has changed, and the lines of one task can be told from those of others. A time is
-// unique within the directory, so it orders the lines of all logs, and is the cursor of a search. Readers skip marks that they do not know.
+// So a place in a log is one number, however often the file has changed, and the lines of one task can be told from
+// those of others. A time is unique within the directory, so it orders the lines of all logs, and is the cursor of a
+// search. Readers skip marks that they do not know.
 package logdir
 
 import (
@@ -146,7 +149,8 @@ func (d *Dir) stat(pattern string) ([]*Info, error) {
 	}
 	var found []*Info
 	for _, f := range names {
-		if matched, _ := path.Match(pattern, f.Name()); pattern != "" && !matched || !f.Type().IsRegular() { // the pattern is a good one
+		// The pattern is a good one.
+		if matched, _ := path.Match(pattern, f.Name()); pattern != "" && !matched || !f.Type().IsRegular() {
 			continue
 		}
 		info, err := f.Info()
@@ -236,7 +240,8 @@ func (d *Dir) prune() {
 		if i < 0 {
 			return
 		}
-		_ = os.Remove(d.file(d.entries[i].name)) // it is gone, or cannot be removed: then trying again would not help either
+		// It is gone, or cannot be removed: then trying again would not help either.
+		_ = os.Remove(d.file(d.entries[i].name))
 		d.drop(d.entries[i])
 	}
 }

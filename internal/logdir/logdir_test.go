@@ -160,7 +160,8 @@ func TestAFollowerSeesEveryLineOnceThoughTheFileChanges(t *testing.T) {
 	if p, err := d.Read(q); err != nil || p.Live || !p.End || len(p.Data) > 0 {
 		t.Errorf("after the end: %+v, %v", p, err)
 	}
-	if p, err := d.Read(Query{Name: "w.out", From: 10, Tail: -1}); err != nil || p.Lost == 0 || !bytes.HasPrefix(p.Data, []byte("line ")) {
+	if p, err := d.Read(Query{Name: "w.out", From: 10, Tail: -1}); err != nil || p.Lost == 0 ||
+		!bytes.HasPrefix(p.Data, []byte("line ")) {
 		t.Errorf("a slow follower gets %+v, %v", p, err)
 	}
 }

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// MarkPrefix begins a line that is for readers of this package. Such a line is a JSON object, so a log of JSON lines stays valid.
+	// MarkPrefix begins a line that is for readers of this package. Such a line is a JSON object, so a log of JSON
+	// lines stays valid.
 	MarkPrefix = `{"mobula_mark":`
 	// oldMarkPrefix begins such a line in the logs of earlier versions.
 	oldMarkPrefix = "\x1e:"
@@ -23,7 +24,8 @@ func appendMark(lines []byte, text string) []byte {
 func markOf(line []byte) (string, bool) {
 	line = bytes.TrimSuffix(line, []byte{'\n'})
 	if quoted, ok := bytes.CutPrefix(line, []byte(MarkPrefix)); ok {
-		text, _ := strconv.Unquote(string(bytes.TrimSuffix(quoted, []byte{'}'}))) // It knows all escapes that appendMark writes.
+		// It knows all escapes that appendMark writes.
+		text, _ := strconv.Unquote(string(bytes.TrimSuffix(quoted, []byte{'}'})))
 		return text, true
 	}
 	if text, ok := bytes.CutPrefix(line, []byte(oldMarkPrefix)); ok {
@@ -32,7 +34,8 @@ func markOf(line []byte) (string, bool) {
 	return "", false
 }
 
-// AppendLine appends a line of output and its newline. A line that looks like a mark is indented, so that it stays text.
+// AppendLine appends a line of output and its newline. A line that looks like a mark is indented, so that it stays
+// text.
 func AppendLine(lines, line []byte) []byte {
 	if _, isMark := markOf(line); isMark {
 		lines = append(lines, ' ')

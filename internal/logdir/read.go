@@ -26,7 +26,8 @@ var ErrNotFound = errors.New("no such log")
 type Query struct {
 	// Name is the log's: without the suffix of old files both files are read as one, with it the old one only.
 	Name string
-	// From is where to begin, and Inside whether that is inside the output of Task: as the page before says. 0 is the beginning of what is there.
+	// From is where to begin, and Inside whether that is inside the output of Task: as the page before says. 0 is the
+	// beginning of what is there.
 	From   int64
 	Inside bool
 	// Task leaves only the lines of a task, by the name that TaskMark has for it; empty leaves all.
@@ -90,7 +91,8 @@ func (d *Dir) isLive(name string) bool {
 // segments opens the files of a log, the oldest first.
 func (d *Dir) segments(name string) ([]*segment, error) {
 	newest, err := d.segment(name)
-	if errors.Is(err, ErrNotFound) && !strings.HasSuffix(name, oldSuffix) { // it has just become the old one, or was removed
+	// It has just become the old one, or was removed.
+	if errors.Is(err, ErrNotFound) && !strings.HasSuffix(name, oldSuffix) {
 		if old, errOld := d.segment(name + oldSuffix); errOld == nil {
 			return []*segment{old}, nil
 		}
@@ -140,7 +142,8 @@ type cursor struct {
 	live     bool
 }
 
-// scan hands on the lines from where it stands, until take returns false, after most bytes, or at the end, which it reports.
+// scan hands on the lines from where it stands, until take returns false, after most bytes, or at the end, which it
+// reports.
 func (c *cursor) scan(most int64, take func(line []byte, at int64) bool) (end bool, err error) {
 	buf := make([]byte, readBytes)
 	for _, s := range c.segments {

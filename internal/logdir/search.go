@@ -46,7 +46,8 @@ type Found struct {
 	More bool
 }
 
-// search is a search in progress. It goes through the lines by their keys. A line's key is its time, which is negated for Newest.
+// search is a search in progress. It goes through the lines by their keys. A line's key is its time, which is negated
+// for Newest.
 type search struct {
 	Search
 	sign        int64
@@ -105,11 +106,14 @@ func (s *search) scan(b block, data []byte) {
 	}
 	at := b.start
 	at.advance(data, func(line []byte, time int64) {
-		if key := s.sign * time; key <= s.after || key > s.last || time < b.since || s.Job != "" && at.job != s.Job || s.Task != "" && at.task != s.Task ||
+		if key := s.sign * time; key <= s.after || key > s.last || time < b.since || s.Job != "" && at.job != s.Job ||
+			s.Task != "" && at.task != s.Task ||
 			s.Source != nil && !s.Source(at.source) || len(s.text) > 0 && !bytes.Contains(bytes.ToLower(line), s.text) {
 			return
 		}
-		s.found.Lines = append(s.found.Lines, Line{Time: time, Log: b.log, Job: at.job, Task: at.task, Source: at.source, Text: string(line)})
+		s.found.Lines = append(s.found.Lines, Line{
+			Time: time, Log: b.log, Job: at.job, Task: at.task, Source: at.source, Text: string(line),
+		})
 		s.size += len(line)
 	})
 	if len(s.found.Lines) > 2*s.Lines || s.size > 2*s.Bytes {

@@ -40,8 +40,16 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 			rt.Fatal(err)
 		}
 		q := Search{
-			Log: anyLog, Job: rapid.SampledFrom([]string{"", "j0"}).Draw(rt, "job"), Task: rapid.SampledFrom([]string{"", "t1"}).Draw(rt, "task"),
-			Text: rapid.SampledFrom([]string{"", "É1"}).Draw(rt, "text"), Lines: rapid.IntRange(1, 5).Draw(rt, "lines"), Bytes: rapid.SampledFrom([]int{8, 1 << 20}).Draw(rt, "bytes"),
+			Log: anyLog,
+
+			Job: rapid.SampledFrom([]string{"", "j0"}).Draw(rt, "job"),
+
+			Task: rapid.SampledFrom([]string{"", "t1"}).Draw(rt, "task"),
+			Text: rapid.SampledFrom([]string{"", "É1"}).Draw(rt, "text"),
+
+			Lines: rapid.IntRange(1, 5).Draw(rt, "lines"),
+
+			Bytes: rapid.SampledFrom([]int{8, 1 << 20}).Draw(rt, "bytes"),
 		}
 		var files []*File
 		for i := range 3 {
@@ -51,11 +59,13 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 		var want, followed []string
 		var cursor int64
 		for n := range rapid.IntRange(0, 20).Draw(rt, "writes") {
-			i, task := rapid.IntRange(0, 2).Draw(rt, "log"), rapid.SampledFrom([]string{"", "t1", "t2"}).Draw(rt, "writer")
+			i, task := rapid.IntRange(0, 2).Draw(rt, "log"),
+				rapid.SampledFrom([]string{"", "t1", "t2"}).Draw(rt, "writer")
 			batch := TaskMark(task, "f")
 			for k := range rapid.IntRange(1, 3).Draw(rt, "batch") {
 				line := fmt.Sprintf("é%d of %d", k, n)
-				if batch = AppendLine(batch, []byte(line)); (q.Job == "" || i%2 == 0) && (q.Task == "" || q.Task == task) && (q.Text == "" || k == 1) {
+				if batch = AppendLine(batch, []byte(line)); (q.Job == "" || i%2 == 0) &&
+					(q.Task == "" || q.Task == task) && (q.Text == "" || k == 1) {
 					want = append(want, line)
 				}
 			}
@@ -77,7 +87,8 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 		}
 		q.Newest = true
 		got, _ := texts(rt, d, q)
-		if len(got) > len(want) || !slices.Equal(got, want[len(want)-len(got):]) || d.limits.searchBytes > 1 && q.Bytes > 8 && len(got) != min(q.Lines, len(want)) {
+		if len(got) > len(want) || !slices.Equal(got, want[len(want)-len(got):]) ||
+			d.limits.searchBytes > 1 && q.Bytes > 8 && len(got) != min(q.Lines, len(want)) {
 			rt.Fatalf("the newest lines are %q, of %q", got, want)
 		}
 	})
@@ -151,7 +162,8 @@ func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"untimed": "\x1e:task aa f\nof an older version\n",
-		"timed":   "\x1e:job j\n\x1e:time 1000\nfirst\n\x1e:task aa f\nsecond\n\x1e:time damaged\nlost\n\x1e:time 2000\nthird\nunfinished",
+		"timed": "\x1e:job j\n\x1e:time 1000\nfirst\n\x1e:task aa f\nsecond\n\x1e:time damaged\nlost\n" +
+			"\x1e:time 2000\nthird\nunfinished",
 	} {
 		if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -167,7 +179,10 @@ func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, err := d.Search(t.Context(), Search{Log: anyLog, Job: "j", Lines: 10, Bytes: 100})
-	want := []Line{{1000, "timed", "j", "", "", "first"}, {1018, "timed", "j", "aa", "f", "second"}, {2000, "timed", "j", "aa", "f", "third"}}
+	want := []Line{
+		{1000, "timed", "j", "", "", "first"}, {1018, "timed", "j", "aa", "f", "second"},
+		{2000, "timed", "j", "aa", "f", "third"},
+	}
 	if err != nil || !slices.Equal(found.Lines, want) {
 		t.Errorf("found %+v, %v, want %+v", found, err, want)
 	}

@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// groupDirectories returns the directories of the control groups that this process is in and that have one of the controllers, and of those around
-// them, from the inside out. root is the root of the file system. Inside a container the path of a group may be one of the host's: then a
-// directory does not exist, and the last one, the mount itself, is the container's own group.
+// groupDirectories returns the directories of the control groups that this process is in and that have one of the
+// controllers, and of those around them, from the inside out. root is the root of the file system. Inside a container
+// the path of a group may be one of the host's: then a directory does not exist, and the last one, the mount itself, is
+// the container's own group.
 func groupDirectories(root fs.FS, controllers ...string) []string {
 	const mount = "sys/fs/cgroup"
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
@@ -43,7 +44,8 @@ func groupDirectories(root fs.FS, controllers ...string) []string {
 	return dirs
 }
 
-// ThreadLimit returns the lowest limit that the control groups of this process set on processes and threads, or false if they set none.
+// ThreadLimit returns the lowest limit that the control groups of this process set on processes and threads, or false
+// if they set none.
 func (m *Machine) ThreadLimit() (limit uint64, found bool) {
 	for _, group := range groupDirectories(m.root, "pids") {
 		if n, ok := readNumber(m.root, path.Join(group, "pids.max")); ok && (!found || n < limit) {
@@ -53,7 +55,8 @@ func (m *Machine) ThreadLimit() (limit uint64, found bool) {
 	return limit, found
 }
 
-// KillsWholeGroup reports whether the kernel, if it kills this process or a child for lack of memory, kills all processes of the control group.
+// KillsWholeGroup reports whether the kernel, if it kills this process or a child for lack of memory, kills all
+// processes of the control group.
 func (m *Machine) KillsWholeGroup() bool {
 	return slices.ContainsFunc(m.groups, func(group string) bool {
 		n, _ := readNumber(m.root, path.Join(group, "memory.oom.group"))

@@ -13,7 +13,9 @@ func TestGroupsAreFoundFromTheInsideOut(t *testing.T) {
 		"proc/self/cgroup": file("5:cpu,cpuacct:/x\n1:name=systemd:/x\nnonsense\n0::/../a/b\n"),
 		"n":                file("12\n"), "max": file("max\n"), "many": file("a 1\nab 2\nb x\n"),
 	}
-	want := []string{"sys/fs/cgroup/cpu/x", "sys/fs/cgroup/cpu", "sys/fs/cgroup/a/b", "sys/fs/cgroup/a", "sys/fs/cgroup"}
+	want := []string{
+		"sys/fs/cgroup/cpu/x", "sys/fs/cgroup/cpu", "sys/fs/cgroup/a/b", "sys/fs/cgroup/a", "sys/fs/cgroup",
+	}
 	if got := groupDirectories(root, "memory", "cpu"); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
 	}
@@ -38,12 +40,17 @@ func TestGroupsAreFoundFromTheInsideOut(t *testing.T) {
 
 func TestThreadLimitIsTheLowestOfAllGroups(t *testing.T) {
 	t.Parallel()
-	for line, mount := range map[string]string{"0::/a/b/c\n": "sys/fs/cgroup", "8:pids:/a/b/c\n4:memory:/\n": "sys/fs/cgroup/pids"} {
-		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(line)}, mount + "/a/b/c/pids.max": {Data: []byte("max\n")}}
+	for line, mount := range map[string]string{
+		"0::/a/b/c\n": "sys/fs/cgroup", "8:pids:/a/b/c\n4:memory:/\n": "sys/fs/cgroup/pids",
+	} {
+		root := fstest.MapFS{
+			"proc/self/cgroup": {Data: []byte(line)}, mount + "/a/b/c/pids.max": {Data: []byte("max\n")},
+		}
 		if limit, found := New(root, 1).ThreadLimit(); found {
 			t.Errorf("%q without a limit: %d", line, limit)
 		}
-		root[mount+"/a/b/pids.max"], root[mount+"/a/pids.max"] = &fstest.MapFile{Data: []byte("500\n")}, &fstest.MapFile{Data: []byte("100\n")}
+		root[mount+"/a/b/pids.max"], root[mount+"/a/pids.max"] = &fstest.MapFile{Data: []byte("500\n")},
+			&fstest.MapFile{Data: []byte("100\n")}
 		if limit, found := New(root, 1).ThreadLimit(); limit != 100 || !found {
 			t.Errorf("%q: %d, %v; want 100", line, limit, found)
 		}

@@ -15,8 +15,9 @@ const cpuSteps = 10_000
 // tick is the unit of /proc/stat on every architecture that Go supports.
 const tick = 10 * time.Millisecond
 
-// CPUs returns how many CPUs this process may use: those of its affinity, or the lowest quota of its control groups, which may be a
-// fraction. The result is at least 1, because a task asks for one CPU by default and could not run otherwise.
+// CPUs returns how many CPUs this process may use: those of its affinity, or the lowest quota of its control groups,
+// which may be a fraction. The result is at least 1, because a task asks for one CPU by default and could not run
+// otherwise.
 func (m *Machine) CPUs() float64 {
 	cpus, _ := m.lowestQuota()
 	return max(1, math.Round(cpus*cpuSteps)/cpuSteps)
@@ -30,8 +31,8 @@ type CPUTime struct {
 	CPUs float64
 }
 
-// CPUTime returns the time used by the control group whose quota limits this process, or else by the whole machine. It returns false if
-// the system reports neither.
+// CPUTime returns the time used by the control group whose quota limits this process, or else by the whole machine. It
+// returns false if the system reports neither.
 func (m *Machine) CPUTime() (CPUTime, bool) {
 	if quota, group := m.lowestQuota(); group != "" {
 		if us, ok := readField(m.root, path.Join(group, "cpu.stat"), "usage_usec"); ok {
@@ -58,7 +59,8 @@ func (m *Machine) CPUTime() (CPUTime, bool) {
 	return t, t.CPUs > 0
 }
 
-// lowestQuota returns the lowest quota in CPUs and its control group. If no quota is below the affinity, it returns the affinity and "".
+// lowestQuota returns the lowest quota in CPUs and its control group. If no quota is below the affinity, it returns the
+// affinity and "".
 func (m *Machine) lowestQuota() (cpus float64, group string) {
 	cpus = float64(m.affinity)
 	for _, g := range m.groups {

@@ -1,5 +1,6 @@
-// Package machine reads how much memory and how many CPUs this process may use, and how much of them is in use. It takes the limits of
-// control groups, version 1 or 2, into account, so the figures are right in a container and in a Slurm job.
+// Package machine reads how much memory and how many CPUs this process may use, and how much of them is in use. It
+// takes the limits of control groups, version 1 or 2, into account, so the figures are right in a container and in a
+// Slurm job.
 //
 // Python's mobula.ray._private.utils computes the same figures. The tests of both read testdata/machines.json.
 package machine
@@ -12,7 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// Machine is a view of the machine from this process. Its methods read the current figures, and may be called from any goroutine.
+// Machine is a view of the machine from this process. Its methods read the current figures, and may be called from any
+// goroutine.
 type Machine struct {
 	root fs.FS
 	// affinity is the number of CPUs that the process may run on.

@@ -48,7 +48,9 @@ func TestLimitsOfControlGroupsCount(t *testing.T) {
 
 func TestUnknownMemoryIsAssumedAndReported(t *testing.T) {
 	t.Parallel()
-	for _, files := range []map[string]string{nil, {"proc/meminfo": "MemFree: 1 kB\n"}, {"proc/meminfo": "MemTotal: lots\n"}} {
+	for _, files := range []map[string]string{
+		nil, {"proc/meminfo": "MemFree: 1 kB\n"}, {"proc/meminfo": "MemTotal: lots\n"},
+	} {
 		if got, err := with(files).MemoryLimit(); err == nil || got != assumedMemory {
 			t.Errorf("%q: %d, %v", files, got, err)
 		}
@@ -57,12 +59,16 @@ func TestUnknownMemoryIsAssumedAndReported(t *testing.T) {
 
 func TestCPUTimeIsThatOfTheGroupWithTheQuota(t *testing.T) {
 	t.Parallel()
-	const stat = "cpu 9 9 9 9 9 9 9 9 9 9\ncpu0 1 2 3 1000 1000 4 5 6 1000 1000\ncpu1 79 0 0 0 0 0 0 0 0 0\nintr 1 2 3 4 5 6 7 8 9\n"
+	const stat = "cpu 9 9 9 9 9 9 9 9 9 9\ncpu0 1 2 3 1000 1000 4 5 6 1000 1000\ncpu1 79 0 0 0 0 0 0 0 0 0\n" +
+		"intr 1 2 3 4 5 6 7 8 9\n"
 	for want, files := range map[CPUTime]map[string]string{
 		{}:               nil,
 		{time.Second, 2}: {"proc/stat": stat, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.stat": "usage_usec 7\n"},
 		{7 * time.Microsecond, 0.5}: {
-			"proc/stat": stat, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.stat": "usage_usec 7\n", "sys/fs/cgroup/cpu.max": "1 2\n",
+			"proc/stat":              stat,
+			"proc/self/cgroup":       "0::/\n",
+			"sys/fs/cgroup/cpu.stat": "usage_usec 7\n",
+			"sys/fs/cgroup/cpu.max":  "1 2\n",
 		},
 		{7, 3}: {
 			"proc/self/cgroup": "1:cpu,cpuacct:/\n", "sys/fs/cgroup/cpu/cpuacct.usage": "7\n",

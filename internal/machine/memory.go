@@ -15,12 +15,13 @@ const assumedMemory = 8 << 30
 // unlimited is a lower bound of what version 1 of control groups reports for no limit.
 const unlimited = 1 << 60
 
-// Memory is an amount of memory and its use, in bytes. Used leaves out the file cache, because the kernel drops that cache before it
-// kills or throttles a process.
+// Memory is an amount of memory and its use, in bytes. Used leaves out the file cache, because the kernel drops that
+// cache before it kills or throttles a process.
 type Memory struct{ Used, Total uint64 }
 
-// MemoryLimit returns how many bytes this process may use: the machine's memory, or the lowest limit of its control groups. If the
-// system does not report its memory, MemoryLimit assumes 8 GiB, and returns an error together with the result.
+// MemoryLimit returns how many bytes this process may use: the machine's memory, or the lowest limit of its control
+// groups. If the system does not report its memory, MemoryLimit assumes 8 GiB, and returns an error together with the
+// result.
 func (m *Machine) MemoryLimit() (uint64, error) {
 	text, err := fs.ReadFile(m.root, "proc/meminfo")
 	total, ok := ProcBytes(text, "MemTotal:")
@@ -60,7 +61,9 @@ func (m *Machine) Memory() (Memory, error) {
 
 // FullestMemory returns the memory of the machine or control group that has used the largest part of its limit.
 func (m *Machine) FullestMemory() (Memory, error) {
-	return m.choose(func(a, b Memory) bool { return float64(a.Used)/float64(a.Total) > float64(b.Used)/float64(b.Total) })
+	return m.choose(func(a, b Memory) bool {
+		return float64(a.Used)/float64(a.Total) > float64(b.Used)/float64(b.Total)
+	})
 }
 
 // choose returns the memory of the machine, or of the limited control group that comes before all others.
@@ -77,8 +80,8 @@ func (m *Machine) choose(before func(a, b Memory) bool) (Memory, error) {
 	return chosen, nil
 }
 
-// groupLimit returns the memory limit of a control group, or false if it has none. Above memory.high the kernel throttles processes
-// until they hardly run, so that counts as a limit too.
+// groupLimit returns the memory limit of a control group, or false if it has none. Above memory.high the kernel
+// throttles processes until they hardly run, so that counts as a limit too.
 func (m *Machine) groupLimit(group string) (uint64, bool) {
 	limit := uint64(unlimited)
 	for _, file := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
@@ -112,7 +115,8 @@ func (m *Machine) groupMemory(group string) (Memory, bool) {
 func ProcBytes(text []byte, name string) (uint64, bool) {
 	for line := range bytes.Lines(text) {
 		if value, ok := bytes.CutPrefix(line, []byte(name)); ok {
-			n, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(string(value)), "kB")), 10, 54)
+			n, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(string(value)), "kB")),
+				10, 54)
 			return n << 10, err == nil
 		}
 	}

@@ -17,10 +17,13 @@ type ProcessUse struct {
 	Memory uint64
 }
 
-// ProcessUse returns what a process uses. It returns false if the process has exited, or if the system does not report it.
+// ProcessUse returns what a process uses. It returns false if the process has exited, or if the system does not report
+// it.
 func (m *Machine) ProcessUse(pid int) (ProcessUse, bool) {
-	stat, _ := fs.ReadFile(m.root, path.Join("proc", strconv.Itoa(pid), "stat")) // Without the file, there are too few fields.
-	// The format is "pid (name) state …", and the name may contain any character. The user and the system time are fields 14 and 15.
+	// Without the file, there are too few fields.
+	stat, _ := fs.ReadFile(m.root, path.Join("proc", strconv.Itoa(pid), "stat"))
+	// The format is "pid (name) state …", and the name may contain any character. The user and the system time are
+	// fields 14 and 15.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) < 13 {
 		return ProcessUse{}, false
@@ -36,10 +39,11 @@ func (m *Machine) ProcessUse(pid int) (ProcessUse, bool) {
 	return use, true
 }
 
-// CommandLine returns the arguments of a process as one line, with quotes where a shell needs them. It returns "" if the process has exited,
-// or if the system does not report it.
+// CommandLine returns the arguments of a process as one line, with quotes where a shell needs them. It returns "" if
+// the process has exited, or if the system does not report it.
 func (m *Machine) CommandLine(pid int) string {
-	text, _ := fs.ReadFile(m.root, path.Join("proc", strconv.Itoa(pid), "cmdline")) // Without the file, the line is empty.
+	// Without the file, the line is empty.
+	text, _ := fs.ReadFile(m.root, path.Join("proc", strconv.Itoa(pid), "cmdline"))
 	if text = bytes.TrimRight(text, "\x00"); len(text) == 0 {
 		return ""
 	}

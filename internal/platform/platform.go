@@ -1,7 +1,9 @@
-// Package platform says which of the two back ends this program was built with, and has what differs between Linux and macOS in both.
+// Package platform says which of the two back ends this program was built with, and has what differs between Linux and
+// macOS in both.
 //
-// The Linux back end is in the files named *_linux.go. The portable back end is in those named *_other.go, and uses only what macOS has
-// too. The build tag "portable" selects it on Linux, where it can be tested. docs/adr/0045-portable-back-end.md has the decisions.
+// The Linux back end is in the files named *_linux.go. The portable back end is in those named *_other.go, and uses
+// only what macOS has too. The build tag "portable" selects it on Linux, where it can be tested.
+// docs/adr/0045-portable-back-end.md has the decisions.
 package platform
 
 import (
@@ -15,7 +17,8 @@ const MachO = "\xcf\xfa\xed\xfe"
 // socketBytes is the size of a Unix socket's buffers. The default is 208 KiB on Linux, and 8 KiB on macOS.
 const socketBytes = 256 << 10
 
-// Executable returns a path of this program. On Linux, that is still the running program if its file has been replaced or deleted.
+// Executable returns a path of this program. On Linux, that is still the running program if its file has been replaced
+// or deleted.
 func Executable() string {
 	if Linux {
 		return "/proc/self/exe"
@@ -32,6 +35,7 @@ func EnlargeBuffers(fd uintptr) {
 		return
 	}
 	for _, option := range []int{syscall.SO_SNDBUF, syscall.SO_RCVBUF} {
-		_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, option, socketBytes) // The next read or write reports a broken socket.
+		// The next read or write reports a broken socket.
+		_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, option, socketBytes)
 	}
 }

@@ -1,7 +1,8 @@
-// Package raytoken finds the authentication token where Ray keeps it. The token is the shared secret of a cluster that "ray start" forms.
+// Package raytoken finds the authentication token where Ray keeps it. The token is the shared secret of a cluster that
+// "ray start" forms.
 //
-// The token is the value of RAY_AUTH_TOKEN, or else the content of the file that RAY_AUTH_TOKEN_PATH names, or else that of
-// ~/.ray/auth_token. White space around it is ignored, and an empty variable counts as not set.
+// The token is the value of RAY_AUTH_TOKEN, or else the content of the file that RAY_AUTH_TOKEN_PATH names, or else
+// that of ~/.ray/auth_token. White space around it is ignored, and an empty variable counts as not set.
 package raytoken
 
 import (
@@ -27,8 +28,8 @@ const (
 )
 
 const (
-	// MinLength is the length of the shortest token that may admit a node. A false server receives a proof of the token, and can test
-	// guesses against it. 22 random characters of base 64 have 128 bits.
+	// MinLength is the length of the shortest token that may admit a node. A false server receives a proof of the
+	// token, and can test guesses against it. 22 random characters of base 64 have 128 bits.
 	MinLength = 22
 	// maxLength bounds a token, which travels in an HTTP header.
 	maxLength = 4096
@@ -37,7 +38,8 @@ const (
 )
 
 // ErrNotFound says that none of the three places has a token.
-var ErrNotFound = errors.New("no authentication token was found in " + Variable + ", " + PathVariable + " or ~/.ray/auth_token")
+var ErrNotFound = errors.New("no authentication token was found in " + Variable + ", " + PathVariable +
+	" or ~/.ray/auth_token")
 
 // Token is a token with its origin.
 type Token struct {
@@ -47,8 +49,8 @@ type Token struct {
 	Source string
 }
 
-// Disabled reports whether RAY_AUTH_MODE turns authentication off. Only the value "disabled" does. An unknown value is an error, so that a
-// misspelling never chooses a mode.
+// Disabled reports whether RAY_AUTH_MODE turns authentication off. Only the value "disabled" does. An unknown value is
+// an error, so that a misspelling never chooses a mode.
 func Disabled() (bool, error) {
 	switch mode := os.Getenv(ModeVariable); strings.ToLower(strings.TrimSpace(mode)) {
 	case "", "token":
@@ -60,8 +62,8 @@ func Disabled() (bool, error) {
 	}
 }
 
-// Find returns the token, whatever RAY_AUTH_MODE says. It returns ErrNotFound if there is none. If RAY_AUTH_TOKEN_PATH is set, a missing or
-// empty file is another error.
+// Find returns the token, whatever RAY_AUTH_MODE says. It returns ErrNotFound if there is none. If RAY_AUTH_TOKEN_PATH
+// is set, a missing or empty file is another error.
 func Find() (Token, error) {
 	if value := strings.TrimSpace(os.Getenv(Variable)); value != "" {
 		return validate(Token{Value: value, Source: Variable})
@@ -84,8 +86,8 @@ func Find() (Token, error) {
 	return token, err
 }
 
-// ForClient returns the token that an HTTP client should send. It is empty if authentication is disabled or there is no token, in which
-// case the server decides.
+// ForClient returns the token that an HTTP client should send. It is empty if authentication is disabled or there is no
+// token, in which case the server decides.
 func ForClient() (string, error) {
 	if disabled, err := Disabled(); disabled || err != nil {
 		return "", err
@@ -97,8 +99,8 @@ func ForClient() (string, error) {
 	return token.Value, err
 }
 
-// FindOrCreate returns the token. If there is none, it creates one in ~/.ray/auth_token, which only the user can read. Processes that do so
-// at the same time get the same token, also on machines that share the home directory.
+// FindOrCreate returns the token. If there is none, it creates one in ~/.ray/auth_token, which only the user can read.
+// Processes that do so at the same time get the same token, also on machines that share the home directory.
 func FindOrCreate() (token Token, created bool, err error) {
 	if token, err = Find(); !errors.Is(err, ErrNotFound) {
 		return token, false, err

@@ -31,7 +31,8 @@ func TestVariableComesBeforeTheNamedFileAndThatBeforeTheHome(t *testing.T) { //n
 		t.Fatal(err)
 	}
 	for _, step := range []struct{ variable, value, want string }{
-		{ModeVariable, "token", created.Value}, {PathVariable, named, "from the file"}, {Variable, "from the variable", "from the variable"},
+		{ModeVariable, "token", created.Value}, {PathVariable, named, "from the file"},
+		{Variable, "from the variable", "from the variable"},
 		{ModeVariable, "DISABLED", ""},
 	} {
 		t.Setenv(step.variable, step.value)

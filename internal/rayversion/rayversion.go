@@ -1,4 +1,5 @@
-// Package rayversion names the release of Ray whose interfaces Mobula offers. Ray's clients and KubeRay compare it with their own.
+// Package rayversion names the release of Ray whose interfaces Mobula offers. Ray's clients and KubeRay compare it with
+// their own.
 package rayversion
 
 // Version is that release. It equals mobula.ray.__version__ of the Python client.

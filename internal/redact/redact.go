@@ -1,11 +1,13 @@
-// Package redact keeps the secrets in URLs out of errors, logs and listings. Python's mobula._storage.uris has the same rules.
+// Package redact keeps the secrets in URLs out of errors, logs and listings. Python's mobula._storage.uris has the same
+// rules.
 package redact
 
 import "strings"
 
 const hidden = "***"
 
-// URLs returns a text whose URLs have neither a login nor a query, which may hold a signature. If the text is JSON, so is the result.
+// URLs returns a text whose URLs have neither a login nor a query, which may hold a signature. If the text is JSON, so
+// is the result.
 func URLs(text string) string {
 	var out strings.Builder
 	for {
@@ -14,12 +16,14 @@ func URLs(text string) string {
 			return out.String() + text
 		}
 		n := urlLength(rest)
-		out.WriteString(before + "://" + withoutSecrets(rest[:n], strings.HasSuffix(before, "abfs") || strings.HasSuffix(before, "abfss")))
+		out.WriteString(before + "://" +
+			withoutSecrets(rest[:n], strings.HasSuffix(before, "abfs") || strings.HasSuffix(before, "abfss")))
 		text = rest[n:]
 	}
 }
 
-// urlLength returns where a URL ends: at white space or a quotation mark, even if JSON has escaped it, or at the next URL of a list.
+// urlLength returns where a URL ends: at white space or a quotation mark, even if JSON has escaped it, or at the next
+// URL of a list.
 func urlLength(text string) int {
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {

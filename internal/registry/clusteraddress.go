@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 )
 
-// clusterAddressName is the file in a node's directory that has the result of ClusterAddress. The Python client reads it too.
+// clusterAddressName is the file in a node's directory that has the result of ClusterAddress. The Python client reads
+// it too.
 const clusterAddressName = "cluster-address"
 
-// ClusterAddress returns the HOST:PORT of a server of the cluster of the node in a directory. Unlike the directory, that address lets Find
-// return a node on every machine of the cluster. It is empty if the node is in no cluster, or not in the registry.
+// ClusterAddress returns the HOST:PORT of a server of the cluster of the node in a directory. Unlike the directory,
+// that address lets Find return a node on every machine of the cluster. It is empty if the node is in no cluster, or
+// not in the registry.
 func ClusterAddress(dir string) string {
 	text, _ := os.ReadFile(filepath.Join(dir, clusterAddressName)) // Without the file, the caller uses the directory.
 	return string(text)

@@ -15,7 +15,8 @@ import (
 
 // The Python client repeats these names and limits in _program/default_node.py.
 const (
-	// hostFile is the file in a node's directory that names the host on which the node ran last. Earlier versions do not write it.
+	// hostFile is the file in a node's directory that names the host on which the node ran last. Earlier versions do
+	// not write it.
 	hostFile = "host"
 	// hostPrefix starts the name of each host's directory in the cache.
 	hostPrefix = "host-"
@@ -23,8 +24,8 @@ const (
 	dirMax = 93
 )
 
-// DefaultDir returns the directory of a node that is started without one. Machines may share a home directory, so a directory in the user's
-// cache has the host's name.
+// DefaultDir returns the directory of a node that is started without one. Machines may share a home directory, so a
+// directory in the user's cache has the host's name.
 func DefaultDir() (string, error) {
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
 		return filepath.Join(dir, "mobula"), nil
@@ -51,7 +52,8 @@ func defaultDirIn(old, host string) string {
 	case isLocked(own):
 	case isLocked(old): // The socket of a node on another machine refuses connections.
 		useOld = last == host || last == "" && listens(ctx, old)
-	case HasNode(old) && !HasNode(own): // If no other host has a directory, this may be the same machine with a new name, such as a container.
+	case HasNode(old) && !HasNode(own):
+		// If no other host has a directory, this may be the same machine with a new name, such as a container.
 		useOld = last == host || last == "" || !hasHostDirs(old)
 	}
 	if useOld {
@@ -84,7 +86,8 @@ func isLocked(dir string) bool {
 	}
 	defer f.Close() //nolint:errcheck // nothing was written
 	err = descriptor.Flock(f, syscall.LOCK_SH|syscall.LOCK_NB)
-	_ = descriptor.Flock(f, syscall.LOCK_UN) // Closing unlocks too, but only after a child that was forked meanwhile has called exec.
+	// Closing unlocks too, but only after a child that was forked meanwhile has called exec.
+	_ = descriptor.Flock(f, syscall.LOCK_UN)
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 

@@ -8,25 +8,31 @@ import (
 	"slices"
 )
 
-// embeddedName is the directory, in each place, with the entries of embedded nodes. They are kept apart because earlier versions take every
-// entry of a place for a long-running node.
+// embeddedName is the directory, in each place, with the entries of embedded nodes. They are kept apart because earlier
+// versions take every entry of a place for a long-running node.
 const embeddedName = "embedded"
 
-// NewEmbedded returns the registration of the node that the parent of this process has started for itself. Only [FindAny] finds it.
+// NewEmbedded returns the registration of the node that the parent of this process has started for itself. Only
+// [FindAny] finds it.
 func NewEmbedded(dir string) *Registration {
-	return &Registration{folder: embeddedName, entry: entry{Version: version, Dir: dir, Driver: os.Getppid(), SlurmJob: SlurmJob()}}
+	return &Registration{
+		folder: embeddedName, entry: entry{Version: version, Dir: dir, Driver: os.Getppid(), SlurmJob: SlurmJob()},
+	}
 }
 
-// FindAny is like [Find], but if there is no long-running node, Auto means an embedded node. Such a node stops with the program that has started it,
-// so FindAny is only for an address that the user has given.
+// FindAny is like [Find], but if there is no long-running node, Auto means an embedded node. Such a node stops with the
+// program that has started it, so FindAny is only for an address that the user has given.
 //
-// The node of the caller's nearest ancestor comes first. Otherwise there must be exactly one node. In a Slurm job, only that job's nodes count.
+// The node of the caller's nearest ancestor comes first. Otherwise there must be exactly one node. In a Slurm job, only
+// that job's nodes count.
 func FindAny(ctx context.Context, address string) (Node, error) {
 	node, err := Find(ctx, address)
 	if !errors.Is(err, errNoNode) {
 		return node, err
 	}
-	nodes := slices.DeleteFunc(runningIn(ctx, embeddedName), func(e *entry) bool { return SlurmJob() != "" && e.SlurmJob != SlurmJob() })
+	nodes := slices.DeleteFunc(runningIn(ctx, embeddedName), func(e *entry) bool {
+		return SlurmJob() != "" && e.SlurmJob != SlurmJob()
+	})
 	switch len(nodes) {
 	case 0:
 		return Node{}, err
@@ -34,7 +40,9 @@ func FindAny(ctx context.Context, address string) (Node, error) {
 		return Node{Dir: nodes[0].Dir}, nil
 	}
 	for _, pid := range ancestry() {
-		related := slices.DeleteFunc(slices.Clone(nodes), func(e *entry) bool { return e.PID != pid && e.Driver != pid })
+		related := slices.DeleteFunc(slices.Clone(nodes), func(e *entry) bool {
+			return e.PID != pid && e.Driver != pid
+		})
 		if len(related) == 1 {
 			return Node{Dir: related[0].Dir}, nil
 		}
@@ -42,7 +50,8 @@ func FindAny(ctx context.Context, address string) (Node, error) {
 			break
 		}
 	}
-	return Node{}, fmt.Errorf("the address %q is ambiguous, because programs have started several nodes on this machine: give the directory of "+
+	return Node{}, fmt.Errorf("the address %q is ambiguous, because programs have started several nodes on this "+
+		"machine: give the directory of "+
 		"one of them%s", Auto, describe(nodes))
 }
 

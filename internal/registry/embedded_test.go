@@ -32,7 +32,8 @@ func wantAny(t *testing.T, want fakeNode) {
 	}
 }
 
-func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+//nolint:paralleltest // It sets environment variables.
+func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) {
 	newMachine(t)
 	wantAny(t, embed(t, os.Getpid()))
 	if node, err := Find(t.Context(), Auto); !errors.Is(err, errNoNode) {
@@ -48,17 +49,20 @@ func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) { //nolint:para
 	}
 }
 
-func TestOfSeveralEmbeddedNodesOnlyThatOfAnAncestorIsChosen(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+//nolint:paralleltest // It sets environment variables.
+func TestOfSeveralEmbeddedNodesOnlyThatOfAnAncestorIsChosen(t *testing.T) {
 	newMachine(t)
 	a, b := embed(t, unrelated), embed(t, unrelated+1)
-	if _, err := FindAny(t.Context(), Auto); err == nil || !strings.Contains(err.Error(), a.dir) || !strings.Contains(err.Error(), b.dir) {
+	if _, err := FindAny(t.Context(), Auto); err == nil || !strings.Contains(err.Error(), a.dir) ||
+		!strings.Contains(err.Error(), b.dir) {
 		t.Fatalf("the error must list both nodes: %v", err)
 	}
 	wantAny(t, embed(t, os.Getppid()))
 	wantAny(t, embed(t, os.Getpid()))
 }
 
-func TestTheEntryOfAKilledEmbeddedNodeIsIgnoredAndRemoved(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+//nolint:paralleltest // It sets environment variables.
+func TestTheEntryOfAKilledEmbeddedNodeIsIgnoredAndRemoved(t *testing.T) {
 	newMachine(t)
 	killed := embed(t, os.Getpid())
 	_ = killed.socket.Close()

@@ -20,32 +20,39 @@ const Auto = "auto"
 const lookupTimeout = 5 * time.Second
 
 // errNoNode means that there is no node for Auto.
-var errNoNode = errors.New("could not find any running Mobula node of this user on this machine: start one with `mobula up`, `mobula join` " +
+var errNoNode = errors.New("could not find any running Mobula node of this user on this machine: start one with " +
+	"`mobula up`, `mobula join` " +
 	"or `mobula ray start`, or give the directory of a node in place of \"auto\"")
 
 // Node is a node that Find has found.
 type Node struct {
 	// Dir is the node's directory.
 	Dir string
-	// Indirect says that the node does not listen at the address. It is that of a server of its cluster, or another address of this machine.
+	// Indirect says that the node does not listen at the address. It is that of a server of its cluster, or another
+	// address of this machine.
 	Indirect bool
 }
 
-// NeedsLookup reports whether an address is for Find: "auto" or HOST:PORT. Other addresses are paths, and so is the name of a file that exists.
+// NeedsLookup reports whether an address is for Find: "auto" or HOST:PORT. Other addresses are paths, and so is the
+// name of a file that exists.
 func NeedsLookup(address string) bool {
 	if _, err := os.Stat(address); err == nil || strings.HasPrefix(address, "unix:") {
 		return false
 	}
 	_, port, err := net.SplitHostPort(address)
 	_, notNumber := strconv.ParseUint(port, 10, 16)
-	return address == Auto || strings.Contains(address, "://") || err == nil && notNumber == nil && !strings.Contains(address, "/")
+	return address == Auto || strings.Contains(address, "://") ||
+		err == nil && notNumber == nil && !strings.Contains(address, "/")
 }
 
-// Find returns this machine's long-running node for an address that NeedsLookup accepts. Its errors tell the user what to do.
+// Find returns this machine's long-running node for an address that NeedsLookup accepts. Its errors tell the user what
+// to do.
 func Find(ctx context.Context, address string) (Node, error) {
 	if strings.Contains(address, "://") {
-		return Node{}, fmt.Errorf("the address %s does not name a node on this machine. Use the HOST:PORT of the cluster's head, or %q, on a "+
-			"machine of the cluster. From another machine, a driver connects with mobula://, mobulas:// or ray://, and mobula submit with http:// or https://",
+		return Node{}, fmt.Errorf("the address %s does not name a node on this machine. "+
+			"Use the HOST:PORT of the cluster's head, or %q, on a "+
+			"machine of the cluster. From another machine, a driver connects with mobula://, mobulas:// or ray://, "+
+			"and mobula submit with http:// or https://",
 			address, Auto)
 	}
 	if address != Auto {
@@ -60,8 +67,9 @@ func Find(ctx context.Context, address string) (Node, error) {
 	return only(withoutOtherJobs(runningNodes(ctx)))
 }
 
-// FindImplicit returns the node that a user means by giving no address: the default node, or else a node of "ray start". Unlike Auto, it
-// never means a node whose directory the user has chosen. For both, the nodes of the caller's Slurm job come first.
+// FindImplicit returns the node that a user means by giving no address: the default node, or else a node of "ray
+// start". Unlike Auto, it never means a node whose directory the user has chosen. For both, the nodes of the caller's
+// Slurm job come first.
 func FindImplicit(ctx context.Context) (_ Node, found bool, _ error) {
 	if dir, err := DefaultDir(); err == nil && listens(ctx, dir) && len(nodesOfThisJob(ctx)) == 0 {
 		return Node{Dir: dir}, true, nil
@@ -96,7 +104,8 @@ func only(nodes []*entry) (Node, error) {
 	first := slices.Concat(nodes[0].Own, nodes[0].Servers)
 	for _, other := range nodes[1:] {
 		if !slices.ContainsFunc(other.Servers, func(server string) bool { return slices.Contains(first, server) }) {
-			return Node{}, fmt.Errorf("the address %q is ambiguous, because this machine has nodes of several clusters: give the address or the "+
+			return Node{}, fmt.Errorf("the address %q is ambiguous, because this machine has nodes of several "+
+				"clusters: give the address or the "+
 				"directory of one of them%s", Auto, describe(nodes))
 		}
 	}
@@ -119,11 +128,14 @@ func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
 	}
 	// Scripts say localhost:6380, or the machine's name, whichever of the machine's addresses the node listens on.
 	hasPort := func(own string) bool { return strings.HasSuffix(own, ":"+port) }
-	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 && IsLocal(ips) {
+	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 &&
+		IsLocal(ips) {
 		return Node{Dir: nodes[i].Dir, Indirect: !slices.ContainsFunc(nodes[i].Own, isWildcard)}, nil
 	}
-	return Node{}, fmt.Errorf("no Mobula node runs at %s: start one with `mobula up` and `--listen %[1]s`, or, if that cluster runs on other "+
-		"machines, add this one with `mobula join %[1]s --token TOKEN`. A program on a machine without a node can also connect to "+
+	return Node{}, fmt.Errorf("no Mobula node runs at %s: start one with `mobula up` and `--listen %[1]s`, or, "+
+		"if that cluster runs on other "+
+		"machines, add this one with `mobula join %[1]s --token TOKEN`. "+
+		"A program on a machine without a node can also connect to "+
 		"the dashboard's port, with the address mobula://HOST%s", address, describe(nodes))
 }
 

@@ -14,8 +14,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
-// rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to the node's directory,
-// and is named TIME.PID-SLURM_JOB_ID, or TIME.PID- outside Slurm. The Python client reads these links too.
+// rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to
+// the node's directory, and is named TIME.PID-SLURM_JOB_ID, or TIME.PID- outside Slurm. The Python client reads these
+// links too.
 const rayStartsName = "ray"
 
 // RayStart is one run of "ray start" on this machine. Its node may be running, waiting for its head, or gone.
@@ -60,11 +61,15 @@ func RayStarts() []RayStart {
 			if dir, err := os.Readlink(link); err == nil {
 				run, job, _ := strings.Cut(f.Name(), "-")
 				pid, _ := strconv.Atoi(strings.TrimPrefix(filepath.Ext(run), "."))
-				starts = append(starts, RayStart{Dir: dir, OtherJob: SlurmJob() != "" && job != SlurmJob(), link: link, pid: pid})
+				starts = append(starts, RayStart{
+					Dir: dir, OtherJob: SlurmJob() != "" && job != SlurmJob(), link: link, pid: pid,
+				})
 			}
 		}
 	}
-	smallsort.Func(starts, func(a, b RayStart) int { return strings.Compare(filepath.Base(b.link), filepath.Base(a.link)) })
+	smallsort.Func(starts, func(a, b RayStart) int {
+		return strings.Compare(filepath.Base(b.link), filepath.Base(a.link))
+	})
 	return starts
 }
 
@@ -86,7 +91,8 @@ func nodesOfThisJob(ctx context.Context) []*entry {
 	return rayStartNodes(ctx)
 }
 
-// rayStartNodes returns the running nodes of "ray start", the oldest first. In a Slurm job it returns only those of that job.
+// rayStartNodes returns the running nodes of "ray start", the oldest first. In a Slurm job it returns only those of
+// that job.
 func rayStartNodes(ctx context.Context) []*entry {
 	starts := RayStarts()
 	return slices.DeleteFunc(runningNodes(ctx), func(e *entry) bool {
@@ -94,7 +100,8 @@ func rayStartNodes(ctx context.Context) []*entry {
 	})
 }
 
-// withoutOtherJobs removes the nodes that "ray start" runs outside the caller's Slurm job. Jobs of one user may share a machine.
+// withoutOtherJobs removes the nodes that "ray start" runs outside the caller's Slurm job. Jobs of one user may share a
+// machine.
 func withoutOtherJobs(nodes []*entry) []*entry {
 	starts := RayStarts()
 	return slices.DeleteFunc(nodes, func(e *entry) bool {

@@ -1,11 +1,12 @@
-// Package registry lists the standing nodes that a user runs on this machine, so that a program can find one by the address of its cluster.
+// Package registry lists the standing nodes that a user runs on this machine, so that a program can find one by the
+// address of its cluster.
 //
-// A program always talks to a node on its own machine, through the node's directory. Each node of mobula up or mobula join keeps one JSON file in
-// the registry while it runs. [Find] reads these files. It resolves host names, but connects to no other machine.
-// The embedded node of a program keeps such a file too, which only [FindAny] reads.
+// A program always talks to a node on its own machine, through the node's directory. Each node of mobula up or mobula
+// join keeps one JSON file in the registry while it runs. [Find] reads these files. It resolves host names, but
+// connects to no other machine. The embedded node of a program keeps such a file too, which only [FindAny] reads.
 //
-// The registry is $XDG_STATE_HOME/mobula/HOSTNAME/nodes. It is not in the runtime directory, which is removed when the user logs out. A user
-// without a writable home directory has it among the temporary files.
+// The registry is $XDG_STATE_HOME/mobula/HOSTNAME/nodes. It is not in the runtime directory, which is removed when the
+// user logs out. A user without a writable home directory has it among the temporary files.
 package registry
 
 import (
@@ -47,7 +48,8 @@ type entry struct {
 	SlurmJob string `json:"slurm_job,omitempty"`
 }
 
-// Registration keeps the entry of one node up to date. Its methods may be called from any goroutine. Those of a nil Registration do nothing.
+// Registration keeps the entry of one node up to date. Its methods may be called from any goroutine. Those of a nil
+// Registration do nothing.
 type Registration struct {
 	folder string // the directory of the entry within a place; empty for a long-running node
 
@@ -121,8 +123,8 @@ func (r *Registration) Close() {
 	}
 }
 
-// StateDir returns the user's directory for lasting files of this machine, or "" if there is none. Machines may share a home directory, so the path
-// contains the host name.
+// StateDir returns the user's directory for lasting files of this machine, or "" if there is none. Machines may share a
+// home directory, so the path contains the host name.
 func StateDir() string {
 	state := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(state) {
@@ -154,14 +156,15 @@ func checkOwner(dir string) error {
 	if err != nil {
 		return err
 	}
-	if st, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || ok && int(st.Uid) != os.Getuid() || info.Mode().Perm()&0o022 != 0 {
+	if st, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || ok && int(st.Uid) != os.Getuid() ||
+		info.Mode().Perm()&0o022 != 0 {
 		return fmt.Errorf("%s is not a directory that only this user can write to", dir)
 	}
 	return nil
 }
 
-// fileName returns the name of the entry of the node that runs in a directory. It derives from the node's token, which is new at each start. So
-// an entry is never mistaken for that of a later node in the same directory.
+// fileName returns the name of the entry of the node that runs in a directory. It derives from the node's token, which
+// is new at each start. So an entry is never mistaken for that of a later node in the same directory.
 func fileName(dir string) (string, error) {
 	token, err := os.ReadFile(filepath.Join(dir, "token"))
 	if err != nil {
@@ -196,7 +199,8 @@ func read(ctx context.Context, place, folder string) (running []*entry, stale []
 	for _, f := range files {
 		path := filepath.Join(place, folder, f.Name())
 		var e entry
-		if text, err := os.ReadFile(path); filepath.Ext(path) != ".json" || err != nil || json.Unmarshal(text, &e) != nil || e.Version != version {
+		if text, err := os.ReadFile(path); filepath.Ext(path) != ".json" || err != nil ||
+			json.Unmarshal(text, &e) != nil || e.Version != version {
 			continue
 		}
 		switch name, err := fileName(e.Dir); {
@@ -213,11 +217,12 @@ func read(ctx context.Context, place, folder string) (running []*entry, stale []
 	return running, stale
 }
 
-// mayRunUnseen reports whether the process of a node whose directory is missing may still be that node. Many Slurm sites give each job a
-// private /tmp, so one job cannot see the directories of another job on the same machine.
+// mayRunUnseen reports whether the process of a node whose directory is missing may still be that node. Many Slurm
+// sites give each job a private /tmp, so one job cannot see the directories of another job on the same machine.
 func mayRunUnseen(pid int) bool { return pid > 0 && pid != os.Getpid() && syscall.Kill(pid, 0) == nil }
 
-// listens reports whether a node may be listening in a directory. A node that is too busy to accept a connection counts as listening.
+// listens reports whether a node may be listening in a directory. A node that is too busy to accept a connection counts
+// as listening.
 func listens(ctx context.Context, dir string) bool {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, "node.sock"))
 	if err != nil {

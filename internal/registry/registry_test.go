@@ -97,8 +97,11 @@ func TestAddressFindsTheNodeOfItsCluster(t *testing.T) { //nolint:paralleltest /
 	wantError(t, "ray://192.0.2.1:10001", "does not name a node on this machine")
 }
 
-// mobula down stops only a node that is not Indirect. If it is run twice, it must not stop a second node that has the same port.
-func TestLocalAddressIsANodesOwnOnlyIfTheNodeListensThere(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+// mobula down stops only a node that is not Indirect. If it is run twice, it must not stop a second node that has the
+// same port.
+//
+//nolint:paralleltest // It sets environment variables.
+func TestLocalAddressIsANodesOwnOnlyIfTheNodeListensThere(t *testing.T) {
 	newMachine(t)
 	single := publish(t, "127.0.0.2:6380", "127.0.0.2:6380")
 	all := publish(t, "192.0.2.9:6381 [::]:6381", "192.0.2.9:6381")
@@ -123,9 +126,11 @@ func TestAutoChoosesOnlyWhenThereIsOneCluster(t *testing.T) { //nolint:parallelt
 	wantNode(t, Auto, Node{Dir: dir})
 }
 
-func TestEntriesOfStoppedNodesAreIgnoredAndRemoved(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+//nolint:paralleltest // It sets environment variables.
+func TestEntriesOfStoppedNodesAreIgnoredAndRemoved(t *testing.T) {
 	newMachine(t)
-	stopped, killed, replaced := publish(t, "192.0.2.1:1", ""), publish(t, "192.0.2.1:2", ""), publish(t, "192.0.2.1:3", "")
+	stopped, killed, replaced := publish(t, "192.0.2.1:1", ""), publish(t, "192.0.2.1:2", ""),
+		publish(t, "192.0.2.1:3", "")
 	stopped.Close()
 	_, _ = killed.socket.Close(), replaced.socket.Close()
 	start(t, replaced.dir) // It may belong to another cluster.
@@ -159,7 +164,8 @@ func TestSlurmJobPrefersItsOwnNode(t *testing.T) {
 	}
 }
 
-func TestRecordsOfAMissingDirectoryStayWhileItsProcessRuns(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+//nolint:paralleltest // It sets environment variables.
+func TestRecordsOfAMissingDirectoryStayWhileItsProcessRuns(t *testing.T) {
 	newMachine(t)
 	place, missing := places()[0], filepath.Join(shortDir(t), "missing")
 	if err := os.MkdirAll(filepath.Join(place, rayStartsName), 0o700); err != nil {
@@ -169,7 +175,8 @@ func TestRecordsOfAMissingDirectoryStayWhileItsProcessRuns(t *testing.T) { //nol
 	for _, pid := range []int{os.Getppid(), noProcess} {
 		link := filepath.Join(place, rayStartsName, fmt.Sprintf("1.%d-7", pid))
 		file := filepath.Join(place, fmt.Sprintf("%d.json", pid))
-		if err := errors.Join(os.Symlink(missing, link), write(file, entry{Version: version, Dir: missing, PID: pid})); err != nil {
+		if err := errors.Join(os.Symlink(missing, link),
+			write(file, entry{Version: version, Dir: missing, PID: pid})); err != nil {
 			t.Fatal(err)
 		}
 		publish(t, "", "").Close()
@@ -198,7 +205,8 @@ func TestUserWithoutAHomeHasARegistryThatOthersCannotWrite(t *testing.T) {
 func TestEntryOfTheFirstVersionIsRead(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	newMachine(t)
 	n := publish(t, "", "")
-	sample := `{"version":1,"dir":"` + n.dir + `","started":"2026-01-02T03:04:05Z","own":["192.0.2.2:7000"],"servers":["192.0.2.1:6380"]}`
+	sample := `{"version":1,"dir":"` + n.dir +
+		`","started":"2026-01-02T03:04:05Z","own":["192.0.2.2:7000"],"servers":["192.0.2.1:6380"]}`
 	if err := os.WriteFile(n.path, []byte(sample), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -37,8 +37,8 @@ func wake(served []*waiter) {
 	}
 }
 
-// Acquire allocates like Alloc, and asks the node for a segment when none has room. It waits for the node, or for space that is
-// freed in this process, until ctx ends.
+// Acquire allocates like Alloc, and asks the node for a segment when none has room. It waits for the node, or for space
+// that is freed in this process, until ctx ends.
 func (w *Writer) Acquire(ctx context.Context, size uint64) (Block, []byte, error) {
 	b, buf, err := w.Alloc(size)
 	if need := new(NeedGrantError); !errors.As(err, &need) {

@@ -18,8 +18,8 @@ const (
 	threadsMax = 4
 )
 
-// CopyInto copies src to the start of dst, which must be at least as long, and returns the number of bytes. It shares long copies
-// between threads.
+// CopyInto copies src to the start of dst, which must be at least as long, and returns the number of bytes. It shares
+// long copies between threads.
 func CopyInto(dst, src []byte) int {
 	dst = dst[:len(src)]
 	if len(src) <= splitBytes {

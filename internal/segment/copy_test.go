@@ -11,7 +11,8 @@ func TestCopyIntoCopiesEveryByteAndNoMore(t *testing.T) {
 	for _, n := range []int{0, 1, splitBytes, splitBytes + 1, 3*chunkBytes + 17, 5 * chunkBytes} {
 		src, dst := make([]byte, n), make([]byte, n+10)
 		pattern(src, n)
-		if got := CopyInto(dst, src); got != n || !bytes.Equal(dst[:n], src) || !bytes.Equal(dst[n:], make([]byte, 10)) {
+		if got := CopyInto(dst, src); got != n || !bytes.Equal(dst[:n], src) ||
+			!bytes.Equal(dst[n:], make([]byte, 10)) {
 			t.Errorf("copy of %d bytes: %d", n, got)
 		}
 	}

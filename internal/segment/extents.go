@@ -54,7 +54,11 @@ func newExtents(length uint64) *extents {
 	pages := uint32(min(length/PageBytes, extentMax))
 	table := make([]uint32, 4*pages)
 	e := &extents{
-		pages: pages, head: table[:pages], foot: table[pages : 2*pages], next: table[2*pages : 3*pages], prev: table[3*pages:],
+		pages: pages,
+		head:  table[:pages],
+		foot:  table[pages : 2*pages],
+		next:  table[2*pages : 3*pages],
+		prev:  table[3*pages:],
 	}
 	for i := range e.bins {
 		e.bins[i] = noPage

@@ -42,7 +42,11 @@ type node struct {
 
 func newNode(shared, room uint64) *node {
 	return &node{
-		shared: shared, room: room, length: make(map[uint32]uint64), announced: make(map[uint32]*os.File), changed: make(chan struct{}),
+		shared:    shared,
+		room:      room,
+		length:    make(map[uint32]uint64),
+		announced: make(map[uint32]*os.File),
+		changed:   make(chan struct{}),
 	}
 }
 

@@ -26,7 +26,8 @@ func reserve(n uint64) (unsafe.Pointer, error) {
 	return p, nil
 }
 
-// pagesOf widens a block to the machine's pages, which may be longer than PageBytes. It returns the bytes before the block, and the whole length.
+// pagesOf widens a block to the machine's pages, which may be longer than PageBytes. It returns the bytes before the
+// block, and the whole length.
 func (l *lender) pagesOf(offset, size uint64) (lead uint64, n uintptr) {
 	page := l.pageBytes
 	if page == 0 {
@@ -78,7 +79,8 @@ func (l *lender) takeBack(mp *mapping, offset uint64, lent []byte) error {
 	mp.stagingMu.Lock()
 	if mp.staging != nil {
 		// This replaces any pages that another loan of the same object has moved back meanwhile.
-		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.staging, offset-lead), n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
+		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.staging, offset-lead), n,
+			unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
 			// The staging mapping may now have a hole that other mappings reuse, so it must be neither used nor
 			// unmapped.
 			mp.staging, mp.noStaging = nil, true
@@ -104,7 +106,8 @@ func (mp *mapping) stagingMapping() (unsafe.Pointer, error) {
 	}
 	if mp.staging == nil {
 		// An old length of 0 makes a second mapping of the same memory.
-		p, err := unix.MremapPtr(unsafe.Pointer(unsafe.SliceData(mp.data)), 0, nil, uintptr(len(mp.data)), unix.MREMAP_MAYMOVE)
+		p, err := unix.MremapPtr(unsafe.Pointer(unsafe.SliceData(mp.data)), 0, nil, uintptr(len(mp.data)),
+			unix.MREMAP_MAYMOVE)
 		if err != nil {
 			mp.noStaging = true
 			return nil, fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err))

@@ -62,7 +62,8 @@ func TestAccessToAnEndedLoanAlwaysFaults(t *testing.T) {
 			must(t, l.End())
 			kept = append(kept, lent)
 			for _, k := range kept {
-				if !faults(t, m, func() { _ = bytes.Clone(k[len(k)-1:]) }) || !faults(t, m, func() { _ = bytes.Clone(k[:1]) }) {
+				if !faults(t, m, func() { _ = bytes.Clone(k[len(k)-1:]) }) ||
+					!faults(t, m, func() { _ = bytes.Clone(k[:1]) }) {
 					t.Errorf("block %v can be read after its loan", b)
 				}
 			}
@@ -127,14 +128,18 @@ func TestLoansUseWholePagesOfTheMachine(t *testing.T) {
 	m, s := mapped(t, length)
 	pattern(s.data, length)
 	m.lender.pageBytes = page
-	blocks := []Block{{1, PageBytes, 1}, {1, 2 * PageBytes, page}, {1, page + 2*PageBytes, 100_000}, {1, length - PageBytes, PageBytes}}
+	blocks := []Block{
+		{1, PageBytes, 1}, {1, 2 * PageBytes, page}, {1, page + 2*PageBytes, 100_000},
+		{1, length - PageBytes, PageBytes},
+	}
 	var loans []*Loan
 	for _, b := range blocks {
 		loans = append(loans, lend(t, m, b))
 	}
 	for i, b := range blocks { // Adjacent blocks share a page, which must stay readable when one of their loans ends.
 		lent, region := loans[i].Bytes(), m.lender.regions[0]
-		if at := uint64(uintptr(unsafe.Pointer(&lent[0])) - uintptr(region.base)); at%page != b.Offset%page || region.next%page != 0 {
+		if at := uint64(uintptr(unsafe.Pointer(&lent[0])) - uintptr(region.base)); at%page != b.Offset%page ||
+			region.next%page != 0 {
 			t.Errorf("block %v is lent at %#x of %#x bytes", b, at, region.next)
 		}
 		if !bytes.Equal(lent, s.data[b.Offset:b.End()]) {

@@ -22,7 +22,8 @@ var (
 	ErrOutOfBounds = errors.New("block reaches beyond its segment")
 )
 
-// Mapper keeps the segments that a process reads mapped, each once and read-only. All methods may be called from any goroutine.
+// Mapper keeps the segments that a process reads mapped, each once and read-only. All methods may be called from any
+// goroutine.
 type Mapper struct {
 	// table is copied and replaced when a segment is added or dropped, so that a lookup takes no lock.
 	table atomic.Pointer[map[uint32]*mapping]
@@ -99,7 +100,9 @@ func (m *Mapper) mapFile(segment uint32, f *os.File, length uint64, check func(*
 
 // mapShared maps the first length bytes of a file.
 func mapShared(f *os.File, length uint64, protection int) ([]byte, error) {
-	return descriptor.Get(f, func(fd int) ([]byte, error) { return unix.Mmap(fd, 0, int(length), protection, unix.MAP_SHARED) })
+	return descriptor.Get(f, func(fd int) ([]byte, error) {
+		return unix.Mmap(fd, 0, int(length), protection, unix.MAP_SHARED)
+	})
 }
 
 // replace changes a copy of the table. mu is held.

@@ -108,7 +108,9 @@ func checkSeals(f *os.File) error {
 		return fmt.Errorf("%w: seals are %#x, without %#x", ErrUntrusted, seals, missing)
 	}
 	var fs unix.Statfs_t
-	if err := descriptor.Use(f, func(fd int) error { return retry(func() error { return unix.Fstatfs(fd, &fs) }) }); err != nil {
+	if err := descriptor.Use(f, func(fd int) error {
+		return retry(func() error { return unix.Fstatfs(fd, &fs) })
+	}); err != nil {
 		return fmt.Errorf("%w: %w", ErrUntrusted, os.NewSyscallError("fstatfs", err))
 	}
 	if fs.Type != unix.TMPFS_MAGIC {
@@ -145,8 +147,8 @@ func back(f *os.File, data []byte, offset, n uint64) error {
 	return nil
 }
 
-// populate maps the pages of [offset, offset+n) writable. The range is widened to the machine's pages, which may be longer than
-// PageBytes.
+// populate maps the pages of [offset, offset+n) writable. The range is widened to the machine's pages, which may be
+// longer than PageBytes.
 func populate(data []byte, offset, n uint64) error {
 	page := uint64(os.Getpagesize())
 	from := offset &^ (page - 1)

@@ -23,7 +23,8 @@ func OnDisk(f *os.File, length uint64) NodeAllocated {
 // AllocateForWriter creates a segment of a length in whole pages. It takes no memory before it is written.
 func AllocateForWriter(name string, length uint64) (NodeAllocated, error) {
 	if length == 0 || length > LengthMax || length != RoundUp(length) {
-		return NodeAllocated{}, fmt.Errorf("allocate segment %s: length %d is not in whole pages, or more than %d", name, length, uint64(LengthMax))
+		return NodeAllocated{}, fmt.Errorf("allocate segment %s: length %d is not in whole pages, or more than %d",
+			name, length, uint64(LengthMax))
 	}
 	f, err := createFile(name)
 	if err != nil {

@@ -100,8 +100,8 @@ func Create(name string, length uint64) (*Segment, error) {
 	return s, nil
 }
 
-// newSegment sizes, maps and seals a file. The order matters: a sealed file cannot be sized, and a file that is sealed against
-// future writing cannot be mapped writable.
+// newSegment sizes, maps and seals a file. The order matters: a sealed file cannot be sized, and a file that is sealed
+// against future writing cannot be mapped writable.
 func newSegment(f *os.File, length uint64) (*Segment, error) {
 	if err := f.Truncate(int64(length)); err != nil {
 		return nil, err
@@ -117,7 +117,8 @@ func newSegment(f *os.File, length uint64) (*Segment, error) {
 	return withMapping(f, data), nil
 }
 
-// openFile maps a file on disk that the node has created for a writer. It takes the descriptor over, also when it fails.
+// openFile maps a file on disk that the node has created for a writer. It takes the descriptor over, also when it
+// fails.
 func openFile(f *os.File, length uint64) (*Segment, error) {
 	var data []byte
 	err := checkFile(f, length)

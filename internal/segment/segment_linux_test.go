@@ -40,7 +40,10 @@ func TestReaderCanNeitherWriteNorResize(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, unix.Munmap(view)) }()
 	attacks := map[string]func() error{
-		"map writable":    func() error { _, err := unix.Mmap(fd, 0, 1<<20, unix.PROT_WRITE, unix.MAP_SHARED); return err },
+		"map writable": func() error {
+			_, err := unix.Mmap(fd, 0, 1<<20, unix.PROT_WRITE, unix.MAP_SHARED)
+			return err
+		},
 		"make writable":   func() error { return unix.Mprotect(view, unix.PROT_READ|unix.PROT_WRITE) },
 		"write":           func() error { _, err := unix.Pwrite(fd, []byte{1}, 0); return err },
 		"shrink":          func() error { return unix.Ftruncate(fd, 0) },
@@ -182,7 +185,8 @@ func TestMemoryIsBackedBeforeUseAndNotLongBefore(t *testing.T) {
 func TestFullMachineIsAnErrorAndNotASignal(t *testing.T) {
 	t.Parallel()
 	// An empty pool of huge pages simulates a machine without free memory, regardless of the machine's load.
-	fd, err := unix.MemfdCreate("mobula-test", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_HUGETLB|unix.MFD_HUGE_2MB)
+	fd, err := unix.MemfdCreate("mobula-test",
+		unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_HUGETLB|unix.MFD_HUGE_2MB)
 	if err != nil {
 		t.Skip("this kernel has no huge pages")
 	}
@@ -198,7 +202,8 @@ func TestFullMachineIsAnErrorAndNotASignal(t *testing.T) {
 	if err := back(f, data, 0, length); !errors.Is(err, ErrNoMemory) {
 		t.Errorf("fallocate: %v", err)
 	}
-	if free, err := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages"); err != nil || string(free) != "0\n" {
+	if free, err := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages"); err != nil ||
+		string(free) != "0\n" {
 		t.Skip("this machine has huge pages to spare")
 	}
 	if err := populate(data, 0, pieceBytes); err == nil {

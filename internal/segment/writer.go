@@ -26,8 +26,8 @@ type Grant struct {
 	Segment uint32
 	// Length is the length of the new segment, in bytes.
 	Length uint64
-	// File is set if the store has no memory, and the node has created the segment on disk. Such a segment is not announced.
-	// AddSegment takes the descriptor over.
+	// File is set if the store has no memory, and the node has created the segment on disk. Such a segment is not
+	// announced. AddSegment takes the descriptor over.
 	File *os.File
 }
 
@@ -128,12 +128,16 @@ type arena struct {
 // NewWriter returns a Writer without segments.
 func NewWriter(cfg WriterConfig, g Granter) *Writer {
 	return &Writer{
-		cfg: cfg.withDefaults(), granter: g, create: Create, byID: make(map[uint32]*arena), closing: make(map[*arena]struct{}),
+		cfg:     cfg.withDefaults(),
+		granter: g,
+		create:  Create,
+		byID:    make(map[uint32]*arena),
+		closing: make(map[*arena]struct{}),
 	}
 }
 
-// Alloc allocates an object of size bytes in a segment that exists, and returns its place and its memory, whose content is
-// arbitrary. The error is a *NeedGrantError when there is no room.
+// Alloc allocates an object of size bytes in a segment that exists, and returns its place and its memory, whose content
+// is arbitrary. The error is a *NeedGrantError when there is no room.
 func (w *Writer) Alloc(size uint64) (Block, []byte, error) {
 	if err := checkSize(size); err != nil {
 		return Block{}, nil, err

@@ -1,7 +1,8 @@
 // Package smallsort sorts slices with little machine code.
 //
-// The compiler copies the algorithm of slices.SortFunc for each element type that is not a pointer. Each copy adds about 30 kB to every
-// user's program, because that program contains a node. Use this package for such types, unless the sort is on the path of every task.
+// The compiler copies the algorithm of slices.SortFunc for each element type that is not a pointer. Each copy adds
+// about 30 kB to every user's program, because that program contains a node. Use this package for such types, unless
+// the sort is on the path of every task.
 package smallsort
 
 import "sort"

@@ -1,4 +1,5 @@
-// Package snapshot copies a job's working directory into its node's directory. Other nodes fetch the copy from there (see nodemanager/artifact).
+// Package snapshot copies a job's working directory into its node's directory. Other nodes fetch the copy from there
+// (see nodemanager/artifact).
 package snapshot
 
 import (
@@ -16,14 +17,15 @@ import (
 // bytesMax limits the size of a snapshot, because another node holds its archive in memory.
 const bytesMax = 512 << 20
 
-// Take copies a directory into a node's directory, and returns the absolute path of the copy. The copy is named after its content, so equal directories
-// share it. Special files are left out, and so are entries that are named .git.
+// Take copies a directory into a node's directory, and returns the absolute path of the copy. The copy is named after
+// its content, so equal directories share it. Special files are left out, and so are entries that are named .git.
 // A symbolic link to a file is copied as a file, and any other link stays a link.
 func Take(source, nodeDir string) (string, error) {
 	return TakeWithout(source, nodeDir, func(string) bool { return false })
 }
 
-// TakeWithout is like Take, but also leaves out the entries for which exclude returns true. exclude gets paths that are relative to source.
+// TakeWithout is like Take, but also leaves out the entries for which exclude returns true. exclude gets paths that are
+// relative to source.
 func TakeWithout(source, nodeDir string, exclude func(path string) bool) (string, error) {
 	store, err := filepath.Abs(filepath.Join(nodeDir, "runtime"))
 	if err != nil {
@@ -48,7 +50,8 @@ func TakeWithout(source, nodeDir string, exclude func(path string) bool) (string
 	}
 	target := filepath.Join(store, hex.EncodeToString(digest.Sum(nil)[:16]))
 	if err := os.Rename(work, target); err != nil {
-		if now := time.Now(); os.Chtimes(target, now, now) != nil { // The new time keeps the node from deleting an existing copy.
+		// The new time keeps the node from deleting an existing copy.
+		if now := time.Now(); os.Chtimes(target, now, now) != nil {
 			return "", err
 		}
 	}

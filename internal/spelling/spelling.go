@@ -9,8 +9,8 @@ import (
 // wordMax bounds the work, which grows with the product of two lengths.
 const wordMax = 256
 
-// Nearest returns the candidate that was probably meant by word: the one with the fewest edits, if they are few for a word
-// of that length. It returns the empty string if none is near, and the first of several that are equally near.
+// Nearest returns the candidate that was probably meant by word: the one with the fewest edits, if they are few for a
+// word of that length. It returns the empty string if none is near, and the first of several that are equally near.
 func Nearest(word string, candidates []string) string {
 	word = strings.ToLower(strings.ReplaceAll(word, "-", "_"))
 	if len(word) > wordMax {
@@ -46,7 +46,8 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// NearestFunction does the same for full names of functions, "import/path.Func". The directories, which most have in common, do not count.
+// NearestFunction does the same for full names of functions, "import/path.Func". The directories, which most have in
+// common, do not count.
 func NearestFunction(name string, candidates []string) string {
 	short := make([]string, len(candidates))
 	for i, c := range candidates {

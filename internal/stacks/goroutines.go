@@ -50,7 +50,9 @@ func ParseGoroutines(text string) []Goroutine {
 				g.Calls = append(g.Calls, Call{Function: "..."})
 			case open > 0 && i+1 < len(lines) && strings.HasPrefix(lines[i+1], "\t"):
 				location, _, _ := strings.Cut(lines[i+1][1:], " +0x")
-				g.Calls = append(g.Calls, Call{Function: lines[i][:open], Args: strings.TrimSuffix(lines[i][open+1:], ")"), Location: location})
+				g.Calls = append(g.Calls, Call{
+					Function: lines[i][:open], Args: strings.TrimSuffix(lines[i][open+1:], ")"), Location: location,
+				})
 				i++
 			}
 		}

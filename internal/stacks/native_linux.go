@@ -19,9 +19,11 @@ import (
 const supported = true
 
 const (
-	// threadPrefix begins the name of the thread that serves the stacks of a Python worker. The number of a descriptor follows it.
+	// threadPrefix begins the name of the thread that serves the stacks of a Python worker. The number of a descriptor
+	// follows it.
 	threadPrefix = "mobula-st-"
-	// watchFor is how long the threads are watched before a dump, and dumpQuiet is the silence after which a dump is complete.
+	// watchFor is how long the threads are watched before a dump, and dumpQuiet is the silence after which a dump is
+	// complete.
 	watchFor, dumpQuiet = 200 * time.Millisecond, 100 * time.Millisecond
 	// requestsMin is how often the serving thread must ask for the interpreter lock in vain. It asks every 5 ms.
 	requestsMin = 3
@@ -32,15 +34,17 @@ var errNotBlocked = errors.New("its threads are not all waiting for one native c
 // dumping keeps two requests from reading each other's dumps.
 var dumping sync.Mutex
 
-// ReadBlocked returns the stacks of a Python worker that does not answer Read because native code holds its interpreter lock.
+// ReadBlocked returns the stacks of a Python worker that does not answer Read because native code holds its interpreter
+// lock.
 //
-// The worker has registered faulthandler for SIGWINCH, with a pipe. ReadBlocked sends that signal to the thread that serves the stacks, so no
-// system call of user code is interrupted. The default action of the signal is to ignore it, so it cannot kill the worker.
+// The worker has registered faulthandler for SIGWINCH, with a pipe. ReadBlocked sends that signal to the thread that
+// serves the stacks, so no system call of user code is interrupted. The default action of the signal is to ignore it,
+// so it cannot kill the worker.
 //
-// faulthandler reads the frames of other threads without the lock, and can crash the worker unless they stand still. So ReadBlocked first checks
-// that the serving thread keeps asking for the lock, and that the lock does not pass between other threads. It checks again directly before the
-// signal, because the native call may have returned meanwhile. If the call returns during the dump, its thread stops at the next check for the
-// serving thread's request.
+// faulthandler reads the frames of other threads without the lock, and can crash the worker unless they stand still. So
+// ReadBlocked first checks that the serving thread keeps asking for the lock, and that the lock does not pass between
+// other threads. It checks again directly before the signal, because the native call may have returned meanwhile. If
+// the call returns during the dump, its thread stops at the next check for the serving thread's request.
 func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 	before := threadsOf(pid)
 	select {
@@ -51,7 +55,8 @@ func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 	server, pipe := 0, ""
 	var running []int
 	for tid, t := range threadsOf(pid) {
-		if fd, ok := strings.CutPrefix(t.name, threadPrefix); ok && t.sleeping && t.waits >= before[tid].waits+requestsMin {
+		if fd, ok := strings.CutPrefix(t.name, threadPrefix); ok && t.sleeping &&
+			t.waits >= before[tid].waits+requestsMin {
 			server, pipe = tid, fd
 		} else if t.ticks != before[tid].ticks {
 			running = append(running, tid)
@@ -73,8 +78,9 @@ func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 	return s, nil
 }
 
-// stillBlocked waits until the serving thread has asked for the lock again, and reports whether the running threads have not blocked meanwhile.
-// A thread that runs Python code would have blocked, in order to hand the lock over. waits returns how often a thread has blocked.
+// stillBlocked waits until the serving thread has asked for the lock again, and reports whether the running threads
+// have not blocked meanwhile. A thread that runs Python code would have blocked, in order to hand the lock over. waits
+// returns how often a thread has blocked.
 func stillBlocked(waits func(tid int) int, server int, running []int) bool {
 	runningWaits := func() (sum int) {
 		for _, tid := range running {
@@ -122,7 +128,9 @@ func threadsOf(pid int) map[int]threadState {
 		if begin < 0 || end < begin || len(fields) < 13 {
 			continue
 		}
-		t := threadState{name: string(stat[begin+1 : end]), sleeping: fields[0] == "S", ticks: fields[11] + " " + fields[12]}
+		t := threadState{
+			name: string(stat[begin+1 : end]), sleeping: fields[0] == "S", ticks: fields[11] + " " + fields[12],
+		}
 		if strings.HasPrefix(t.name, threadPrefix) {
 			t.waits = waitsOf(pid, tid)
 		}
@@ -166,7 +174,8 @@ func drain(pipe *os.File, first time.Duration) string {
 	return string(text)
 }
 
-// parseFaulthandler parses a dump of all threads. The dump names no tasks, so a thread that runs one gets the name of its outermost function.
+// parseFaulthandler parses a dump of all threads. The dump names no tasks, so a thread that runs one gets the name of
+// its outermost function.
 func parseFaulthandler(text string) *Snapshot {
 	s := new(Snapshot)
 	for block := range strings.SplitSeq(text, "\n\n") {
@@ -183,7 +192,8 @@ func parseFaulthandler(text string) *Snapshot {
 				t.Function, t.Internal = outermost, false
 				break
 			}
-			if line == "  ..." { // faulthandler leaves out all but the innermost 100 frames. Only user code is that deep.
+			// faulthandler leaves out all but the innermost 100 frames. Only user code is that deep.
+			if line == "  ..." {
 				t.Frames, t.Internal = append(t.Frames, "..."), false
 			}
 			if ok {

@@ -16,7 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/peercred"
 )
 
-// A Go worker serves the profiles of its runtime on a second socket, because such a profile needs a request and takes time.
+// A Go worker serves the profiles of its runtime on a second socket, because such a profile needs a request and takes
+// time.
 
 // requestBytesMax limits the encoding of a pprofRequest.
 const requestBytesMax = 1 << 10
@@ -61,7 +62,8 @@ func ServePprof(l net.Listener) {
 func answerPprof(c net.Conn) {
 	defer c.Close() //nolint:errcheck // See above.
 	var r pprofRequest
-	if c.SetReadDeadline(time.Now().Add(writeTimeout)) != nil || json.NewDecoder(io.LimitReader(c, requestBytesMax)).Decode(&r) != nil {
+	if c.SetReadDeadline(time.Now().Add(writeTimeout)) != nil ||
+		json.NewDecoder(io.LimitReader(c, requestBytesMax)).Decode(&r) != nil {
 		return
 	}
 	var profile bytes.Buffer

@@ -1,8 +1,9 @@
 // Package stacks is the protocol by which a node reads the stacks of its workers, without root and without ptrace.
 //
-// A worker listens on an abstract Unix socket that is named after the worker. It answers each connection from a process of its own user with
-// one Snapshot as JSON, and closes the connection. The socket is separate from the session, because a Python worker does not read its session
-// while it runs a task. A worker that does not listen, such as one of an older version, is not affected at all.
+// A worker listens on an abstract Unix socket that is named after the worker. It answers each connection from a process
+// of its own user with one Snapshot as JSON, and closes the connection. The socket is separate from the session,
+// because a Python worker does not read its session while it runs a task. A worker that does not listen, such as one of
+// an older version, is not affected at all.
 package stacks
 
 import (
@@ -44,7 +45,8 @@ type Snapshot struct {
 // Thread is the stack of a thread, a goroutine or a coroutine.
 type Thread struct {
 	Name string `json:"name"`
-	// Task is the id of the task that the thread runs, in hexadecimal, and Function is that task's function. Both are empty if there is none.
+	// Task is the id of the task that the thread runs, in hexadecimal, and Function is that task's function. Both are
+	// empty if there is none.
 	Task     string `json:"task"`
 	Function string `json:"function"`
 	// Internal is true for a thread of the runtime that runs no user code.
@@ -96,7 +98,8 @@ func ask(ctx context.Context, address string, request, answer any) error {
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):
 		return ErrUnsupported
-	case errors.Is(err, syscall.EAGAIN) || errors.Is(err, context.DeadlineExceeded): // With EAGAIN, earlier connections fill its backlog.
+	case errors.Is(err, syscall.EAGAIN) || errors.Is(err, context.DeadlineExceeded):
+		// With EAGAIN, earlier connections fill its backlog.
 		<-ctx.Done()
 		return ctx.Err()
 	case err != nil:

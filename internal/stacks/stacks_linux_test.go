@@ -66,7 +66,9 @@ func TestAWorkerWhoseNativeCallHasReturnedIsNotSignalled(t *testing.T) {
 	} {
 		var counts [2]int
 		waits := func(tid int) int { counts[tid] += c.steps[tid]; return counts[tid] }
-		_, err := dump(os.Getpid(), server, fmt.Sprintf("/proc/self/fd/%d", r.Fd()), func() bool { return stillBlocked(waits, server, []int{user}) })
+		_, err := dump(os.Getpid(), server, fmt.Sprintf("/proc/self/fd/%d", r.Fd()), func() bool {
+			return stillBlocked(waits, server, []int{user})
+		})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 		}
@@ -82,8 +84,10 @@ func TestAStackThatWasCutBelongsToUserCode(t *testing.T) {
 }
 
 func FuzzParsers(f *testing.F) {
-	f.Add("goroutine 7 [sleep]:\nmain.f(0x1, {0x2})\n\t/a.go:3 +0x1d\n...5 frames elided...\ncreated by main.g in goroutine 1\n\t/a.go:9\n\ngoroutine 8")
-	f.Add("Thread 0x1 (most recent call first):\n  File \"a.py\", line 3 in f\n  File \"m/_worker/worker.py\", line 9 in _perform\n\nCurrent thread")
+	f.Add("goroutine 7 [sleep]:\nmain.f(0x1, {0x2})\n\t/a.go:3 +0x1d\n...5 frames elided...\n" +
+		"created by main.g in goroutine 1\n\t/a.go:9\n\ngoroutine 8")
+	f.Add("Thread 0x1 (most recent call first):\n  File \"a.py\", line 3 in f\n  File \"m/_worker/worker.py\", " +
+		"line 9 in _perform\n\nCurrent thread")
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, g := range ParseGoroutines(text) {
 			if len(g.Calls) == 0 {

@@ -67,11 +67,13 @@ func take(lookup func(string) (string, bool), unset func(string) error) (*Child,
 	}
 	if !hasKind || !hasFD || !hasProof {
 		return nil, errors.New("take over: the variables " + EnvRole + ", " + EnvFD + " and " + EnvProof +
-			" are set by Mobula for the processes that it starts, all three or none; unset them to run this program by hand")
+			" are set by Mobula for the processes that it starts, all three or none; " +
+			"unset them to run this program by hand")
 	}
 	conn, err := inherit(number)
 	if err != nil {
-		return nil, fmt.Errorf("take over the role %q: %s=%q: %w (unset %s to run this program by hand)", kind, EnvFD, number, err, EnvRole)
+		return nil, fmt.Errorf("take over the role %q: %s=%q: %w (unset %s to run this program by hand)", kind, EnvFD,
+			number, err, EnvRole)
 	}
 	c, err := receive(conn, Kind(kind), proof)
 	if err != nil {
@@ -123,7 +125,8 @@ func receive(conn *net.UnixConn, kind Kind, proof string) (*Child, error) {
 	return c, nil
 }
 
-// Ready tells the starter that this process has taken over. It is called once, before the connection is used for anything else.
+// Ready tells the starter that this process has taken over. It is called once, before the connection is used for
+// anything else.
 func (c *Child) Ready() error {
 	if _, err := c.conn.Write([]byte{readyByte}); err != nil {
 		return fmt.Errorf("tell the starter that the role is taken over: %w", err)

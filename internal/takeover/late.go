@@ -124,7 +124,8 @@ func functionTable(executable io.ReaderAt) *io.SectionReader {
 		return none
 	}
 	le := binary.LittleEndian
-	at, size, count, names := le.Uint64(head[0x28:]), le.Uint16(head[0x3a:]), le.Uint16(head[0x3c:]), le.Uint16(head[0x3e:])
+	at, size, count, names := le.Uint64(head[0x28:]), le.Uint16(head[0x3a:]), le.Uint16(head[0x3c:]),
+		le.Uint16(head[0x3e:])
 	sections := make([]byte, int(size)*int(count))
 	if _, err := executable.ReadAt(sections, int64(at)); err != nil || size < 64 || names >= count {
 		return none
@@ -137,7 +138,8 @@ func functionTable(executable io.ReaderAt) *io.SectionReader {
 	for i := range count {
 		name, from, length := section(i)
 		var text [16]byte
-		if n, _ := executable.ReadAt(text[:], offset+int64(name)); strings.HasPrefix(string(text[:n]), ".gopclntab\x00") {
+		if n, _ := executable.ReadAt(text[:], offset+int64(name)); strings.HasPrefix(string(text[:n]),
+			".gopclntab\x00") {
 			return functionNames(executable, from, length)
 		}
 	}
@@ -162,7 +164,8 @@ func functionNames(executable io.ReaderAt, from, length int64) *io.SectionReader
 	if _, err := executable.ReadAt(h[:], from); err != nil {
 		return io.NewSectionReader(executable, 0, 0)
 	}
-	if first, end := binary.LittleEndian.Uint64(h[32:]), binary.LittleEndian.Uint64(h[40:]); first < end && end <= uint64(length) {
+	if first, end := binary.LittleEndian.Uint64(h[32:]), binary.LittleEndian.Uint64(h[40:]); first < end &&
+		end <= uint64(length) {
 		from, length = from+int64(first), int64(end-first)
 	}
 	return io.NewSectionReader(executable, from, length)

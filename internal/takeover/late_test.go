@@ -13,7 +13,9 @@ func TestInitFunctionsAreFoundInAnExecutableForMacOS(t *testing.T) {
 	section := macho.Section64{Offset: at, Size: 48 + uint64(len(names))}
 	copy(section.Name[:], "__gopclntab")
 	var file bytes.Buffer
-	for _, part := range []any{[8]uint32{macho.Magic64}, section, [6]uint64{4: 48, 5: section.Size}, []byte(names + "main.init.9\x00")} {
+	for _, part := range []any{
+		[8]uint32{macho.Magic64}, section, [6]uint64{4: 48, 5: section.Size}, []byte(names + "main.init.9\x00"),
+	} {
 		if err := binary.Write(&file, binary.LittleEndian, part); err != nil {
 			t.Fatal(err)
 		}

@@ -194,7 +194,8 @@ func unixConn(f *os.File) (*net.UnixConn, error) {
 	}
 	u, ok := c.(*net.UnixConn)
 	if !ok {
-		return nil, errors.Join(fmt.Errorf("a socket of network %q, want a Unix socket", c.LocalAddr().Network()), c.Close())
+		return nil, errors.Join(fmt.Errorf("a socket of network %q, want a Unix socket", c.LocalAddr().Network()),
+			c.Close())
 	}
 	return u, nil
 }

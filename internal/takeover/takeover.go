@@ -54,8 +54,9 @@ const (
 const (
 	// ExitCode is the exit code of a process that was given a role and could not take it over.
 	ExitCode = 3
-	// DefaultTimeout is how long a started process has until it must have taken over. It is long because an overloaded machine starts
-	// processes slowly. It does not delay the report of a process that has exited, because that closes the descriptor.
+	// DefaultTimeout is how long a started process has until it must have taken over. It is long because an overloaded
+	// machine starts processes slowly. It does not delay the report of a process that has exited, because that closes
+	// the descriptor.
 	DefaultTimeout = time.Minute
 
 	version = 1
@@ -64,16 +65,16 @@ const (
 	reasonMax  = 4 << 10
 	readyByte  = 1
 	refuseByte = 2
-	// ioTimeout bounds reads and writes of a message that should be there already. The process itself may be stalled after it has set
-	// the deadline.
+	// ioTimeout bounds reads and writes of a message that should be there already. The process itself may be stalled
+	// after it has set the deadline.
 	ioTimeout = DefaultTimeout
 )
 
 // Kind is the kind of role that a started process has.
 type Kind string
 
-// The kinds of process. A guard needs nothing from the program that it runs in: Take serves it and does not return. A zygote forks workers; no Go
-// program takes over that role.
+// The kinds of process. A guard needs nothing from the program that it runs in: Take serves it and does not return. A
+// zygote forks workers; no Go program takes over that role.
 const (
 	KindWorker Kind = "worker"
 	KindNode   Kind = "node"
@@ -124,7 +125,8 @@ type Role struct {
 	Kind Kind
 	// Secret is filled in by New and Prepare when it is zero.
 	Secret Secret
-	// Socket is the path of the node's session socket. It is empty when the session runs on the inherited descriptor itself.
+	// Socket is the path of the node's session socket. It is empty when the session runs on the inherited descriptor
+	// itself.
 	Socket string
 	Node   id.Node
 	Job    id.Job
@@ -144,7 +146,8 @@ type TimeoutError struct {
 }
 
 func (e *TimeoutError) Error() string {
-	return fmt.Sprintf("the process has not taken over its role within %v: is the machine overloaded, does an init function of the program block, "+
+	return fmt.Sprintf("the process has not taken over its role within %v: is the machine overloaded, "+
+		"does an init function of the program block, "+
 		`or is zz_mobula_main_gen.go missing? Run "go generate ./..." and try again`, e.After)
 }
 

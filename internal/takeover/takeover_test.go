@@ -59,7 +59,13 @@ func play(child *Child) {
 		probe := exec.Command(os.Args[0])
 		probe.Env = append(os.Environ(), envProbe+"=1")
 		out, perr := probe.Output()
-		r := report{Role: child.Role, Env: os.Environ(), Stdin: len(in), Again: again == child && ok && err == nil, Probe: fmt.Sprint(string(out), perr)}
+		r := report{
+			Role:  child.Role,
+			Env:   os.Environ(),
+			Stdin: len(in),
+			Again: again == child && ok && err == nil,
+			Probe: fmt.Sprint(string(out), perr),
+		}
 		if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
 			Exit(err)
 		}
@@ -106,7 +112,12 @@ func start(t *testing.T, role Role, mode string) (*Starter, *exec.Cmd, *bytes.Bu
 func TestStartedProcessReceivesItsRoleAndNothingLeaksToItsSubprocesses(t *testing.T) {
 	t.Parallel()
 	want := Role{
-		Kind: KindWorker, Secret: NewSecret(), Socket: "/run/x.sock", Node: id.Node{1}, Job: id.Job{2}, Worker: id.Worker{3},
+		Kind:     KindWorker,
+		Secret:   NewSecret(),
+		Socket:   "/run/x.sock",
+		Node:     id.Node{1},
+		Job:      id.Job{2},
+		Worker:   id.Worker{3},
 		Isolated: true,
 	}
 	s, cmd, out := start(t, want, "report")
@@ -144,7 +155,8 @@ func TestAwaitReportsWhyAProcessDidNotTakeOver(t *testing.T) {
 		t.Parallel()
 		s, cmd, _ := start(t, Role{Kind: KindNode}, "refuse")
 		var refused *RefusedError
-		if err := s.Await(t.Context(), 0); !errors.As(err, &refused) || refused.Reason != "this test does not feel like it" {
+		if err := s.Await(t.Context(), 0); !errors.As(err, &refused) ||
+			refused.Reason != "this test does not feel like it" {
 			t.Errorf("Await = %v, want the refusal", err)
 		}
 		var exit *exec.ExitError
@@ -167,7 +179,8 @@ func TestAwaitReportsWhyAProcessDidNotTakeOver(t *testing.T) {
 		s, cmd, _ := start(t, Role{Kind: KindNode}, "hang")
 		var timeout *TimeoutError
 		err := s.Await(t.Context(), 20*time.Millisecond)
-		if !errors.As(err, &timeout) || timeout.After != 20*time.Millisecond || !strings.Contains(err.Error(), "go generate") {
+		if !errors.As(err, &timeout) || timeout.After != 20*time.Millisecond ||
+			!strings.Contains(err.Error(), "go generate") {
 			t.Errorf("Await = %v, want a timeout with a hint", err)
 		}
 		kill(t, cmd)
@@ -274,15 +287,20 @@ func TestTakeRefusesInvalidRoleMessages(t *testing.T) {
 		want   string
 		answer bool // whether the starter receives a refusal
 	}{
-		"wrong secret":  {map[string]string{EnvProof: Secret{8}.proof()}, valid, "secret", false},
-		"other kind":    {map[string]string{EnvRole: "node", EnvProof: secret.proof()}, valid, `offers the role "worker"`, true},
+		"wrong secret": {map[string]string{EnvProof: Secret{8}.proof()}, valid, "secret", false},
+		"other kind": {
+			map[string]string{EnvRole: "node", EnvProof: secret.proof()}, valid, `offers the role "worker"`, true,
+		},
 		"other version": {map[string]string{EnvProof: secret.proof()}, blob(old), "version 9", true},
 		"no message":    {map[string]string{EnvProof: secret.proof()}, nil, "EOF", false},
 		"half":          {map[string]string{EnvProof: secret.proof()}, valid[:20], "unexpected EOF", false},
 		"too long":      {map[string]string{EnvProof: secret.proof()}, []byte{255, 255, 255, 255}, "at most", false},
 		"not JSON":      {map[string]string{EnvProof: secret.proof()}, blob("hello"), "decode", false},
-		"bad id": {map[string]string{EnvProof: secret.proof()}, blob(strings.Replace(string(valid[4:]), `"job":"00`, `"job":"xx`, 1)),
-			"decode role message", true},
+		"bad id": {
+			map[string]string{EnvProof: secret.proof()},
+			blob(strings.Replace(string(valid[4:]), `"job":"00`, `"job":"xx`, 1)),
+			"decode role message", true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -310,7 +328,9 @@ func TestTakeRefusesDescriptorsThatAreNotUnixSockets(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = errors.Join(r.Close(), w.Close()) }()
-	for _, fd := range []string{"", "x", "-1", "0", "2", "99999", "1048577", "9999999999999999999", strconv.Itoa(int(r.Fd()))} {
+	for _, fd := range []string{
+		"", "x", "-1", "0", "2", "99999", "1048577", "9999999999999999999", strconv.Itoa(int(r.Fd())),
+	} {
 		env := map[string]string{EnvRole: "worker", EnvFD: fd, EnvProof: "00"}
 		_, err := take(func(name string) (string, bool) { v, ok := env[name]; return v, ok }, noUnset)
 		if err == nil || !strings.Contains(err.Error(), "descriptor") {
@@ -330,7 +350,8 @@ func TestNewRefusesInvalidRoles(t *testing.T) {
 	if _, err := New(Role{Kind: KindNode}, 2); err == nil {
 		t.Error("New accepts a standard stream")
 	}
-	if _, err := New(Role{Kind: KindNode, Settings: map[string]string{"x": strings.Repeat("y", messageMax)}}, 3); err == nil {
+	if _, err := New(Role{Kind: KindNode, Settings: map[string]string{"x": strings.Repeat("y", messageMax)}},
+		3); err == nil {
 		t.Error("New accepts a message that nobody would read")
 	}
 	s, err := New(Role{Kind: KindNode, Settings: map[string]string{"x": strings.Repeat("y", messageMax-1<<10)}}, 3)
@@ -361,8 +382,10 @@ func TestRoleMessageRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 100)
 		want := Role{
-			Kind: rapid.SampledFrom([]Kind{KindWorker, KindNode, KindGuard}).Draw(t, "kind"), Socket: text.Draw(t, "socket"),
-			Isolated: rapid.Bool().Draw(t, "isolated"), Settings: rapid.MapOfN(text, text, 1, 5).Draw(t, "settings"),
+			Kind:     rapid.SampledFrom([]Kind{KindWorker, KindNode, KindGuard}).Draw(t, "kind"),
+			Socket:   text.Draw(t, "socket"),
+			Isolated: rapid.Bool().Draw(t, "isolated"),
+			Settings: rapid.MapOfN(text, text, 1, 5).Draw(t, "settings"),
 		}
 		copy(want.Secret[:], text.Draw(t, "secret"))
 		copy(want.Worker[:], text.Draw(t, "worker"))

@@ -11,8 +11,8 @@ import (
 // baggageBytesMax and baggageEntriesMax are the least limits that the W3C standard allows.
 const baggageBytesMax, baggageEntriesMax = 8192, 64
 
-// InjectBaggage returns the W3C form of the baggage of ctx, in sorted order. It leaves out the entries that do not fit. Without baggage it
-// allocates nothing.
+// InjectBaggage returns the W3C form of the baggage of ctx, in sorted order. It leaves out the entries that do not fit.
+// Without baggage it allocates nothing.
 func InjectBaggage(ctx context.Context) string {
 	bag := baggage.FromContext(ctx)
 	if bag.Len() == 0 {

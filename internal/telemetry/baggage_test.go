@@ -33,14 +33,16 @@ func TestARequestKeepsItsTraceWhileTracingIsOff(t *testing.T) {
 	r.Header = http.Header{"Traceparent": {sent}, "Tracestate": {"a=1", "b=2"}, "Baggage": {"x=1", "y=2"}}
 	r, span := StartRequest(nil, r, "/")
 	EndRequest(span, http.StatusOK)
-	if parent, state := Inject(r.Context()); parent != sent || state != "a=1,b=2" || InjectBaggage(r.Context()) != "x=1,y=2" {
+	if parent, state := Inject(r.Context()); parent != sent || state != "a=1,b=2" ||
+		InjectBaggage(r.Context()) != "x=1,y=2" {
 		t.Errorf("got %q, %q and %q", parent, state, InjectBaggage(r.Context()))
 	}
 }
 
 func TestABatchHasOnlyTheBaggageThatItsCallersShare(t *testing.T) {
 	t.Parallel()
-	ctx, _ := StartBatch(ExtractBaggage(t.Context(), "tenant=a,zone=1,own="), []context.Context{ExtractBaggage(t.Context(), "tenant=b,zone=1")})
+	ctx, _ := StartBatch(ExtractBaggage(t.Context(), "tenant=a,zone=1,own="),
+		[]context.Context{ExtractBaggage(t.Context(), "tenant=b,zone=1")})
 	if got := InjectBaggage(ctx); got != "zone=1" {
 		t.Errorf("the baggage is %q", got)
 	}

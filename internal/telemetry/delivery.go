@@ -30,7 +30,8 @@ type delivery struct {
 	tls *tls.Config
 }
 
-// readDelivery reads how batches are sent to an endpoint. What the user's trust or identity rests on is an error when it cannot be had.
+// readDelivery reads how batches are sent to an endpoint. What the user's trust or identity rests on is an error when
+// it cannot be had.
 func readDelivery(endpoint string) (delivery, error) {
 	d := delivery{headers: readHeaders(), timeout: readTimeout()}
 	if u, err := url.Parse(endpoint); err == nil && u.User != nil {
@@ -48,7 +49,8 @@ func readDelivery(endpoint string) (delivery, error) {
 	return d, err
 }
 
-// addBasicAuth sends the user and password of the endpoint's URL as an Authorization header, unless headers already has one.
+// addBasicAuth sends the user and password of the endpoint's URL as an Authorization header, unless headers already has
+// one.
 func addBasicAuth(headers map[string]string, user *url.Userinfo) {
 	for name := range headers {
 		if strings.EqualFold(name, "Authorization") {
@@ -71,8 +73,8 @@ func readTimeout() time.Duration {
 // tokenChars are what the name of a header is made of.
 const tokenChars = "!#$%&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// readHeaders reads the headers: "name=value" with commas between them, the values percent-encoded. One that is malformed is left out; the
-// warning does not show it, because it may be a secret.
+// readHeaders reads the headers: "name=value" with commas between them, the values percent-encoded. One that is
+// malformed is left out; the warning does not show it, because it may be a secret.
 func readHeaders() map[string]string {
 	variable, raw := exporterEnv("HEADERS")
 	headers := map[string]string{}
@@ -98,11 +100,12 @@ func parseHeader(pair string) (name, value string, ok bool) {
 	return name, strings.TrimSpace(value), ok && err == nil && name != "" && strings.Trim(name, tokenChars) == ""
 }
 
-// cleanEnv removes malformed headers from the environment and adds the scheme to an endpoint that needs one, until restore is called.
+// cleanEnv removes malformed headers from the environment and adds the scheme to an endpoint that needs one, until
+// restore is called.
 //
-// OpenTelemetry's exporters always parse these variables, and print what they cannot parse. That would show the secret in a malformed
-// header, and report an error for the valid endpoint "10.0.0.1:4317". The cleaned values mean the same as the user's values, so other
-// goroutines may read either. Well-formed variables are not written.
+// OpenTelemetry's exporters always parse these variables, and print what they cannot parse. That would show the secret
+// in a malformed header, and report an error for the valid endpoint "10.0.0.1:4317". The cleaned values mean the same
+// as the user's values, so other goroutines may read either. Well-formed variables are not written.
 func cleanEnv() (restore func()) {
 	original := map[string]string{}
 	replace := func(name, value string) {

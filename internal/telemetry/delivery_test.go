@@ -77,7 +77,9 @@ func TestCertificateThatCannotBeUsedIsAnError(t *testing.T) {
 		env      map[string]string
 		want     string
 	}{
-		"good":                       {"https://c:1", map[string]string{ca: good.cert, cert: good.cert, key: good.key}, ""},
+		"good": {
+			"https://c:1", map[string]string{ca: good.cert, cert: good.cert, key: good.key}, "",
+		},
 		"no file":                    {"https://c:1", map[string]string{ca: empty + "x"}, ca},
 		"no certificate in the file": {"https://c:1", map[string]string{ca: empty}, ca},
 		"certificate without a key":  {"https://c:1", map[string]string{cert: good.cert}, key},
@@ -98,7 +100,8 @@ func TestCertificateThatCannotBeUsedIsAnError(t *testing.T) {
 					t.Setenv(k, v)
 				}
 				tracer, err := Open(t.Context(), Config{})
-				if err == nil != (test.want == "") || tracer.Enabled() != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+				if err == nil != (test.want == "") || tracer.Enabled() != (test.want == "") ||
+					err != nil && !strings.Contains(err.Error(), test.want) {
 					t.Errorf("%s: enabled=%v, error %v, want one with %q", protocol, tracer.Enabled(), err, test.want)
 				}
 				if err := tracer.Close(t.Context()); err != nil {
@@ -153,7 +156,10 @@ func newIdentity(t *testing.T) identity {
 // server returns the settings of a server that has the identity and wants it of its clients.
 func (id identity) server() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{id.pair}, ClientCAs: id.pool, ClientAuth: tls.RequireAndVerifyClientCert,
+		MinVersion:   tls.VersionTLS12,
+		Certificates: []tls.Certificate{id.pair},
+		ClientCAs:    id.pool,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
 	}
 }
 

@@ -20,7 +20,8 @@ type Span struct {
 	Attributes
 	// Op is what the span is about.
 	Op Op
-	// Traceparent and Tracestate are the W3C form of the parent. Without a valid one the span begins a trace, if the sampler wants it.
+	// Traceparent and Tracestate are the W3C form of the parent. Without a valid one the span begins a trace, if the
+	// sampler wants it.
 	Traceparent, Tracestate string
 	// Start and End are in nanoseconds of Unix time; an End before Start counts as Start.
 	Start, End int64
@@ -30,9 +31,9 @@ type Span struct {
 	Err error
 }
 
-// Emit records a span that is over and returns its W3C form, the parent of the next hop. When the span is not recorded, because tracing
-// is off or the parent is not sampled, it returns the parent's instead, so that the chain stays whole. s may be used
-// again at once.
+// Emit records a span that is over and returns its W3C form, the parent of the next hop. When the span is not recorded,
+// because tracing is off or the parent is not sampled, it returns the parent's instead, so that the chain stays whole.
+// s may be used again at once.
 func (t *Tracer) Emit(s *Span) (traceparent, tracestate string) {
 	if !t.Enabled() {
 		return s.Traceparent, s.Tracestate
@@ -51,8 +52,8 @@ type Pending struct {
 
 // Begin is like Emit, but the span is recorded only by the End of the result. Tracing must be on.
 //
-// Where the outcome of sampling is known beforehand, as it is in the node's hot loop, it makes no span of the SDK: it draws an id and leaves
-// the rest to the queue's goroutine.
+// Where the outcome of sampling is known beforehand, as it is in the node's hot loop, it makes no span of the SDK: it
+// draws an id and leaves the rest to the queue's goroutine.
 func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 	parent, ok := parse(s.Traceparent)
 	switch {
@@ -76,7 +77,8 @@ func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 
 // beginSDK starts the span through the provider, ours or the program's own, whose sampler decides.
 func (t *Tracer) beginSDK(ctx context.Context, s *Span) (p Pending, traceparent, tracestate string) {
-	_, span := t.tracer.Start(ctx, s.name(s.Op), trace.WithSpanKind(s.Op.kind()), trace.WithTimestamp(time.Unix(0, s.Start)))
+	_, span := t.tracer.Start(ctx, s.name(s.Op), trace.WithSpanKind(s.Op.kind()),
+		trace.WithTimestamp(time.Unix(0, s.Start)))
 	if span.IsRecording() {
 		p = Pending{tracer: t, emitted: &emitted{Span: *s}, sdk: span}
 	}
@@ -121,7 +123,8 @@ func newSpanID() (sid trace.SpanID) {
 	return sid
 }
 
-// emitted is a span of Emit in the queue, on its way to another goroutine: its Err, which the caller may still change, became status and exception.
+// emitted is a span of Emit in the queue, on its way to another goroutine: its Err, which the caller may still change,
+// became status and exception.
 type emitted struct {
 	Span
 	status       sdktrace.Status

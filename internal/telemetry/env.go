@@ -23,8 +23,8 @@ const (
 // queueMaxLimit bounds OTEL_BSP_MAX_QUEUE_SIZE: a million slots are 16 MB before the first span.
 const queueMaxLimit = 1 << 20
 
-// settings are what the environment says about traces but for how batches are sent, which is in delivery. OpenTelemetry's SDK reads
-// the sampler, the resource and the limits of spans.
+// settings are what the environment says about traces but for how batches are sent, which is in delivery.
+// OpenTelemetry's SDK reads the sampler, the resource and the limits of spans.
 type settings struct {
 	// protocol is one of the constants above.
 	protocol string
@@ -41,8 +41,8 @@ type settings struct {
 // sdkDisabled says whether OpenTelemetry is switched off as a whole.
 func sdkDisabled() bool { return strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") }
 
-// readEnv reads the settings; on is whether traces are wanted. What would leave the user without spans is an error; a bad number is, as
-// OpenTelemetry wants it, a warning and the default.
+// readEnv reads the settings; on is whether traces are wanted. What would leave the user without spans is an error; a
+// bad number is, as OpenTelemetry wants it, a warning and the default.
 func readEnv() (s settings, on bool, err error) {
 	_, endpoint := exporterEnv("ENDPOINT")
 	switch exporter := env("OTEL_TRACES_EXPORTER"); exporter {
@@ -68,8 +68,9 @@ func readEnv() (s settings, on bool, err error) {
 	return s, true, nil
 }
 
-// readEndpoint returns the protocol and the endpoint, which it makes whole: with a scheme and, for HTTP, with its path. OpenTelemetry's
-// own reading does not know a host and port without a scheme, and lets INSECURE turn an https endpoint into a plain one.
+// readEndpoint returns the protocol and the endpoint, which it makes whole: with a scheme and, for HTTP, with its path.
+// OpenTelemetry's own reading does not know a host and port without a scheme, and lets INSECURE turn an https endpoint
+// into a plain one.
 func readEndpoint() (protocol, endpoint string, err error) {
 	name, raw := exporterEnv("ENDPOINT")
 	protocolName, protocol := exporterEnv("PROTOCOL")
@@ -82,7 +83,8 @@ func readEndpoint() (protocol, endpoint string, err error) {
 			protocol = protocolHTTP
 		}
 	default:
-		return "", "", fmt.Errorf("%s is %q: use %q, %q or %q", protocolName, protocol, protocolGRPC, protocolHTTP, protocolHTTPJSON)
+		return "", "", fmt.Errorf("%s is %q: use %q, %q or %q", protocolName, protocol, protocolGRPC,
+			protocolHTTP, protocolHTTPJSON)
 	}
 	isGRPC := protocol == protocolGRPC
 	switch {
@@ -120,8 +122,8 @@ func schemeOfBare() string {
 	return "https"
 }
 
-// readParentBased says whether OTEL_TRACES_SAMPLER respects parents; the default does, and so do names that the SDK does not know,
-// for which it takes the default.
+// readParentBased says whether OTEL_TRACES_SAMPLER respects parents; the default does, and so do names that the SDK
+// does not know, for which it takes the default.
 func readParentBased() bool {
 	switch strings.ToLower(env("OTEL_TRACES_SAMPLER")) {
 	case "always_on", "always_off", "traceidratio":
@@ -131,7 +133,8 @@ func readParentBased() bool {
 	}
 }
 
-// exporterEnv reads a variable of the OTLP exporter, the one for traces before the general one, and returns which it was.
+// exporterEnv reads a variable of the OTLP exporter, the one for traces before the general one, and returns which it
+// was.
 func exporterEnv(suffix string) (name, value string) {
 	name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix
 	if v := env(name); v != "" {

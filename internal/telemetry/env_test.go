@@ -15,33 +15,92 @@ func TestEnvironmentDecides(t *testing.T) {
 		want         string
 		wantErr      string
 	}{
-		"nothing set":                {},
-		"exporter none":              {env: map[string]string{endpoint: "http://c:4317", "OTEL_TRACES_EXPORTER": "none"}},
-		"exporter without end point": {env: map[string]string{"OTEL_TRACES_EXPORTER": "otlp"}, wantProtocol: "grpc", want: "http://localhost:4317"},
-		"exporter over HTTP":         {env: map[string]string{"OTEL_TRACES_EXPORTER": "otlp", protocol: "http/protobuf"}, wantProtocol: "http/protobuf", want: "http://localhost:4318/v1/traces"},
-		"unknown exporter":           {env: map[string]string{"OTEL_TRACES_EXPORTER": "console"}, wantErr: `OTEL_TRACES_EXPORTER is "console"`},
-		"end point":                  {env: map[string]string{endpoint: " http://c:4317 "}, wantProtocol: "grpc", want: "http://c:4317"},
-		"end point for traces wins":  {env: map[string]string{endpoint: "http://c:4317", tracesEndpoint: "https://d:1"}, wantProtocol: "grpc", want: "https://d:1"},
-		"port of HTTP":               {env: map[string]string{endpoint: "http://c:4318"}, wantProtocol: "http/protobuf", want: "http://c:4318/v1/traces"},
-		"port of HTTP and a query":   {env: map[string]string{endpoint: "http://u:p@c:4318?t=1"}, wantProtocol: "http/protobuf", want: "http://u:p@c:4318/v1/traces?t=1"},
-		"base path of HTTP":          {env: map[string]string{endpoint: "https://c/otlp/", protocol: "http/protobuf"}, wantProtocol: "http/protobuf", want: "https://c/otlp/v1/traces"},
+		"nothing set": {},
+		"exporter none": {
+			env: map[string]string{endpoint: "http://c:4317", "OTEL_TRACES_EXPORTER": "none"},
+		},
+		"exporter without end point": {
+			env: map[string]string{"OTEL_TRACES_EXPORTER": "otlp"}, wantProtocol: "grpc", want: "http://localhost:4317",
+		},
+		"exporter over HTTP": {
+			env:          map[string]string{"OTEL_TRACES_EXPORTER": "otlp", protocol: "http/protobuf"},
+			wantProtocol: "http/protobuf",
+			want:         "http://localhost:4318/v1/traces",
+		},
+		"unknown exporter": {
+			env: map[string]string{"OTEL_TRACES_EXPORTER": "console"}, wantErr: `OTEL_TRACES_EXPORTER is "console"`,
+		},
+		"end point": {
+			env: map[string]string{endpoint: " http://c:4317 "}, wantProtocol: "grpc", want: "http://c:4317",
+		},
+		"end point for traces wins": {
+			env:          map[string]string{endpoint: "http://c:4317", tracesEndpoint: "https://d:1"},
+			wantProtocol: "grpc",
+			want:         "https://d:1",
+		},
+		"port of HTTP": {
+			env:          map[string]string{endpoint: "http://c:4318"},
+			wantProtocol: "http/protobuf",
+			want:         "http://c:4318/v1/traces",
+		},
+		"port of HTTP and a query": {
+			env:          map[string]string{endpoint: "http://u:p@c:4318?t=1"},
+			wantProtocol: "http/protobuf",
+			want:         "http://u:p@c:4318/v1/traces?t=1",
+		},
+		"base path of HTTP": {
+			env:          map[string]string{endpoint: "https://c/otlp/", protocol: "http/protobuf"},
+			wantProtocol: "http/protobuf",
+			want:         "https://c/otlp/v1/traces",
+		},
 		"path for traces is as it is": {
-			env:          map[string]string{tracesEndpoint: "http://c:4318/in", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "http/json"},
+			env: map[string]string{
+				tracesEndpoint: "http://c:4318/in", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "http/json",
+			},
 			wantProtocol: "http/json", want: "http://c:4318/in",
 		},
-		"bare end point is secure": {env: map[string]string{endpoint: "c:4317"}, wantProtocol: "grpc", want: "https://c:4317"},
-		"bare address insecure":    {env: map[string]string{endpoint: "127.0.0.1:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"}, wantProtocol: "grpc", want: "http://127.0.0.1:4317"},
+		"bare end point is secure": {
+			env: map[string]string{endpoint: "c:4317"}, wantProtocol: "grpc", want: "https://c:4317",
+		},
+		"bare address insecure": {
+			env:          map[string]string{endpoint: "127.0.0.1:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"},
+			wantProtocol: "grpc",
+			want:         "http://127.0.0.1:4317",
+		},
 		"insecure for traces wins": {
-			env:          map[string]string{endpoint: "c:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true", "OTEL_EXPORTER_OTLP_TRACES_INSECURE": "false"},
+			env: map[string]string{
+				endpoint:                             "c:4317",
+				"OTEL_EXPORTER_OTLP_INSECURE":        "true",
+				"OTEL_EXPORTER_OTLP_TRACES_INSECURE": "false",
+			},
 			wantProtocol: "grpc", want: "https://c:4317",
 		},
-		"insecure does not weaken https": {env: map[string]string{endpoint: "https://c:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"}, wantProtocol: "grpc", want: "https://c:4317"},
-		"Unix socket":                    {env: map[string]string{endpoint: "unix:///run/otel.sock"}, wantProtocol: "grpc", want: "unix:///run/otel.sock"},
-		"unknown protocol":               {env: map[string]string{endpoint: "http://c:4317", protocol: "thrift"}, wantErr: `OTEL_EXPORTER_OTLP_PROTOCOL is "thrift"`},
-		"not a URL":                      {env: map[string]string{endpoint: "http://u:s3cret@c:port"}, wantErr: endpoint + " is not a URL"},
-		"other scheme":                   {env: map[string]string{endpoint: "ftp://u:s3cret@c"}, wantErr: endpoint + " has to be like"},
-		"bare over HTTP":                 {env: map[string]string{endpoint: "c:4318"}, wantErr: endpoint + " has to be like"},
-		"no host":                        {env: map[string]string{endpoint: "http://"}, wantErr: endpoint + " has to be like"},
+		"insecure does not weaken https": {
+			env:          map[string]string{endpoint: "https://c:4317", "OTEL_EXPORTER_OTLP_INSECURE": "true"},
+			wantProtocol: "grpc",
+			want:         "https://c:4317",
+		},
+		"Unix socket": {
+			env:          map[string]string{endpoint: "unix:///run/otel.sock"},
+			wantProtocol: "grpc",
+			want:         "unix:///run/otel.sock",
+		},
+		"unknown protocol": {
+			env:     map[string]string{endpoint: "http://c:4317", protocol: "thrift"},
+			wantErr: `OTEL_EXPORTER_OTLP_PROTOCOL is "thrift"`,
+		},
+		"not a URL": {
+			env: map[string]string{endpoint: "http://u:s3cret@c:port"}, wantErr: endpoint + " is not a URL",
+		},
+		"other scheme": {
+			env: map[string]string{endpoint: "ftp://u:s3cret@c"}, wantErr: endpoint + " has to be like",
+		},
+		"bare over HTTP": {
+			env: map[string]string{endpoint: "c:4318"}, wantErr: endpoint + " has to be like",
+		},
+		"no host": {
+			env: map[string]string{endpoint: "http://"}, wantErr: endpoint + " has to be like",
+		},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +110,8 @@ func TestEnvironmentDecides(t *testing.T) {
 			}
 			s, on, err := readEnv()
 			if test.wantErr != "" {
-				if err == nil || !strings.Contains(err.Error(), test.wantErr) || strings.Contains(err.Error(), "s3cret") {
+				if err == nil || !strings.Contains(err.Error(), test.wantErr) ||
+					strings.Contains(err.Error(), "s3cret") {
 					t.Fatalf("error is %v, want %q and no password", err, test.wantErr)
 				}
 				if tracer, err := Open(t.Context(), Config{}); err == nil || tracer == nil || tracer.Enabled() {

@@ -14,8 +14,9 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// The pause between two attempts to send a batch grows from pauseFirst to pauseMax. OpenTelemetry's defaults of 5 and 30 seconds are too
-// long: a program that exits waits only closeTimeout for its spans, and a collector often restarts within a second.
+// The pause between two attempts to send a batch grows from pauseFirst to pauseMax. OpenTelemetry's defaults of 5 and
+// 30 seconds are too long: a program that exits waits only closeTimeout for its spans, and a collector often restarts
+// within a second.
 const (
 	pauseFirst = 250 * time.Millisecond
 	pauseMax   = 3 * time.Second
@@ -75,8 +76,9 @@ func (e *otlpExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnl
 	}
 }
 
-// rejectedSpans finds a partial success among the causes of err, and returns the number of spans that the collector rejected. The
-// exporters keep that error's type in their internal packages, so only reflection can read it. A test checks this for each protocol.
+// rejectedSpans finds a partial success among the causes of err, and returns the number of spans that the collector
+// rejected. The exporters keep that error's type in their internal packages, so only reflection can read it. A test
+// checks this for each protocol.
 func rejectedSpans(err error) (rejected int64, partial bool) {
 	for causes := []error{err}; len(causes) > 0; causes = causes[1:] {
 		cause := causes[0]

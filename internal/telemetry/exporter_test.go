@@ -76,7 +76,8 @@ func TestRetriesStopAtTheExportTimeout(t *testing.T) {
 func TestUserOfTheEndpointIsSentOverEachProtocol(t *testing.T) {
 	overBothProtocols(t, func(t *testing.T, collector *otlp.Collector) {
 		t.Helper()
-		t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", strings.Replace(os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT"), "://", "://a:b@", 1)+"?c=d")
+		t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT",
+			strings.Replace(os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT"), "://", "://a:b@", 1)+"?c=d")
 		exportOne(t)
 		if got := collector.Header("authorization"); len(got) != 1 || got[0] != "Basic YTpi" {
 			t.Errorf("the collector got the authorization %q", got)
@@ -92,10 +93,12 @@ func TestOpenPrintsNoSecretAndAcceptsABareAddress(t *testing.T) {
 	}
 	collector := otlp.Start(t)
 	cmd := exec.CommandContext(waitContext(t), executable)
-	cmd.Env = append(environ(), childEnv+"=install", "OTEL_EXPORTER_OTLP_INSECURE=true", "OTEL_EXPORTER_OTLP_HEADERS=a=1,Authorization: s3cret",
+	cmd.Env = append(environ(), childEnv+"=install", "OTEL_EXPORTER_OTLP_INSECURE=true",
+		"OTEL_EXPORTER_OTLP_HEADERS=a=1,Authorization: s3cret",
 		"OTEL_EXPORTER_OTLP_ENDPOINT="+strings.TrimPrefix(collector.Endpoint(), "http://"))
 	out, err := cmd.CombinedOutput()
-	if text := string(out); err != nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, "header 2") || strings.Contains(text, "s3cret") {
+	if text := string(out); err != nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, "header 2") ||
+		strings.Contains(text, "s3cret") {
 		t.Errorf("child: %v\n%s\nwant only a warning about header 2", err, out)
 	}
 	if got := collector.Header("a"); len(got) != 1 {
@@ -108,7 +111,8 @@ func TestOpenLeavesTheEnvironmentAsItWas(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "127.0.0.1:1")
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "a")
 	mustOpen(t, Config{})
-	if got := os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") + " " + os.Getenv("OTEL_EXPORTER_OTLP_HEADERS"); got != "127.0.0.1:1 a" {
+	if got := os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") + " " +
+		os.Getenv("OTEL_EXPORTER_OTLP_HEADERS"); got != "127.0.0.1:1 a" {
 		t.Errorf("the variables are %q", got)
 	}
 }

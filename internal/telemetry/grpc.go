@@ -14,7 +14,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// connectTimeout bounds one attempt to connect. It is gRPC's default, which grpc.WithConnectParams would replace with zero.
+// connectTimeout bounds one attempt to connect. It is gRPC's default, which grpc.WithConnectParams would replace with
+// zero.
 const connectTimeout = 20 * time.Second
 
 // newGRPCClient configures OpenTelemetry's client for OTLP over gRPC.
@@ -30,14 +31,16 @@ func newGRPCClient(s settings, d delivery) (otlptrace.Client, error) {
 			creds = credentials.NewTLS(d.tls)
 		}
 	}
-	// By default gRPC waits up to two minutes before it reconnects, and every export fails meanwhile, even if the collector is back.
+	// By default gRPC waits up to two minutes before it reconnects, and every export fails meanwhile, even if the
+	// collector is back.
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay, reconnect.MaxDelay = pauseFirst, pauseMax
 	options := []otlptracegrpc.Option{
 		otlptracegrpc.WithEndpoint(target),
 		otlptracegrpc.WithTLSCredentials(creds),
 		otlptracegrpc.WithHeaders(d.headers),
-		// The exporter's own timeout would include the retries. As over HTTP, the timeout applies to each attempt instead.
+		// The exporter's own timeout would include the retries. As over HTTP, the timeout applies to each attempt
+		// instead.
 		otlptracegrpc.WithTimeout(0),
 		otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{
 			Enabled: true, InitialInterval: pauseFirst, MaxInterval: pauseMax, MaxElapsedTime: s.exportTimeout,
@@ -55,7 +58,14 @@ func newGRPCClient(s settings, d delivery) (otlptrace.Client, error) {
 
 // limitAttempt returns an interceptor that gives each call a timeout. Zero sets no timeout.
 func limitAttempt(timeout time.Duration) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	return func(
+		ctx context.Context,
+		method string,
+		request, reply any,
+		conn *grpc.ClientConn,
+		invoke grpc.UnaryInvoker,
+		options ...grpc.CallOption,
+	) error {
 		if timeout > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, timeout)

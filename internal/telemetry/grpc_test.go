@@ -39,7 +39,9 @@ func (c compressions) HandleRPC(_ context.Context, s stats.RPCStats) {
 	}
 }
 
-func (s *service) Export(_ context.Context, r *collectorpb.ExportTraceServiceRequest) (*collectorpb.ExportTraceServiceResponse, error) {
+func (s *service) Export(
+	_ context.Context, r *collectorpb.ExportTraceServiceRequest,
+) (*collectorpb.ExportTraceServiceResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, resource := range r.GetResourceSpans() {
@@ -100,7 +102,8 @@ func TestExportsOverGRPCWithBothSidesCertificates(t *testing.T) {
 	clearEnv(t)
 	id := newIdentity(t)
 	s := &service{}
-	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", serve(t, s, "tcp", "127.0.0.1:0", grpc.Creds(credentials.NewTLS(id.server()))))
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT",
+		serve(t, s, "tcp", "127.0.0.1:0", grpc.Creds(credentials.NewTLS(id.server()))))
 	id.setEnv(t)
 	exportOne(t)
 	s.mu.Lock()

@@ -48,7 +48,9 @@ func newHTTPClient(s settings, d delivery) (otlptrace.Client, error) {
 		otlptracehttp.WithEncoding(encoding),
 		otlptracehttp.WithCompression(compression),
 		otlptracehttp.WithHeaders(d.headers),
-		otlptracehttp.WithHTTPClient(&http.Client{Timeout: d.timeout, Transport: &collectorTransport{endpoint, transport}}),
+		otlptracehttp.WithHTTPClient(&http.Client{
+			Timeout: d.timeout, Transport: &collectorTransport{endpoint, transport},
+		}),
 		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{
 			Enabled: true, InitialInterval: pauseFirst, MaxInterval: pauseMax, MaxElapsedTime: s.exportTimeout,
 		}),
@@ -62,8 +64,8 @@ func (c *httpClient) Stop(ctx context.Context) error {
 	return c.Client.Stop(ctx)
 }
 
-// collectorTransport adds what OTLP requires and otlptracehttp leaves out: it uses the endpoint's URL as it is, and it has a request
-// retried if the connection fails. The exporter never sees the query, so its errors cannot show a token.
+// collectorTransport adds what OTLP requires and otlptracehttp leaves out: it uses the endpoint's URL as it is, and it
+// has a request retried if the connection fails. The exporter never sees the query, so its errors cannot show a token.
 type collectorTransport struct {
 	endpoint *url.URL
 	next     http.RoundTripper
@@ -91,7 +93,8 @@ func (t *collectorTransport) RoundTrip(request *http.Request) (*http.Response, e
 	return response, nil
 }
 
-// isTLSFailure reports whether the collector does not speak TLS, or one side refused the other's certificate. A retry cannot help then.
+// isTLSFailure reports whether the collector does not speak TLS, or one side refused the other's certificate. A retry
+// cannot help then.
 func isTLSFailure(err error) bool {
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)

@@ -27,7 +27,8 @@ func flushToHTTP(t *testing.T, handler http.HandlerFunc) (Stats, error) {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
-	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://me:s3cret%2F@"+server.Listener.Addr().String()+"/a%2Fb?token=s3cret&x=%20")
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+		"http://me:s3cret%2F@"+server.Listener.Addr().String()+"/a%2Fb?token=s3cret&x=%20")
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocolHTTP)
 	tracer := mustOpen(t, Config{})
 	for range 3 {
@@ -60,10 +61,13 @@ func TestAnswersOverHTTPAreCounted(t *testing.T) { //nolint:paralleltest // It s
 		"accepted with a warning": {status: 200, kind: protobuf, body: partial(0)},
 		"partly accepted":         {200, protobuf, partial(2), 2, "export 2 spans"},
 		"too many rejected":       {200, protobuf, partial(1 << 62), 3, "export 3 spans"},
-		"partly accepted, JSON":   {200, "application/json; charset=utf-8", `{"partialSuccess":{"rejectedSpans":"2","errorMessage":"why"}}`, 2, "why"},
-		"bad request":             {400, "text/plain", "no such field", 3, "no such field"},
-		"too many requests":       {status: 429},
-		"unavailable":             {status: 503},
+		"partly accepted, JSON": {
+			200, "application/json; charset=utf-8",
+			`{"partialSuccess":{"rejectedSpans":"2","errorMessage":"why"}}`, 2, "why",
+		},
+		"bad request":       {400, "text/plain", "no such field", 3, "no such field"},
+		"too many requests": {status: 429},
+		"unavailable":       {status: 503},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clearEnv(t)
@@ -78,7 +82,8 @@ func TestAnswersOverHTTPAreCounted(t *testing.T) { //nolint:paralleltest // It s
 			if want := (Stats{Exported: 3 - test.failed, Failed: test.failed}); got != want {
 				t.Errorf("stats are %+v, want %+v", got, want)
 			}
-			if text := fmt.Sprint(err); (err != nil) != (test.failed > 0) || !strings.Contains(text, test.wantError) || strings.Contains(text, "s3cret") {
+			if text := fmt.Sprint(err); (err != nil) != (test.failed > 0) || !strings.Contains(text, test.wantError) ||
+				strings.Contains(text, "s3cret") {
 				t.Errorf("Flush returned %v, want %q and no secret", err, test.wantError)
 			}
 		})
@@ -113,7 +118,9 @@ func TestUnknownCertificateOverHTTPIsNotRetried(t *testing.T) {
 	var hellos atomic.Int32
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
-	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(
+		*tls.ClientHelloInfo,
+	) (*tls.Config, error) {
 		hellos.Add(1)
 		return nil, nil //nolint:nilnil // crypto/tls then keeps the server's configuration.
 	}}
@@ -125,7 +132,8 @@ func TestUnknownCertificateOverHTTPIsNotRetried(t *testing.T) {
 	tracer.Emit(&Span{Op: Queue, Start: 1, End: 2})
 	text := fmt.Sprint(tracer.Flush(waitContext(t)))
 	if !strings.Contains(text, "certificate") || strings.Contains(text, "s3cret") || hellos.Load() != 1 {
-		t.Errorf("Flush returned %s after %d attempts, want an error about the certificate after one attempt", text, hellos.Load())
+		t.Errorf("Flush returned %s after %d attempts, want an error about the certificate after one attempt",
+			text, hellos.Load())
 	}
 }
 
@@ -140,7 +148,8 @@ func TestExportsJSONOverHTTPSWithBothSidesCertificates(t *testing.T) {
 			return
 		}
 		b, err := io.ReadAll(z)
-		if err != nil || r.URL.Path != "/in" || r.Header.Get("Content-Type") != "application/json" || r.Header.Get("X-Key") != "s" {
+		if err != nil || r.URL.Path != "/in" || r.Header.Get("Content-Type") != "application/json" ||
+			r.Header.Get("X-Key") != "s" {
 			http.Error(w, fmt.Sprint(err, r.URL, r.Header), http.StatusBadRequest)
 			return
 		}
@@ -160,7 +169,8 @@ func TestExportsJSONOverHTTPSWithBothSidesCertificates(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
 	id.setEnv(t)
 	exportOne(t)
-	if spans := got.Load().GetResourceSpans()[0].GetScopeSpans()[0].GetSpans(); len(spans) != 1 || spans[0].GetName() != "queue" || len(spans[0].GetTraceId()) != 16 {
+	if spans := got.Load().GetResourceSpans()[0].GetScopeSpans()[0].GetSpans(); len(spans) != 1 ||
+		spans[0].GetName() != "queue" || len(spans[0].GetTraceId()) != 16 {
 		t.Errorf("collector got %v", spans)
 	}
 }

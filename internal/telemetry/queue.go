@@ -12,8 +12,9 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// queue takes ended spans and exports them in batches. It is OpenTelemetry's batch span processor but for three things: it counts what
-// it drops, its Shutdown leaves no goroutine behind when the collector hangs, and it never wakes a process that has no spans.
+// queue takes ended spans and exports them in batches. It is OpenTelemetry's batch span processor but for three things:
+// it counts what it drops, its Shutdown leaves no goroutine behind when the collector hangs, and it never wakes a
+// process that has no spans.
 //
 // One goroutine owns the batch and calls the exporter; all else goes through channels.
 type queue struct {
@@ -41,7 +42,8 @@ type queue struct {
 	failing bool
 }
 
-// entry is an ended span in the queue: one of the SDK's, or one of Emit, which becomes the SDK's on the queue's goroutine.
+// entry is an ended span in the queue: one of the SDK's, or one of Emit, which becomes the SDK's on the queue's
+// goroutine.
 type entry struct {
 	span    sdktrace.ReadOnlySpan
 	emitted *emitted
@@ -115,7 +117,8 @@ func (q *queue) ForceFlush(ctx context.Context) error {
 	}
 }
 
-// Shutdown exports what is queued, gives up when ctx ends, and returns when the goroutine has ended and the exporter is closed.
+// Shutdown exports what is queued, gives up when ctx ends, and returns when the goroutine has ended and the exporter is
+// closed.
 func (q *queue) Shutdown(ctx context.Context) error {
 	var err error
 	q.stopOnce.Do(func() {

@@ -162,7 +162,8 @@ func TestFlushGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// TestEverySpanIsCountedOnce checks the counts against what the exporter saw, whatever the sizes and whichever exports fail.
+// TestEverySpanIsCountedOnce checks the counts against what the exporter saw, whatever the sizes and whichever exports
+// fail.
 func TestEverySpanIsCountedOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -198,7 +199,8 @@ func TestEverySpanIsCountedOnce(t *testing.T) {
 				t.Fatalf("a batch has %d spans, want at most %d", n, s.batchMax)
 			}
 		}
-		if got := q.stats(); got.Exported != taken || got.Failed != refused || got.Exported+got.Failed+got.Dropped != spans {
+		if got := q.stats(); got.Exported != taken || got.Failed != refused ||
+			got.Exported+got.Failed+got.Dropped != spans {
 			t.Fatalf("stats are %+v; the exporter took %d and refused %d of %d spans", got, taken, refused, spans)
 		}
 	})

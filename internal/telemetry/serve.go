@@ -11,8 +11,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// StartRequest continues the trace and the baggage in the headers of a request. If t is on, it also starts the request's span. route is empty
-// if no route matches. The caller must call EndRequest.
+// StartRequest continues the trace and the baggage in the headers of a request. If t is on, it also starts the
+// request's span. route is empty if no route matches. The caller must call EndRequest.
 func StartRequest(t *Tracer, r *http.Request, route string) (*http.Request, Active) {
 	traceparent, bag := r.Header.Get("Traceparent"), strings.Join(r.Header["Baggage"], ",")
 	if traceparent == "" && bag == "" && !t.Enabled() {
@@ -21,8 +21,10 @@ func StartRequest(t *Tracer, r *http.Request, route string) (*http.Request, Acti
 	ctx := ExtractBaggage(Extract(r.Context(), traceparent, strings.Join(r.Header["Tracestate"], ",")), bag)
 	var span trace.Span
 	if t.Enabled() {
-		ctx, span = t.tracer.Start(ctx, text(strings.TrimSpace(r.Method+" "+route)), trace.WithSpanKind(trace.SpanKindServer),
-			trace.WithAttributes(attribute.String("http.request.method", text(r.Method)), attribute.String("http.route", text(route))))
+		ctx, span = t.tracer.Start(ctx, text(strings.TrimSpace(r.Method+" "+route)),
+			trace.WithSpanKind(trace.SpanKindServer),
+			trace.WithAttributes(attribute.String("http.request.method", text(r.Method)),
+				attribute.String("http.route", text(route))))
 	}
 	return r.WithContext(ctx), Active{span}
 }
@@ -45,8 +47,8 @@ func StartWait(ctx context.Context) Active {
 	return span
 }
 
-// StartBatch starts the span of a call that serves several callers. It is a child of the span of ctx, and links to the spans of the others.
-// The returned context has only the baggage that all callers share.
+// StartBatch starts the span of a call that serves several callers. It is a child of the span of ctx, and links to the
+// spans of the others. The returned context has only the baggage that all callers share.
 func StartBatch(ctx context.Context, others []context.Context) (context.Context, Active) {
 	shared := baggage.FromContext(ctx)
 	var links []trace.Link

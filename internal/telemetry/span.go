@@ -16,7 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// textMax is the longest text in bytes that a span carries: a function's name, an error's message. A stack may have stackMax.
+// textMax is the longest text in bytes that a span carries: a function's name, an error's message. A stack may have
+// stackMax.
 const textMax, stackMax = 1024, 8 << 10
 
 // Op is what a span is about; it begins the span's name.
@@ -26,7 +27,8 @@ type Op uint8
 const (
 	// Submit is the call in the client, until the node has accepted it.
 	Submit Op = iota + 1
-	// Queue is the wait at a node, from the arrival of the call until a worker begins it or it goes to another node, where it queues again.
+	// Queue is the wait at a node, from the arrival of the call until a worker begins it or it goes to another node,
+	// where it queues again.
 	Queue
 	// Run is the run of the user's function.
 	Run
@@ -58,8 +60,8 @@ func (o Op) kind() trace.SpanKind {
 	}
 }
 
-// Attributes say what a span is about. They are plain values, turned into OpenTelemetry's only when the span is recorded, so that
-// filling them in costs nothing when tracing is off. Zero fields are left out.
+// Attributes say what a span is about. They are plain values, turned into OpenTelemetry's only when the span is
+// recorded, so that filling them in costs nothing when tracing is off. Zero fields are left out.
 type Attributes struct {
 	// Function is "import/path.Name" or "import/path.Type.Method"; the span's name has it without the directories.
 	Function string
@@ -92,8 +94,8 @@ type Active struct {
 	span trace.Span
 }
 
-// Start begins a span, the child of the one that ctx carries, and returns a context that carries it. The caller ends it once, on any
-// goroutine.
+// Start begins a span, the child of the one that ctx carries, and returns a context that carries it. The caller ends it
+// once, on any goroutine.
 func (t *Tracer) Start(ctx context.Context, op Op, a Attributes) (context.Context, Active) {
 	if !t.Enabled() {
 		return ctx, Active{}
@@ -128,7 +130,8 @@ func (t *Tracer) describe(span trace.Span, a *Attributes) {
 	}
 }
 
-// keyValues returns OpenTelemetry's form of the attributes, with those of the process; docs/clusters/tracing.md lists them.
+// keyValues returns OpenTelemetry's form of the attributes, with those of the process; docs/clusters/tracing.md lists
+// them.
 func (a *Attributes) keyValues(own *own) []attribute.KeyValue {
 	kvs := make([]attribute.KeyValue, 0, 14)
 	str := func(key, value string) {
@@ -166,7 +169,8 @@ func (a *Attributes) keyValues(own *own) []attribute.KeyValue {
 	return kvs
 }
 
-// name returns the name of a span: the operation and the function without its directories, such as "run linalg.Multiply".
+// name returns the name of a span: the operation and the function without its directories, such as "run
+// linalg.Multiply".
 func (a *Attributes) name(op Op) string {
 	if a.Function == "" {
 		return op.String()
@@ -190,7 +194,8 @@ const exceptionEvent = "exception"
 // Exception is an error that knows better than its own type what went wrong and where.
 type Exception interface {
 	error
-	// Exception returns the name of the type of what went wrong, and the stack of the place where it did, empty when that is not known.
+	// Exception returns the name of the type of what went wrong, and the stack of the place where it did, empty when
+	// that is not known.
 	Exception() (name, stack string)
 }
 
@@ -200,15 +205,17 @@ func exception(err error) []attribute.KeyValue {
 	if e, ok := errors.AsType[Exception](err); ok {
 		name, stack = e.Exception()
 	}
-	kvs := []attribute.KeyValue{attribute.String("exception.type", text(name)), attribute.String("exception.message", text(err.Error()))}
+	kvs := []attribute.KeyValue{
+		attribute.String("exception.type", text(name)), attribute.String("exception.message", text(err.Error())),
+	}
 	if stack != "" {
 		kvs = append(kvs, attribute.String("exception.stacktrace", cutText(stack, stackMax)))
 	}
 	return kvs
 }
 
-// text makes a string fit for a span: one that is not UTF-8 would make the collector refuse the whole batch, and the length of what
-// users write is not ours.
+// text makes a string fit for a span: one that is not UTF-8 would make the collector refuse the whole batch, and the
+// length of what users write is not ours.
 func text(s string) string { return cutText(s, textMax) }
 
 func cutText(s string, most int) string {

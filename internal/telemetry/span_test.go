@@ -47,13 +47,15 @@ func TestEmitMakesTheSpanThatTheSDKWouldMake(t *testing.T) {
 		span := drawSpan(t)
 		fast, fastState := tracer.Emit(&span)
 		parent, _ := parse(span.Traceparent)
-		pending, slow, slowState := tracer.beginSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, span.Tracestate)), &span)
+		pending, slow, slowState := tracer.beginSDK(trace.ContextWithRemoteSpanContext(context.Background(),
+			withState(parent, span.Tracestate)), &span)
 		pending.End(0)
 		if err := tracer.Flush(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 		stubs := tracetest.SpanStubsFromReadOnlySpans(e.take())
-		if len(stubs) != 2 || format(stubs[0].SpanContext) != fast || format(stubs[1].SpanContext) != slow || fastState != slowState {
+		if len(stubs) != 2 || format(stubs[0].SpanContext) != fast || format(stubs[1].SpanContext) != slow ||
+			fastState != slowState {
 			t.Fatalf("Emit returned %q %q and %q %q, and made %+v", fast, fastState, slow, slowState, stubs)
 		}
 		stubs[0].SpanContext = stubs[0].SpanContext.WithSpanID(stubs[1].SpanContext.SpanID())
@@ -94,21 +96,26 @@ func drawSpan(t *rapid.T) Span {
 // plain returns all of a span as text, for a comparison.
 func plain(s tracetest.SpanStub) []string {
 	return []string{
-		s.Name, s.SpanKind.String(), fmt.Sprint(s.SpanContext), fmt.Sprint(s.Parent), s.StartTime.String(), s.EndTime.String(),
-		fmt.Sprint(s.Attributes), fmt.Sprint(s.Events), fmt.Sprint(s.Links), fmt.Sprint(s.Status), s.Resource.String(),
-		fmt.Sprint(s.InstrumentationScope), fmt.Sprint(s.DroppedAttributes, s.DroppedEvents, s.DroppedLinks, s.ChildSpanCount),
+		s.Name, s.SpanKind.String(), fmt.Sprint(s.SpanContext), fmt.Sprint(s.Parent),
+		s.StartTime.String(), s.EndTime.String(), fmt.Sprint(s.Attributes), fmt.Sprint(s.Events), fmt.Sprint(s.Links),
+		fmt.Sprint(s.Status), s.Resource.String(), fmt.Sprint(s.InstrumentationScope),
+		fmt.Sprint(s.DroppedAttributes, s.DroppedEvents, s.DroppedLinks, s.ChildSpanCount),
 	}
 }
 
 // call is what every hop of a task fills in.
-var call = Attributes{Function: "example.com/x/linalg.Multiply", Task: id.Task{1}, Job: id.Job{2}, Attempt: 1, CallSite: "main.go:7"}
+var call = Attributes{
+	Function: "example.com/x/linalg.Multiply", Task: id.Task{1}, Job: id.Job{2}, Attempt: 1, CallSite: "main.go:7",
+}
 
 // off runs all that a task runs of this package when tracing is off.
 func off(ctx context.Context, tracer *Tracer) {
 	submitCtx, submit := tracer.Start(ctx, Submit, call)
 	traceparent, tracestate := Inject(submitCtx)
 	submit.End(nil)
-	traceparent, tracestate = tracer.Emit(&Span{Attributes: call, Op: Queue, Traceparent: traceparent, Tracestate: tracestate, Start: 1, End: 2})
+	traceparent, tracestate = tracer.Emit(&Span{
+		Attributes: call, Op: Queue, Traceparent: traceparent, Tracestate: tracestate, Start: 1, End: 2,
+	})
 	_, run := tracer.Start(Extract(ctx, traceparent, tracestate), Run, call)
 	run.End(nil)
 }

@@ -1,9 +1,10 @@
-// Package telemetry records the OpenTelemetry spans of Mobula's processes: what a task did in the driver, the node manager and the
-// worker is one trace, with the time that it queued apart from the time that it ran.
+// Package telemetry records the OpenTelemetry spans of Mobula's processes: what a task did in the driver, the node
+// manager and the worker is one trace, with the time that it queued apart from the time that it ran.
 //
-// Tracing is off unless the standard OTEL_* variables or the program's own tracer provider turn it on, and costs nothing then: a
-// Tracer that is off is a valid one whose methods return at once and allocate nothing. A nil *Tracer is off, too. When tracing is
-// on, no caller ever waits for the collector: spans go into a bounded queue, and what does not fit is counted and dropped.
+// Tracing is off unless the standard OTEL_* variables or the program's own tracer provider turn it on, and costs
+// nothing then: a Tracer that is off is a valid one whose methods return at once and allocate nothing. A nil *Tracer is
+// off, too. When tracing is on, no caller ever waits for the collector: spans go into a bounded queue, and what does
+// not fit is counted and dropped.
 //
 // docs/clusters/tracing.md states the spans and their attributes.
 package telemetry
@@ -29,12 +30,14 @@ import (
 // scope names Mobula as the library that makes the spans.
 const scope = "github.com/mobula-dev/mobula"
 
-// closeTimeout bounds Close when its context has no deadline: a program that ends does not wait longer for a dead collector.
+// closeTimeout bounds Close when its context has no deadline: a program that ends does not wait longer for a dead
+// collector.
 const closeTimeout = 5 * time.Second
 
 // Config says who traces. The zero value is valid.
 type Config struct {
-	// Service is the service.name of the process; OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES override it. Empty is "mobula".
+	// Service is the service.name of the process; OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES override it. Empty is
+	// "mobula".
 	Service string
 	// Version is the service.version of the process; empty leaves it out.
 	Version string
@@ -42,14 +45,17 @@ type Config struct {
 	Role string
 	// NodeID is the node at which the process is; every span carries it. Zero leaves it out.
 	NodeID id.Node
-	// JobID and WorkerID are the job of a driver or a worker and the worker; every span carries them that has none of its own. Zero leaves them out.
+	// JobID and WorkerID are the job of a driver or a worker and the worker; every span carries them that has none of
+	// its own. Zero leaves them out.
 	JobID    id.Job
 	WorkerID id.Worker
-	// UseGlobal makes the program's own tracer provider take the spans when it installed one with otel.SetTracerProvider before
-	// Open, so that its spans and ours are one trace in one place. The OTEL_* variables are then the program's business.
+	// UseGlobal makes the program's own tracer provider take the spans when it installed one with
+	// otel.SetTracerProvider before Open, so that its spans and ours are one trace in one place. The OTEL_* variables
+	// are then the program's business.
 	UseGlobal bool
-	// InstallGlobal makes the provider that Open builds the global one of the process when the program installed none, so that spans
-	// which user code starts with otel.Tracer are exported and are children of ours. For workers, where the user's main never ran.
+	// InstallGlobal makes the provider that Open builds the global one of the process when the program installed none,
+	// so that spans which user code starts with otel.Tracer are exported and are children of ours. For workers, where
+	// the user's main never ran.
 	InstallGlobal bool
 }
 
@@ -78,13 +84,14 @@ type Stats struct {
 	Exported uint64
 	// Dropped is how many were thrown away because the queue was full or closed.
 	Dropped uint64
-	// Failed is how many the collector did not take: those of a batch that failed, and those that it rejected of one that it took.
+	// Failed is how many the collector did not take: those of a batch that failed, and those that it rejected of one
+	// that it took.
 	Failed uint64
 }
 
-// Open starts tracing as the environment says. It connects to nothing: an endpoint that is down is found out later and is never an
-// error of the caller's. The Tracer is not nil even when the error is: tracing is off then, and the error says which variable cannot
-// be honoured.
+// Open starts tracing as the environment says. It connects to nothing: an endpoint that is down is found out later and
+// is never an error of the caller's. The Tracer is not nil even when the error is: tracing is off then, and the error
+// says which variable cannot be honoured.
 func Open(ctx context.Context, cfg Config) (*Tracer, error) {
 	off := &Tracer{}
 	if sdkDisabled() {
@@ -114,7 +121,8 @@ func open(ctx context.Context, cfg Config, s settings, exporter sdktrace.SpanExp
 	if cfg.InstallGlobal && !installed(otel.GetTracerProvider()) {
 		otel.SetTracerProvider(p)
 		if len(otel.GetTextMapPropagator().Fields()) == 0 {
-			otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+			otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{},
+				propagation.Baggage{}))
 		}
 	}
 	return &Tracer{
@@ -152,9 +160,9 @@ func (t *Tracer) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Close exports what is queued and ends tracing: later spans are dropped. It returns when ctx ends at the latest, after five seconds
-// if ctx has no deadline, and what was not exported by then is lost; the error says so. The program's own provider is flushed and
-// stays open. Close may be called more than once.
+// Close exports what is queued and ends tracing: later spans are dropped. It returns when ctx ends at the latest, after
+// five seconds if ctx has no deadline, and what was not exported by then is lost; the error says so. The program's own
+// provider is flushed and stays open. Close may be called more than once.
 func (t *Tracer) Close(ctx context.Context) error {
 	if !t.Enabled() {
 		return nil
@@ -174,8 +182,8 @@ func (t *Tracer) Close(ctx context.Context) error {
 	return t.provider.Shutdown(context.WithoutCancel(ctx))
 }
 
-// installed says whether a global tracer provider is the program's own. OpenTelemetry's placeholder, which is there from the start, can
-// only be told by the package of its type; a test pins that.
+// installed says whether a global tracer provider is the program's own. OpenTelemetry's placeholder, which is there
+// from the start, can only be told by the package of its type; a test pins that.
 func installed(tp trace.TracerProvider) bool {
 	if _, ours := tp.(*provider); ours {
 		return false
@@ -203,7 +211,8 @@ func newResource(ctx context.Context, cfg Config) *resource.Resource {
 	if cfg.Role != "" {
 		attrs = append(attrs, attribute.String("mobula.role", text(cfg.Role)))
 	}
-	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithAttributes(attrs...), resource.WithFromEnv())
+	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithAttributes(attrs...),
+		resource.WithFromEnv())
 	if err != nil {
 		// A host without a name, or a malformed pair in the environment: the rest of the resource is good.
 		otel.Handle(fmt.Errorf("describe the process for tracing: %w", err))

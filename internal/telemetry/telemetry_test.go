@@ -90,9 +90,13 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 	nodeID := id.Node{0xab}
 	driver := mustOpen(t, Config{Service: "prog", Role: "driver", NodeID: nodeID})
 	node := mustOpen(t, Config{Role: "node", Version: "v1", NodeID: nodeID})
-	worker := mustOpen(t, Config{Service: "prog", Role: "worker", NodeID: nodeID, JobID: id.Job{2}, WorkerID: id.Worker{3}})
+	worker := mustOpen(t, Config{
+		Service: "prog", Role: "worker", NodeID: nodeID, JobID: id.Job{2}, WorkerID: id.Worker{3},
+	})
 
-	call := Attributes{Function: "example.com/x/linalg.Multiply", Task: id.Task{1}, Job: id.Job{2}, CallSite: "main.go:7"}
+	call := Attributes{
+		Function: "example.com/x/linalg.Multiply", Task: id.Task{1}, Job: id.Job{2}, CallSite: "main.go:7",
+	}
 	ctx, submit := driver.Start(t.Context(), Submit, call)
 	traceparent, tracestate := Inject(ctx)
 	submit.End(nil)
@@ -112,7 +116,9 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 			run.End(fmt.Errorf("worker was killed: %w", traced{}))
 			continue
 		}
-		_, nested := worker.Start(runCtx, Submit, Attributes{Function: "example.com/x/linalg.Add[a/b.T]", Task: id.Task{4}})
+		_, nested := worker.Start(runCtx, Submit, Attributes{
+			Function: "example.com/x/linalg.Add[a/b.T]", Task: id.Task{4},
+		})
 		nested.End(nil)
 		run.End(nil)
 	}
@@ -133,7 +139,8 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 	}
 	checkRun(t, spans)
 	queue, _ := spans.Named("queue linalg.Multiply").With("mobula.attempt", int64(2)).First()
-	if queue.Kind != "internal" || queue.Duration() != 200 || queue.Resource["mobula.role"] != "node" || queue.Resource["service.version"] != "v1" {
+	if queue.Kind != "internal" || queue.Duration() != 200 || queue.Resource["mobula.role"] != "node" ||
+		queue.Resource["service.version"] != "v1" {
 		t.Errorf("queue span is %+v", queue)
 	}
 	if len(queue.Events) != 1 || queue.Events[0].Name != "args_ready" || queue.Events[0].At.UnixNano() != at+1 {
@@ -143,7 +150,8 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 	if err := errors.Join(driver.Flush(ctx), node.Flush(ctx), worker.Flush(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	if d, n, w := driver.Stats(), node.Stats(), worker.Stats(); d != (Stats{Exported: 1}) || n != (Stats{Exported: 2}) || w != (Stats{Exported: 3}) {
+	if d, n, w := driver.Stats(), node.Stats(), worker.Stats(); d != (Stats{Exported: 1}) ||
+		n != (Stats{Exported: 2}) || w != (Stats{Exported: 3}) {
 		t.Errorf("stats are %+v, %+v, %+v, want 1, 2 and 3 exported", d, n, w)
 	}
 }
@@ -163,13 +171,16 @@ func checkRun(t *testing.T, spans otlp.Spans) {
 		t.Errorf("first run has failed=%v message=%q", failed.Failed, failed.Message)
 	}
 	exception := map[string]any{
-		"exception.type": "user.Error", "exception.message": "worker was killed: no luck", "exception.stacktrace": strings.Repeat("x", stackMax),
+		"exception.type":       "user.Error",
+		"exception.message":    "worker was killed: no luck",
+		"exception.stacktrace": strings.Repeat("x", stackMax),
 	}
 	if e := failed.Events; len(e) != 1 || e[0].Name != "exception" || !maps.Equal(e[0].Attributes, exception) {
 		t.Errorf("first run has events %v", e)
 	}
 	run, _ := runs.With("mobula.attempt", int64(2)).First()
-	if run.Failed || run.Kind != "server" || run.Resource["service.name"] != "prog" || run.Resource["mobula.role"] != "worker" || run.Scope != scope {
+	if run.Failed || run.Kind != "server" || run.Resource["service.name"] != "prog" ||
+		run.Resource["mobula.role"] != "worker" || run.Scope != scope {
 		t.Errorf("second run is %+v", run)
 	}
 	for key, want := range map[string]any{
@@ -209,7 +220,8 @@ func TestActorCallLinksToCreation(t *testing.T) {
 	if len(called.Links) != 1 || called.Links[0] != created.ID() || called.TraceID == created.TraceID {
 		t.Errorf("call %s links to %v, want the creation %s of another trace", called.ID(), called.Links, created.ID())
 	}
-	if called.Attributes["mobula.actor.id"] != (id.Actor{5}).String() || called.Attributes["mobula.incarnation"] != int64(1) {
+	if called.Attributes["mobula.actor.id"] != (id.Actor{5}).String() ||
+		called.Attributes["mobula.incarnation"] != int64(1) {
 		t.Errorf("call has attributes %v", called.Attributes)
 	}
 }
@@ -241,7 +253,8 @@ func TestExportsOverHTTPWithHeadersAndCompression(t *testing.T) {
 func TestHeadersReachCollectorOverGRPCWithBareEndpoint(t *testing.T) {
 	clearEnv(t)
 	collector := otlp.Start(t)
-	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", strings.Replace(collector.Endpoint(), "http://127.0.0.1", "localhost", 1))
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+		strings.Replace(collector.Endpoint(), "http://127.0.0.1", "localhost", 1))
 	t.Setenv("OTEL_EXPORTER_OTLP_INSECURE", "true")
 	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "x-api-key=s3cret")
 	tracer := mustOpen(t, Config{})
@@ -438,7 +451,8 @@ func runChild(ctx context.Context, scenario string) error {
 			return fmt.Errorf("span %q is in another trace", s.Name)
 		}
 	}
-	if queue := spans[0]; queue.Name != "queue" || format(queue.SpanContext) != hop || format(queue.Parent) != traceparent {
+	if queue := spans[0]; queue.Name != "queue" || format(queue.SpanContext) != hop ||
+		format(queue.Parent) != traceparent {
 		return fmt.Errorf("queue span is %+v", queue)
 	}
 	return nil

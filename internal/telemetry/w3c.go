@@ -10,12 +10,14 @@ import (
 // traceparentSize is the length of a W3C traceparent of version 00: 2 + 1 + 32 + 1 + 16 + 1 + 2.
 const traceparentSize = 55
 
-// tracestateMax is the longest W3C tracestate in bytes that is passed on, the least that the standard asks for; longer ones are left out.
+// tracestateMax is the longest W3C tracestate in bytes that is passed on, the least that the standard asks for; longer
+// ones are left out.
 const tracestateMax = 512
 
-// Inject returns the W3C form of the span that ctx carries, for the far side of a call. Both strings are empty, and nothing is
-// allocated, when ctx carries none. A span that is not sampled is passed on as such, so that the far side does not begin a trace of its
-// own. Inject does not depend on whether this process traces: it passes on what it was given.
+// Inject returns the W3C form of the span that ctx carries, for the far side of a call. Both strings are empty, and
+// nothing is allocated, when ctx carries none. A span that is not sampled is passed on as such, so that the far side
+// does not begin a trace of its own. Inject does not depend on whether this process traces: it passes on what it was
+// given.
 func Inject(ctx context.Context) (traceparent, tracestate string) {
 	sc := trace.SpanContextFromContext(ctx)
 	if !sc.IsValid() {
@@ -24,8 +26,8 @@ func Inject(ctx context.Context) (traceparent, tracestate string) {
 	return format(sc), stateOf(sc)
 }
 
-// Extract returns a context that carries the caller's span. A traceparent that is empty, forged or malformed leaves ctx as it is; a
-// malformed tracestate is left out.
+// Extract returns a context that carries the caller's span. A traceparent that is empty, forged or malformed leaves ctx
+// as it is; a malformed tracestate is left out.
 func Extract(ctx context.Context, traceparent, tracestate string) context.Context {
 	sc, ok := parse(traceparent)
 	if !ok {
@@ -41,7 +43,8 @@ func parse(s string) (trace.SpanContext, bool) {
 	}
 	var version, flags [1]byte
 	var c trace.SpanContextConfig
-	ok := unhex(version[:], s[0:2]) && unhex(c.TraceID[:], s[3:35]) && unhex(c.SpanID[:], s[36:52]) && unhex(flags[:], s[53:55])
+	ok := unhex(version[:], s[0:2]) && unhex(c.TraceID[:], s[3:35]) && unhex(c.SpanID[:], s[36:52]) &&
+		unhex(flags[:], s[53:55])
 	switch {
 	case !ok, version[0] == 0xff:
 		return trace.SpanContext{}, false

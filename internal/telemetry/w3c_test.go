@@ -80,7 +80,8 @@ func FuzzTraceparent(f *testing.F) {
 		}
 		out := propagation.MapCarrier{}
 		propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), want), out)
-		if p, s := Inject(trace.ContextWithSpanContext(context.Background(), got)); p != out["traceparent"] || s != out["tracestate"] {
+		if p, s := Inject(trace.ContextWithSpanContext(context.Background(), got)); p != out["traceparent"] ||
+			s != out["tracestate"] {
 			t.Fatalf("%q %q goes on as %q %q, want %v", traceparent, tracestate, p, s, out)
 		}
 	})

@@ -7,7 +7,8 @@ import (
 	"unicode/utf16"
 )
 
-// Decode returns the text of a file, with "\n" between its lines. The file is in UTF-8, or in the encoding that its byte order mark names.
+// Decode returns the text of a file, with "\n" between its lines. The file is in UTF-8, or in the encoding that its
+// byte order mark names.
 func Decode(content []byte) string {
 	text := strings.TrimPrefix(string(content), "\ufeff")
 	switch {

@@ -37,12 +37,27 @@ func BarOf(t *mobulav1.TaskInfo, node *mobulav1.NodeInfo, nodeName string) Bar {
 	}
 	state := strings.ToLower(strings.TrimPrefix(t.GetState().String(), "TASK_STATE_"))
 	b := Bar{
-		Category: "task::" + category, Name: name, Phase: "X", Node: nodeName,
-		Worker: "worker:" + hex.EncodeToString(t.GetWorkerId()), Start: float64(t.GetBegunUnixNs()-node.GetClockAheadNs()) / 1000,
-		Duration: float64(t.GetEndedUnixNs()-t.GetBegunUnixNs()) / 1000, Colour: "generic_work",
+		Category: "task::" + category,
+		Name:     name,
+		Phase:    "X",
+		Node:     nodeName,
+		Worker:   "worker:" + hex.EncodeToString(t.GetWorkerId()),
+		Start:    float64(t.GetBegunUnixNs()-node.GetClockAheadNs()) / 1000,
+		Duration: float64(t.GetEndedUnixNs()-t.GetBegunUnixNs()) / 1000,
+		Colour:   "generic_work",
 		Args: map[string]any{
-			"name": cmp.Or(t.GetName(), name), "task_id": hex.EncodeToString(t.GetTaskId()), "job_id": hex.EncodeToString(t.GetJobId()),
-			"actor_id": hex.EncodeToString(t.GetActorId()), "attempt": t.GetAttempt(), "state": state, "worker_pid": t.GetPid(),
+			"name": cmp.Or(t.GetName(), name),
+
+			"task_id": hex.EncodeToString(t.GetTaskId()),
+
+			"job_id":   hex.EncodeToString(t.GetJobId()),
+			"actor_id": hex.EncodeToString(t.GetActorId()),
+
+			"attempt": t.GetAttempt(),
+
+			"state": state,
+
+			"worker_pid": t.GetPid(),
 		},
 	}
 	if t.GetState() == mobulav1.TaskState_TASK_STATE_FAILED {

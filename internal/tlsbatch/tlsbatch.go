@@ -7,7 +7,8 @@ import (
 	"sync"
 )
 
-// Queue is put beneath TLS: tls.Server(tlsbatch.Beneath(nc), config). Until Hold it is the connection that it was given.
+// Queue is put beneath TLS: tls.Server(tlsbatch.Beneath(nc), config). Until Hold it is the connection that it was
+// given.
 type Queue struct {
 	net.Conn // where records go, in the end
 
@@ -30,15 +31,16 @@ func Of(nc net.Conn) *Queue {
 	return nil
 }
 
-// Hold has the queue keep all records from now on, until Take. It comes after the handshake, and before anything is written.
+// Hold has the queue keep all records from now on, until Take. It comes after the handshake, and before anything is
+// written.
 func (q *Queue) Hold() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.holding = true
 }
 
-// Take returns the records that have been written since the last time, which the caller must send in this order, to Conn; next is room for those that follow.
-// There may be some of TLS itself among them.
+// Take returns the records that have been written since the last time, which the caller must send in this order, to
+// Conn; next is room for those that follow. There may be some of TLS itself among them.
 func (q *Queue) Take(next []byte) []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()

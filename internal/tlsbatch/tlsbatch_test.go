@@ -88,7 +88,8 @@ func TestFramesCrossTLSWithRawSyscalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	client, server := tls.Client(tlsbatch.Beneath(near), &tls.Config{InsecureSkipVerify: true}), tls.Server(tlsbatch.Beneath(far), selfSigned(t))
+	client, server := tls.Client(tlsbatch.Beneath(near), &tls.Config{InsecureSkipVerify: true}),
+		tls.Server(tlsbatch.Beneath(far), selfSigned(t))
 	done := make(chan error, 1)
 	go func() { done <- client.HandshakeContext(t.Context()) }()
 	if err := errors.Join(server.HandshakeContext(t.Context()), <-done); err != nil {
@@ -104,7 +105,8 @@ func TestFramesCrossTLSWithRawSyscalls(t *testing.T) {
 		}
 		from.TryFlush()
 		var got mobulav1.Goodbye
-		if _, payload, err := to.ReadFrame(); err != nil || got.UnmarshalVT(payload) != nil || got.GetReason() != reason {
+		if _, payload, err := to.ReadFrame(); err != nil || got.UnmarshalVT(payload) != nil ||
+			got.GetReason() != reason {
 			t.Fatalf("got %d bytes, want %d: %v", len(got.GetReason()), len(reason), err)
 		}
 	}

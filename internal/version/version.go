@@ -8,7 +8,8 @@ import (
 
 // Release is the version of Mobula. `make generate` copies it into the packages of the other languages.
 //
-// Nodes assume that all servers of their own release apply a command in the same way. So raise it when a command gains a field.
+// Nodes assume that all servers of their own release apply a command in the same way. So raise it when a command gains
+// a field.
 const Release = "0.3.0"
 
 const (
@@ -18,8 +19,9 @@ const (
 	unknown      = "v" + Release + "+unknown"
 )
 
-// Build returns the version of Mobula in this program, as far as the Go toolchain has recorded it. That is a tag such as v1.2.0, or
-// else the release and its commit, such as v1.2.0+0123456789ab. Uncommitted changes add ".dirty", and a missing commit is "unknown".
+// Build returns the version of Mobula in this program, as far as the Go toolchain has recorded it. That is a tag such
+// as v1.2.0, or else the release and its commit, such as v1.2.0+0123456789ab. Uncommitted changes add ".dirty", and a
+// missing commit is "unknown".
 func Build() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -45,7 +47,8 @@ func fromModuleVersion(version string) string {
 	if !strings.HasPrefix(version, "v") { // The module is a directory.
 		return unknown
 	}
-	// A pseudo-version ends with "TIME-COMMIT". It begins with a number that Go derives from the last tag, which is not the release.
+	// A pseudo-version ends with "TIME-COMMIT". It begins with a number that Go derives from the last tag, which is not
+	// the release.
 	if parts := strings.Split(version, "-"); len(parts) >= 3 && len(parts[len(parts)-1]) >= commitDigits {
 		return "v" + Release + "+" + strings.Replace(parts[len(parts)-1], "+dirty", ".dirty", 1)
 	}

@@ -21,7 +21,9 @@ func TestTheBuildIsNamedAfterItsTagOrItsCommit(t *testing.T) {
 		for role, info := range map[string]*debug.BuildInfo{
 			"the main module": {Main: module},
 			"a dependency":    {Main: program, Deps: []*debug.Module{&module}},
-			"a replacement":   {Main: program, Deps: []*debug.Module{{Path: modulePath, Version: "v8.0.0", Replace: &module}}},
+			"a replacement": {
+				Main: program, Deps: []*debug.Module{{Path: modulePath, Version: "v8.0.0", Replace: &module}},
+			},
 		} {
 			if got := fromBuildInfo(info); got != want {
 				t.Errorf("%s as %s: got %s, want %s", recorded, role, got, want)

@@ -7,17 +7,20 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// goodbyeGrace is how long a connection stays open after its Goodbye was written, so that a peer that is busy writing can still read it.
+// goodbyeGrace is how long a connection stays open after its Goodbye was written, so that a peer that is busy writing
+// can still read it.
 const goodbyeGrace = time.Second
 
-// Backlog returns how many bytes wait behind the write that is in progress. This is the number that the connection's limit applies to.
+// Backlog returns how many bytes wait behind the write that is in progress. This is the number that the connection's
+// limit applies to.
 func (c *Conn) Backlog() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.out)
 }
 
-// AwaitWritten returns when the current backlog has been written, or the connection has failed. Unlike Flush, it does not wait for later frames.
+// AwaitWritten returns when the current backlog has been written, or the connection has failed. Unlike Flush, it does
+// not wait for later frames.
 func (c *Conn) AwaitWritten() {
 	written := make(chan struct{})
 	c.mu.Lock()
@@ -34,8 +37,9 @@ func (c *Conn) AwaitWritten() {
 	}
 }
 
-// ExplainOverflow is for a connection to a driver. When the backlog reaches its limit, the connection drops the backlog and all later frames.
-// It fails only once the driver has read on to a Goodbye that says why. Otherwise the driver would conclude that its node has died.
+// ExplainOverflow is for a connection to a driver. When the backlog reaches its limit, the connection drops the backlog
+// and all later frames. It fails only once the driver has read on to a Goodbye that says why. Otherwise the driver
+// would conclude that its node has died.
 func (c *Conn) ExplainOverflow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,10 +52,14 @@ func (c *Conn) overflowLocked() {
 	case !c.explains:
 		c.failLocked(ErrSlowPeer)
 	case c.outMax != overflowed:
-		why := fmt.Sprintf("the session was closed because more than %d MiB were waiting for this program to read them", c.outMax>>20)
+		why := fmt.Sprintf(
+			"the session was closed because more than %d MiB were waiting for this program to read them", c.outMax>>20,
+		)
 		goodbye := &mobulav1.Goodbye{Reason: why, Error: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: why, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-			Hint: "do not pause the driver or block its output for long, or let its tasks print less",
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+			Message:   why,
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			Hint:      "do not pause the driver or block its output for long, or let its tasks print less",
 		}}
 		c.dropBacklogLocked()
 		c.outMax = overflowed

@@ -34,7 +34,8 @@ func TestADriverThatDoesNotReadLearnsWhyItIsCut(t *testing.T) {
 			}
 		}
 	}
-	if e := last.GetError(); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED || !strings.Contains(e.GetMessage(), "more than 1 MiB") {
+	if e := last.GetError(); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
+		!strings.Contains(e.GetMessage(), "more than 1 MiB") {
 		t.Errorf("the last frame has the error %v", e)
 	}
 	if err := node.Err(); !errors.Is(err, ErrSlowPeer) {

@@ -6,8 +6,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Two nodes share one connection, and the last two bytes of a frame's header select a channel on it. This file lets package channel pass
-// encoded frames between that connection and the Conn of each channel.
+// Two nodes share one connection, and the last two bytes of a frame's header select a channel on it. This file lets
+// package channel pass encoded frames between that connection and the Conn of each channel.
 
 // Frame is an encoded frame with its header.
 type Frame []byte
@@ -39,7 +39,8 @@ type tryWriter interface {
 	TryWrite(frames []byte) (int, error)
 }
 
-// SendOn appends whole encoded frames to c, and gives the copies the number of a channel. The caller must limit the backlog.
+// SendOn appends whole encoded frames to c, and gives the copies the number of a channel. The caller must limit the
+// backlog.
 func SendOn(c *Conn, channel uint16, frames []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,7 +56,8 @@ func SendOn(c *Conn, channel uint16, frames []byte) {
 	}
 }
 
-// NextOnAnyChannel is like Conn.Next, but returns the frame of any channel, with its header. It returns nil if there is no complete frame.
+// NextOnAnyChannel is like Conn.Next, but returns the frame of any channel, with its header. It returns nil if there is
+// no complete frame.
 func NextOnAnyChannel(c *Conn) (Frame, error) {
 	unread := c.in[c.inAt:]
 	if len(unread) < HeaderSize {

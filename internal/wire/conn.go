@@ -16,11 +16,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
-// Conn is one end of a session. Send and the flushing methods may be called from any goroutine; Fill, Next and TakeFile belong
-// to one reading goroutine.
+// Conn is one end of a session. Send and the flushing methods may be called from any goroutine; Fill, Next and TakeFile
+// belong to one reading goroutine.
 //
-// Sending only appends to a buffer. The bytes leave by whichever comes first: Flush (the caller writes), TryFlush (the caller
-// writes what the socket takes at once), or Kick (the connection's own goroutine writes). Whatever is pending goes out in one write.
+// Sending only appends to a buffer. The bytes leave by whichever comes first: Flush (the caller writes), TryFlush (the
+// caller writes what the socket takes at once), or Kick (the connection's own goroutine writes). Whatever is pending
+// goes out in one write.
 type Conn struct {
 	nc     net.Conn
 	socket net.Conn        // beneath nc, if that is TLS; else nc
@@ -67,8 +68,8 @@ type sendFile struct {
 // DefaultOutMax is how many bytes may wait for a peer that does not read.
 const DefaultOutMax = 256 << 20
 
-// NewConn wraps a connected stream socket, or TLS on one after the handshake, and takes it over. outMax is how many bytes may wait to be written before the
-// connection is cut with ErrSlowPeer; 0 is DefaultOutMax.
+// NewConn wraps a connected stream socket, or TLS on one after the handshake, and takes it over. outMax is how many
+// bytes may wait to be written before the connection is cut with ErrSlowPeer; 0 is DefaultOutMax.
 func NewConn(nc net.Conn, outMax int) *Conn {
 	if outMax == 0 {
 		outMax = DefaultOutMax
@@ -97,8 +98,8 @@ func NewConn(nc net.Conn, outMax int) *Conn {
 // Send appends a frame. It fails when the frame is too large or the connection has failed.
 func (c *Conn) Send(kind mobulav1.FrameKind, m Message) error { return c.send(kind, m, nil, nil) }
 
-// SendFile appends a frame with a descriptor beside it. It takes the file over, also when it fails: it is closed when it was written or
-// the connection has ended.
+// SendFile appends a frame with a descriptor beside it. It takes the file over, also when it fails: it is closed when
+// it was written or the connection has ended.
 func (c *Conn) SendFile(kind mobulav1.FrameKind, m Message, f *os.File) error {
 	err := c.send(kind, m, f, nil)
 	if err != nil {
@@ -107,8 +108,8 @@ func (c *Conn) SendFile(kind mobulav1.FrameKind, m Message, f *os.File) error {
 	return err
 }
 
-// SendThen is Send, and has f called once the frame has been written to the socket, by whoever writes it; never, when the connection fails before. f must
-// not block, nor call methods of the connection.
+// SendThen is Send, and has f called once the frame has been written to the socket, by whoever writes it; never, when
+// the connection fails before. f must not block, nor call methods of the connection.
 func (c *Conn) SendThen(kind mobulav1.FrameKind, m Message, f func()) error {
 	return c.send(kind, m, nil, f)
 }
@@ -377,7 +378,8 @@ func (c *Conn) stopWritingLocked(err error) {
 	}
 }
 
-// ReadAfterHangUp keeps the socket open when a write finds that the peer has closed it, so that the reader still gets the peer's last frames.
+// ReadAfterHangUp keeps the socket open when a write finds that the peer has closed it, so that the reader still gets
+// the peer's last frames.
 func (c *Conn) ReadAfterHangUp() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

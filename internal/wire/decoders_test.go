@@ -34,7 +34,8 @@ func TestGeneratedDecodersAgreeWithReflection(t *testing.T) {
 				want := mt.New().Interface()
 				err, wantErr := got.UnmarshalVT(data[:end]), proto.Unmarshal(data[:end], want)
 				if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
-					t.Errorf("%s from %x: got {%v}, %v; want {%v}, %v", mt.Descriptor().Name(), data[:end], got, err, want, wantErr)
+					t.Errorf("%s from %x: got {%v}, %v; want {%v}, %v", mt.Descriptor().Name(), data[:end],
+						got, err, want, wantErr)
 				}
 				if err == nil {
 					checkEncoders(t, got)
@@ -60,7 +61,8 @@ func checkEncoders(t *testing.T, m fastDecoder) {
 	}
 }
 
-// sampleFields returns encoded fields: two illegal tags, an unknown field, and values for the message's integers, strings and bytes.
+// sampleFields returns encoded fields: two illegal tags, an unknown field, and values for the message's integers,
+// strings and bytes.
 func sampleFields(md protoreflect.MessageDescriptor) [][]byte {
 	integer := func(number protowire.Number, value uint64) []byte {
 		return protowire.AppendVarint(protowire.AppendTag(nil, number, protowire.VarintType), value)
@@ -69,8 +71,10 @@ func sampleFields(md protoreflect.MessageDescriptor) [][]byte {
 	for i := range md.Fields().Len() {
 		switch f := md.Fields().Get(i); f.Kind() { //nolint:exhaustive // The other kinds are not sampled.
 		case protoreflect.StringKind, protoreflect.BytesKind:
-			samples = append(samples, protowire.AppendString(protowire.AppendTag(nil, f.Number(), protowire.BytesType), "text"))
-		case protoreflect.BoolKind, protoreflect.EnumKind, protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind:
+			samples = append(samples,
+				protowire.AppendString(protowire.AppendTag(nil, f.Number(), protowire.BytesType), "text"))
+		case protoreflect.BoolKind, protoreflect.EnumKind, protoreflect.Int32Kind, protoreflect.Int64Kind,
+			protoreflect.Uint32Kind, protoreflect.Uint64Kind:
 			samples = append(samples, integer(f.Number(), 300), integer(f.Number(), math.MaxUint64))
 		}
 	}

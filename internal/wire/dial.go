@@ -14,9 +14,11 @@ const (
 	dialInterval = 10 * time.Millisecond
 )
 
-// Dial connects to the Unix socket at path. While the listen backlog is full, it retries until ctx is done, for at most a minute.
+// Dial connects to the Unix socket at path. While the listen backlog is full, it retries until ctx is done, for at most
+// a minute.
 //
-// The kernel retries only for TCP. Many workers that start together can fill a backlog, which has only 128 entries on some systems.
+// The kernel retries only for TCP. Many workers that start together can fill a backlog, which has only 128 entries on
+// some systems.
 func Dial(ctx context.Context, path string) (*net.UnixConn, error) {
 	deadline := time.Now().Add(dialTimeout)
 	for {

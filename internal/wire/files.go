@@ -58,8 +58,8 @@ func (r *fileReader) readSocket(c *Conn, b []byte) (int, []*os.File, error) {
 	return n, files, err
 }
 
-// AwaitsInput reports whether the reader of a Unix socket is blocked in Fill, and has got every byte that the peer wrote before this call.
-// Any goroutine may call it.
+// AwaitsInput reports whether the reader of a Unix socket is blocked in Fill, and has got every byte that the peer
+// wrote before this call. Any goroutine may call it.
 func (c *Conn) AwaitsInput() bool {
 	if c.raw == nil {
 		return false
@@ -69,7 +69,8 @@ func (c *Conn) AwaitsInput() bool {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		empty = n == 0 && err == nil
 	})
-	return err == nil && empty && c.reader.waiting.Load() // in this order, because the reader clears the flag before it empties the socket
+	// In this order, because the reader clears the flag before it empties the socket.
+	return err == nil && empty && c.reader.waiting.Load()
 }
 
 // parseFiles takes the descriptors out of control messages.
@@ -97,8 +98,9 @@ type messageWriter interface {
 	WriteMsgUnix(b, oob []byte, addr *net.UnixAddr) (n, oobn int, err error)
 }
 
-// writeWithRights writes once, with descriptors. Like every write, it waits until there is room, the socket is closed or its deadline passes.
-// If the descriptors do not fit into the socket's buffer, macOS returns EMSGSIZE instead of EAGAIN.
+// writeWithRights writes once, with descriptors. Like every write, it waits until there is room, the socket is closed
+// or its deadline passes. If the descriptors do not fit into the socket's buffer, macOS returns EMSGSIZE instead of
+// EAGAIN.
 func writeWithRights(w messageWriter, b, rights []byte) (int, error) {
 	for {
 		n, _, err := w.WriteMsgUnix(b, rights, nil)

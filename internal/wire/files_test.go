@@ -20,10 +20,12 @@ func (s *fullSocket) WriteMsgUnix(b, oob []byte, _ *net.UnixAddr) (n, oobn int, 
 
 func TestDescriptorsWaitForRoomUntilTheSocketCloses(t *testing.T) {
 	t.Parallel()
-	if n, err := writeWithRights(&fullSocket{[]error{syscall.EMSGSIZE, syscall.EMSGSIZE}}, []byte("abc"), nil); n != 3 || err != nil {
+	if n, err := writeWithRights(&fullSocket{[]error{syscall.EMSGSIZE, syscall.EMSGSIZE}}, []byte("abc"),
+		nil); n != 3 || err != nil {
 		t.Errorf("got %d, %v, want 3 bytes", n, err)
 	}
-	if _, err := writeWithRights(&fullSocket{[]error{syscall.EMSGSIZE, net.ErrClosed}}, []byte("abc"), nil); !errors.Is(err, net.ErrClosed) {
+	if _, err := writeWithRights(&fullSocket{[]error{syscall.EMSGSIZE, net.ErrClosed}}, []byte("abc"),
+		nil); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("got %v, want a closed socket", err)
 	}
 }

@@ -32,10 +32,12 @@ func TestGeneratedCodeAgreesWithReflection(t *testing.T) {
 			compared++
 			fillMessage(want.ProtoReflect(), rand.New(rand.NewPCG(seed, 0)), 2)
 			data, err := want.MarshalVT()
-			if got := kind.New().Interface(); err != nil || proto.Unmarshal(data, got) != nil || !proto.Equal(got, want) {
+			if got := kind.New().Interface(); err != nil || proto.Unmarshal(data, got) != nil ||
+				!proto.Equal(got, want) {
 				t.Errorf("%T: %v was encoded as %v (%v)", want, want, got, err)
 			}
-			if got, ok := kind.New().Interface().(fastMessage); !ok || got.UnmarshalVT(data) != nil || !proto.Equal(got, want) {
+			if got, ok := kind.New().Interface().(fastMessage); !ok || got.UnmarshalVT(data) != nil ||
+				!proto.Equal(got, want) {
 				t.Errorf("%T: %v was decoded as %v", want, want, got)
 			}
 		}

@@ -9,10 +9,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// SourceMark starts a line in which a Python or TypeScript worker announces the source of the following output. Such lines are not shown to users.
+// SourceMark starts a line in which a Python or TypeScript worker announces the source of the following output. Such
+// lines are not shown to users.
 const SourceMark = "\x1e\x1emobula-source "
 
-// NoticeText is a notice as people read it: each line with where it comes from. A JSON object gets no such prefix, so that programs can read it.
+// NoticeText is a notice as people read it: each line with where it comes from. A JSON object gets no such prefix, so
+// that programs can read it.
 func NoticeText(n *mobulav1.Notice) string {
 	prefix := "mobula: "
 	if n.GetKind() != mobulav1.Notice_KIND_WARNING {

@@ -15,7 +15,8 @@ const (
 	maxUnclaimed = 16
 )
 
-// Fill reads from the socket once, blocking until there is something. Slices that Next returned before are invalid afterwards.
+// Fill reads from the socket once, blocking until there is something. Slices that Next returned before are invalid
+// afterwards.
 func (c *Conn) Fill() error {
 	c.makeRoom()
 	n, files, err := c.reader.read(c, c.in[len(c.in):cap(c.in)])
@@ -34,8 +35,8 @@ func (c *Conn) Fill() error {
 	return nil
 }
 
-// ReadToEnd reports whether Fill has failed because the peer has closed the connection. On a Unix socket, everything that the peer wrote has
-// then been read. Only the goroutine that reads may call it.
+// ReadToEnd reports whether Fill has failed because the peer has closed the connection. On a Unix socket, everything
+// that the peer wrote has then been read. Only the goroutine that reads may call it.
 func (c *Conn) ReadToEnd() bool { return c.atEnd }
 
 // readError fails the connection; an error that the other side of it caused earlier has precedence.
@@ -70,7 +71,8 @@ func (c *Conn) makeRoom() {
 	c.inAt = 0
 }
 
-// Next returns the next complete frame that Fill has read; ok is false when there is none. The payload is valid until Fill.
+// Next returns the next complete frame that Fill has read; ok is false when there is none. The payload is valid until
+// Fill.
 func (c *Conn) Next() (kind mobulav1.FrameKind, payload []byte, ok bool, err error) {
 	unread := c.in[c.inAt:]
 	if len(unread) < HeaderSize {
@@ -122,8 +124,8 @@ func (c *Conn) DropFiles() {
 	c.received = nil
 }
 
-// DropBuffers frees the buffers and the TLS state of a closed connection. Only the goroutine that reads may call it, and it must not read
-// again.
+// DropBuffers frees the buffers and the TLS state of a closed connection. Only the goroutine that reads may call it,
+// and it must not read again.
 func (c *Conn) DropBuffers() {
 	c.in, c.inAt = nil, 0
 	c.writeMu.Lock()

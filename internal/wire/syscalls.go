@@ -11,11 +11,12 @@ import (
 // rawStreakMax is how many reads in a row may find data before the reader uses ordinary system calls again.
 const rawStreakMax = 8
 
-// UseRawSyscalls makes the reads and the non-blocking writes of a Unix socket, or of the socket beneath TLS, bypass Go's scheduler.
-// Call it before any other method.
+// UseRawSyscalls makes the reads and the non-blocking writes of a Unix socket, or of the socket beneath TLS, bypass
+// Go's scheduler. Call it before any other method.
 //
-// In an idle process, an ordinary system call wakes the runtime's monitor thread, which then polls for a while. That doubles the cost of a frame.
-// But the monitor is what preempts goroutines, so a process that runs user code must not use this method.
+// In an idle process, an ordinary system call wakes the runtime's monitor thread, which then polls for a while. That
+// doubles the cost of a frame. But the monitor is what preempts goroutines, so a process that runs user code must not
+// use this method.
 func (c *Conn) UseRawSyscalls() {
 	_, local := c.nc.(*net.UnixConn)
 	c.rawSyscalls = hasRawSyscalls && c.raw != nil && (local || c.sealed != nil)
@@ -44,7 +45,8 @@ func (c *Conn) writeNow(fd uintptr, b []byte) (int, error) {
 	return syscall.Write(int(fd), b)
 }
 
-// receiveNow reads from a non-blocking socket once. A reader that always finds data never parks, so it must wake the monitor to be preempted.
+// receiveNow reads from a non-blocking socket once. A reader that always finds data never parks, so it must wake the
+// monitor to be preempted.
 func (r *fileReader) receiveNow(fd uintptr, b []byte, raw bool) (n, oobn int, err error) {
 	if raw && r.streak < rawStreakMax && len(b) > 0 {
 		n, oobn, err = rawReceive(fd, b, r.oob[:])

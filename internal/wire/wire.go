@@ -1,8 +1,9 @@
-// Package wire carries the frames of the session protocol over a stream socket: length-prefixed protobuf messages, coalesced into
-// few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol/README.md states the format.
+// Package wire carries the frames of the session protocol over a stream socket: length-prefixed protobuf messages,
+// coalesced into few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol/README.md
+// states the format.
 //
-// A frame is an 8-byte header (payload length uint32, kind uint16, channel uint16, all little-endian) and its payload. The channel is 0,
-// except on a connection between two nodes.
+// A frame is an 8-byte header (payload length uint32, kind uint16, channel uint16, all little-endian) and its payload.
+// The channel is 0, except on a connection between two nodes.
 package wire
 
 import (

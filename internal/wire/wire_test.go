@@ -224,7 +224,10 @@ func TestGarbageIsAProtocolError(t *testing.T) {
 	binary.LittleEndian.PutUint32(long, MaxPayload+1)
 	reserved := []byte{0, 0, 0, 0, 4, 0, 1, 0}
 	for name, raw := range map[string][]byte{
-		"too long": long, "reserved field": reserved, "half a header": {1, 0, 0}, "half a frame": {9, 0, 0, 0, 4, 0, 0, 0, 'x'},
+		"too long":       long,
+		"reserved field": reserved,
+		"half a header":  {1, 0, 0},
+		"half a frame":   {9, 0, 0, 0, 4, 0, 0, 0, 'x'},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -259,7 +262,8 @@ func TestEndBetweenFramesIsEOF(t *testing.T) {
 	}
 }
 
-// FuzzReader feeds arbitrary bytes, in arbitrary pieces, to the reader: it never panics and hands out only what was framed.
+// FuzzReader feeds arbitrary bytes, in arbitrary pieces, to the reader: it never panics and hands out only what was
+// framed.
 func FuzzReader(f *testing.F) {
 	frame, err := appendFrame(nil, kind, goodbye("hi"), goodbye("hi").SizeVT())
 	if err != nil {
@@ -337,7 +341,8 @@ func socketPair() (net.Conn, net.Conn, error) {
 	return a, b, err
 }
 
-// What is to happen after a frame happens when the kernel has all of it, however it got there, once, and never when the connection fails before.
+// What is to happen after a frame happens when the kernel has all of it, however it got there, once, and never when the
+// connection fails before.
 func TestSendThenCallsOnceTheFrameIsWritten(t *testing.T) {
 	t.Parallel()
 	for name, flush := range map[string]func(*Conn){

@@ -1,4 +1,5 @@
-// Package workdir decides in which directory a user's code may start, and provides scratch directories for code that has none.
+// Package workdir decides in which directory a user's code may start, and provides scratch directories for code that
+// has none.
 package workdir
 
 import (
@@ -9,8 +10,8 @@ import (
 	"sync/atomic"
 )
 
-// Usable reports whether a process can enter a directory, and the directory is not that of a node. There, a write to a relative path could
-// destroy the node's token or its logs.
+// Usable reports whether a process can enter a directory, and the directory is not that of a node. There, a write to a
+// relative path could destroy the node's token or its logs.
 func Usable(dir string) bool {
 	if _, err := os.Stat(dir + "/."); dir == "" || err != nil { // The dot needs the permission to enter.
 		return false
@@ -24,8 +25,8 @@ func ScratchPath(nodeDir, name string) string {
 	return filepath.Join(nodeDir, "runtime", ".scratch", name)
 }
 
-// Scratch is the scratch directory of one job. It exists from the first Acquire until the job has ended and the last user has released it.
-// Its methods may be called from any goroutine.
+// Scratch is the scratch directory of one job. It exists from the first Acquire until the job has ended and the last
+// user has released it. Its methods may be called from any goroutine.
 type Scratch struct {
 	Path string
 

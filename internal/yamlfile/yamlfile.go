@@ -1,4 +1,5 @@
-// Package yamlfile reads the YAML files whose content a command sends to a cluster as JSON: runtime environments, and the configuration of Serve.
+// Package yamlfile reads the YAML files whose content a command sends to a cluster as JSON: runtime environments, and
+// the configuration of Serve.
 package yamlfile
 
 import (
@@ -11,7 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Read returns the mapping in a file. Dates and keys stay the text that they are in the file, because JSON has no other form for them.
+// Read returns the mapping in a file. Dates and keys stay the text that they are in the file, because JSON has no other
+// form for them.
 func Read(path string) (map[string]any, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

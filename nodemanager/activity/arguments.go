@@ -29,7 +29,9 @@ type Argument struct {
 
 // Input describes the argument to its consumer.
 func (a *Argument) Input() *mobulav1.TaskArgument {
-	row := &mobulav1.TaskArgument{ObjectId: bytes.Clone(a.Object[:]), Function: a.ProducerFunction, SizeBytes: a.SizeBytes, Pending: a.Pending}
+	row := &mobulav1.TaskArgument{
+		ObjectId: bytes.Clone(a.Object[:]), Function: a.ProducerFunction, SizeBytes: a.SizeBytes, Pending: a.Pending,
+	}
 	if a.ProducerFunction != "" {
 		row.TaskId = row.ObjectId[:id.TaskSize]
 	}
@@ -58,7 +60,10 @@ func (as *Arguments) Describe(task id.Task, resp *mobulav1.GetTaskResponse) {
 			resp.ConsumersOmitted++
 		default:
 			resp.Consumers = append(resp.Consumers, &mobulav1.TaskArgument{
-				ObjectId: bytes.Clone(a.Object[:]), TaskId: bytes.Clone(a.Consumer[:]), Function: a.ConsumerFunction, SizeBytes: a.SizeBytes,
+				ObjectId:  bytes.Clone(a.Object[:]),
+				TaskId:    bytes.Clone(a.Consumer[:]),
+				Function:  a.ConsumerFunction,
+				SizeBytes: a.SizeBytes,
 			})
 		}
 	}

@@ -46,19 +46,26 @@ func keyOf(g *mobulav1.FailureGroup) failureKey {
 	return failureKey{g.GetFunction(), g.GetErrorType(), g.GetLocation(), knownKind(g.GetError()), g.GetFromArgument()}
 }
 
-// isConsequence reports whether the failures only follow from another failure, from a cancellation, or from the end of the job.
+// isConsequence reports whether the failures only follow from another failure, from a cancellation, or from the end of
+// the job.
 func (k failureKey) isConsequence() bool {
-	return k.fromArgument || k.kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED || k.kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED
+	return k.fromArgument || k.kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED ||
+		k.kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED
 }
 
 // add counts a failure, and reports whether it has started a new group.
 func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64) bool {
-	key := failureKey{function: function, kind: knownKind(e), fromArgument: e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED}
+	key := failureKey{
+		function:     function,
+		kind:         knownKind(e),
+		fromArgument: e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED,
+	}
 	if !key.isConsequence() {
 		fg.last = now
 	}
 	origin := e
-	if e.GetStack() == "" && len(e.GetChain()) == 0 && e.GetCause() != nil { // The error only reports that of an argument or a constructor.
+	// The error only reports that of an argument or a constructor.
+	if e.GetStack() == "" && len(e.GetChain()) == 0 && e.GetCause() != nil {
 		origin = e.GetCause()
 	}
 	if chain := origin.GetChain(); len(chain) > 0 {
@@ -77,10 +84,17 @@ func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64)
 		return false
 	}
 	g := &mobulav1.FailureGroup{
-		Function: function, ErrorType: key.errorType, Location: strings.Clone(key.location), FromArgument: key.fromArgument,
-		Count: 1, FirstUnixNs: now, LastUnixNs: now, Error: ShortenError(e),
+		Function:     function,
+		ErrorType:    key.errorType,
+		Location:     strings.Clone(key.location),
+		FromArgument: key.fromArgument,
+		Count:        1,
+		FirstUnixNs:  now,
+		LastUnixNs:   now,
+		Error:        ShortenError(e),
 	}
-	g.NodeId, _ = hex.DecodeString(Shorten(e.GetNode(), linkMax)) // A client may name its node in another way. The id is then of no use.
+	// A client may name its node in another way. The id is then of no use.
+	g.NodeId, _ = hex.DecodeString(Shorten(e.GetNode(), linkMax))
 	if len(g.NodeId) != 16 {
 		g.NodeId = nil
 	}
@@ -101,23 +115,37 @@ func messageOf(e *mobulav1.ErrorValue) string {
 
 // addMessage keeps a message that is new to a group, if there is room. It returns the number of bytes that it has kept.
 func addMessage(g *mobulav1.FailureGroup, message string) int {
-	if len(g.OtherMessages) == otherMessagesMax || message == messageOf(g.GetError()) || slices.Contains(g.OtherMessages, message) {
+	if len(g.OtherMessages) == otherMessagesMax || message == messageOf(g.GetError()) ||
+		slices.Contains(g.OtherMessages, message) {
 		return 0
 	}
 	g.OtherMessages = append(g.OtherMessages, message)
 	return len(message)
 }
 
-// FailureEvents calls visit with one event for each group of failures that is no consequence of another event. node has recorded the
-// failures. An event has the id and the time of its group's first task, so that they stay the same while the group grows.
+// FailureEvents calls visit with one event for each group of failures that is no consequence of another event. node has
+// recorded the failures. An event has the id and the time of its group's first task, so that they stay the same while
+// the group grows.
 func (j *Job) FailureEvents(node id.Node, visit func(*mobulav1.EventInfo)) {
 	for _, g := range j.failures.groups {
 		if keyOf(g).isConsequence() {
 			continue
 		}
 		e := &mobulav1.EventInfo{
-			UnixNs: g.GetFirstUnixNs(), Source: mobulav1.EventSource_EVENT_SOURCE_TASK, Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
-			Id: bytes.Clone(g.GetError().GetTaskId()), JobId: bytes.Clone(j.id[:]), Pid: g.GetError().GetPid(), NodeId: bytes.Clone(node[:]), Message: describe(g),
+			UnixNs: g.GetFirstUnixNs(),
+
+			Source: mobulav1.EventSource_EVENT_SOURCE_TASK,
+
+			Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
+			Id:       bytes.Clone(g.GetError().GetTaskId()),
+
+			JobId: bytes.Clone(j.id[:]),
+
+			Pid: g.GetError().GetPid(),
+
+			NodeId: bytes.Clone(node[:]),
+
+			Message: describe(g),
 		}
 		if len(g.GetNodeId()) > 0 {
 			e.NodeId = bytes.Clone(g.GetNodeId())
@@ -142,7 +170,8 @@ func describe(g *mobulav1.FailureGroup) string {
 
 // knownKind returns the kind of an error. A kind that this version does not know counts as INTERNAL.
 func knownKind(e *mobulav1.ErrorValue) mobulav1.ErrorKind {
-	if kind := e.GetKind(); kind != mobulav1.ErrorKind_ERROR_KIND_UNSPECIFIED && mobulav1.ErrorKind_name[int32(kind)] != "" {
+	if kind := e.GetKind(); kind != mobulav1.ErrorKind_ERROR_KIND_UNSPECIFIED &&
+		mobulav1.ErrorKind_name[int32(kind)] != "" {
 		return kind
 	}
 	return mobulav1.ErrorKind_ERROR_KIND_INTERNAL
@@ -159,13 +188,33 @@ func ShortenError(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 
 func shortenOne(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	short := &mobulav1.ErrorValue{
-		Kind: e.GetKind(), Reason: e.GetReason(), Execution: e.GetExecution(), Attempt: e.GetAttempt(), Pid: e.GetPid(),
-		Message: Shorten(e.GetMessage(), messageMax), Stack: Shorten(e.GetStack(), stackMax), Hint: Shorten(e.GetHint(), linkMax),
-		Function: Shorten(e.GetFunction(), linkMax), Node: Shorten(e.GetNode(), linkMax), CallSite: Shorten(e.GetCallSite(), 2*linkMax),
-		TaskId: validID(e.GetTaskId()), ActorId: validID(e.GetActorId()),
+		Kind: e.GetKind(),
+
+		Reason: e.GetReason(),
+
+		Execution: e.GetExecution(),
+
+		Attempt: e.GetAttempt(),
+
+		Pid:     e.GetPid(),
+		Message: Shorten(e.GetMessage(), messageMax),
+
+		Stack: Shorten(e.GetStack(), stackMax),
+
+		Hint:     Shorten(e.GetHint(), linkMax),
+		Function: Shorten(e.GetFunction(), linkMax),
+
+		Node: Shorten(e.GetNode(), linkMax),
+
+		CallSite: Shorten(e.GetCallSite(), 2*linkMax),
+		TaskId:   validID(e.GetTaskId()),
+
+		ActorId: validID(e.GetActorId()),
 	}
 	for _, link := range e.GetChain()[:min(len(e.GetChain()), chainMax)] {
-		short.Chain = append(short.Chain, &mobulav1.ErrorLink{Message: Shorten(link.GetMessage(), linkMax), TypeName: Shorten(link.GetTypeName(), linkMax)})
+		short.Chain = append(short.Chain, &mobulav1.ErrorLink{
+			Message: Shorten(link.GetMessage(), linkMax), TypeName: Shorten(link.GetTypeName(), linkMax),
+		})
 	}
 	return short
 }
@@ -178,7 +227,8 @@ func validID(b []byte) []byte {
 	return b
 }
 
-// Shorten returns valid UTF-8 of about limit bytes at most. It cuts a longer text in the middle, because both ends of a stack matter.
+// Shorten returns valid UTF-8 of about limit bytes at most. It cuts a longer text in the middle, because both ends of a
+// stack matter.
 func Shorten(text string, limit int) string {
 	if len(text) > limit {
 		half := limit / 2
@@ -211,8 +261,8 @@ func pythonRaiseSite(stack string) string {
 	return file + ":" + number
 }
 
-// goPanicSite reads the first frame below the call of panic that is not in the runtime. A frame is a line with the function, and an
-// indented line with its place.
+// goPanicSite reads the first frame below the call of panic that is not in the runtime. A frame is a line with the
+// function, and an indented line with its place.
 func goPanicSite(stack string) string {
 	at := strings.Index(stack, "\npanic(")
 	if at < 0 {
@@ -221,7 +271,8 @@ func goPanicSite(stack string) string {
 	inRuntime := false
 	for line := range strings.Lines(stack[at+1:]) {
 		if !strings.HasPrefix(line, "\t") {
-			inRuntime = strings.HasPrefix(line, "panic(") || strings.HasPrefix(line, "runtime.") || strings.HasPrefix(line, "internal/runtime/")
+			inRuntime = strings.HasPrefix(line, "panic(") || strings.HasPrefix(line, "runtime.") ||
+				strings.HasPrefix(line, "internal/runtime/")
 		} else if !inRuntime {
 			place, _, _ := strings.Cut(strings.TrimSpace(line), " +0x")
 			return place

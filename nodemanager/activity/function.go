@@ -20,8 +20,9 @@ type Function struct {
 	rate                                 rate
 	failedByKind                         map[mobulav1.ErrorKind]uint64
 	inputs                               map[string]*edge // by the name of the producer
-	lastInput                            *edge            // saves the lookup if consecutive arguments have the same producer
-	runTimes                             histogram
+	// saves the lookup if consecutive arguments have the same producer
+	lastInput *edge
+	runTimes  histogram
 }
 
 // edge counts the arguments that a function has received from one producer.
@@ -48,7 +49,8 @@ func (f *Function) Finished(now int64) {
 	f.rate.add(now)
 }
 
-// Failed counts a task that has failed. It reports whether the task is the first failure of its group or of the function.
+// Failed counts a task that has failed. It reports whether the task is the first failure of its group or of the
+// function.
 func (f *Function) Failed(e *mobulav1.ErrorValue, now int64) (first bool) {
 	f.failed++
 	f.lastEnded = now
@@ -98,8 +100,8 @@ func (f *Function) Ran(ns int64) {
 	f.runTimes[bucketOf(ns)]++
 }
 
-// histogram counts run times in four buckets for each power of two, from 4 ns to 2⁴⁸ ns, which is 78 hours. The middle of a bucket is
-// within 12.5 % of all its values.
+// histogram counts run times in four buckets for each power of two, from 4 ns to 2⁴⁸ ns, which is 78 hours. The middle
+// of a bucket is within 12.5 % of all its values.
 type histogram [46 * 4]uint64
 
 // bucketOf returns the bucket of a run time.

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// finishedJobsMax and finishedBytesMax bound the records of finished jobs. When they are too large, the oldest jobs lose their task
-	// streams first, and then their whole records.
+	// finishedJobsMax and finishedBytesMax bound the records of finished jobs. When they are too large, the oldest jobs
+	// lose their task streams first, and then their whole records.
 	finishedJobsMax, finishedBytesMax = 100, 4 << 20
 	// functionsMax is how many functions of a job are told apart.
 	functionsMax = 500
@@ -22,7 +22,8 @@ const (
 // These are the approximate sizes of records, in bytes.
 const functionBytes, edgeBytes, spanBytes = 2048, 96, 96
 
-// Ledger holds the records of the running jobs and of the most recently finished ones. The zero value is an empty ledger.
+// Ledger holds the records of the running jobs and of the most recently finished ones. The zero value is an empty
+// ledger.
 type Ledger struct {
 	jobs     map[id.Job]*Job
 	finished []*Job // oldest first
@@ -50,7 +51,8 @@ type functionKey struct {
 	kind mobulav1.TemplateKind
 }
 
-// Open returns the record of a running job, and creates it if necessary. A job that returns to a node continues its earlier record.
+// Open returns the record of a running job, and creates it if necessary. A job that returns to a node continues its
+// earlier record.
 func (l *Ledger) Open(job id.Job, started int64) *Job {
 	j := l.jobs[job]
 	if j != nil {
@@ -65,7 +67,8 @@ func (l *Ledger) Open(job id.Job, started int64) *Job {
 	return j
 }
 
-// Close marks a job as finished, and forgets as much of the oldest finished jobs as the limits require. It may be repeated.
+// Close marks a job as finished, and forgets as much of the oldest finished jobs as the limits require. It may be
+// repeated.
 func (l *Ledger) Close(job id.Job) {
 	j := l.jobs[job]
 	if j == nil || slices.Contains(l.finished, j) {
@@ -98,7 +101,8 @@ func (l *Ledger) Job(job id.Job) *Job { return l.jobs[job] }
 // Jobs yields all records, in no particular order.
 func (l *Ledger) Jobs() iter.Seq[*Job] { return maps.Values(l.jobs) }
 
-// Function returns the record of a function, and creates it if necessary. It costs a map lookup, so the caller should keep the result.
+// Function returns the record of a function, and creates it if necessary. It costs a map lookup, so the caller should
+// keep the result.
 func (j *Job) Function(name string, kind mobulav1.TemplateKind) *Function {
 	key := functionKey{name, kind}
 	if j.byName[key] == nil && len(j.functions) >= functionsMax {

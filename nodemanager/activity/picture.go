@@ -15,8 +15,9 @@ import (
 // pictureLanesMax and pictureSpansMax bound an answer with a task stream.
 const pictureLanesMax, pictureSpansMax = 512, 10_000
 
-// Picture returns the task stream of one node for a window of time. If from or to is 0, the window begins or ends with the spans. Neighbours
-// that fit into two pixels are folded. Picture reads only the immutable fields of the spans' lanes.
+// Picture returns the task stream of one node for a window of time. If from or to is 0, the window begins or ends with
+// the spans. Neighbours that fit into two pixels are folded. Picture reads only the immutable fields of the spans'
+// lanes.
 func Picture(node id.Node, spans []Span, from, to int64, pixels uint32) *mobulav1.GetTaskStreamResponse {
 	resp := &mobulav1.GetTaskStreamResponse{FromUnixNs: from, ToUnixNs: to}
 	byLane := make(map[*Lane][]Span)
@@ -34,13 +35,16 @@ func Picture(node id.Node, spans []Span, from, to int64, pixels uint32) *mobulav
 	}
 	resp.ToUnixNs = max(resp.ToUnixNs, resp.FromUnixNs)
 	lanes := slices.SortedFunc(maps.Keys(byLane), func(a, b *Lane) int {
-		return cmp.Or(cmp.Compare(a.Started, b.Started), bytes.Compare(a.Worker[:], b.Worker[:]), cmp.Compare(a.Number, b.Number))
+		return cmp.Or(cmp.Compare(a.Started, b.Started), bytes.Compare(a.Worker[:], b.Worker[:]),
+			cmp.Compare(a.Number, b.Number))
 	})
 	rows := make([][]Span, len(lanes))
 	for i, l := range lanes {
 		rows[i] = byLane[l]
-		sort.Slice(rows[i], func(a, b int) bool { return rows[i][a].begun < rows[i][b].begun }) // A generic sort of spans would enlarge every program.
-		resp.Lanes = append(resp.Lanes, &mobulav1.TaskLane{NodeId: node[:], WorkerId: bytes.Clone(l.Worker[:]), Pid: l.PID, Lane: l.Number})
+		// A generic sort of spans would enlarge every program.
+		sort.Slice(rows[i], func(a, b int) bool { return rows[i][a].begun < rows[i][b].begun })
+		resp.Lanes = append(resp.Lanes,
+			&mobulav1.TaskLane{NodeId: node[:], WorkerId: bytes.Clone(l.Worker[:]), Pid: l.PID, Lane: l.Number})
 	}
 	draw(resp, rows, pixels)
 	return resp
@@ -51,17 +55,34 @@ func MergePictures(shares []*mobulav1.GetTaskStreamResponse, pixels uint32) *mob
 	resp := new(mobulav1.GetTaskStreamResponse)
 	for _, share := range shares {
 		resp.Lanes = append(resp.Lanes, share.GetLanes()...)
-		resp.FromUnixNs, resp.ToUnixNs = earliest(resp.FromUnixNs, share.GetFromUnixNs()), max(resp.ToUnixNs, share.GetToUnixNs())
+		resp.FromUnixNs, resp.ToUnixNs = earliest(resp.FromUnixNs, share.GetFromUnixNs()),
+			max(resp.ToUnixNs, share.GetToUnixNs())
 		resp.TasksOmitted += share.GetTasksOmitted()
 	}
-	slices.SortStableFunc(resp.Lanes, func(a, b *mobulav1.TaskLane) int { return bytes.Compare(a.GetNodeId(), b.GetNodeId()) })
+	slices.SortStableFunc(resp.Lanes, func(a, b *mobulav1.TaskLane) int {
+		return bytes.Compare(a.GetNodeId(), b.GetNodeId())
+	})
 	rows := make([][]Span, len(resp.Lanes))
 	for i, l := range resp.Lanes {
 		for _, s := range l.GetSpans() {
 			task, _ := id.FromBytes[id.Task](s.GetTaskId()) // An invalid id becomes the zero id, which no node knows.
 			rows[i] = append(rows[i], Span{
-				begun: s.GetBegunUnixNs(), ended: s.GetBegunUnixNs() + s.GetLengthNs(), busy: s.GetBusyNs(), count: s.GetCount(), failed: s.GetFailed(),
-				function: s.GetFunction(), task: task, ran: s.GetBusyNs() / int64(max(1, s.GetCount())), running: s.GetRunning(),
+				begun: s.GetBegunUnixNs(),
+
+				ended: s.GetBegunUnixNs() + s.GetLengthNs(),
+
+				busy: s.GetBusyNs(),
+
+				count: s.GetCount(),
+
+				failed:   s.GetFailed(),
+				function: s.GetFunction(),
+
+				task: task,
+
+				ran: s.GetBusyNs() / int64(max(1, s.GetCount())),
+
+				running: s.GetRunning(),
 			})
 		}
 	}
@@ -74,7 +95,8 @@ func foldWidth(from, to int64, pixels uint32) int64 {
 	return max(1, min(max(0, to-from)/int64(max(1, pixels)), math.MaxInt64/2)*2)
 }
 
-// draw folds the spans of each lane to the answer's limits, and puts them into the answer. rows has the spans of each of resp.Lanes, in order.
+// draw folds the spans of each lane to the answer's limits, and puts them into the answer. rows has the spans of each
+// of resp.Lanes, in order.
 func draw(resp *mobulav1.GetTaskStreamResponse, rows [][]Span, pixels uint32) {
 	rows = dropLanes(resp, rows)
 	for width := foldWidth(resp.FromUnixNs, resp.ToUnixNs, pixels); ; width *= 2 {
@@ -94,8 +116,14 @@ func draw(resp *mobulav1.GetTaskStreamResponse, rows [][]Span, pixels uint32) {
 			s := &rows[i][k]
 			l.Spans[k] = &spans[k]
 			spans[k] = mobulav1.TaskSpan{
-				BegunUnixNs: s.begun, LengthNs: s.ended - s.begun, BusyNs: s.busy, Count: s.count, Failed: s.failed, Function: s.function,
-				TaskId: s.task[:], Running: s.running,
+				BegunUnixNs: s.begun,
+				LengthNs:    s.ended - s.begun,
+				BusyNs:      s.busy,
+				Count:       s.count,
+				Failed:      s.failed,
+				Function:    s.function,
+				TaskId:      s.task[:],
+				Running:     s.running,
 			}
 		}
 	}
@@ -130,7 +158,8 @@ func dropLanes(resp *mobulav1.GetTaskStreamResponse, rows [][]Span) [][]Span {
 	return rows[:kept]
 }
 
-// foldRow folds the neighbours that fit into width, in place. It does not fold a running attempt with one that has ended.
+// foldRow folds the neighbours that fit into width, in place. It does not fold a running attempt with one that has
+// ended.
 func foldRow(row []Span, width int64) []Span {
 	kept := row[:0]
 	for _, s := range row {

@@ -19,10 +19,14 @@ const briefGroups = 3
 // Live counts the unfinished tasks of a function that are on one node, whichever node owns them.
 type Live struct{ Waiting, Running uint64 }
 
-// Share returns this node's part of a job's progress, for Merge. If brief is set, it has no functions, no edges and no stacks.
+// Share returns this node's part of a job's progress, for Merge. If brief is set, it has no functions, no edges and no
+// stacks.
 func (j *Job) Share(live map[*Function]Live, brief bool, now int64) *mobulav1.JobProgress {
 	p := &mobulav1.JobProgress{
-		JobId: bytes.Clone(j.id[:]), Entrypoint: j.Entrypoint, StartedUnixNs: j.started, Total: new(mobulav1.FunctionProgress),
+		JobId:            bytes.Clone(j.id[:]),
+		Entrypoint:       j.Entrypoint,
+		StartedUnixNs:    j.started,
+		Total:            new(mobulav1.FunctionProgress),
 		LastFailedUnixNs: j.failures.last,
 	}
 	for _, f := range j.functions {
@@ -33,7 +37,8 @@ func (j *Job) Share(live map[*Function]Live, brief bool, now int64) *mobulav1.Jo
 		}
 		p.Functions = append(p.Functions, row)
 		for _, e := range f.inputs {
-			p.Edges = append(p.Edges, &mobulav1.FunctionEdge{Producer: e.producer, Consumer: f.name, Count: e.count, SizeBytes: e.bytes})
+			p.Edges = append(p.Edges,
+				&mobulav1.FunctionEdge{Producer: e.producer, Consumer: f.name, Count: e.count, SizeBytes: e.bytes})
 		}
 	}
 	sortEdges(p.Edges)
@@ -56,9 +61,19 @@ func (j *Job) Share(live map[*Function]Live, brief bool, now int64) *mobulav1.Jo
 
 func (f *Function) row(live Live, now int64) *mobulav1.FunctionProgress {
 	row := &mobulav1.FunctionProgress{
-		Function: f.name, Kind: f.kind, Submitted: f.submitted, Waiting: live.Waiting, Running: live.Running, Finished: f.finished, Failed: f.failed,
-		Retries: f.retries, RunNs: f.runNs, MaxNs: f.maxNs, PerSecond: f.rate.perSecond(f.firstSubmitted, now),
-		FirstSubmittedUnixNs: f.firstSubmitted, LastEndedUnixNs: f.lastEnded,
+		Function:             f.name,
+		Kind:                 f.kind,
+		Submitted:            f.submitted,
+		Waiting:              live.Waiting,
+		Running:              live.Running,
+		Finished:             f.finished,
+		Failed:               f.failed,
+		Retries:              f.retries,
+		RunNs:                f.runNs,
+		MaxNs:                f.maxNs,
+		PerSecond:            f.rate.perSecond(f.firstSubmitted, now),
+		FirstSubmittedUnixNs: f.firstSubmitted,
+		LastEndedUnixNs:      f.lastEnded,
 	}
 	for kind, count := range f.failedByKind {
 		addCount(&row.FailedByKind, strings.TrimPrefix(kind.String(), "ERROR_KIND_"), count)
@@ -79,8 +94,8 @@ func addCount[K comparable](counts *map[K]uint64, key K, count uint64) {
 	(*counts)[key] += count
 }
 
-// Merge sums up the shares of several nodes, and derives the figures that cannot be summed. It returns the jobs, newest first. If brief is set,
-// each job keeps only its largest groups of failures. Merge takes ownership of the shares.
+// Merge sums up the shares of several nodes, and derives the figures that cannot be summed. It returns the jobs, newest
+// first. If brief is set, each job keeps only its largest groups of failures. Merge takes ownership of the shares.
 func Merge(shares []*mobulav1.JobProgress, brief bool) []*mobulav1.JobProgress {
 	jobs := mergeBy(shares, func(p *mobulav1.JobProgress) string { return string(p.GetJobId()) }, addJob)
 	for _, p := range jobs {
@@ -93,7 +108,8 @@ func Merge(shares []*mobulav1.JobProgress, brief bool) []*mobulav1.JobProgress {
 // SortJobs puts the newest job first.
 func SortJobs(jobs []*mobulav1.JobProgress) {
 	slices.SortFunc(jobs, func(a, b *mobulav1.JobProgress) int {
-		return cmp.Or(cmp.Compare(b.GetStartedUnixNs(), a.GetStartedUnixNs()), bytes.Compare(a.GetJobId(), b.GetJobId()))
+		return cmp.Or(cmp.Compare(b.GetStartedUnixNs(), a.GetStartedUnixNs()),
+			bytes.Compare(a.GetJobId(), b.GetJobId()))
 	})
 }
 
@@ -121,7 +137,8 @@ func earliest(a, b int64) int64 {
 }
 
 func addJob(to, from *mobulav1.JobProgress) {
-	to.Entrypoint, to.StartedUnixNs = cmp.Or(to.Entrypoint, from.GetEntrypoint()), earliest(to.StartedUnixNs, from.GetStartedUnixNs())
+	to.Entrypoint, to.StartedUnixNs = cmp.Or(to.Entrypoint, from.GetEntrypoint()),
+		earliest(to.StartedUnixNs, from.GetStartedUnixNs())
 	to.Total = cmp.Or(to.Total, new(mobulav1.FunctionProgress))
 	addProgress(to.Total, from.GetTotal())
 	to.Functions, to.Edges = append(to.Functions, from.GetFunctions()...), append(to.Edges, from.GetEdges()...)
@@ -150,7 +167,8 @@ func addProgress(to, from *mobulav1.FunctionProgress) {
 }
 
 func addFailures(to, from *mobulav1.FailureGroup) {
-	messages := append(append([]string{messageOf(to.GetError()), messageOf(from.GetError())}, to.OtherMessages...), from.OtherMessages...)
+	messages := append(append([]string{messageOf(to.GetError()), messageOf(from.GetError())}, to.OtherMessages...),
+		from.OtherMessages...)
 	to.Count += from.GetCount()
 	to.LastUnixNs = max(to.LastUnixNs, from.GetLastUnixNs())
 	if from.GetFirstUnixNs() < to.FirstUnixNs {
@@ -165,7 +183,9 @@ func addFailures(to, from *mobulav1.FailureGroup) {
 
 // completeJob merges the rows that addJob has collected.
 func completeJob(p *mobulav1.JobProgress, brief bool) {
-	p.Functions = mergeBy(p.Functions, func(f *mobulav1.FunctionProgress) functionKey { return functionKey{f.GetFunction(), f.GetKind()} }, addProgress)
+	p.Functions = mergeBy(p.Functions, func(f *mobulav1.FunctionProgress) functionKey {
+		return functionKey{f.GetFunction(), f.GetKind()}
+	}, addProgress)
 	slices.SortStableFunc(p.Functions, func(a, b *mobulav1.FunctionProgress) int {
 		return cmp.Compare(a.GetFirstSubmittedUnixNs(), b.GetFirstSubmittedUnixNs())
 	})
@@ -174,7 +194,9 @@ func completeJob(p *mobulav1.JobProgress, brief bool) {
 	for _, f := range p.Functions {
 		completeProgress(f)
 	}
-	p.Edges = mergeBy(p.Edges, func(e *mobulav1.FunctionEdge) [2]string { return [2]string{e.GetProducer(), e.GetConsumer()} }, func(to, from *mobulav1.FunctionEdge) {
+	p.Edges = mergeBy(p.Edges, func(e *mobulav1.FunctionEdge) [2]string {
+		return [2]string{e.GetProducer(), e.GetConsumer()}
+	}, func(to, from *mobulav1.FunctionEdge) {
 		to.Count += from.GetCount()
 		to.SizeBytes += from.GetSizeBytes()
 	})
@@ -190,8 +212,9 @@ func completeJob(p *mobulav1.JobProgress, brief bool) {
 	}
 }
 
-// completeProgress derives the queued tasks and the percentiles. The nodes answer at slightly different times, and a node may run tasks
-// whose owner is not among the shares. So the live tasks are limited to those that the owners count as unfinished.
+// completeProgress derives the queued tasks and the percentiles. The nodes answer at slightly different times, and a
+// node may run tasks whose owner is not among the shares. So the live tasks are limited to those that the owners count
+// as unfinished.
 func completeProgress(f *mobulav1.FunctionProgress) {
 	unfinished := f.Submitted - min(f.Submitted, f.Finished+f.Failed)
 	f.Running = min(f.Running, unfinished)
@@ -219,7 +242,8 @@ func percentile(counts map[uint32]uint64, fraction float64) int64 {
 
 func sortEdges(edges []*mobulav1.FunctionEdge) {
 	slices.SortFunc(edges, func(a, b *mobulav1.FunctionEdge) int {
-		return cmp.Or(cmp.Compare(b.GetCount(), a.GetCount()), cmp.Compare(a.GetProducer(), b.GetProducer()), cmp.Compare(a.GetConsumer(), b.GetConsumer()))
+		return cmp.Or(cmp.Compare(b.GetCount(), a.GetCount()), cmp.Compare(a.GetProducer(), b.GetProducer()),
+			cmp.Compare(a.GetConsumer(), b.GetConsumer()))
 	})
 }
 

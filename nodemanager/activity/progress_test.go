@@ -22,8 +22,11 @@ const (
 
 func pythonError(errorType string, line int) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: errorType, Chain: []*mobulav1.ErrorLink{{TypeName: errorType}},
-		Stack: fmt.Sprintf("Traceback\n  File \"a.py\", line 1, in f\n  File \"b.py\", line %d, in g\n%s", line, errorType),
+		Kind:    mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
+		Message: errorType,
+		Chain:   []*mobulav1.ErrorLink{{TypeName: errorType}},
+		Stack: fmt.Sprintf("Traceback\n  File \"a.py\", line 1, in f\n  File \"b.py\", line %d, in g\n%s", line,
+			errorType),
 	}
 }
 
@@ -36,7 +39,8 @@ func progressOf(now int64, records ...*Job) *mobulav1.JobProgress {
 	return Merge(shares, false)[0]
 }
 
-// Each task is owned by one of three nodes, and runs on any of them. The oracle counts in one place, and keeps every run time.
+// Each task is owned by one of three nodes, and runs on any of them. The oracle counts in one place, and keeps every
+// run time.
 func TestCountsOfAMillionTasksOnThreeNodesAreExact(t *testing.T) {
 	t.Parallel()
 	type tally struct {
@@ -44,13 +48,16 @@ func TestCountsOfAMillionTasksOnThreeNodesAreExact(t *testing.T) {
 		runTimes                             []int64
 	}
 	luck, now := rand.New(rand.NewPCG(1, 2)), start
-	names, failures := []string{"read", "map", "reduce"}, []*mobulav1.ErrorValue{pythonError("KeyError", 3), pythonError("KeyError", 4), pythonError("OSError", 3)}
+	names, failures := []string{"read", "map", "reduce"}, []*mobulav1.ErrorValue{
+		pythonError("KeyError", 3), pythonError("KeyError", 4), pythonError("OSError", 3),
+	}
 	var nodes [3]*Job
 	var lanes [3][4]Lane
 	for i := range nodes {
 		nodes[i] = new(Ledger).Open(id.Job{1}, start)
 	}
-	want, edgeBytes, groups, attempts := make([]tally, len(names)), make(map[[2]string]uint64), make(map[[3]string]uint64), uint64(0)
+	want, edgeBytes, groups, attempts := make([]tally, len(names)), make(map[[2]string]uint64),
+		make(map[[3]string]uint64), uint64(0)
 	for range 1_000_000 {
 		k := luck.IntN(len(names))
 		owner, w := nodes[luck.IntN(3)].Function(names[k], aFunction), &want[k]
@@ -86,24 +93,34 @@ func TestCountsOfAMillionTasksOnThreeNodesAreExact(t *testing.T) {
 	}
 
 	got := progressOf(now, nodes[:]...)
-	if got.GetTotal().GetSubmitted() != 1_000_000 || len(got.GetFunctions()) != len(names) || got.GetFailuresOmitted() != 0 {
+	if got.GetTotal().GetSubmitted() != 1_000_000 || len(got.GetFunctions()) != len(names) ||
+		got.GetFailuresOmitted() != 0 {
 		t.Fatalf("the total is %v, of %d functions", got.GetTotal(), len(got.GetFunctions()))
 	}
 	for _, f := range got.GetFunctions() {
 		w := want[slices.Index(names, f.GetFunction())]
 		slices.Sort(w.runTimes)
-		counts := []uint64{f.GetSubmitted(), f.GetFinished(), f.GetFailed(), f.GetFailedByKind()["TASK_FAILED"], f.GetQueued(), f.GetRetries(), uint64(f.GetMaxNs())}
-		if expected := []uint64{w.submitted, w.finished, w.failed, w.failed, w.submitted - w.finished - w.failed, w.retries, uint64(slices.Max(w.runTimes))}; !slices.Equal(counts, expected) {
+		counts := []uint64{
+			f.GetSubmitted(), f.GetFinished(), f.GetFailed(), f.GetFailedByKind()["TASK_FAILED"], f.GetQueued(),
+			f.GetRetries(), uint64(f.GetMaxNs()),
+		}
+		if expected := []uint64{
+			w.submitted, w.finished, w.failed, w.failed, w.submitted - w.finished - w.failed, w.retries,
+			uint64(slices.Max(w.runTimes)),
+		}; !slices.Equal(counts, expected) {
 			t.Errorf("%s has the counts %v, want %v", f.GetFunction(), counts, expected)
 		}
-		for estimate, exact := range map[int64]int64{f.GetMedianNs(): w.runTimes[len(w.runTimes)/2], f.GetP95Ns(): w.runTimes[len(w.runTimes)*95/100]} {
+		for estimate, exact := range map[int64]int64{
+			f.GetMedianNs(): w.runTimes[len(w.runTimes)/2], f.GetP95Ns(): w.runTimes[len(w.runTimes)*95/100],
+		} {
 			if math.Abs(float64(estimate)/float64(exact)-1) > 0.13 {
 				t.Errorf("%s has a percentile of %d ns, want about %d", f.GetFunction(), estimate, exact)
 			}
 		}
 	}
 	if len(got.GetEdges()) != len(edgeBytes) || len(got.GetFailures()) != len(groups) {
-		t.Errorf("%d edges and %d groups, want %d and %d", len(got.GetEdges()), len(got.GetFailures()), len(edgeBytes), len(groups))
+		t.Errorf("%d edges and %d groups, want %d and %d", len(got.GetEdges()), len(got.GetFailures()),
+			len(edgeBytes), len(groups))
 	}
 	for _, e := range got.GetEdges() {
 		if e.GetSizeBytes() != edgeBytes[[2]string{e.GetProducer(), e.GetConsumer()}] {
@@ -120,11 +137,13 @@ func TestCountsOfAMillionTasksOnThreeNodesAreExact(t *testing.T) {
 		pictures[i] = pictureOf(j, 4000)
 	}
 	if picture := MergePictures(pictures, 4000); attemptsIn(picture) != attempts || spansIn(picture) > pictureSpansMax {
-		t.Errorf("the task stream has %d attempts in %d spans, want %d attempts", attemptsIn(picture), spansIn(picture), attempts)
+		t.Errorf("the task stream has %d attempts in %d spans, want %d attempts", attemptsIn(picture),
+			spansIn(picture), attempts)
 	}
 }
 
-func TestRecordingATaskAllocatesNothing(t *testing.T) { //nolint:paralleltest // AllocsPerRun counts the allocations of all goroutines
+//nolint:paralleltest // AllocsPerRun counts the allocations of all goroutines
+func TestRecordingATaskAllocatesNothing(t *testing.T) {
 	f, lane, now := new(Ledger).Open(id.Job{1}, start).Function("f", aFunction), new(Lane), start
 	tasks := func() {
 		for range 2 * spansMax {
@@ -136,7 +155,8 @@ func TestRecordingATaskAllocatesNothing(t *testing.T) { //nolint:paralleltest //
 			f.Finished(now)
 		}
 	}
-	if allocations := testing.AllocsPerRun(5, tasks); allocations != 0 { // The first run, which fills the buffers, is not counted.
+	// The first run, which fills the buffers, is not counted.
+	if allocations := testing.AllocsPerRun(5, tasks); allocations != 0 {
 		t.Errorf("%v allocations", allocations)
 	}
 }
@@ -171,14 +191,18 @@ func TestWhatALimitLeavesOutIsCounted(t *testing.T) {
 		f.Failed(pythonError("KeyError", i), start)
 	}
 	got := progressOf(start, j)
-	if other := got.GetFunctions()[functionsMax]; len(got.GetFunctions()) != functionsMax+1 || other.GetFunction() != otherFunctions || other.GetFailed() != tasks-functionsMax {
+	if other := got.GetFunctions()[functionsMax]; len(got.GetFunctions()) != functionsMax+1 ||
+		other.GetFunction() != otherFunctions || other.GetFailed() != tasks-functionsMax {
 		t.Errorf("%d functions, of which the last is %v", len(got.GetFunctions()), other)
 	}
-	if len(got.GetEdges()) != edgesMax || got.GetArgumentsOmitted() != 100 || len(got.GetFailures()) != groupsMax || got.GetFailuresOmitted() != tasks-groupsMax {
-		t.Errorf("%d edges without %d arguments, %d groups without %d tasks", len(got.GetEdges()), got.GetArgumentsOmitted(), len(got.GetFailures()), got.GetFailuresOmitted())
+	if len(got.GetEdges()) != edgesMax || got.GetArgumentsOmitted() != 100 || len(got.GetFailures()) != groupsMax ||
+		got.GetFailuresOmitted() != tasks-groupsMax {
+		t.Errorf("%d edges without %d arguments, %d groups without %d tasks", len(got.GetEdges()),
+			got.GetArgumentsOmitted(), len(got.GetFailures()), got.GetFailuresOmitted())
 	}
 	brief := Merge([]*mobulav1.JobProgress{j.Share(nil, true, start)}, true)[0]
-	if g := brief.GetFailures(); len(g) != briefGroups || g[0].GetError().GetStack() != "" || brief.GetFailuresOmitted() != tasks-briefGroups || brief.GetFunctions() != nil {
+	if g := brief.GetFailures(); len(g) != briefGroups || g[0].GetError().GetStack() != "" ||
+		brief.GetFailuresOmitted() != tasks-briefGroups || brief.GetFunctions() != nil {
 		t.Errorf("in brief, the job is %v", brief)
 	}
 }
@@ -217,10 +241,14 @@ func TestThePlaceOfAnErrorIsReadFromItsStack(t *testing.T) {
 		"no frames":             "",
 		" File \"broken":        "",
 		"goroutine 1 [running]": "",
-		"ray::f() (pid=3)\n  File \"/a/b.py\", line 7, in f\n    g()\n  File \"/a/c d.py\", line 12, in g\n    raise E\nE: x\n": "/a/c d.py:12",
-		"goroutine 7 [running]:\nruntime/debug.Stack()\n\t/go/stack.go:26 +0x5e\npanic({0x1, 0x2})\n\t/go/panic.go:860 +0x13a\n" +
-			"runtime.goPanicIndex(0x1)\n\t/go/panic.go:115 +0x74\nmain.Divide(...)\n\t/app/main.go:41 +0x1d\nmain.run()\n\t/app/main.go:9\n": "/app/main.go:41",
-		"TypeError: x\n    at parse (node:internal/url:8:3)\n    at load (file:///app/a.mjs:3:9)\n    at /app/b.js:1:1\n": "/app/a.mjs:3",
+		"ray::f() (pid=3)\n  File \"/a/b.py\", line 7, in f\n    g()\n  File \"/a/c d.py\", line 12, in g\n" +
+			"    raise E\nE: x\n": "/a/c d.py:12",
+		"goroutine 7 [running]:\nruntime/debug.Stack()\n\t/go/stack.go:26 +0x5e\npanic({0x1, 0x2})\n" +
+			"\t/go/panic.go:860 +0x13a\n" +
+			"runtime.goPanicIndex(0x1)\n\t/go/panic.go:115 +0x74\nmain.Divide(...)\n\t/app/main.go:41 +0x1d\n" +
+			"main.run()\n\t/app/main.go:9\n": "/app/main.go:41",
+		"TypeError: x\n    at parse (node:internal/url:8:3)\n    at load (file:///app/a.mjs:3:9)\n" +
+			"    at /app/b.js:1:1\n": "/app/a.mjs:3",
 		"Error: x\n    at /app/b.js:14:2": "/app/b.js:14",
 	} {
 		if got := raisedAt(stack); got != want {
@@ -232,7 +260,8 @@ func TestThePlaceOfAnErrorIsReadFromItsStack(t *testing.T) {
 func TestALongTextIsShortenedAndSaysSo(t *testing.T) {
 	t.Parallel()
 	got := Shorten("first"+strings.Repeat("€", 1000)+"last\xff", 100)
-	if !utf8.ValidString(got) || len(got) > 150 || !strings.HasPrefix(got, "first") || !strings.HasSuffix(got, "last") || !strings.Contains(got, "left out") {
+	if !utf8.ValidString(got) || len(got) > 150 || !strings.HasPrefix(got, "first") ||
+		!strings.HasSuffix(got, "last") || !strings.Contains(got, "left out") {
 		t.Error(got)
 	}
 }
@@ -249,10 +278,12 @@ func TestSamplesAreKeptByTheSecondAndByTheMinute(t *testing.T) {
 	s.Fill(seconds, false, 0)
 	s.Fill(minutes, true, 0)
 	s.Fill(latest, false, (last-2)*second)
-	if len(seconds.GetUnixS()) != secondsKept || !slices.IsSorted(seconds.GetUnixS()) || !slices.Equal(latest.GetTasksPerSecond(), []float64{8, 9}) {
+	if len(seconds.GetUnixS()) != secondsKept || !slices.IsSorted(seconds.GetUnixS()) ||
+		!slices.Equal(latest.GetTasksPerSecond(), []float64{8, 9}) {
 		t.Errorf("%d samples by the second, of which the last are %v", len(seconds.GetUnixS()), latest)
 	}
-	if means := minutes.GetTasksPerSecond(); len(means) != minutesKept+1 || math.Abs(means[0]-29.5) > 1e-9 || math.Abs(means[minutesKept]-4.5) > 1e-9 {
+	if means := minutes.GetTasksPerSecond(); len(means) != minutesKept+1 || math.Abs(means[0]-29.5) > 1e-9 ||
+		math.Abs(means[minutesKept]-4.5) > 1e-9 {
 		t.Errorf("%d samples by the minute, from %v to %v", len(means), means[0], means[len(means)-1])
 	}
 }
@@ -260,11 +291,15 @@ func TestSamplesAreKeptByTheSecondAndByTheMinute(t *testing.T) {
 func TestCancelledTasksDoNotHideAFailureInBrief(t *testing.T) {
 	t.Parallel()
 	j := new(Ledger).Open(id.Job{1}, start)
-	j.Function("broken", aFunction).Failed(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED}, start+1)
+	j.Function("broken", aFunction).Failed(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED},
+		start+1)
 	for i := range 2 * briefGroups {
-		j.Function(string(rune('a'+i/2)), aFunction).Failed(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED}, start+2)
+		j.Function(string(rune('a'+i/2)), aFunction).Failed(&mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
+		}, start+2)
 	}
-	if p := Merge([]*mobulav1.JobProgress{j.Share(nil, true, start)}, true)[0]; p.GetFailures()[0].GetFunction() != "broken" || p.GetLastFailedUnixNs() != start+1 {
+	if p := Merge([]*mobulav1.JobProgress{j.Share(nil, true, start)},
+		true)[0]; p.GetFailures()[0].GetFunction() != "broken" || p.GetLastFailedUnixNs() != start+1 {
 		t.Errorf("in brief, the job is %v", p)
 	}
 }

@@ -11,8 +11,8 @@ import (
 const (
 	// spansMax is how many spans a job keeps. When they are reached, they are folded to at most spansKept.
 	spansMax, spansKept = 16_384, 10_240
-	// spansExact is how many spans a job has before its short attempts are folded as they are recorded. It is also how many of the newest
-	// spans a compaction leaves alone.
+	// spansExact is how many spans a job has before its short attempts are folded as they are recorded. It is also how
+	// many of the newest spans a compaction leaves alone.
 	spansExact = 2048
 	// notableMax is how many failed attempts and how many slow attempts a compaction leaves alone.
 	notableMax = 512
@@ -32,8 +32,9 @@ type Lane struct {
 	Number uint32
 
 	lastEnd int64
-	last    int // the index of the lane's latest span. It is only a hint: the span at that index may belong to another lane.
-	copied  int // the same for the copies that Job.Spans makes
+	// The index of the lane's latest span. It is only a hint: the span at that index may belong to another lane.
+	last   int
+	copied int // the same for the copies that Job.Spans makes
 }
 
 // LastEnd returns when the lane's latest attempt ended, or 0 if it has had none.
@@ -67,7 +68,17 @@ type Span struct {
 
 // RunningSpan returns the span of an attempt that has not ended yet.
 func RunningSpan(function string, task id.Task, lane *Lane, begun, now int64) Span {
-	return Span{lane: lane, begun: begun, ended: now, busy: now - begun, count: 1, function: function, task: task, ran: now - begun, running: true}
+	return Span{
+		lane:     lane,
+		begun:    begun,
+		ended:    now,
+		busy:     now - begun,
+		count:    1,
+		function: function,
+		task:     task,
+		ran:      now - begun,
+		running:  true,
+	}
 }
 
 // absorb folds another span of the same lane into s.
@@ -106,7 +117,8 @@ func (f *Function) Record(a Attempt) {
 	ended := begun + a.RanNs
 	l.lastEnd = ended
 	if a.RanNs < shortNs && !a.Failed && len(st.spans) >= spansExact && l.last < len(st.spans) {
-		if s := &st.spans[l.last]; s.lane == l && ended-s.begun <= foldNs && s.ran < shortNs && s.failed == 0 && s.function == f.name {
+		if s := &st.spans[l.last]; s.lane == l && ended-s.begun <= foldNs && s.ran < shortNs && s.failed == 0 &&
+			s.function == f.name {
 			s.ended = max(s.ended, ended)
 			s.busy += a.RanNs
 			s.count++
@@ -116,7 +128,9 @@ func (f *Function) Record(a Attempt) {
 			return
 		}
 	}
-	s := Span{lane: l, begun: begun, ended: ended, busy: a.RanNs, count: 1, function: f.name, task: a.Task, ran: a.RanNs}
+	s := Span{
+		lane: l, begun: begun, ended: ended, busy: a.RanNs, count: 1, function: f.name, task: a.Task, ran: a.RanNs,
+	}
 	if a.Failed {
 		s.failed = 1
 	}
@@ -134,7 +148,8 @@ func (st *stream) add(s Span) {
 	st.spans = append(st.spans, s)
 }
 
-// compact folds the spans until at most spansKept are left. If the job has too many lanes for that, it forgets the oldest spans.
+// compact folds the spans until at most spansKept are left. If the job has too many lanes for that, it forgets the
+// oldest spans.
 func (st *stream) compact() {
 	first, last := st.spans[0].begun, st.spans[0].ended
 	for i := range st.spans {
@@ -152,8 +167,8 @@ func (st *stream) compact() {
 	}
 }
 
-// fold folds the neighbours in each lane that fit into the stream's width. It leaves the newest spans alone, and also the latest failed
-// attempts and the slowest attempts.
+// fold folds the neighbours in each lane that fit into the stream's width. It leaves the newest spans alone, and also
+// the latest failed attempts and the slowest attempts.
 func (st *stream) fold() {
 	slow, failures := st.notable()
 	old := len(st.spans) - spansExact
@@ -165,7 +180,8 @@ func (st *stream) fold() {
 			alone = alone || failures <= notableMax
 			failures--
 		}
-		if at := s.lane.last; !alone && at < len(kept) && kept[at].lane == s.lane && !kept[at].exact && kept[at].fits(&s, st.width) {
+		if at := s.lane.last; !alone && at < len(kept) && kept[at].lane == s.lane && !kept[at].exact &&
+			kept[at].fits(&s, st.width) {
 			kept[at].absorb(&s)
 			continue
 		}
@@ -176,7 +192,8 @@ func (st *stream) fold() {
 	st.spans = kept
 }
 
-// notable returns a run time that at most notableMax single attempts reach, and the number of single attempts that have failed.
+// notable returns a run time that at most notableMax single attempts reach, and the number of single attempts that have
+// failed.
 func (st *stream) notable() (slow int64, failures int) {
 	var runTimes histogram
 	for i := range st.spans {
@@ -203,8 +220,9 @@ func (st *stream) forget() {
 	st.spans = nil
 }
 
-// Spans returns copies of the job's spans in a window of time, for Picture with the same arguments. It folds them while it copies them, so
-// that it allocates only as much as the picture shows. It also returns the number of attempts that the job has forgotten.
+// Spans returns copies of the job's spans in a window of time, for Picture with the same arguments. It folds them while
+// it copies them, so that it allocates only as much as the picture shows. It also returns the number of attempts that
+// the job has forgotten.
 func (j *Job) Spans(from, to int64, pixels uint32) (spans []Span, forgotten uint64) {
 	all, first, last := j.stream.spans, int64(math.MaxInt64), int64(0)
 	for i := range all {

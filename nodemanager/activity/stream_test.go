@@ -59,7 +59,8 @@ func TestFailedAndSlowAttemptsOutliveTheirNeighbours(t *testing.T) {
 		}
 	}
 	picture := pictureOf(j, 100)
-	if got := picture.GetLanes()[0].GetSpans(); attemptsIn(picture) != attempts || len(got) > 100 || id.Task(got[0].GetTaskId()) != failed || got[0].GetFailed() != 1 {
+	if got := picture.GetLanes()[0].GetSpans(); attemptsIn(picture) != attempts || len(got) > 100 ||
+		id.Task(got[0].GetTaskId()) != failed || got[0].GetFailed() != 1 {
 		t.Errorf("%d attempts in %d spans, of which the first is %v", attemptsIn(picture), len(got), got[0])
 	}
 }
@@ -98,12 +99,15 @@ func TestAWindowHasOnlyItsSpans(t *testing.T) {
 	j := new(Ledger).Open(id.Job{1}, start)
 	lane := new(Lane)
 	for i := range int64(10) {
-		j.Function("f", aFunction).Record(Attempt{Task: id.Task{byte(i)}, Lane: lane, Ended: start + (i+1)*second, RanNs: second / 2})
+		j.Function("f", aFunction).Record(Attempt{
+			Task: id.Task{byte(i)}, Lane: lane, Ended: start + (i+1)*second, RanNs: second / 2,
+		})
 	}
 	from, to := start+3*second+1, start+5*second
 	spans, _ := j.Spans(from, to, 1000)
 	picture := Picture(id.Node{1}, spans, from, to, 1000)
-	if got := picture.GetLanes()[0].GetSpans(); len(got) != 2 || got[0].GetTaskId()[0] != 3 || picture.GetFromUnixNs() != from || picture.GetToUnixNs() != to {
+	if got := picture.GetLanes()[0].GetSpans(); len(got) != 2 || got[0].GetTaskId()[0] != 3 ||
+		picture.GetFromUnixNs() != from || picture.GetToUnixNs() != to {
 		t.Errorf("the window has %v", picture)
 	}
 }
@@ -117,8 +121,10 @@ func TestAJobWithTooManyLanesSaysWhatIsLeftOut(t *testing.T) {
 	}
 	picture := pictureOf(j, 1000)
 	newest := picture.GetLanes()[len(picture.GetLanes())-1].GetSpans()[0]
-	if len(picture.GetLanes()) != pictureLanesMax || attemptsIn(picture) != attempts || newest.GetBegunUnixNs() != start+(attempts-2)*second {
-		t.Errorf("%d lanes have %d attempts, of which the newest is %v", len(picture.GetLanes()), attemptsIn(picture), newest)
+	if len(picture.GetLanes()) != pictureLanesMax || attemptsIn(picture) != attempts ||
+		newest.GetBegunUnixNs() != start+(attempts-2)*second {
+		t.Errorf("%d lanes have %d attempts, of which the newest is %v", len(picture.GetLanes()),
+			attemptsIn(picture), newest)
 	}
 }
 

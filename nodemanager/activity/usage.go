@@ -57,14 +57,17 @@ func (s *Series) Add(x Sample) {
 
 func (x *Sample) values() [9]*float64 {
 	return [...]*float64{
-		&x.CPUsUsed, &x.CPUsReserved, &x.GPUsReserved, &x.MemoryBytes, &x.StoreBytes, &x.SpilledBytes, &x.TasksPerSecond, &x.GPUsUsed, &x.GPUMemoryBytes,
+		&x.CPUsUsed, &x.CPUsReserved, &x.GPUsReserved, &x.MemoryBytes, &x.StoreBytes, &x.SpilledBytes,
+		&x.TasksPerSecond, &x.GPUsUsed, &x.GPUMemoryBytes,
 	}
 }
 
-// Fill appends the samples after a time to the series of u. By the minute, the last sample is the mean of the current minute so far.
+// Fill appends the samples after a time to the series of u. By the minute, the last sample is the mean of the current
+// minute so far.
 func (s *Series) Fill(u *mobulav1.NodeUsage, byMinute bool, after int64) {
 	columns := [...]*[]float64{
-		&u.CpusUsed, &u.CpusReserved, &u.GpusReserved, &u.MemoryBytes, &u.StoreBytes, &u.SpilledBytes, &u.TasksPerSecond, &u.GpusUsed, &u.GpuMemoryBytes,
+		&u.CpusUsed, &u.CpusReserved, &u.GpusReserved, &u.MemoryBytes, &u.StoreBytes, &u.SpilledBytes,
+		&u.TasksPerSecond, &u.GpusUsed, &u.GpuMemoryBytes,
 	}
 	add := func(x *Sample) {
 		if x.UnixS*1e9 <= after {

@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// WaitGraph says which tasks wait for which, as several nodes have reported it. A task that is not in the graph is assumed to proceed. The
-// zero value is an empty graph.
+// WaitGraph says which tasks wait for which, as several nodes have reported it. A task that is not in the graph is
+// assumed to proceed. The zero value is an empty graph.
 type WaitGraph struct {
 	tasks     map[string]*mobulav1.WaitingTask // by id
 	referrals []*mobulav1.WaitingTask          // those that Questions has not returned yet
@@ -44,8 +44,8 @@ func (g *WaitGraph) Questions() map[id.Node][]id.Task {
 	return questions
 }
 
-// Cycles returns the deadlocks for which some of the roots stand. A deadlock is a cycle of tasks that cannot proceed. Of its tasks that wait
-// in a get, the one with the lowest id stands for it, and comes first.
+// Cycles returns the deadlocks for which some of the roots stand. A deadlock is a cycle of tasks that cannot proceed.
+// Of its tasks that wait in a get, the one with the lowest id stands for it, and comes first.
 func (g *WaitGraph) Cycles(roots []id.Task) map[id.Task][]*mobulav1.ExplanationStep {
 	stuck, cycles := g.stuck(), make(map[id.Task][]*mobulav1.ExplanationStep)
 	for _, root := range roots {
@@ -116,7 +116,8 @@ func (g *WaitGraph) stuck() map[string]bool {
 	return stuck
 }
 
-// successor returns the stuck task with the lowest id among those that a task waits for, or "". So all nodes follow the same cycle.
+// successor returns the stuck task with the lowest id among those that a task waits for, or "". So all nodes follow the
+// same cycle.
 func (g *WaitGraph) successor(task string, stuck map[string]bool) (next string) {
 	for _, c := range g.tasks[task].GetConditions() {
 		for _, other := range c.GetTaskIds() {
@@ -130,13 +131,17 @@ func (g *WaitGraph) successor(task string, stuck map[string]bool) (next string) 
 
 // SpansNodes reports whether the tasks of a cycle are on more than one node.
 func SpansNodes(cycle []*mobulav1.ExplanationStep) bool {
-	return slices.ContainsFunc(cycle, func(s *mobulav1.ExplanationStep) bool { return !bytes.Equal(s.GetNodeId(), cycle[0].GetNodeId()) })
+	return slices.ContainsFunc(cycle, func(s *mobulav1.ExplanationStep) bool {
+		return !bytes.Equal(s.GetNodeId(), cycle[0].GetNodeId())
+	})
 }
 
-// DescribeCycle returns a heading, and then one line for each task of a deadlock. cycle has the descriptions of the tasks.
+// DescribeCycle returns a heading, and then one line for each task of a deadlock. cycle has the descriptions of the
+// tasks.
 func DescribeCycle(cycle []string) []string {
 	lines := make([]string, 0, len(cycle)+1)
-	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:", len(cycle)))
+	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:",
+		len(cycle)))
 	if len(cycle) == 1 {
 		lines[0] = "deadlock: a call waits for itself, and cannot continue:"
 	}

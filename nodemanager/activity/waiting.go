@@ -15,16 +15,20 @@ const waitingRowsMax = 1000
 func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingResponse {
 	resp := new(mobulav1.GetWaitingResponse)
 	for _, share := range shares {
-		resp.Groups, resp.Demands = append(resp.Groups, share.GetGroups()...), append(resp.Demands, share.GetDemands()...)
+		resp.Groups, resp.Demands = append(resp.Groups, share.GetGroups()...),
+			append(resp.Demands, share.GetDemands()...)
 		resp.Deadlocks = append(resp.Deadlocks, share.GetDeadlocks()...)
 		resp.TasksOmitted += share.GetTasksOmitted()
 	}
-	resp.Groups = mergeBy(resp.Groups, func(g *mobulav1.WaitingGroup) string { // fmt prints a map in the order of its keys
-		return fmt.Sprintf("%x %q %d %d %v", g.GetJobId(), g.GetFunction(), g.GetKind(), g.GetReason(), g.GetResources())
+	// fmt prints a map in the order of its keys
+	resp.Groups = mergeBy(resp.Groups, func(g *mobulav1.WaitingGroup) string {
+		return fmt.Sprintf("%x %q %d %d %v", g.GetJobId(), g.GetFunction(), g.GetKind(),
+			g.GetReason(), g.GetResources())
 	}, addWaiting)
 	slices.SortStableFunc(resp.Groups, func(a, b *mobulav1.WaitingGroup) int {
 		const infeasible = mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
-		return cmp.Or(trueFirst(a.GetReason() == infeasible, b.GetReason() == infeasible), oldestFirst(a.GetSinceUnixNs(), b.GetSinceUnixNs()),
+		return cmp.Or(trueFirst(a.GetReason() == infeasible, b.GetReason() == infeasible),
+			oldestFirst(a.GetSinceUnixNs(), b.GetSinceUnixNs()),
 			cmp.Compare(a.GetFunction(), b.GetFunction()), cmp.Compare(a.GetReason(), b.GetReason()))
 	})
 	for len(resp.Groups) > waitingRowsMax {
@@ -33,7 +37,8 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 		resp.Groups = resp.Groups[:last]
 	}
 	resp.Demands = mergeBy(resp.Demands, func(d *mobulav1.Demand) string {
-		key := fmt.Appendf(nil, "%v %t %q %q %q %x %d", d.GetResources(), d.GetInfeasible(), d.GetConstraint(), d.GetLabelSelector(), d.GetFallbackStrategy(),
+		key := fmt.Appendf(nil, "%v %t %q %q %q %x %d", d.GetResources(), d.GetInfeasible(), d.GetConstraint(),
+			d.GetLabelSelector(), d.GetFallbackStrategy(),
 			d.GetNodeId(), d.GetStrategy())
 		for _, b := range d.GetBundles() {
 			key = fmt.Appendf(key, " %d %v %q", b.GetCount(), b.GetResources(), b.GetLabelSelector())
@@ -44,9 +49,11 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 		to.SinceUnixNs = earliest(to.SinceUnixNs, from.GetSinceUnixNs())
 	})
 	slices.SortStableFunc(resp.Demands, func(a, b *mobulav1.Demand) int {
-		return cmp.Or(trueFirst(a.GetInfeasible(), b.GetInfeasible()), oldestFirst(a.GetSinceUnixNs(), b.GetSinceUnixNs()))
+		return cmp.Or(trueFirst(a.GetInfeasible(), b.GetInfeasible()),
+			oldestFirst(a.GetSinceUnixNs(), b.GetSinceUnixNs()))
 	})
-	resp.Demands = resp.Demands[:min(len(resp.Demands), waitingRowsMax)] // There are never more demands than groups, whose cut is reported.
+	// There are never more demands than groups, whose cut is reported.
+	resp.Demands = resp.Demands[:min(len(resp.Demands), waitingRowsMax)]
 	return resp
 }
 
@@ -54,7 +61,8 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 func addWaiting(to, from *mobulav1.WaitingGroup) {
 	to.Count += from.GetCount()
 	if oldestFirst(from.GetSinceUnixNs(), to.SinceUnixNs) < 0 {
-		to.SinceUnixNs, to.TaskId, to.NodeId, to.Detail = from.GetSinceUnixNs(), from.GetTaskId(), from.GetNodeId(), from.GetDetail()
+		to.SinceUnixNs, to.TaskId, to.NodeId, to.Detail = from.GetSinceUnixNs(), from.GetTaskId(),
+			from.GetNodeId(), from.GetDetail()
 	}
 }
 

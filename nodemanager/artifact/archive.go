@@ -12,7 +12,8 @@ import (
 
 var errNoArchiver = errors.New("a node that is embedded in a program exchanges no snapshots")
 
-// Archiver turns a snapshot into bytes and back. Tar is the only implementation; the interface keeps it out of programs that only embed a node.
+// Archiver turns a snapshot into bytes and back. Tar is the only implementation; the interface keeps it out of programs
+// that only embed a node.
 type Archiver interface {
 	// Pack writes the archive of a directory.
 	Pack(w io.Writer, dir string) error

@@ -1,4 +1,5 @@
-// Package artifact copies the files that a remote job needs from the driver's node, and caches them. There are two kinds:
+// Package artifact copies the files that a remote job needs from the driver's node, and caches them. There are two
+// kinds:
 //   - A program is the executable from which a job's workers start.
 //   - A snapshot is a directory or a module that a runtime environment ships to workers.
 //
@@ -8,8 +9,8 @@
 //   - Cached programs are unlinked files, so they disappear with the process.
 //   - A snapshot stays while a job has pinned it. The other snapshots are limited in number and size.
 //
-// Locking: all methods may be called from any goroutine, and none takes the node's lock. Those that fetch, take, open or sweep snapshots, or
-// that fetch or hash programs, may block for a long time, so their callers must not hold it.
+// Locking: all methods may be called from any goroutine, and none takes the node's lock. Those that fetch, take, open
+// or sweep snapshots, or that fetch or hash programs, may block for a long time, so their callers must not hold it.
 package artifact
 
 import (
@@ -28,7 +29,8 @@ import (
 // sizeMax is the largest program or snapshot archive that a node accepts, in bytes.
 const sizeMax int64 = 2 << 30
 
-// ErrNotStored means that this node cannot keep a download. Unlike a failure of the network, that will probably happen again.
+// ErrNotStored means that this node cannot keep a download. Unlike a failure of the network, that will probably happen
+// again.
 var ErrNotStored = errors.New("the node cannot store it")
 
 // Peer reads bytes from another node. *transfer.Client implements it.
@@ -45,7 +47,8 @@ type Peer interface {
 type Config struct {
 	// NodeDir is the node's directory. Snapshots are stored in its subdirectory "runtime".
 	NodeDir string
-	// ProgramBytes bounds the total size of the cached programs; 0 means 1 GiB. The least recently used programs are evicted first.
+	// ProgramBytes bounds the total size of the cached programs; 0 means 1 GiB. The least recently used programs are
+	// evicted first.
 	ProgramBytes int64
 	// Connect returns a client for the node at an address. The cache closes the client.
 	Connect func(node id.Node, address string) Peer

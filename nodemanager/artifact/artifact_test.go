@@ -83,7 +83,8 @@ func TestASnapshotIsCopiedToAnotherNodeOnce(t *testing.T) {
 	t.Parallel()
 	owner, c := New(Config{NodeDir: t.TempDir(), Archiver: Tar{}}), New(Config{NodeDir: t.TempDir(), Archiver: Tar{}})
 	app := filepath.Join(owner.dir, snapshotName, "app")
-	if err := errors.Join(os.MkdirAll(app, 0o700), os.WriteFile(filepath.Join(app, "main.py"), []byte("pass"), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(app, 0o700),
+		os.WriteFile(filepath.Join(app, "main.py"), []byte("pass"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	key := transfer.Key{Kind: transfer.KindSnapshot}
@@ -119,7 +120,8 @@ func TestASnapshotThatCannotBeUnpackedStaysMissing(t *testing.T) {
 	t.Parallel()
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "a"}), w.WriteHeader(&tar.Header{Name: "../b"}), w.Close()); err != nil {
+	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "a"}), w.WriteHeader(&tar.Header{Name: "../b"}),
+		w.Close()); err != nil {
 		t.Fatal(err)
 	}
 	c := New(Config{NodeDir: t.TempDir(), Archiver: Tar{}})

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// A durable actor needs its program and its snapshots after the node has restarted, when the cache is empty. The node keeps the program as a
-// file in the subdirectory "programs" of its directory, and stores archives of the snapshots in the control plane.
+// A durable actor needs its program and its snapshots after the node has restarted, when the cache is empty. The node
+// keeps the program as a file in the subdirectory "programs" of its directory, and stores archives of the snapshots in
+// the control plane.
 
 // SnapshotsOf returns the names of the snapshots that a runtime environment needs, in order and without duplicates.
 func SnapshotsOf(environment string) []string {
@@ -74,7 +75,8 @@ func (c *Cache) OpenKeptProgram(hash []byte) (*os.File, error) {
 	return f, err
 }
 
-// DropKeptPrograms removes the programs that were last kept before a time, except the needed ones, which are given as hexadecimal hashes.
+// DropKeptPrograms removes the programs that were last kept before a time, except the needed ones, which are given as
+// hexadecimal hashes.
 func (c *Cache) DropKeptPrograms(needed map[string]bool, before time.Time) error {
 	entries, err := os.ReadDir(c.keptDir())
 	if errors.Is(err, fs.ErrNotExist) {

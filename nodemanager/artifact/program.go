@@ -19,35 +19,45 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// programTimeout bounds the download of a program, which may have 2 GiB. Package transfer fails a download that makes no progress much earlier.
+// programTimeout bounds the download of a program, which may have 2 GiB. Package transfer fails a download that makes
+// no progress much earlier.
 const programTimeout = 10 * time.Minute
 
-// FetchProgram returns the program of the job that h describes. If the program is not cached, it downloads it from the driver's node and caches
-// it, so later jobs that run the same program need no download. The caller closes the file.
+// FetchProgram returns the program of the job that h describes. If the program is not cached, it downloads it from the
+// driver's node and caches it, so later jobs that run the same program need no download. The caller closes the file.
 func (c *Cache) FetchProgram(ctx context.Context, driverNode id.Node, h *mobulav1.Hello) (*os.File, error) {
 	key := transfer.Key{Kind: transfer.KindExecutable}
 	copy(key.ID[:], h.GetJobId())
 	return c.fetchProgram(ctx, driverNode, h.GetAddress(), key, h.GetExecutableHash())
 }
 
-// ProgramKey tells the programs of one job apart. It follows the job's id in the key of a transfer, and is zero for the driver's own program.
+// ProgramKey tells the programs of one job apart. It follows the job's id in the key of a transfer, and is zero for the
+// driver's own program.
 type ProgramKey [4]byte
 
 // KeyOfProgram returns the key of a program other than the driver's, from the program's hash.
 func KeyOfProgram(hash []byte) ProgramKey { return ProgramKey{hash[0] | 1, hash[1], hash[2], hash[3]} }
 
-// FetchProgramByHash is FetchProgram for a program that the driver's node has offered. hash is its SHA-256 hash in hexadecimal.
-func (c *Cache) FetchProgramByHash(ctx context.Context, driverNode id.Node, address string, job id.Job, hash string) (*os.File, error) {
+// FetchProgramByHash is FetchProgram for a program that the driver's node has offered. hash is its SHA-256 hash in
+// hexadecimal.
+func (c *Cache) FetchProgramByHash(
+	ctx context.Context, driverNode id.Node, address string, job id.Job, hash string,
+) (*os.File, error) {
 	digest, err := hex.DecodeString(hash)
 	if err != nil || len(digest) != sha256.Size {
 		return nil, fmt.Errorf("%q is not the hash of a program", hash)
 	}
 	program := KeyOfProgram(digest)
-	return c.fetchProgram(ctx, driverNode, address, transfer.Key{Kind: transfer.KindExecutable, ID: [20]byte(slices.Concat(job[:], program[:]))}, digest)
+	return c.fetchProgram(ctx, driverNode, address, transfer.Key{
+		Kind: transfer.KindExecutable, ID: [20]byte(slices.Concat(job[:], program[:])),
+	}, digest)
 }
 
-// fetchProgram returns the program with a hash from the cache, or else downloads it. If hash is empty, it downloads whatever key names.
-func (c *Cache) fetchProgram(ctx context.Context, node id.Node, address string, key transfer.Key, hash []byte) (*os.File, error) {
+// fetchProgram returns the program with a hash from the cache, or else downloads it. If hash is empty, it downloads
+// whatever key names.
+func (c *Cache) fetchProgram(
+	ctx context.Context, node id.Node, address string, key transfer.Key, hash []byte,
+) (*os.File, error) {
 	if f, err := c.OpenProgram(hash); f != nil || err != nil {
 		return f, err
 	}
@@ -91,8 +101,8 @@ func HashProgram(path string) ([]byte, error) {
 	return h.Sum(nil), errors.Join(err, f.Close())
 }
 
-// SameArchitecture reports whether a program is built for the same processor as the program at a path. It is also true if either is not
-// an ELF file that can be read.
+// SameArchitecture reports whether a program is built for the same processor as the program at a path. It is also true
+// if either is not an ELF file that can be read.
 func SameArchitecture(program io.ReaderAt, path string) bool {
 	other, err := os.Open(path)
 	if err != nil {

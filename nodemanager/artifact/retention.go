@@ -17,11 +17,14 @@ import (
 )
 
 const (
-	// unusedMax and unusedBytes limit the snapshots that no job uses. They are kept so that the next run of a program need not send them.
+	// unusedMax and unusedBytes limit the snapshots that no job uses. They are kept so that the next run of a program
+	// need not send them.
 	unusedMax, unusedBytes = 16, 1 << 30
-	// claimTimeout is how long a new snapshot is kept for its job. A driver writes a snapshot before it opens its session.
+	// claimTimeout is how long a new snapshot is kept for its job. A driver writes a snapshot before it opens its
+	// session.
 	claimTimeout = 10 * time.Minute
-	// InstalledDir is the directory, next to the snapshots, that holds copies of them with their npm packages installed.
+	// InstalledDir is the directory, next to the snapshots, that holds copies of them with their npm packages
+	// installed.
 	InstalledDir = ".npm"
 )
 
@@ -37,7 +40,8 @@ type retention struct {
 	released map[string]time.Time // when each snapshot was last in use
 }
 
-// Pin keeps the snapshots that a runtime environment names until Release is called for the job. They need not exist yet.
+// Pin keeps the snapshots that a runtime environment names until Release is called for the job. They need not exist
+// yet.
 func (c *Cache) Pin(job id.Job, environment string) {
 	r := &c.retention
 	r.mu.Lock()
@@ -108,8 +112,8 @@ func (c *Cache) unused() []string {
 	return names
 }
 
-// inUse reports whether a job has pinned a snapshot, or may be about to. A driver that reuses a snapshot updates its modification time.
-// retention.mu must be held.
+// inUse reports whether a job has pinned a snapshot, or may be about to. A driver that reuses a snapshot updates its
+// modification time. retention.mu must be held.
 func (c *Cache) inUse(name string) bool {
 	for _, names := range c.retention.pins {
 		if slices.Contains(names, name) {
@@ -120,9 +124,11 @@ func (c *Cache) inUse(name string) bool {
 	return err != nil || info.ModTime().After(c.retention.released[name]) && time.Since(info.ModTime()) < claimTimeout
 }
 
-// evict deletes a snapshot unless it is in use. The snapshot is first moved away, so that its directory is complete or absent.
+// evict deletes a snapshot unless it is in use. The snapshot is first moved away, so that its directory is complete or
+// absent.
 func (c *Cache) evict(name string) (err error) {
-	// A Python worker holds a shared lock on this file while it uses the snapshot. That protects the archives that workers unpack themselves.
+	// A Python worker holds a shared lock on this file while it uses the snapshot. That protects the archives that
+	// workers unpack themselves.
 	lockPath := filepath.Join(c.dir, name+".lock")
 	if lock, err := os.Open(lockPath); err == nil {
 		defer lock.Close() //nolint:errcheck // it was not written
@@ -140,7 +146,9 @@ func (c *Cache) evict(name string) (err error) {
 	if c.inUse(name) {
 		return nil
 	}
-	for to, from := range map[string]string{"files": filepath.Join(c.dir, name), "installed": filepath.Join(c.dir, InstalledDir, name), "lock": lockPath} {
+	for to, from := range map[string]string{
+		"files": filepath.Join(c.dir, name), "installed": filepath.Join(c.dir, InstalledDir, name), "lock": lockPath,
+	} {
 		if moveErr := os.Rename(from, filepath.Join(trash, to)); !errors.Is(moveErr, fs.ErrNotExist) {
 			err = errors.Join(err, moveErr)
 		}

@@ -28,7 +28,8 @@ func TestSweepKeepsOnlySnapshotsThatAreInUseOrRecent(t *testing.T) {
 		check(os.Chtimes(dir, time.Now().Add(-age), time.Now().Add(-age)))
 		return dir
 	}
-	running, unclaimed, locked, abandoned := create(1, time.Hour), create(2, 0), create(3, time.Hour), create(4, time.Hour)
+	running, unclaimed, locked, abandoned := create(1, time.Hour), create(2, 0), create(3, time.Hour),
+		create(4, time.Hour)
 	c.Pin(id.Job{1}, Environment(running))
 	installed := filepath.Join(c.dir, InstalledDir, filepath.Base(abandoned))
 	check(os.MkdirAll(installed, 0o700))
@@ -46,7 +47,9 @@ func TestSweepKeepsOnlySnapshotsThatAreInUseOrRecent(t *testing.T) {
 		c.Sweep()
 	}
 	exists := func(dir string) bool { _, err := os.Stat(dir); return err == nil }
-	for dir, want := range map[string]bool{running: true, unclaimed: true, locked: true, abandoned: false, installed: false} {
+	for dir, want := range map[string]bool{
+		running: true, unclaimed: true, locked: true, abandoned: false, installed: false,
+	} {
 		if exists(dir) != want {
 			t.Errorf("%s exists: %v", dir, !want)
 		}

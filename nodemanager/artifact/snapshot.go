@@ -22,7 +22,8 @@ import (
 // A Python or TypeScript driver creates snapshots in the directory of its node. Another node that runs tasks of the
 // job fetches the snapshots that it lacks before it starts the first worker that needs them.
 
-// snapshotURI matches a snapshot's URI in a runtime environment. The path before the snapshot's name differs from node to node.
+// snapshotURI matches a snapshot's URI in a runtime environment. The path before the snapshot's name differs from node
+// to node.
 var snapshotURI = regexp.MustCompile(`"file://[^"]*/runtime/([0-9a-f]{32})((?:/[^"]*)?)"`)
 
 // IsSnapshot reports whether a URI names a whole snapshot. The content of a snapshot never changes.
@@ -31,7 +32,8 @@ func IsSnapshot(uri string) bool {
 	return len(m) == 3 && m[2] == ""
 }
 
-// Localize rewrites the snapshot URIs in a runtime environment so that they point into this node's directory. The snapshots need not exist yet.
+// Localize rewrites the snapshot URIs in a runtime environment so that they point into this node's directory. The
+// snapshots need not exist yet.
 func (c *Cache) Localize(environment string) string {
 	return snapshotURI.ReplaceAllString(environment, `"file://`+c.dir+`/$1$2"`)
 }
@@ -47,16 +49,21 @@ func (c *Cache) SnapshotPath(name string) (string, error) {
 	return filepath.Join(c.dir, name), nil
 }
 
-// TakeSnapshot copies a directory of this machine among the snapshots, and returns the path of the copy. The user has not asked for this
-// copy, so it avoids the places where credentials are kept: it leaves out hidden entries, and refuses the home directory.
+// TakeSnapshot copies a directory of this machine among the snapshots, and returns the path of the copy. The user has
+// not asked for this copy, so it avoids the places where credentials are kept: it leaves out hidden entries, and
+// refuses the home directory.
 func (c *Cache) TakeSnapshot(dir string) (string, error) {
 	if holdsHome(dir) {
-		return "", fmt.Errorf("%s is or contains the home directory, which is never copied: move the program into a directory of its own", dir)
+		return "", fmt.Errorf(
+			"%s is or contains the home directory, which is never copied: move the program into a directory "+
+				"of its own", dir,
+		)
 	}
 	return snapshot.TakeWithout(dir, filepath.Dir(c.dir), isHidden)
 }
 
-// isHidden reports whether the name of an entry starts with a dot. The entries of node_modules do not count, because pnpm keeps packages in .pnpm.
+// isHidden reports whether the name of an entry starts with a dot. The entries of node_modules do not count, because
+// pnpm keeps packages in .pnpm.
 func isHidden(entry string) bool {
 	return strings.HasPrefix(path.Base(entry), ".") && !slices.Contains(strings.Split(entry, "/"), "node_modules")
 }
@@ -132,7 +139,8 @@ func (c *Cache) Unarchive(name string, archive []byte) error {
 	return nil
 }
 
-// archiveCache holds the tar archives of snapshots that other nodes fetch. It keeps each for a while, because nodes read an archive in parts.
+// archiveCache holds the tar archives of snapshots that other nodes fetch. It keeps each for a while, because nodes
+// read an archive in parts.
 type archiveCache struct {
 	mu    sync.Mutex // guards files
 	files map[transfer.Key]*os.File
@@ -141,7 +149,8 @@ type archiveCache struct {
 // archiveLifetime is how long an archive stays cached after it was created.
 const archiveLifetime = time.Minute
 
-// OpenSnapshot returns the archive of a snapshot that another node fetches. The error wraps transfer.ErrGone if the snapshot cannot be archived.
+// OpenSnapshot returns the archive of a snapshot that another node fetches. The error wraps transfer.ErrGone if the
+// snapshot cannot be archived.
 func (c *Cache) OpenSnapshot(key transfer.Key) (transfer.Source, error) {
 	a := &c.archives
 	a.mu.Lock()

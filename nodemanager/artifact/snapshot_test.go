@@ -12,7 +12,11 @@ func TestASnapshotLeavesOutHiddenEntries(t *testing.T) {
 	t.Parallel()
 	project := t.TempDir()
 	copied := map[string]bool{
-		"main.mjs": true, "node_modules/.pnpm/a/index.js": true, ".env": false, "api/.env.local": false, ".aws/credentials": false,
+		"main.mjs":                      true,
+		"node_modules/.pnpm/a/index.js": true,
+		".env":                          false,
+		"api/.env.local":                false,
+		".aws/credentials":              false,
 	}
 	for name := range copied {
 		file := filepath.Join(project, name)

@@ -1,12 +1,14 @@
 // Package bundleplan decides how the manager of a placement group gets the group's bundles reserved on several nodes.
 //
-// An attempt has two steps. First the control plane chooses a node for each bundle that has none. Then each of those nodes reserves its
-// bundles. If one node fails, all nodes of the attempt free their bundles and another attempt follows, so two groups cannot deadlock.
-// Once all nodes have succeeded, the bundles are ready. If some are lost later, their attempts may also choose the nodes of the ready ones.
+// An attempt has two steps. First the control plane chooses a node for each bundle that has none. Then each of those
+// nodes reserves its bundles. If one node fails, all nodes of the attempt free their bundles and another attempt
+// follows, so two groups cannot deadlock. Once all nodes have succeeded, the bundles are ready. If some are lost later,
+// their attempts may also choose the nodes of the ready ones.
 //
-// If the chosen nodes are busy with tasks of other jobs, the attempt waits there for its turn. Meanwhile the manager keeps asking for nodes
-// with free resources, and moves the waiting bundles to them. The bundles that are already reserved stay unused during the wait, so the
-// wait has a limit. After a wait has reached its limit, no attempt waits for a quarter of that time, and the next limit is twice as long.
+// If the chosen nodes are busy with tasks of other jobs, the attempt waits there for its turn. Meanwhile the manager
+// keeps asking for nodes with free resources, and moves the waiting bundles to them. The bundles that are already
+// reserved stay unused during the wait, so the wait has a limit. After a wait has reached its limit, no attempt waits
+// for a quarter of that time, and the next limit is twice as long.
 //
 // Plan is a pure state machine. Its events return effects, and times are nanoseconds.
 package bundleplan
@@ -35,7 +37,8 @@ type EffectKind uint8
 const (
 	// Ask: after Ns, send the Question with the Ticket to the control plane, and then call Answered.
 	Ask EffectKind = iota + 1
-	// Reserve: ask Node to reserve its bundles that are not ready, and then call Reserved with the Ticket. The node may wait up to Ns for running tasks.
+	// Reserve: ask Node to reserve its bundles that are not ready, and then call Reserved with the Ticket. The node may
+	// wait up to Ns for running tasks.
 	Reserve
 	// Release: tell Node to free its bundles that are not ready, or to stop waiting for them.
 	Release
@@ -83,7 +86,8 @@ func NewAt(node id.Node, bundles int) (*Plan, []Effect) {
 	return p, effects
 }
 
-// Adopt returns the plan of a group whose previous manager has left its bundles reserved on nodes. The bundles with a zero node are placed again.
+// Adopt returns the plan of a group whose previous manager has left its bundles reserved on nodes. The bundles with a
+// zero node are placed again.
 func Adopt(nodes []id.Node) (*Plan, []Effect) {
 	p := newPlan(nodes)
 	effects := p.advance(nil)
@@ -91,7 +95,13 @@ func Adopt(nodes []id.Node) (*Plan, []Effect) {
 }
 
 func newPlan(nodes []id.Node) *Plan {
-	return &Plan{nodes: nodes, ready: make([]bool, len(nodes)), awaited: make(map[id.Node]int), pauseNs: pauseNs, waitNs: firstWaitNs}
+	return &Plan{
+		nodes:   nodes,
+		ready:   make([]bool, len(nodes)),
+		awaited: make(map[id.Node]int),
+		pauseNs: pauseNs,
+		waitNs:  firstWaitNs,
+	}
 }
 
 // Nodes returns the node of each bundle, or zero for a bundle without one. The caller must not change the slice.
@@ -108,7 +118,8 @@ func (p *Plan) Ready(bundle int) bool { return p.ready[bundle] }
 // Waits reports whether the current attempt waits for running tasks.
 func (p *Plan) Waits() bool { return p.waitEnds != 0 }
 
-// Tentative reports whether a node belongs to the current attempt, so that it lacks some of its bundles or may still have to free them.
+// Tentative reports whether a node belongs to the current attempt, so that it lacks some of its bundles or may still
+// have to free them.
 func (p *Plan) Tentative(node id.Node) bool { return slices.Contains(p.attempt, node) }
 
 // Ticket returns the ticket of the request that a node has not answered yet, or 0.
@@ -231,7 +242,8 @@ func (p *Plan) advance(effects []Effect) []Effect {
 	return p.ask(effects, 0)
 }
 
-// retry frees the bundles of the current attempt, and starts another attempt after a pause. That attempt avoids the node failed.
+// retry frees the bundles of the current attempt, and starts another attempt after a pause. That attempt avoids the
+// node failed.
 func (p *Plan) retry(failed id.Node, now int64) (effects []Effect) {
 	for len(p.attempt) > 0 {
 		effects = p.release(effects, p.attempt[0])

@@ -9,7 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// world models the nodes and the control plane. It learns about a plan only from its effects, and answers them in any order.
+// world models the nodes and the control plane. It learns about a plan only from its effects, and answers them in any
+// order.
 type world struct {
 	t         *rapid.T
 	plan      *Plan
@@ -82,7 +83,8 @@ func (w *world) check() {
 		}
 	}
 	if all := len(w.plan.Nodes()); asked != all || w.plan.Complete() != (reserved == all) {
-		w.t.Fatalf("%d of %d bundles are reserved, and %d are accounted for; complete: %t", reserved, all, asked, w.plan.Complete())
+		w.t.Fatalf("%d of %d bundles are reserved, and %d are accounted for; complete: %t", reserved, all,
+			asked, w.plan.Complete())
 	}
 }
 
@@ -114,7 +116,9 @@ func (w *world) answer(i int, ok bool) {
 		return
 	}
 	q := w.plan.Question(w.now)
-	allowed := slices.DeleteFunc([]id.Node{{1}, {2}, {3}, {4}, {5}, {6}}, func(node id.Node) bool { return slices.Contains(q.Avoid, node) })
+	allowed := slices.DeleteFunc([]id.Node{{1}, {2}, {3}, {4}, {5}, {6}}, func(node id.Node) bool {
+		return slices.Contains(q.Avoid, node)
+	})
 	var chosen []id.Node
 	if ok {
 		chosen = rapid.SliceOfN(rapid.SampledFrom(allowed), len(q.Bundles), len(q.Bundles)).Draw(w.t, "chosen")
@@ -145,7 +149,8 @@ func TestAPlanAgreesWithItsNodesAndCompletes(t *testing.T) {
 			if len(w.requests) == 0 || rapid.IntRange(0, 5).Draw(t, "event") == 5 {
 				w.lose(id.Node{rapid.ByteRange(1, 6).Draw(t, "lost")})
 			} else {
-				w.answer(rapid.IntRange(0, len(w.requests)-1).Draw(t, "request"), rapid.IntRange(0, 3).Draw(t, "outcome") < 3)
+				w.answer(rapid.IntRange(0, len(w.requests)-1).Draw(t, "request"),
+					rapid.IntRange(0, 3).Draw(t, "outcome") < 3)
 			}
 			if w.announced != plan.Complete() {
 				t.Fatal("the group's state has changed without the effect Changed")

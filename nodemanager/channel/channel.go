@@ -22,11 +22,11 @@ const (
 	idleBufferMax = 256 << 10
 )
 
-// Channel is one end of a channel. It implements net.Conn without deadlines, and is meant to be wrapped in a wire.Conn: each write must
-// consist of whole frames. Its owner must close it.
+// Channel is one end of a channel. It implements net.Conn without deadlines, and is meant to be wrapped in a wire.Conn:
+// each write must consist of whole frames. Its owner must close it.
 //
-// After the peer has closed the channel or the connection has failed, writes are discarded. The reader thus gets the peer's last frames
-// before it gets the error.
+// After the peer has closed the channel or the connection has failed, writes are discarded. The reader thus gets the
+// peer's last frames before it gets the error.
 type Channel struct {
 	conn   *connection
 	number uint16
@@ -163,7 +163,8 @@ func (ch *Channel) receive(f wire.Frame) error {
 	return nil
 }
 
-// onChange wakes the reader and the writer, and frees the channel's number once both ends have closed it. It needs the lock.
+// onChange wakes the reader and the writer, and frees the channel's number once both ends have closed it. It needs the
+// lock.
 func (ch *Channel) onChange() {
 	ch.changed.Broadcast()
 	if ch.closed && ch.peerClosed {

@@ -22,8 +22,9 @@ func (s stamp) before(other stamp) bool {
 	return s.epoch < other.epoch || s.epoch == other.epoch && s.number < other.number
 }
 
-// connection carries the channels between this node and a peer. The node that has dialed opens channels with odd numbers, and the other
-// node those with even numbers. Channel 0 carries the handshake. The first frame with an unused number opens a channel.
+// connection carries the channels between this node and a peer. The node that has dialed opens channels with odd
+// numbers, and the other node those with even numbers. Channel 0 carries the handshake. The first frame with an unused
+// number opens a channel.
 type connection struct {
 	wire   *wire.Conn
 	node   id.Node
@@ -38,7 +39,9 @@ type connection struct {
 }
 
 func newConnection(nc net.Conn, node id.Node, dialed bool, cfg *Config) *connection {
-	c := &connection{wire: wire.NewConn(nc, 0), node: node, dialed: dialed, fenced: cfg.Fenced, channels: make(map[uint16]*Channel)}
+	c := &connection{
+		wire: wire.NewConn(nc, 0), node: node, dialed: dialed, fenced: cfg.Fenced, channels: make(map[uint16]*Channel),
+	}
 	if cfg.RawSyscalls {
 		c.wire.UseRawSyscalls()
 	}
@@ -76,7 +79,9 @@ func (c *connection) expect(want mobulav1.FrameKind, m interface{ UnmarshalVT([]
 // refuse tells the peer why its connection is not accepted.
 func (c *connection) refuse(why error) {
 	refused := &mobulav1.Refused{Error: &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: why.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message:   why.Error(),
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}}
 	if c.greet(mobulav1.FrameKind_FRAME_KIND_REFUSED, refused) == nil {
 		_ = c.wire.Flush() // The connection is closed next in any case.
@@ -96,7 +101,8 @@ func (c *connection) open() (*Channel, error) {
 			return c.add(number), nil
 		}
 	}
-	return nil, fmt.Errorf("this node has already opened %d channels to node %v: run fewer jobs at a time", channelsMax, c.node)
+	return nil, fmt.Errorf("this node has already opened %d channels to node %v: run fewer jobs at a time",
+		channelsMax, c.node)
 }
 
 // add creates a channel. It needs the lock.
@@ -178,7 +184,8 @@ func (c *connection) failLocked(err error) {
 	}
 }
 
-// release is called once by the goroutine that reads, when it is done. It returns why the connection has ended, or nil for a hang-up.
+// release is called once by the goroutine that reads, when it is done. It returns why the connection has ended, or nil
+// for a hang-up.
 func (c *connection) release(err error) error {
 	c.fail(err)
 	_ = c.wire.Close()   // It never fails.

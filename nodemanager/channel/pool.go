@@ -208,8 +208,8 @@ func (p *Pool) enter() bool {
 	return true
 }
 
-// welcome makes c the connection to its node. If both nodes have dialed at once, the connection that the node with the lower id has dialed
-// wins. welcome then returns this node's attempt, and must be called again when that has ended.
+// welcome makes c the connection to its node. If both nodes have dialed at once, the connection that the node with the
+// lower id has dialed wins. welcome then returns this node's attempt, and must be called again when that has ended.
 func (p *Pool) welcome(c *connection) (*attempt, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -224,7 +224,8 @@ func (p *Pool) welcome(c *connection) (*attempt, error) {
 		other.current.fail(errReplaced)
 	}
 	p.stamped++
-	if err := c.greet(mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{Epoch: p.cfg.Epoch, Connection: p.stamped}); err != nil {
+	if err := c.greet(mobulav1.FrameKind_FRAME_KIND_WELCOME,
+		&mobulav1.Welcome{Epoch: p.cfg.Epoch, Connection: p.stamped}); err != nil {
 		return nil, err
 	}
 	other.current = c
@@ -248,8 +249,8 @@ func (p *Pool) IsDead(node id.Node, epoch uint64) bool {
 	return other != nil && other.deadThrough >= max(1, epoch)
 }
 
-// DeclareDead closes the connection to a node if its epoch is at most through, and refuses those epochs from now on. It returns false if
-// that was known already.
+// DeclareDead closes the connection to a node if its epoch is at most through, and refuses those epochs from now on. It
+// returns false if that was known already.
 func (p *Pool) DeclareDead(node id.Node, through uint64, why error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -269,7 +270,9 @@ func (p *Pool) DeclareDead(node id.Node, through uint64, why error) bool {
 func (p *Pool) Forget(gone func(id.Node) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.peers, func(node id.Node, other *peer) bool { return !other.connected() && other.attempt == nil && gone(node) })
+	maps.DeleteFunc(p.peers, func(node id.Node, other *peer) bool {
+		return !other.connected() && other.attempt == nil && gone(node)
+	})
 }
 
 // Close closes all connections, and waits until all calls of Accept and of Config.Serve have returned.
@@ -295,7 +298,8 @@ func (p *Pool) peer(node id.Node) *peer {
 
 func (other *peer) connected() bool { return other.current != nil && other.current.isOpen() }
 
-// admit returns an error if a new connection is outdated. That is so if the peer has dialed it, and has then accepted the current one.
+// admit returns an error if a new connection is outdated. That is so if the peer has dialed it, and has then accepted
+// the current one.
 func (other *peer) admit(c *connection) error {
 	switch {
 	case other.deadThrough > 0 && c.peer.epoch <= other.deadThrough:

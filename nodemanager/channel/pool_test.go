@@ -214,7 +214,8 @@ func TestNodesThatDialAtOnceKeepOneConnectionAndLoseNoChannel(t *testing.T) {
 			}
 			both.Wait()
 			time.Sleep(2 * handshakeTimeout)
-			if ends[0][0].conn != ends[1][1].conn || slices.ContainsFunc(append(ends[0][:], ends[1][:]...), (*Channel).ConnectionLost) {
+			if ends[0][0].conn != ends[1][1].conn ||
+				slices.ContainsFunc(append(ends[0][:], ends[1][:]...), (*Channel).ConnectionLost) {
 				t.Errorf("seed %d: the channels are not on one open connection", seed)
 			}
 			crossed += int(a.dials.Load()+b.dials.Load()) - 1

@@ -1,8 +1,8 @@
 // Package codedigest tells whether two deployments of an actor have different code.
 //
-// Its results are values of Template.code_digest: entries of the form METHOD:DIGEST, separated by spaces. The method names everything
-// besides the code on which a digest depends. So the same code never differs from itself, wherever it was built or installed.
-// The result is empty if the code cannot be read.
+// Its results are values of Template.code_digest: entries of the form METHOD:DIGEST, separated by spaces. The method
+// names everything besides the code on which a digest depends. So the same code never differs from itself, wherever it
+// was built or installed. The result is empty if the code cannot be read.
 package codedigest
 
 import (
@@ -63,7 +63,8 @@ func TypeScript(class, dir string) string {
 }
 
 func readModule(path string) ([]byte, bool) {
-	if info, err := os.Stat(path); !filepath.IsAbs(path) || err != nil || !info.Mode().IsRegular() || info.Size() > bytesMax {
+	if info, err := os.Stat(path); !filepath.IsAbs(path) || err != nil || !info.Mode().IsRegular() ||
+		info.Size() > bytesMax {
 		return nil, false
 	}
 	text, err := os.ReadFile(path)

@@ -59,7 +59,8 @@ func TestAProgramDiffersByItsCodeAndNotByItsFolder(t *testing.T) {
 		{"e", "other", `println("v2", 2)`, false},
 	} {
 		if got := build(t, root+"/"+c.dir, c.module, c.body); got == "" || Differ(first, got) != c.differs {
-			t.Errorf("%s of %s in %.10s: got %q, first %q, want a difference: %t", c.body, c.module, c.dir, got, first, c.differs)
+			t.Errorf("%s of %s in %.10s: got %q, first %q, want a difference: %t", c.body, c.module, c.dir,
+				got, first, c.differs)
 		}
 	}
 }
@@ -67,11 +68,16 @@ func TestAProgramDiffersByItsCodeAndNotByItsFolder(t *testing.T) {
 func TestAModuleDiffersByItsTextAndNotByItsFolder(t *testing.T) {
 	t.Parallel()
 	for name, digest := range map[string]func(dir, text string) string{
-		"module":  func(dir, text string) string { return Python("a.b.C", []string{"", write(t, dir, "a/b.py", text)}) },
-		"package": func(dir, text string) string { return Python("a.C", []string{write(t, dir, "a/__init__.py", text)}) },
-		"script":  func(dir, text string) string { return TypeScript("./a.js#C", write(t, dir, "a.js", text)) },
+		"module": func(dir, text string) string {
+			return Python("a.b.C", []string{"", write(t, dir, "a/b.py", text)})
+		},
+		"package": func(dir, text string) string {
+			return Python("a.C", []string{write(t, dir, "a/__init__.py", text)})
+		},
+		"script": func(dir, text string) string { return TypeScript("./a.js#C", write(t, dir, "a.js", text)) },
 		"bundle": func(dir, text string) string {
-			return TypeScript("./a.js#C", write(t, dir, "a.js", fmt.Sprintf("%s %q\n//# sourceMappingURL=%x", text, dir, dir)))
+			return TypeScript("./a.js#C",
+				write(t, dir, "a.js", fmt.Sprintf("%s %q\n//# sourceMappingURL=%x", text, dir, dir)))
 		},
 	} {
 		first := digest(t.TempDir(), "1")

@@ -7,15 +7,17 @@ import (
 	"io"
 )
 
-// Program returns the digests of a Go executable in the ELF format. They can be compared only with those of the same main package.
+// Program returns the digests of a Go executable in the ELF format. They can be compared only with those of the same
+// main package.
 //
-// A hash of the whole file would not do, because the file contains the folder and the commit of its build. The first digest covers the names
-// and sizes of the functions. The second covers the instructions and constants. Those contain addresses, which a longer folder name may
-// move, so its method includes the addresses.
+// A hash of the whole file would not do, because the file contains the folder and the commit of its build. The first
+// digest covers the names and sizes of the functions. The second covers the instructions and constants. Those contain
+// addresses, which a longer folder name may move, so its method includes the addresses.
 func Program(file io.ReaderAt) string {
 	elf := readSections(file)
 	table := elf.content(".gopclntab")
-	// The build information begins with the main package, and lies between two binary marks. The constants have a copy of it.
+	// The build information begins with the main package, and lies between two binary marks. The constants have a copy
+	// of it.
 	_, info, _ := bytes.Cut(elf.content(".go.buildinfo"), []byte("\xe6path\t"))
 	if len(table) < 72 || len(info) == 0 {
 		return ""
@@ -28,7 +30,8 @@ func Program(file io.ReaderAt) string {
 	mainPackage, _, _ := bytes.Cut(info, []byte("\n"))
 	info, _, _ = bytes.Cut(info, []byte("\xf9"))
 	before, after, _ := bytes.Cut(elf.content(".rodata"), info)
-	layout := fmt.Append(nil, len(info), elf.address(".text"), elf.address(".rodata"), elf.address(".noptrdata"), elf.address(".bss"))
+	layout := fmt.Append(nil, len(info), elf.address(".text"), elf.address(".rodata"), elf.address(".noptrdata"),
+		elf.address(".bss"))
 	return fmt.Sprintf("functions-%s:%s instructions-%s:%s",
 		sum(elf.machine, mainPackage), sum(table[names:namesEnd], table[entries:entries+8*count]),
 		sum(elf.machine, mainPackage, layout), sum(elf.content(".text"), before, after))
@@ -48,7 +51,8 @@ func readSections(file io.ReaderAt) *sections {
 	if !bytes.HasPrefix(head, []byte("\x7fELF\x02\x01")) {
 		return s
 	}
-	s.machine, s.headers = head[0x12:0x14], s.read(number(head, 0x28), headerBytes*uint64(binary.LittleEndian.Uint16(head[0x3c:])))
+	s.machine, s.headers = head[0x12:0x14],
+		s.read(number(head, 0x28), headerBytes*uint64(binary.LittleEndian.Uint16(head[0x3c:])))
 	if at := headerBytes * int(binary.LittleEndian.Uint16(head[0x3e:])); at < len(s.headers) {
 		s.names = s.read(number(s.headers, at+0x18), number(s.headers, at+0x20))
 	}
@@ -58,7 +62,8 @@ func readSections(file io.ReaderAt) *sections {
 // header returns the header of a section. That of a missing section is all zeros.
 func (s *sections) header(name string) []byte {
 	for h := s.headers; len(h) > 0; h = h[headerBytes:] {
-		if at := uint64(binary.LittleEndian.Uint32(h)); at < uint64(len(s.names)) && bytes.HasPrefix(s.names[at:], []byte(name+"\x00")) {
+		if at := uint64(binary.LittleEndian.Uint32(h)); at < uint64(len(s.names)) &&
+			bytes.HasPrefix(s.names[at:], []byte(name+"\x00")) {
 			return h
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// These are the patterns of the Python clients that do not read reason codes. Those clients are installed, so the patterns can never change.
+// These are the patterns of the Python clients that do not read reason codes. Those clients are installed, so the
+// patterns can never change.
 var (
 	oldActor    = regexp.MustCompile(`^actor (\S+) (?:"(.*)" )?\(([0-9a-f]{32})\) ?(died: )?`)
 	oldActorID  = regexp.MustCompile(`\(([0-9a-f]{32})\)|\bactor_id=([0-9a-f]{32})`)
@@ -26,7 +27,8 @@ const (
 
 func TestOlderClientsRecognizeAFailedArgument(t *testing.T) {
 	t.Parallel()
-	e := ArgumentFailed("shop.Total", &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED, Message: "exit status 1"})
+	e := ArgumentFailed("shop.Total",
+		&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED, Message: "exit status 1"})
 	if e.GetCause() == nil || !strings.HasPrefix(e.GetMessage(), "shop.Total"+oldArgumentFailed) {
 		t.Errorf("older clients do not recognize %v", e)
 	}
@@ -35,10 +37,13 @@ func TestOlderClientsRecognizeAFailedArgument(t *testing.T) {
 func TestOlderClientsRecognizeALostObject(t *testing.T) {
 	t.Parallel()
 	lost, other := id.Object{1}, id.Object{2}
-	for ending, mark := range map[string]func(*mobulav1.ErrorValue){oldRetriesExhausted: MarkRetriesExhausted, oldLineageEvicted: MarkLineageEvicted} {
+	for ending, mark := range map[string]func(*mobulav1.ErrorValue){
+		oldRetriesExhausted: MarkRetriesExhausted, oldLineageEvicted: MarkLineageEvicted,
+	} {
 		e := ObjectLost(lost, "was lost with %v; it was drained", other)
 		mark(e)
-		if got := oldObjectID.FindString(e.GetMessage()); got != lost.String() || !bytes.Equal(e.GetObjectId(), lost[:]) {
+		if got := oldObjectID.FindString(e.GetMessage()); got != lost.String() ||
+			!bytes.Equal(e.GetObjectId(), lost[:]) {
 			t.Errorf("older clients find the object %q in %v", got, e)
 		}
 		if !strings.HasSuffix(e.GetMessage(), "; "+ending) {
@@ -50,14 +55,19 @@ func TestOlderClientsRecognizeALostObject(t *testing.T) {
 func TestOlderClientsRecognizeWhyAnActorDied(t *testing.T) {
 	t.Parallel()
 	crash := &mobulav1.ErrorValue{Message: "exit status 1"}
-	for _, a := range []Actor{{ID: id.Actor{1}, Class: "shop.Cart"}, {ID: id.Actor{2}, Class: "shop.Cart", Name: "the cart"}} {
-		for _, e := range []*mobulav1.ErrorValue{a.Killed(), a.ProcessDied(crash), a.OutOfScope(), a.Exited(), a.Stopped("by hand"), a.OwnerDied()} {
+	for _, a := range []Actor{
+		{ID: id.Actor{1}, Class: "shop.Cart"}, {ID: id.Actor{2}, Class: "shop.Cart", Name: "the cart"},
+	} {
+		for _, e := range []*mobulav1.ErrorValue{
+			a.Killed(), a.ProcessDied(crash), a.OutOfScope(), a.Exited(), a.Stopped("by hand"), a.OwnerDied(),
+		} {
 			m := oldActor.FindStringSubmatch(e.GetMessage())
 			if len(m) != 5 || m[1] != a.Class || m[2] != a.Name || m[3] != a.ID.String() {
 				t.Fatalf("older clients find the actor %q in %q", m, e.GetMessage())
 			}
 			died, killed := m[4] != "", strings.HasPrefix(e.GetMessage()[len(m[0]):], oldKilled)
-			if died != (e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_PROCESS_DIED) || killed != (e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED) {
+			if died != (e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_PROCESS_DIED) ||
+				killed != (e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED) {
 				t.Errorf("older clients read died=%t and killed=%t in %v", died, killed, e)
 			}
 			if !bytes.Equal(e.GetActorId(), a.ID[:]) || e.GetActorClass() != a.Class || e.GetActorName() != a.Name {
@@ -79,8 +89,13 @@ func TestAFailedCreationReplacesEveryReasonButTheActorsOwn(t *testing.T) {
 		e    *mobulav1.ErrorValue
 		want mobulav1.ErrorReason
 	}{
-		"the constructor failed":           {&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED}, mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED},
-		"an argument's actor was killed":   {ArgumentFailed("shop.Till", killed), mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED},
+		"the constructor failed": {
+			&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED},
+			mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED,
+		},
+		"an argument's actor was killed": {
+			ArgumentFailed("shop.Till", killed), mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED,
+		},
 		"the actor was killed as it began": {killed, mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED},
 	} {
 		if MarkCreationFailed(c.e); c.e.GetReason() != c.want {

@@ -13,7 +13,8 @@ const (
 	FinishDrain = "the node was stopped during its drain, so give a drain more time before you force it"
 )
 
-// Hint returns the hint of an error that has a cause. If the cause is the loss of a node, the advice on that loss comes first.
+// Hint returns the hint of an error that has a cause. If the cause is the loss of a node, the advice on that loss comes
+// first.
 func Hint(cause *mobulav1.ErrorValue, own string) string {
 	switch {
 	case cause.GetKind() != mobulav1.ErrorKind_ERROR_KIND_NODE_LOST || cause.GetHint() != FinishDrain:
@@ -25,7 +26,8 @@ func Hint(cause *mobulav1.ErrorValue, own string) string {
 	}
 }
 
-// RestartsHint returns the hint for an actor that was not restarted. It is empty if the actor's max_restarts is not the reason.
+// RestartsHint returns the hint for an actor that was not restarted. It is empty if the actor's max_restarts is not the
+// reason.
 func RestartsHint(maxRestarts int32, usedUp bool) string {
 	switch {
 	case maxRestarts == 0:

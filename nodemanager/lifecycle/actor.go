@@ -94,14 +94,15 @@ type Actor struct {
 	calls
 }
 
-// killedStart records that an incarnation was killed while an executor ran its constructor. That incarnation gets no calls, even if the
-// constructor returns.
+// killedStart records that an incarnation was killed while an executor ran its constructor. That incarnation gets no
+// calls, even if the constructor returns.
 type killedStart struct {
 	executor *Executor // nil if there was no such kill
 	cause    *mobulav1.ErrorValue
 }
 
-// Init initializes an actor whose creation task is t. The node manager calls Schedule once it knows that the actor may have its name.
+// Init initializes an actor whose creation task is t. The node manager calls Schedule once it knows that the actor may
+// have its name.
 func (a *Actor) Init(t *Task, record ActorRecord) {
 	a.Record, a.class, a.state, a.creation = record, &t.Spec.Class, Creating, t
 	a.restarts = a.class.Restarts
@@ -116,8 +117,8 @@ func (a *Actor) Init(t *Task, record ActorRecord) {
 	t.actor = a
 }
 
-// SetIncarnation records that the actor has reached an incarnation, counted from 1. Each incarnation since the last known one uses up a
-// restart.
+// SetIncarnation records that the actor has reached an incarnation, counted from 1. Each incarnation since the last
+// known one uses up a restart.
 func (a *Actor) SetIncarnation(incarnation uint32) {
 	if a.restarts > 0 {
 		a.restarts = max(0, a.restarts-int32(incarnation-max(1, a.incarnation)))
@@ -136,7 +137,8 @@ func (a *Actor) addUncountedRestarts(restarts uint32) {
 // Movable reports whether the actor is restarted on another node when its node is drained.
 func (a *Actor) Movable() bool { return a.class.Restarts != 0 }
 
-// UncountedRestarts returns how many of the actor's restarts were caused by draining nodes. They do not count against its limit.
+// UncountedRestarts returns how many of the actor's restarts were caused by draining nodes. They do not count against
+// its limit.
 func (a *Actor) UncountedRestarts() uint32 { return a.uncountedRestarts }
 
 // State returns the actor's state.
@@ -202,8 +204,8 @@ func (l *Machine) actorStarted(a *Actor, x *Executor) {
 	}
 }
 
-// LivesRemotely reports whether the actor is dead for this node but was left running on a remote node. It lives there until that node
-// has no handle to it either.
+// LivesRemotely reports whether the actor is dead for this node but was left running on a remote node. It lives there
+// until that node has no handle to it either.
 func (a *Actor) LivesRemotely() bool { return a.livesRemotely }
 
 // Unreachable records that no handle to the actor and no call to it remains.
@@ -215,12 +217,12 @@ func (l *Machine) Unreachable(a *Actor, now int64) {
 	}
 }
 
-// ExpectKill records that a final kill is on its way to the actor's host. If the host is lost before it confirms the kill, the actor does
-// not restart.
+// ExpectKill records that a final kill is on its way to the actor's host. If the host is lost before it confirms the
+// kill, the actor does not restart.
 func (a *Actor) ExpectKill() { a.killPending = true }
 
-// KillActor kills the actor's current incarnation. If restart is set and the actor has restarts left, it restarts. Otherwise it dies
-// permanently.
+// KillActor kills the actor's current incarnation. If restart is set and the actor has restarts left, it restarts.
+// Otherwise it dies permanently.
 func (l *Machine) KillActor(a *Actor, death *mobulav1.ErrorValue, restart bool, now int64) {
 	l.now = now
 	switch {
@@ -236,8 +238,9 @@ func (l *Machine) KillActor(a *Actor, death *mobulav1.ErrorValue, restart bool, 
 	}
 }
 
-// killConstructor kills an incarnation that is starting, so that the actor restarts. If no executor has received the constructor, there is
-// nothing to kill. A shared executor is not killed, so the actor restarts when the constructor has returned.
+// killConstructor kills an incarnation that is starting, so that the actor restarts. If no executor has received the
+// constructor, there is nothing to kill. A shared executor is not killed, so the actor restarts when the constructor
+// has returned.
 func (l *Machine) killConstructor(a *Actor, cause *mobulav1.ErrorValue) {
 	t := a.CreationTask()
 	switch {
@@ -315,14 +318,16 @@ func (l *Machine) ScheduleRestart(a *Actor, t *Task, now int64) {
 	l.Schedule(t, now)
 }
 
-// CreationFailed records that an actor's constructor task has failed, and terminates the actor. It modifies and keeps death.
+// CreationFailed records that an actor's constructor task has failed, and terminates the actor. It modifies and keeps
+// death.
 func (l *Machine) CreationFailed(a *Actor, death *mobulav1.ErrorValue, now int64) {
 	errorreason.MarkCreationFailed(death)
 	l.TerminateActor(a, death, false, now)
 }
 
-// TerminateActor marks an actor as permanently dead. Queued calls fail, and running calls fail with an unknown outcome. The executor is
-// told to forget the actor. If kill is set and the executor is isolated, the executor is killed instead.
+// TerminateActor marks an actor as permanently dead. Queued calls fail, and running calls fail with an unknown outcome.
+// The executor is told to forget the actor. If kill is set and the executor is isolated, the executor is killed
+// instead.
 func (l *Machine) TerminateActor(a *Actor, death *mobulav1.ErrorValue, kill bool, now int64) {
 	l.now = now
 	if a.state == Dead {
@@ -338,7 +343,8 @@ func (l *Machine) TerminateActor(a *Actor, death *mobulav1.ErrorValue, kill bool
 	l.failCalls(a)
 	for _, t := range []*Task{a.creation, a.restartTask} {
 		if was != Alive && t != nil && t.phase != done {
-			l.Stop(t, a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED), kill && (t.executor == nil || t.executor.isolated), now)
+			l.Stop(t, a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED),
+				kill && (t.executor == nil || t.executor.isolated), now)
 		}
 	}
 	l.emit(Effect{Kind: ActorDied, Actor: a, Error: death})

@@ -4,9 +4,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// The owner of a function task retries the task when the node that has it is lost, so the owner must know every attempt. The counts therefore
-// travel with a forwarded task, and a node that has the task from a peer starts a retry only after that peer has counted it. The task stays
-// paused meanwhile. The retry runs on the same node as the failed attempt, where a Go task can join the children of that attempt.
+// The owner of a function task retries the task when the node that has it is lost, so the owner must know every
+// attempt. The counts therefore travel with a forwarded task, and a node that has the task from a peer starts a retry
+// only after that peer has counted it. The task stays paused meanwhile. The retry runs on the same node as the failed
+// attempt, where a Go task can join the children of that attempt.
 
 // announcesRetries reports whether a retry of a task may start only after it has been counted outside this node.
 func (c *Config) announcesRetries(t *Task) bool {
@@ -22,7 +23,8 @@ func (r Routing) Attempts(t *Task) *mobulav1.TaskAttempts {
 	return m
 }
 
-// Arrived gives a function task that a peer has forwarded the counts of its earlier attempts. It must be called before Schedule.
+// Arrived gives a function task that a peer has forwarded the counts of its earlier attempts. It must be called before
+// Schedule.
 func (r Routing) Arrived(t *Task, m *mobulav1.TaskAttempts) {
 	r.RetryAnnounced(t, m)
 	t.Extra.earlierAttempts = t.attempt - 1
@@ -31,7 +33,8 @@ func (r Routing) Arrived(t *Task, m *mobulav1.TaskAttempts) {
 // RetryAnnounced counts the attempt that the remote executor of a function task is about to start.
 func (r Routing) RetryAnnounced(t *Task, m *mobulav1.TaskAttempts) {
 	x := r.m.extra(t)
-	t.attempt, x.suspected, x.oomKills = max(t.attempt, m.GetAttempt()), max(0, m.GetSharedCrashes()), max(0, m.GetOomKills())
+	t.attempt, x.suspected, x.oomKills = max(t.attempt, m.GetAttempt()), max(0, m.GetSharedCrashes()),
+		max(0, m.GetOomKills())
 	if t.retries > 0 {
 		t.retries = max(0, min(t.retries, m.GetRetries()))
 	}
@@ -56,7 +59,8 @@ func (t *Task) HasRunHere() bool {
 // SetRetries sets the retries that a reconstruction or a replay has left. It must be called after Init.
 func (t *Task) SetRetries(left int32) { t.retries = left }
 
-// RetriesUsed returns how many of its retries a task has used. It is 0 if they have no limit, or if the task was stopped.
+// RetriesUsed returns how many of its retries a task has used. It is 0 if they have no limit, or if the task was
+// stopped.
 func (t *Task) RetriesUsed() int32 {
 	if t.Stopped() != nil {
 		return 0

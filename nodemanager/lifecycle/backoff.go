@@ -1,8 +1,8 @@
 package lifecycle
 
-// backoff returns the pause after an attempt has failed, in nanoseconds. After attempt 1, the pause is between first and twice that. The
-// range doubles with each attempt until its upper end is most. The seed and the attempt choose the point in the range, so tasks that have
-// failed together are not retried together.
+// backoff returns the pause after an attempt has failed, in nanoseconds. After attempt 1, the pause is between first
+// and twice that. The range doubles with each attempt until its upper end is most. The seed and the attempt choose the
+// point in the range, so tasks that have failed together are not retried together.
 func backoff(first, most int64, attempt uint32, seed uint64) int64 {
 	high := first
 	for n := attempt; n > 0 && high > 0 && high < most; n-- {

@@ -8,19 +8,20 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Window is the most calls of one actor that its executor has at a time, unless the actor's Capacity is larger. Further calls stay
-// queued on the node, where they can be cancelled or moved.
+// Window is the most calls of one actor that its executor has at a time, unless the actor's Capacity is larger. Further
+// calls stay queued on the node, where they can be cancelled or moved.
 const Window = 1024
 
-// GroupedWindow replaces Window for an actor with concurrency groups. If the calls of one group fill the window, the other groups wait too.
+// GroupedWindow replaces Window for an actor with concurrency groups. If the calls of one group fill the window, the
+// other groups wait too.
 const GroupedWindow = 16 * Window
 
-// Caller identifies a sequence of calls that keep their order. Session is the session that has submitted them to this node. Origin tells
-// apart the processes whose calls a remote node forwards in one session.
+// Caller identifies a sequence of calls that keep their order. Session is the session that has submitted them to this
+// node. Origin tells apart the processes whose calls a remote node forwards in one session.
 type Caller struct{ Origin, Session uint32 }
 
-// calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their arguments are
-// ready.
+// calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their
+// arguments are ready.
 type calls struct {
 	reconstructions queue    // sorted by Extra.LineageOrder; they are sent before all others
 	front           queue    // calls to retry, in their original order; they are sent before the callers' queues
@@ -31,9 +32,10 @@ type calls struct {
 	paused          []*Task // calls that wait for their retry, in the order of their failures
 	next            int     // position of the round robin in queues
 	route           uint32  // the incarnation that the calls at a remote executor name
-	returned        int     // how many calls of inFlight a remote executor has returned; they stay there to keep their order
-	outdated        bool    // the remote executor refuses the route, so no call is sent
-	pruneAt         int     // the number of queues at which the empty ones are deleted
+	// How many calls of inFlight a remote executor has returned; they stay there to keep their order.
+	returned int
+	outdated bool // the remote executor refuses the route, so no call is sent
+	pruneAt  int  // the number of queues at which the empty ones are deleted
 }
 
 // allQueues returns the queues in the order of their priority.
@@ -44,7 +46,8 @@ func (c *calls) allQueues() []*queue {
 // Waiting returns the number of queued and paused calls.
 func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
 
-// InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
+// InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have
+// started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
 
 // Calls yields all unfinished calls, and those of each caller in order.
@@ -75,7 +78,8 @@ func (a *Actor) Running() []*Task { return a.inFlight[:min(len(a.inFlight), a.cl
 // FirstWaiting returns a call at the head of a queue, or nil. It prefers the calls that are retried.
 func (c *calls) FirstWaiting() *Task {
 	for _, q := range c.allQueues() {
-		for _, t := range q.tasks[q.head:min(len(q.tasks), q.head+Window)] { // The queue may begin with many calls that were stopped.
+		// The queue may begin with many calls that were stopped.
+		for _, t := range q.tasks[q.head:min(len(q.tasks), q.head+Window)] {
 			if t != nil && t.phase != done {
 				return t
 			}
@@ -102,8 +106,8 @@ func (q *queue) push(t *Task) {
 	q.tasks = append(q.tasks, t)
 }
 
-// ready returns the index of the call that may run next, or -1. That is the first call if its arguments are ready. With outOfOrder it is
-// the first of the calls whose arguments are ready.
+// ready returns the index of the call that may run next, or -1. That is the first call if its arguments are ready. With
+// outOfOrder it is the first of the calls whose arguments are ready.
 func (q *queue) ready(outOfOrder bool) int {
 	for i := q.head; i < len(q.tasks); i++ {
 		t := q.tasks[i]
@@ -196,8 +200,9 @@ func (l *Machine) queueCall(a *Actor, caller Caller, t *Task, retries int32, now
 	return true
 }
 
-// ResubmitCalls queues calls again whose results were lost. They had finished before all queued calls, so they are sent first if their
-// arguments are ready. Each call needs its Extra.LineageOrder and SetRetries. The actor must not be dead.
+// ResubmitCalls queues calls again whose results were lost. They had finished before all queued calls, so they are sent
+// first if their arguments are ready. Each call needs its Extra.LineageOrder and SetRetries. The actor must not be
+// dead.
 func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 	l.now = now
 	for _, t := range again {
@@ -214,8 +219,8 @@ func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 // reconstructs reports whether a call came from ResubmitCalls.
 func (t *Task) reconstructs() bool { return t.Extra != nil && t.Extra.LineageOrder != 0 }
 
-// queueReconstruction queues a reconstruction. Results can be lost in any order, but a call of a serial actor needs only calls that finished
-// before it. So in a sorted queue, no call waits behind a call that needs its result.
+// queueReconstruction queues a reconstruction. Results can be lost in any order, but a call of a serial actor needs
+// only calls that finished before it. So in a sorted queue, no call waits behind a call that needs its result.
 func (a *Actor) queueReconstruction(t *Task) {
 	q := &a.reconstructions
 	q.push(t)
@@ -223,13 +228,15 @@ func (a *Actor) queueReconstruction(t *Task) {
 		return
 	}
 	tasks := q.tasks[q.head:]
-	at := sort.Search(len(tasks)-1, func(i int) bool { return tasks[i] != nil && tasks[i].Extra.LineageOrder > t.Extra.LineageOrder })
+	at := sort.Search(len(tasks)-1, func(i int) bool {
+		return tasks[i] != nil && tasks[i].Extra.LineageOrder > t.Extra.LineageOrder
+	})
 	copy(tasks[at+1:], tasks[at:])
 	tasks[at] = t
 }
 
-// outOfOrder reports whether the calls in a queue may pass those that wait for arguments. The reconstructions of a concurrent actor must
-// be able to, because a call may have finished before the stream that gave it an argument.
+// outOfOrder reports whether the calls in a queue may pass those that wait for arguments. The reconstructions of a
+// concurrent actor must be able to, because a call may have finished before the stream that gave it an argument.
 func (a *Actor) outOfOrder(q *queue) bool {
 	return a.class.OutOfOrder || q == &a.reconstructions && a.class.Capacity > 1
 }
@@ -244,8 +251,8 @@ func (a *Actor) requeueReconstructions(again []*Task) []*Task {
 	return slices.DeleteFunc(again, (*Task).reconstructs)
 }
 
-// postponeCall returns a call that its executor has not received to the front of its caller's queue, together with that caller's later
-// calls.
+// postponeCall returns a call that its executor has not received to the front of its caller's queue, together with that
+// caller's later calls.
 func (l *Machine) postponeCall(t *Task, callerOf func(*Task) Caller) {
 	a, caller := t.actor, callerOf(t)
 	var back []*Task
@@ -274,7 +281,8 @@ func (l *Machine) postponeCall(t *Task, callerOf func(*Task) Caller) {
 	l.sendCalls(a)
 }
 
-// RedirectCalls moves the calls of actor a to another actor that turned out to have its name, and returns them. It marks a as dead.
+// RedirectCalls moves the calls of actor a to another actor that turned out to have its name, and returns them. It
+// marks a as dead.
 func (l *Machine) RedirectCalls(a, to *Actor, death *mobulav1.ErrorValue, now int64) []*Task {
 	l.now = now
 	a.state, a.death = Dead, death
@@ -301,7 +309,8 @@ func (q *queue) moveTo(a *Actor) []*Task {
 	return moved
 }
 
-// sendCalls sends the calls that may run to the actor's executor. It keeps each caller's order and serves the callers round-robin.
+// sendCalls sends the calls that may run to the actor's executor. It keeps each caller's order and serves the callers
+// round-robin.
 func (l *Machine) sendCalls(a *Actor) {
 	if a.outdated && !l.Routing().renewRoute(a) {
 		return
@@ -333,8 +342,8 @@ func (l *Machine) sendCalls(a *Actor) {
 // callsPerTurn is the most calls of one caller that are sent before the next caller's turn.
 const callsPerTurn = 64
 
-// sendFromQueue sends the ready calls of one queue until the executor has window calls. It reports whether it took any call from the
-// queue.
+// sendFromQueue sends the ready calls of one queue until the executor has window calls. It reports whether it took any
+// call from the queue.
 func (l *Machine) sendFromQueue(a *Actor, q *queue, window int) bool {
 	progress := false
 	for range callsPerTurn {

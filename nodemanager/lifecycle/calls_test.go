@@ -84,7 +84,9 @@ func TestAChainOfCallsIsReconstructedInWhateverOrderItIsLost(t *testing.T) {
 func TestARetryDoesNotWaitBehindAReconstruction(t *testing.T) {
 	t.Parallel()
 	for name, submit := range map[string]func(*world, *instance) *submission{
-		"of a call":                    func(w *world, a *instance) *submission { return w.callActor(a, &w.call, 1, 0) },
+		"of a call": func(w *world, a *instance) *submission {
+			return w.callActor(a, &w.call, 1, 0)
+		},
 		"of an earlier reconstruction": func(w *world, a *instance) *submission { return w.reconstruct(a, 1, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,7 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 )
 
-// stoppedError returns a copy of e as the outcome of a stopped task. A task that no executor has received is marked as not executed.
+// stoppedError returns a copy of e as the outcome of a stopped task. A task that no executor has received is marked as
+// not executed.
 func (t *Task) stoppedError(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	d := proto.CloneOf(e)
 	d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
@@ -19,8 +20,8 @@ func (t *Task) stoppedError(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	return d
 }
 
-// withExecutionOf returns e, the outcome of a stopped task. It is marked as not executed if the error that the executor reported says
-// so, because the executor knows whether it started the task.
+// withExecutionOf returns e, the outcome of a stopped task. It is marked as not executed if the error that the executor
+// reported says so, because the executor knows whether it started the task.
 func withExecutionOf(e, reported *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	if reported.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		return e
@@ -46,11 +47,13 @@ func (t *Task) crashError(cause *mobulav1.ErrorValue, alone bool) *mobulav1.Erro
 	oom := e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY
 	switch {
 	case oom:
-		e.Message = fmt.Sprintf("%s did not finish: %s", t.Spec.Name, cause.GetMessage()) // the cause is long, so it comes last
+		// The cause is long, so it comes last.
+		e.Message = fmt.Sprintf("%s did not finish: %s", t.Spec.Name, cause.GetMessage())
 	case alone:
 		e.Message = fmt.Sprintf("%s, while it ran %s", cause.GetMessage(), t.Spec.Name)
 	default:
-		e.Message = fmt.Sprintf("%s, while it ran %s together with other tasks, any of which may be the cause", cause.GetMessage(), t.Spec.Name)
+		e.Message = fmt.Sprintf("%s, while it ran %s together with other tasks, any of which may be the cause",
+			cause.GetMessage(), t.Spec.Name)
 	}
 	switch {
 	case t.Spec.Retries == 0:
@@ -73,7 +76,8 @@ func (t *Task) crashError(cause *mobulav1.ErrorValue, alone bool) *mobulav1.Erro
 // DeathError returns the outcome of a call to a dead actor.
 func (a *Actor) DeathError(execution mobulav1.Execution) *mobulav1.ErrorValue {
 	d := proto.CloneOf(a.death)
-	if d.Kind != mobulav1.ErrorKind_ERROR_KIND_UNSPECIFIED && d.Kind != mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && d.Cause == nil {
+	if d.Kind != mobulav1.ErrorKind_ERROR_KIND_UNSPECIFIED &&
+		d.Kind != mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && d.Cause == nil {
 		d.Cause = a.death // keeps the original error kind
 	}
 	d.Kind, d.Execution = mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, execution
@@ -93,8 +97,9 @@ func (a *Actor) diedOf(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 // pendingLimitError returns the outcome of a call to an actor that has reached its limit of pending calls.
 func (a *Actor) pendingLimitError() *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT,
-		Message:   fmt.Sprintf("actor %s has %d calls pending, which is its max_pending_calls", a.Record, a.class.PendingMax),
+		Kind: mobulav1.ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT,
+		Message: fmt.Sprintf("actor %s has %d calls pending, which is its max_pending_calls", a.Record,
+			a.class.PendingMax),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		Hint:      "wait for some of the pending calls before making more",
 	}

@@ -10,17 +10,18 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// Executor is the lifecycle state of a worker or remote node that runs tasks and hosts actors. The node manager embeds it in its own
-// record.
+// Executor is the lifecycle state of a worker or remote node that runs tasks and hosts actors. The node manager embeds
+// it in its own record.
 type Executor struct {
 	// Record is the node manager's record of the executor.
 	Record any
 
-	worker        *scheduler.Worker
-	isolated      bool
-	remote        bool // the executor is a remote node
-	draining      bool // the remote node is leaving the cluster; restarts that this causes are not counted
-	shutDown      bool // the remote node was shut down in order; restarts of detached actors that this causes are not counted
+	worker   *scheduler.Worker
+	isolated bool
+	remote   bool // the executor is a remote node
+	draining bool // the remote node is leaving the cluster; restarts that this causes are not counted
+	// The remote node was shut down in order; restarts of detached actors that this causes are not counted.
+	shutDown      bool
 	onlyCallsLeft bool // the draining node waits only for the calls of its actors
 	tasks         int  // number of tasks that it has, excluding abandoned ones
 	actors        []*Actor
@@ -35,7 +36,8 @@ type Executor struct {
 	producer
 }
 
-// Init initializes an executor that is one of the scheduler's workers. An isolated executor runs one task or hosts one actor at a time.
+// Init initializes an executor that is one of the scheduler's workers. An isolated executor runs one task or hosts one
+// actor at a time.
 func (x *Executor) Init(w *scheduler.Worker, isolated bool) { x.worker, x.isolated = w, isolated }
 
 // Tasks returns how many tasks the executor has, excluding abandoned ones.
@@ -59,7 +61,8 @@ func (l *Machine) Disconnected(x *Executor, now int64) {
 	l.sched.Retire(x.worker, now) // it gets no new work, and the scheduler starts a replacement
 }
 
-// Exiting records that the executor accepts no more work and will exit. Tasks that it has not started are queued again after it exits.
+// Exiting records that the executor accepts no more work and will exit. Tasks that it has not started are queued again
+// after it exits.
 func (l *Machine) Exiting(x *Executor, now int64) {
 	x.exiting = true
 	l.sched.Retire(x.worker, now)
@@ -80,8 +83,8 @@ func (l *Machine) KillIfRetired(x *Executor) {
 	}
 }
 
-// LeftoverReturned records that an executor has returned an abandoned run after runNs nanoseconds. t is the run's task, or nil for a
-// call of a dead actor.
+// LeftoverReturned records that an executor has returned an abandoned run after runNs nanoseconds. t is the run's task,
+// or nil for a call of a dead actor.
 func (l *Machine) LeftoverReturned(x *Executor, run uint64, t *Task, runNs, now int64) {
 	delete(x.leftovers, run)
 	x.permits.forget(t)
@@ -98,7 +101,8 @@ func (l *Machine) LeftoverGraceExpired(x *Executor, a *Actor, leftovers []uint64
 	}
 }
 
-// Blocked records that a task is blocked in a get. back lists the tasks pipelined behind it that the executor gives back.
+// Blocked records that a task is blocked in a get. back lists the tasks pipelined behind it that the executor gives
+// back.
 func (l *Machine) Blocked(t *Task, back []*scheduler.Task, now int64) {
 	l.now = now
 	if t.Spec.Kind != Call {
@@ -163,8 +167,8 @@ func (l *Machine) failStopped(back []*scheduler.Task) {
 	}
 }
 
-// ExecutorGone records that a worker has exited. cause is the error for the work that it ran. ordered is set if the node manager killed
-// the worker for a reason of its own, so that no task is blamed.
+// ExecutorGone records that a worker has exited. cause is the error for the work that it ran. ordered is set if the
+// node manager killed the worker for a reason of its own, so that no task is blamed.
 func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered bool, now int64) {
 	l.now, x.gone = now, true
 	x.permits.markUnstarted()
@@ -180,7 +184,8 @@ func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered 
 	}
 	if len(x.actors) > 1 {
 		cause = proto.CloneOf(cause)
-		cause.Message += fmt.Sprintf("; it was one of %d actors in that process, any of which may be the cause (isolation=process gives an actor a process of its own)", len(x.actors))
+		cause.Message += fmt.Sprintf("; it was one of %d actors in that process, "+
+			"any of which may be the cause (isolation=process gives an actor a process of its own)", len(x.actors))
 	}
 	actors := x.actors
 	x.actors = nil
@@ -189,9 +194,9 @@ func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered 
 	}
 }
 
-// recoverPipelined requeues or fails a task that was pipelined behind another one in a dead executor. The task is not known to have
-// started. However, the executor may have started it while the previous task's outcome was in flight, so a task that must run at most
-// once fails, unless permits rule that out.
+// recoverPipelined requeues or fails a task that was pipelined behind another one in a dead executor. The task is not
+// known to have started. However, the executor may have started it while the previous task's outcome was in flight, so
+// a task that must run at most once fails, unless permits rule that out.
 func (l *Machine) recoverPipelined(t *Task, x *Executor, cause *mobulav1.ErrorValue) {
 	neverSent := l.unassign(t) || x.exiting
 	switch {
@@ -235,7 +240,8 @@ func (l *Machine) recoverStarted(t *Task, x *Executor, cause *mobulav1.ErrorValu
 	}
 }
 
-// retryOrFail applies attempts.blame to a function task that a dead executor had started, and retries or fails the task.
+// retryOrFail applies attempts.blame to a function task that a dead executor had started, and retries or fails the
+// task.
 func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 	was := attempts{Once: t.Spec.Retries == 0, Retries: t.retries}
 	if t.Extra != nil {
@@ -258,5 +264,6 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 	}
 }
 
-// RunsLeftover reports whether a run is a call that continues in the executor although its actor's incarnation has ended.
+// RunsLeftover reports whether a run is a call that continues in the executor although its actor's incarnation has
+// ended.
 func (x *Executor) RunsLeftover(run uint64) bool { return x.leftovers[run] }

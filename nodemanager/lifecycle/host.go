@@ -2,10 +2,12 @@ package lifecycle
 
 import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
-// When the link to an actor's host closes, the owner does not know whether the actor still runs. It neither restarts the actor nor sends it calls
-// until one of the events HostFound, HostLost and TerminateActor. Routing.Unreached limits how long calls wait.
+// When the link to an actor's host closes, the owner does not know whether the actor still runs. It neither restarts
+// the actor nor sends it calls until one of the events HostFound, HostLost and TerminateActor. Routing.Unreached limits
+// how long calls wait.
 
-// AwaitsHost reports whether this node owns the actor, and has lost the link to the node that runs it or its constructor.
+// AwaitsHost reports whether this node owns the actor, and has lost the link to the node that runs it or its
+// constructor.
 func (a *Actor) AwaitsHost() bool { return a.hostUnknown }
 
 // awaitHost begins that wait. The calls of peers go back to them, because they may still reach the host.
@@ -33,8 +35,8 @@ func (r Routing) HostFound(a *Actor, x *Executor, incarnation uint32, now int64)
 	}
 }
 
-// HostLost records that an actor which awaits its host no longer runs there. incarnation is the latest one that is known to have begun.
-// The actor restarts if it may. If spared is set, that uses none of its restarts.
+// HostLost records that an actor which awaits its host no longer runs there. incarnation is the latest one that is
+// known to have begun. The actor restarts if it may. If spared is set, that uses none of its restarts.
 func (r Routing) HostLost(a *Actor, incarnation uint32, spared bool, cause *mobulav1.ErrorValue, now int64) {
 	r.m.now, a.hostUnknown = now, false
 	if incarnation > a.incarnation {

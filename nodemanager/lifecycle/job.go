@@ -8,11 +8,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// Job is the lifecycle state of the work that one driver has started. The node manager embeds it in its own record of the job.
+// Job is the lifecycle state of the work that one driver has started. The node manager embeds it in its own record of
+// the job.
 //
-// A detached actor outlives its driver and still needs its job. The job therefore continues without a driver until its last detached
-// actor has died. If the job has reached several nodes, only its record in the control plane says when that is. Work that descends from a
-// detached actor, through any number of tasks and actors, also outlives the driver. All other work of the job stops when the driver exits.
+// A detached actor outlives its driver and still needs its job. The job therefore continues without a driver until its
+// last detached actor has died. If the job has reached several nodes, only its record in the control plane says when
+// that is. Work that descends from a detached actor, through any number of tasks and actors, also outlives the driver.
+// All other work of the job stops when the driver exits.
 type Job struct {
 	// Record is the node manager's record. It names the job in messages.
 	Record fmt.Stringer
@@ -52,13 +54,14 @@ func (j *Job) Open() bool { return j.open }
 // PausedTasks returns the tasks that are waiting out a pause before a retry. The scheduler does not know them.
 func (j *Job) PausedTasks() []*Task { return j.paused }
 
-// OutlivesDriver reports whether work that the executor submits from inside the task parent outlives the driver. parent is nil for work
-// that is submitted outside any task. The work that a call starts belongs to the called actor.
+// OutlivesDriver reports whether work that the executor submits from inside the task parent outlives the driver. parent
+// is nil for work that is submitted outside any task. The work that a call starts belongs to the called actor.
 func (x *Executor) OutlivesDriver(j *Job, parent *Task) bool {
 	if parent != nil {
 		return !parent.StopsWithDriver()
 	}
-	// The submitter is a goroutine or thread of one of the actors. After the driver's exit, only work that outlives the driver remains.
+	// The submitter is a goroutine or thread of one of the actors. After the driver's exit, only work that outlives the
+	// driver remains.
 	return x.HasActorThatOutlivesDriver() || j.driverless
 }
 
@@ -91,8 +94,8 @@ func (l *Machine) DriverGone(j *Job) {
 	}
 }
 
-// JobRecorded records whether any node has a detached actor of a job. It emits EndJob if the driver has exited and nothing keeps the job.
-// A detached actor on this node keeps the job even if it has no record yet.
+// JobRecorded records whether any node has a detached actor of a job. It emits EndJob if the driver has exited and
+// nothing keeps the job. A detached actor on this node keeps the job even if it has no record yet.
 func (l *Machine) JobRecorded(j *Job, open bool) {
 	j.open, j.outlived = open, j.outlived || open
 	l.endIfClosed(j)
@@ -104,7 +107,8 @@ func (l *Machine) endIfClosed(j *Job) {
 	}
 }
 
-// JobDetached stops the work that does not outlive the driver. actors and tasks are all those of the job. An idle actor ends in an orderly way.
+// JobDetached stops the work that does not outlive the driver. actors and tasks are all those of the job. An idle actor
+// ends in an orderly way.
 func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64) {
 	gone := j.ExitError()
 	j.driverless, j.outlived = true, j.detached > 0
@@ -160,7 +164,8 @@ func (l *Machine) JobGone(j *Job, now int64) {
 	}
 }
 
-// detachedActorDied counts the death of an actor if it is detached. A job without a driver finishes with its last detached actor.
+// detachedActorDied counts the death of an actor if it is detached. A job without a driver finishes with its last
+// detached actor.
 func (l *Machine) detachedActorDied(a *Actor) {
 	if !a.class.Detached {
 		return
@@ -173,7 +178,8 @@ func (l *Machine) detachedActorDied(a *Actor) {
 // ExitError returns the error for work that is stopped because the job's driver has exited.
 func (j *Job) ExitError() *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record)),
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+		Message:   cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record)),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 }

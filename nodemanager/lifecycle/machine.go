@@ -17,17 +17,19 @@ type Config struct {
 	LeftoverCallGrace int64
 	// NewExtra allocates an Extra, which lets the node manager embed it in a larger record. Nil means new(Extra).
 	NewExtra func() *Extra
-	// FromPeer reports whether a remote node has sent a task. That node alone retries a call, and it must count each retry of a function task.
-	// Nil means that there are no remote nodes.
+	// FromPeer reports whether a remote node has sent a task. That node alone retries a call, and it must count each
+	// retry of a function task. Nil means that there are no remote nodes.
 	FromPeer func(t *Task) bool
-	// Recorded reports whether a new owner could run a function task again from a record, which must then count each retry. It may be nil.
+	// Recorded reports whether a new owner could run a function task again from a record, which must then count each
+	// retry. It may be nil.
 	Recorded func(t *Task) bool
-	// Seed returns a number that differs between tasks, from which the jitter of their retries is derived. Only a Spec with RetryDelayMax needs it.
+	// Seed returns a number that differs between tasks, from which the jitter of their retries is derived. Only a Spec
+	// with RetryDelayMax needs it.
 	Seed func(t *Task) uint64
 }
 
-// Machine is the lifecycle state machine. The node manager reports one event at a time, and applies its effects in order before the next
-// event.
+// Machine is the lifecycle state machine. The node manager reports one event at a time, and applies its effects in
+// order before the next event.
 type Machine struct {
 	cfg     Config
 	sched   *scheduler.Scheduler
@@ -52,19 +54,20 @@ func New(cfg Config) *Machine {
 type EffectKind uint8
 
 const (
-	// Fail: Task has failed. Resolve its results to Error, and release what it holds. A nil Error stands for the error of its failed
-	// argument. Executor is the executor that had the task last, or nil. Ran is the run time if the executor returned the task. For a
-	// creation task, the event CreationFailed must follow.
+	// Fail: Task has failed. Resolve its results to Error, and release what it holds. A nil Error stands for the error
+	// of its failed argument. Executor is the executor that had the task last, or nil. Ran is the run time if the
+	// executor returned the task. For a creation task, the event CreationFailed must follow.
 	Fail EffectKind = iota + 1
-	// Drop: Task has completed without an outcome, because another task replaces it. Release what it holds. Executor had it last.
+	// Drop: Task has completed without an outcome, because another task replaces it. Release what it holds. Executor
+	// had it last.
 	Drop
-	// Unassign: Task is no longer assigned to Executor, where its run number was Run. StillRunning means that it may keep running there,
-	// although nothing waits for it.
+	// Unassign: Task is no longer assigned to Executor, where its run number was Run. StillRunning means that it may
+	// keep running there, although nothing waits for it.
 	Unassign
 	// Send: send Task, an actor call, to Executor.
 	Send
-	// Interrupt: tell Executor to stop Task because of Error. If Delay is not 0, report GraceExpired after Delay. Force is set only for a
-	// remote node, and asks that node to kill the process that runs the task.
+	// Interrupt: tell Executor to stop Task because of Error. If Delay is not 0, report GraceExpired after Delay. Force
+	// is set only for a remote node, and asks that node to kill the process that runs the task.
 	Interrupt
 	// Kill: kill Executor at once. Why is the reason.
 	Kill
@@ -72,19 +75,20 @@ const (
 	Retire
 	// Pause: report Resume for Task after Delay.
 	Pause
-	// Alias: Holder already has the name of Actor and replaces it. Report RedirectCalls for the calls of Actor, and Finished for its
-	// creation task.
+	// Alias: Holder already has the name of Actor and replaces it. Report RedirectCalls for the calls of Actor, and
+	// Finished for its creation task.
 	Alias
 	// ActorStarted: Actor is alive in Executor.
 	ActorStarted
 	// RestartActor: create a new constructor task for Actor, and pass it to ScheduleRestart.
 	RestartActor
-	// RestartRemotely: tell Executor, a remote node that runs the constructor of Actor, to kill that incarnation and start the next.
+	// RestartRemotely: tell Executor, a remote node that runs the constructor of Actor, to kill that incarnation and
+	// start the next.
 	RestartRemotely
 	// ActorCrashed: the process of Actor has died because of Error. RestartActor follows.
 	ActorCrashed
-	// ForgetActor: tell Executor to discard Actor. If StillRunning is set, calls of the actor are still at the executor. In that case,
-	// report LeftoverGraceExpired for LeftoverRuns after Delay.
+	// ForgetActor: tell Executor to discard Actor. If StillRunning is set, calls of the actor are still at the
+	// executor. In that case, report LeftoverGraceExpired for LeftoverRuns after Delay.
 	ForgetActor
 	// ActorDied: Actor is permanently dead because of Error. Release what it holds.
 	ActorDied
@@ -96,16 +100,16 @@ const (
 	DetachJob
 	// EndJob: Job has neither a driver nor a detached actor. Report JobEnding, and then JobGone.
 	EndJob
-	// Retry: an attempt of Task has failed at Executor because of Error, which may be nil, and the task will run again. Ran is the run time
-	// if the executor returned the task. The effect needs no action.
+	// Retry: an attempt of Task has failed at Executor because of Error, which may be nil, and the task will run again.
+	// Ran is the run time if the executor returned the task. The effect needs no action.
 	Retry
 	// AwaitPermit: report PermitDue for Executor after Delay.
 	AwaitPermit
-	// Reroute: the remote node of Actor has returned all calls that it had, and their route is outdated. Report MoveCalls, or Suspend if
-	// another node owns the actor.
+	// Reroute: the remote node of Actor has returned all calls that it had, and their route is outdated. Report
+	// MoveCalls, or Suspend if another node owns the actor.
 	Reroute
-	// AnnounceRetry: have the next attempt of Task, a paused function task, counted by the remote node that has sent it, or in its record.
-	// Report RetryCounted or Fail.
+	// AnnounceRetry: have the next attempt of Task, a paused function task, counted by the remote node that has sent
+	// it, or in its record. Report RetryCounted or Fail.
 	AnnounceRetry
 )
 

@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// A task that pauses before a retry holds no resources, and is in no queue. A function task is listed in its job, and a call in its actor.
+// A task that pauses before a retry holds no resources, and is in no queue. A function task is listed in its job, and a
+// call in its actor.
 
 // pauseState is the state of a task that waits for its retry.
 type pauseState struct {

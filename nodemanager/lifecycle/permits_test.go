@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// The node's view may be stale, a worker may read nothing for any time, and a kill takes time. Still only the tasks that crash or are
-// cancelled may fail.
+// The node's view may be stale, a worker may read nothing for any time, and a kill takes time. Still only the tasks
+// that crash or are cancelled may fail.
 func TestATaskThatRunsAtMostOnceFailsOnlyByItsOwnFault(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -48,7 +48,9 @@ func (w *world) moveWithPermits(t *rapid.T, atFault map[*submission]bool) {
 	}
 	p := rapid.SampledFrom(w.processes).Draw(t, "process")
 	running := len(p.runs) > 0 && p.runs[0].began
-	switch move := rapid.SampledFrom([]string{"advance", "time", "owner reads", "process reads", "round trip", "cancel", "crash"}).Draw(t, "move"); {
+	switch move := rapid.SampledFrom([]string{
+		"advance", "time", "owner reads", "process reads", "round trip", "cancel", "crash",
+	}).Draw(t, "move"); {
 	case move == "advance":
 		if running {
 			w.finish(p, p.runs[0], nil)

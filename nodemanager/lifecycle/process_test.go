@@ -94,13 +94,15 @@ func (w *world) permitted(p *process, r *run) bool {
 	return false
 }
 
-// checkBegin checks what must hold when a task begins: what must not run twice does not, and a caller's calls run in their order.
+// checkBegin checks what must hold when a task begins: what must not run twice does not, and a caller's calls run in
+// their order.
 func (w *world) checkBegin(p *process, r *run) {
 	t := r.task
 	if t.began > 1 && t.Spec.Retries == 0 && t.Spec.Kind != Creation {
 		w.t.Fatalf("task %d, which must not run twice, began %d times", t.number, t.began)
 	}
-	if t.Spec.Kind != Call || t.Spec.RetryDelay > 0 && t.Attempt() > 1 { // Later calls do not wait for a retry after an error.
+	// Later calls do not wait for a retry after an error.
+	if t.Spec.Kind != Call || t.Spec.RetryDelay > 0 && t.Attempt() > 1 {
 		return
 	}
 	line := fmt.Sprint(t.Actor().Record, r.incarnation, t.caller)
@@ -151,7 +153,11 @@ func (w *world) die(p *process, ordered string) {
 	}
 	p.dead, p.inbox, p.runs = true, nil, nil
 	p.mail = append(p.mail, func() { w.l.Disconnected(&p.Executor, w.now) }, func() {
-		cause := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED, Message: "it crashed", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED}
+		cause := &mobulav1.ErrorValue{
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED,
+			Message:   "it crashed",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		}
 		w.l.ExecutorGone(&p.Executor, cause, ordered != "", w.now)
 		w.processes = slices.DeleteFunc(w.processes, func(o *process) bool { return o == p })
 	})

@@ -154,7 +154,8 @@ func TestAnActorThatIsKilledWhileItStartsMayRestart(t *testing.T) {
 		}
 		w.rest()
 		if a.State() != Alive || a.Incarnation() != c.incarnation || call.outcome != nil || call.began != 1 {
-			t.Errorf("%s: incarnation %d is %v, and its call began %d times and ends with %v", name, a.Incarnation(), a.State(), call.began, call.outcome)
+			t.Errorf("%s: incarnation %d is %v, and its call began %d times and ends with %v", name, a.Incarnation(),
+				a.State(), call.began, call.outcome)
 		}
 	}
 }
@@ -211,7 +212,8 @@ func TestACallThatIsCancelledWhileItsActorDiesDoesNotRun(t *testing.T) {
 	w.expect(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.Execution_EXECUTION_NOT_EXECUTED)
 }
 
-// Whatever crosses whatever, each task ends once, what must not run twice does not, calls keep the order of their caller, and all comes to an end.
+// Whatever crosses whatever, each task ends once, what must not run twice does not, calls keep the order of their
+// caller, and all comes to an end.
 func TestEveryTaskFinishesOnceUnderAnyInterleaving(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

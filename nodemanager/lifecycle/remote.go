@@ -6,9 +6,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// A remote node is an executor that the scheduler does not know. The scheduler gives up the tasks that are forwarded, and gets back
-// those that did not run remotely. The remote node tracks each task in its own Machine, announces each retry (attempts.go), and
-// reports the outcome.
+// A remote node is an executor that the scheduler does not know. The scheduler gives up the tasks that are forwarded,
+// and gets back those that did not run remotely. The remote node tracks each task in its own Machine, announces each
+// retry (attempts.go), and reports the outcome.
 
 // InitRemote initializes an executor that is a remote node.
 func (x *Executor) InitRemote() { x.remote = true }
@@ -26,8 +26,8 @@ func (l *Machine) Forwarded(t *Task, x *Executor, now int64) {
 	x.tasks++
 }
 
-// ForwardedDirectly records that a function task is forwarded without being queued locally first. The task was just submitted, or its
-// last missing argument has just been resolved.
+// ForwardedDirectly records that a function task is forwarded without being queued locally first. The task was just
+// submitted, or its last missing argument has just been resolved.
 func (l *Machine) ForwardedDirectly(t *Task, x *Executor, now int64) {
 	if t.missing > 0 {
 		t.stopAwaiting()
@@ -38,8 +38,9 @@ func (l *Machine) ForwardedDirectly(t *Task, x *Executor, now int64) {
 	l.Forwarded(t, x, now)
 }
 
-// Draining records that a remote node is about to leave the cluster. last means that the node waits only for the calls of its actors.
-// Its restartable actors, and the actors that it owns, are then sent no more calls until the node has left or Draining is called without last.
+// Draining records that a remote node is about to leave the cluster. last means that the node waits only for the calls
+// of its actors. Its restartable actors, and the actors that it owns, are then sent no more calls until the node has
+// left or Draining is called without last.
 func (l *Machine) Draining(x *Executor, last bool, now int64) {
 	l.now, x.draining, x.onlyCallsLeft = now, true, last
 	for _, a := range slices.Clone(x.actors) {
@@ -50,8 +51,8 @@ func (l *Machine) Draining(x *Executor, last bool, now int64) {
 // IsAboutToLeave reports whether a draining node waits only for the calls of its actors.
 func (x *Executor) IsAboutToLeave() bool { return x.onlyCallsLeft }
 
-// Declined records that a remote node has not started a task and will not run it. The task is queued locally again, and Declined returns
-// true. If the task was stopped in the meantime, it fails instead.
+// Declined records that a remote node has not started a task and will not run it. The task is queued locally again, and
+// Declined returns true. If the task was stopped in the meantime, it fails instead.
 func (l *Machine) Declined(t *Task, now int64) (queued bool) {
 	l.now = now
 	l.takeBack(t)
@@ -72,8 +73,8 @@ func (l *Machine) requeue(t *Task, p placement) {
 	l.sched.Requeue(&t.Sched, p.front, p.isolate, l.now)
 }
 
-// RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that was sent uses up
-// one retry, because it may have run on that node. Its actors may still run there, so they await their host.
+// RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that was sent
+// uses up one retry, because it may have run on that node. Its actors may still run there, so they await their host.
 func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorValue, now int64) {
 	l.now, x.gone = now, true
 	for _, t := range slices.Backward(tasks) { // backward, because each is queued at the front

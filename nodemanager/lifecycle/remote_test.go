@@ -10,8 +10,10 @@ import (
 func TestAForwardedTaskReturnsToTheQueueThatItsSpecHasNow(t *testing.T) {
 	t.Parallel()
 	for name, comeBack := range map[string]func(*Machine, *Task, *Executor){
-		"declined":  func(l *Machine, t *Task, _ *Executor) { l.Declined(t, 0) },
-		"node lost": func(l *Machine, t *Task, x *Executor) { l.RemoteGone(x, []*Task{t}, new(mobulav1.ErrorValue), 0) },
+		"declined": func(l *Machine, t *Task, _ *Executor) { l.Declined(t, 0) },
+		"node lost": func(l *Machine, t *Task, x *Executor) {
+			l.RemoteGone(x, []*Task{t}, new(mobulav1.ErrorValue), 0)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

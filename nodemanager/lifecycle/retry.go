@@ -4,7 +4,8 @@ package lifecycle
 type crash struct {
 	// Alone means that the process had started no other task.
 	Alone bool
-	// Isolated means that the process never runs two tasks at a time. Any other task that it had started was blocked in a get.
+	// Isolated means that the process never runs two tasks at a time. Any other task that it had started was blocked in
+	// a get.
 	Isolated bool
 	// Blameless means that the node killed the process for a reason other than this task.
 	Blameless bool
@@ -18,8 +19,8 @@ type attempts struct {
 	Once bool
 	// Retries is the number of retries left for crashes that the task causes; -1 means no limit.
 	Retries int32
-	// Suspected counts crashes that happened while other tasks ran in the same process. They are charged to Retries once the task crashes
-	// alone.
+	// Suspected counts crashes that happened while other tasks ran in the same process. They are charged to Retries
+	// once the task crashes alone.
 	Suspected int32
 	// OOMKills counts kills for lack of memory, which have a separate budget.
 	OOMKills int32
@@ -46,9 +47,9 @@ type verdict struct {
 	Pause int64
 }
 
-// blame decides about a task that a dead process had started, and returns the task's updated history. If the process ran several tasks,
-// the cause of the crash is unknown. Each task is then retried in its own process, and only a task that crashes that process too is
-// blamed.
+// blame decides about a task that a dead process had started, and returns the task's updated history. If the process
+// ran several tasks, the cause of the crash is unknown. Each task is then retried in its own process, and only a task
+// that crashes that process too is blamed.
 func (y attempts) blame(c crash, p OOMRetryPolicy) (verdict, attempts) {
 	switch {
 	case y.Once:

@@ -22,21 +22,26 @@ func TestCrashVerdicts(t *testing.T) {
 		"the node ended its process, and its retries are used up": {
 			attempts{}, crash{Alone: true, Blameless: true}, verdict{Retry: true}, attempts{}},
 		"memory ran short, and its retries are used up": {
-			attempts{}, crash{Alone: true, OOM: true}, verdict{Retry: true, Isolate: true, Pause: 1e9}, attempts{OOMKills: 1}},
+			attempts{}, crash{Alone: true, OOM: true}, verdict{Retry: true, Isolate: true, Pause: 1e9},
+			attempts{OOMKills: 1}},
 		"it ran beside others": {
 			attempts{Retries: 1}, crash{}, verdict{Retry: true, Isolate: true}, attempts{Retries: 1, Suspected: 1}},
 		"it crashed alone": {
 			attempts{Retries: 3}, crash{Alone: true}, verdict{Retry: true, Isolate: true}, attempts{Retries: 2}},
 		"it crashed alone after a crash beside others": {
-			attempts{Retries: 3, Suspected: 1}, crash{Alone: true, Isolated: true}, verdict{Retry: true, Isolate: true}, attempts{Retries: 1}},
+			attempts{Retries: 3, Suspected: 1}, crash{Alone: true, Isolated: true},
+			verdict{Retry: true, Isolate: true}, attempts{Retries: 1}},
 		"it has no retries left for both": {
 			attempts{Retries: 1, Suspected: 1}, crash{Alone: true, Isolated: true}, verdict{}, attempts{}},
 		"it may crash without limit": {
-			attempts{Retries: -1, Suspected: 9}, crash{Alone: true}, verdict{Retry: true, Isolate: true}, attempts{Retries: -1, Suspected: 9}},
+			attempts{Retries: -1, Suspected: 9}, crash{Alone: true}, verdict{Retry: true, Isolate: true},
+			attempts{Retries: -1, Suspected: 9}},
 		"memory ran short": {
-			attempts{Retries: 1}, crash{Alone: true, OOM: true}, verdict{Retry: true, Isolate: true, Pause: 1e9}, attempts{Retries: 1, OOMKills: 1}},
+			attempts{Retries: 1}, crash{Alone: true, OOM: true}, verdict{Retry: true, Isolate: true, Pause: 1e9},
+			attempts{Retries: 1, OOMKills: 1}},
 		"memory ran short again": {
-			attempts{Retries: 1, OOMKills: 1}, crash{OOM: true}, verdict{Retry: true, Isolate: true, Pause: 2e9}, attempts{Retries: 1, OOMKills: 2}},
+			attempts{Retries: 1, OOMKills: 1}, crash{OOM: true}, verdict{Retry: true, Isolate: true, Pause: 2e9},
+			attempts{Retries: 1, OOMKills: 2}},
 		"memory ran short too often": {
 			attempts{Retries: 1, OOMKills: 2}, crash{OOM: true}, verdict{}, attempts{Retries: 1, OOMKills: 2}},
 	} {
@@ -47,8 +52,8 @@ func TestCrashVerdicts(t *testing.T) {
 	}
 }
 
-// A task that does not crash its process when it runs alone never fails because of crashes. A task that always crashes its process fails
-// after one more crash than it has retries.
+// A task that does not crash its process when it runs alone never fails because of crashes. A task that always crashes
+// its process fails after one more crash than it has retries.
 func TestOnlyATaskThatCrashesAloneIsBlamed(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

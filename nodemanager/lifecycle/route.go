@@ -7,9 +7,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// A call goes straight from its caller's node to the actor's node, and names the incarnation that the caller knows. Only the caller's node
-// retries it. When an incarnation ends, the actor's node returns the calls that it has from peers, and refuses all later calls that name that
-// incarnation. The caller's node stops sending at the first such call. Once it has every call back, it sends them again in their order.
+// A call goes straight from its caller's node to the actor's node, and names the incarnation that the caller knows.
+// Only the caller's node retries it. When an incarnation ends, the actor's node returns the calls that it has from
+// peers, and refuses all later calls that name that incarnation. The caller's node stops sending at the first such
+// call. Once it has every call back, it sends them again in their order.
 
 // Routing is the part of a Machine that takes the events of calls and retries between nodes.
 type Routing struct{ m *Machine }
@@ -17,7 +18,8 @@ type Routing struct{ m *Machine }
 // Routing returns that part.
 func (l *Machine) Routing() Routing { return Routing{l} }
 
-// InitRemote initializes a record through which this node calls an actor of another node. It has no route until the event Routed.
+// InitRemote initializes a record through which this node calls an actor of another node. It has no route until the
+// event Routed.
 func (a *Actor) InitRemote(record ActorRecord) {
 	a.Record, a.class, a.state, a.incarnation = record, &Class{Capacity: Window, remote: true}, Restarting, 1
 }
@@ -31,9 +33,11 @@ func (a *Actor) Route() uint32 { return a.route }
 // HasCalls reports whether the actor has unfinished calls.
 func (a *Actor) HasCalls() bool { return a.Waiting()+len(a.inFlight) > 0 }
 
-// Routed records that the remote node x takes the calls of a suspended actor. callRetries is the actor's Class.CallRetries. A call that
-// was interrupted uses a retry, or fails with the result of interrupted.
-func (r Routing) Routed(a *Actor, x *Executor, incarnation uint32, callRetries int32, interrupted Interruption, now int64) {
+// Routed records that the remote node x takes the calls of a suspended actor. callRetries is the actor's
+// Class.CallRetries. A call that was interrupted uses a retry, or fails with the result of interrupted.
+func (r Routing) Routed(
+	a *Actor, x *Executor, incarnation uint32, callRetries int32, interrupted Interruption, now int64,
+) {
 	r.m.now = now
 	a.inherit(callRetries)
 	r.requeueReturned(a, interrupted)
@@ -58,8 +62,8 @@ func (a *Actor) inherit(callRetries int32) {
 	}
 }
 
-// Suspend takes the route of a remote actor away. The calls that its executor still has were interrupted by cause. All calls then wait for
-// Routed, MoveCalls, Unreached or TerminateActor.
+// Suspend takes the route of a remote actor away. The calls that its executor still has were interrupted by cause. All
+// calls then wait for Routed, MoveCalls, Unreached or TerminateActor.
 func (r Routing) Suspend(a *Actor, cause *mobulav1.ErrorValue, now int64) {
 	r.m.now = now
 	if a.state != Alive {
@@ -70,8 +74,8 @@ func (r Routing) Suspend(a *Actor, cause *mobulav1.ErrorValue, now int64) {
 	a.state, a.executor, a.outdated = Restarting, nil, false
 }
 
-// CallReturned records that a remote executor has returned a call because its route is outdated. interruption is nil if the call has not
-// started.
+// CallReturned records that a remote executor has returned a call because its route is outdated. interruption is nil if
+// the call has not started.
 func (r Routing) CallReturned(t *Task, interruption *mobulav1.ErrorValue, now int64) {
 	r.m.now = now
 	a := t.actor
@@ -127,8 +131,8 @@ func (r Routing) renewRoute(a *Actor) bool {
 // NeedsRoute reports whether the effect Reroute still applies.
 func (a *Actor) NeedsRoute() bool { return a.outdated && a.returned == len(a.inFlight) }
 
-// requeueReturned puts the calls of inFlight, all of which have left their executor, at the front of the queue. An interrupted call uses a
-// retry, or fails. The calls of peers go back to their nodes instead.
+// requeueReturned puts the calls of inFlight, all of which have left their executor, at the front of the queue. An
+// interrupted call uses a retry, or fails. The calls of peers go back to their nodes instead.
 func (r Routing) requeueReturned(a *Actor, interrupted Interruption) {
 	returned := a.inFlight
 	a.inFlight, a.returned, a.outdated = nil, 0, false
@@ -155,9 +159,11 @@ func (r Routing) requeueReturned(a *Actor, interrupted Interruption) {
 	a.front = queue{tasks: append(a.requeueReconstructions(again), a.front.tasks[a.front.head:]...)}
 }
 
-// MoveCalls moves all calls of an actor, whose executor has none of them, to other records of the same actor. to returns the record for
-// a call, which must not be dead. Each call is queued after those that its caller has there.
-func (r Routing) MoveCalls(a *Actor, to func(*Task) *Actor, callerOf func(*Task) Caller, interrupted Interruption, now int64) {
+// MoveCalls moves all calls of an actor, whose executor has none of them, to other records of the same actor. to
+// returns the record for a call, which must not be dead. Each call is queued after those that its caller has there.
+func (r Routing) MoveCalls(
+	a *Actor, to func(*Task) *Actor, callerOf func(*Task) Caller, interrupted Interruption, now int64,
+) {
 	r.m.now = now
 	var targets []*Actor
 	next := make(map[*Task]*Actor)
@@ -192,7 +198,8 @@ func (r Routing) MoveCalls(a *Actor, to func(*Task) *Actor, callerOf func(*Task)
 	}
 }
 
-// Unreached records that the node of a suspended actor has been unreachable for too long. Each waiting call uses a retry, or fails with e.
+// Unreached records that the node of a suspended actor has been unreachable for too long. Each waiting call uses a
+// retry, or fails with e.
 func (r Routing) Unreached(a *Actor, e *mobulav1.ErrorValue, now int64) {
 	r.m.now = now
 	charged := make(map[*Task]bool)
@@ -214,12 +221,15 @@ func (r Routing) Unreached(a *Actor, e *mobulav1.ErrorValue, now int64) {
 func (c *calls) dropDone() {
 	c.waiting = 0
 	for _, q := range c.allQueues() {
-		q.tasks, q.head = slices.DeleteFunc(q.tasks[q.head:], func(t *Task) bool { return t == nil || t.phase == done }), 0
+		q.tasks, q.head = slices.DeleteFunc(q.tasks[q.head:], func(t *Task) bool {
+			return t == nil || t.phase == done
+		}), 0
 		c.waiting += len(q.tasks)
 	}
 }
 
-// RemoteActorReleased records that no caller on this node uses a remote actor's record any more. The record must have no calls.
+// RemoteActorReleased records that no caller on this node uses a remote actor's record any more. The record must have
+// no calls.
 func (r Routing) RemoteActorReleased(a *Actor) {
 	if a.state == Alive {
 		a.executor.actors = without(a.executor.actors, a)
@@ -229,11 +239,12 @@ func (r Routing) RemoteActorReleased(a *Actor) {
 
 // TakesPeerCalls reports whether the actor runs on this node, or may still start here.
 func (a *Actor) TakesPeerCalls() bool {
-	return !a.Remote() && a.state != Dead && !a.hostUnknown && !a.AwaitsConnection() && (a.executor == nil || !a.executor.remote)
+	return !a.Remote() && a.state != Dead && !a.hostUnknown && !a.AwaitsConnection() &&
+		(a.executor == nil || !a.executor.remote)
 }
 
-// PeerCall is Call for a call from a remote node. a may be nil. The call is refused unless the actor takes such calls in the incarnation
-// that m names. earlier is an attempt of the same call that the actor's executor still has, or nil.
+// PeerCall is Call for a call from a remote node. a may be nil. The call is refused unless the actor takes such calls
+// in the incarnation that m names. earlier is an attempt of the same call that the actor's executor still has, or nil.
 func (r Routing) PeerCall(a *Actor, caller Caller, t, earlier *Task, m *mobulav1.Submit, now int64) bool {
 	r.m.now = now
 	if a == nil || !a.TakesPeerCalls() || a.incarnation != m.GetIncarnation() {
@@ -261,7 +272,8 @@ const afterEarlierAttempt = math.MaxInt64
 // AwaitsEarlierAttempt reports whether a peer's call waits until an earlier attempt of it has ended.
 func (t *Task) AwaitsEarlierAttempt() bool { return t.PausedUntil() == afterEarlierAttempt }
 
-// queueLaterAttempts queues the retries that have waited for a call that has just ended. The event that ends a call also sends the next calls.
+// queueLaterAttempts queues the retries that have waited for a call that has just ended. The event that ends a call
+// also sends the next calls.
 func (t *Task) queueLaterAttempts(now int64) {
 	for _, later := range t.Extra.laterAttempts {
 		if a := t.actor; later.AwaitsEarlierAttempt() && a.state != Dead {
@@ -292,7 +304,8 @@ func (r Routing) RefuseQueued(a *Actor, chosen func(*Task) bool, now int64) {
 	}
 }
 
-// refuse returns a peer's call that has not started. The error is what the readers on this node see if the peer is gone.
+// refuse returns a peer's call that has not started. The error is what the readers on this node see if the peer is
+// gone.
 func (r Routing) refuse(t *Task) {
 	r.returnCall(t, mobulav1.CallReturn_CALL_RETURN_REFUSED, &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
@@ -300,13 +313,15 @@ func (r Routing) refuse(t *Task) {
 	})
 }
 
-// returnCall ends this node's part in a peer's call. The Fail effect then has no outcome, but the reason e for the peer.
+// returnCall ends this node's part in a peer's call. The Fail effect then has no outcome, but the reason e for the
+// peer.
 func (r Routing) returnCall(t *Task, why mobulav1.CallReturn, e *mobulav1.ErrorValue) {
 	r.m.extra(t).returned = why
 	r.m.fail(t, e)
 }
 
-// Returned says why a peer's call that has failed goes back to that peer. It is zero if the failure is the call's outcome.
+// Returned says why a peer's call that has failed goes back to that peer. It is zero if the failure is the call's
+// outcome.
 func (t *Task) Returned() mobulav1.CallReturn {
 	if t.Extra == nil {
 		return mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED

@@ -81,7 +81,8 @@ func (r *routed) callWith(retries int32) *submission {
 
 func (r *routed) peerCall(incarnation uint32, earlier *Task) *submission {
 	t := r.newTask(&r.call)
-	r.l.Routing().PeerCall(r.actor, Caller{}, &t.Task, earlier, &mobulav1.Submit{Incarnation: incarnation, CallerRetries: true}, 0)
+	r.l.Routing().PeerCall(r.actor, Caller{}, &t.Task, earlier,
+		&mobulav1.Submit{Incarnation: incarnation, CallerRetries: true}, 0)
 	r.drain()
 	return t
 }
@@ -153,7 +154,8 @@ func TestEachPeriodWithoutARouteCostsACallOneRetry(t *testing.T) {
 			}
 		}
 		if !slices.Equal(failed, want) || r.actor.Waiting() != len(r.tasks)-len(want) {
-			t.Fatalf("after period %d, the calls %v have failed and %d wait, want %v failed", period, failed, r.actor.Waiting(), want)
+			t.Fatalf("after period %d, the calls %v have failed and %d wait, want %v failed", period, failed,
+				r.actor.Waiting(), want)
 		}
 	}
 	r.route(1)
@@ -217,7 +219,8 @@ func TestWaitingRetriesEndWithTheirLinkOrTheirActor(t *testing.T) {
 				host.peerCall(1, &earlier.Task)
 			}
 			end(host)
-			if host.expectSent(0); host.actor.Waiting() != 0 || slices.ContainsFunc(host.tasks[1:], func(s *submission) bool { return !s.Done() }) {
+			if host.expectSent(0); host.actor.Waiting() != 0 ||
+				slices.ContainsFunc(host.tasks[1:], func(s *submission) bool { return !s.Done() }) {
 				t.Errorf("%d calls still wait", host.actor.Waiting())
 			}
 		})
@@ -231,7 +234,8 @@ func TestMovedCallsKeepTheirOrder(t *testing.T) {
 	r.callWith(1)
 	r.l.Routing().Suspend(r.actor, linkClosed, 0)
 	r.callWith(0)
-	r.l.Routing().MoveCalls(r.actor, func(*Task) *Actor { return &next.Actor }, func(*Task) Caller { return Caller{} }, asIs, 0)
+	r.l.Routing().MoveCalls(r.actor, func(*Task) *Actor { return &next.Actor },
+		func(*Task) Caller { return Caller{} }, asIs, 0)
 	if r.expectSent(0); r.actor.HasCalls() {
 		t.Error("the old record still has calls")
 	}

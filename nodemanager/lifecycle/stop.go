@@ -5,8 +5,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// Stop fails a task with the error e. If no executor has the task, it fails at once. Otherwise it fails when the executor returns it or
-// its grace period expires. With force, the executor is killed if it runs the task.
+// Stop fails a task with the error e. If no executor has the task, it fails at once. Otherwise it fails when the
+// executor returns it or its grace period expires. With force, the executor is killed if it runs the task.
 func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	l.now = now
 	if t.phase == done || t.Stopped() != nil && !force {
@@ -15,7 +15,8 @@ func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	outcome := t.stoppedError(e)
 	if t.executor == nil {
 		if t.Sched.State() == scheduler.Dispatched {
-			l.extra(t).stopped = outcome // the scheduler's Dispatch effect is still pending, so Dispatched fails the task
+			// The scheduler's Dispatch effect is still pending, so Dispatched fails the task.
+			l.extra(t).stopped = outcome
 			return
 		}
 		l.Fail(t, outcome, now)
@@ -24,7 +25,8 @@ func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	l.extra(t).stopped = outcome
 	t.retries = 0
 	if t.executor.remote {
-		l.emit(Effect{Kind: Interrupt, Task: t, Executor: t.executor, Error: e, Force: force}) // the remote node reports the outcome
+		// The remote node reports the outcome.
+		l.emit(Effect{Kind: Interrupt, Task: t, Executor: t.executor, Error: e, Force: force})
 		return
 	}
 	if force {
@@ -38,11 +40,12 @@ func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	l.emit(Effect{Kind: Interrupt, Task: t, Executor: t.executor, Error: e, Delay: grace})
 }
 
-// forceGraceMax limits the grace period of a queued task that is stopped by force, in nanoseconds. The task may in fact be running, because
-// the outcomes before it may be in flight.
+// forceGraceMax limits the grace period of a queued task that is stopped by force, in nanoseconds. The task may in fact
+// be running, because the outcomes before it may be in flight.
 const forceGraceMax = 1e9
 
-// force kills the worker that runs a task. A task that waits in the worker is interrupted instead, so that the running task is spared.
+// force kills the worker that runs a task. A task that waits in the worker is interrupted instead, so that the running
+// task is spared.
 func (l *Machine) force(t *Task, e *mobulav1.ErrorValue) {
 	x := t.executor
 	t.Extra.forced = true
@@ -75,7 +78,8 @@ func (t *Task) forced() bool { return t.Extra != nil && t.Extra.forced }
 // Expire stops a task whose deadline has passed. A running task learns of it through its context.
 func (l *Machine) Expire(t *Task, now int64) { l.Stop(t, t.deadlineError(), false, now) }
 
-// GraceExpired abandons a task that was interrupted and has not returned. Unless the task is an actor call, its executor is retired.
+// GraceExpired abandons a task that was interrupted and has not returned. Unless the task is an actor call, its
+// executor is retired.
 func (l *Machine) GraceExpired(t *Task, now int64) {
 	l.now = now
 	if t.phase == done || t.executor == nil {
@@ -84,7 +88,8 @@ func (l *Machine) GraceExpired(t *Task, now int64) {
 	x, stopped := t.executor, t.Stopped()
 	l.unassign(t)
 	if t.Spec.Kind == Call {
-		t.actor.inFlight = without(t.actor.inFlight, t) // the method still occupies the actor, so later calls wait behind it
+		// The method still occupies the actor, so later calls wait behind it.
+		t.actor.inFlight = without(t.actor.inFlight, t)
 		l.Fail(t, stopped, now)
 		return
 	}
@@ -99,8 +104,9 @@ func (l *Machine) GraceExpired(t *Task, now int64) {
 	}
 }
 
-// Overran kills the worker of a function task that has exceeded its time limit. The worker must have no other task. When the worker has
-// exited, the task fails with the error e or is retried, so two attempts never overlap. An outcome that arrives before the exit is kept.
+// Overran kills the worker of a function task that has exceeded its time limit. The worker must have no other task.
+// When the worker has exited, the task fails with the error e or is retried, so two attempts never overlap. An outcome
+// that arrives before the exit is kept.
 func (l *Machine) Overran(t *Task, e *mobulav1.ErrorValue, now int64) {
 	x := t.executor
 	l.now, x.overrun = now, e

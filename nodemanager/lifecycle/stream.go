@@ -7,13 +7,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Stream is the state of a task that yields its results one item at a time. Items of earlier attempts stay valid when the task is
-// retried. The next attempt yields them again, and these duplicates are dropped.
+// Stream is the state of a task that yields its results one item at a time. Items of earlier attempts stay valid when
+// the task is retried. The next attempt yields them again, and these duplicates are dropped.
 //
-// Stream items may use only a part of their job's budgets. Otherwise a fast producer would leave no space for the tasks that its slow
-// reader submits. Executors spend credit on items, and credit is granted while there is space. A producer without credit may still yield
-// the item that follows the last one read. A reader therefore always gets the item that it waits for, however many items it holds, and
-// cannot deadlock.
+// Stream items may use only a part of their job's budgets. Otherwise a fast producer would leave no space for the tasks
+// that its slow reader submits. Executors spend credit on items, and credit is granted while there is space. A producer
+// without credit may still yield the item that follows the last one read. A reader therefore always gets the item that
+// it waits for, however many items it holds, and cannot deadlock.
 type Stream struct {
 	// Sequence is for the node manager's use.
 	Sequence uint64
@@ -60,12 +60,13 @@ func (t *Task) mayRetry() bool { return t.retries != 0 && !t.streamStopped() }
 const (
 	// ReadAll is the read count of a reader that waits for the end of the stream. No stream has that many items.
 	ReadAll = 1 << 32
-	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its stream, and further
-	// items are dropped.
+	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its
+	// stream, and further items are dropped.
 	ReadAbandoned = 1 << 63
 	// ReadStopped is like ReadAbandoned, and also asks the producer to finish when it yields its next item.
 	ReadStopped = 3 << 62
-	// ItemOverhead is the number of bytes charged for each item in addition to its value, so that small items count too.
+	// ItemOverhead is the number of bytes charged for each item in addition to its value, so that small items count
+	// too.
 	ItemOverhead = 512
 	// ItemWindow is the credit that an executor is granted at a time, in bytes of items.
 	ItemWindow = 8 << 20
@@ -103,7 +104,8 @@ func (s *Stream) Abandoned() bool { return s.read >= ReadAbandoned }
 // ReadCount returns the reader's last report: a number of items, ReadAbandoned or ReadStopped.
 func (s *Stream) ReadCount() uint64 { return s.read }
 
-// HasYielded reports whether a streaming task is running and its current attempt has yielded the item with the given index.
+// HasYielded reports whether a streaming task is running and its current attempt has yielded the item with the given
+// index.
 func (t *Task) HasYielded(index uint32) bool { return t.executor != nil && index < t.Stream().next }
 
 // StreamSent records that a streaming task has been sent to its executor.
@@ -116,16 +118,18 @@ func (l *Machine) StreamSent(t *Task, state ReaderState) {
 	l.progress(t)
 }
 
-// forwardAwaited tells a remote node that the reader has asked for the end of a stream, so that the stream continues if this node is lost.
-// Without backpressure, the read count says that.
+// forwardAwaited tells a remote node that the reader has asked for the end of a stream, so that the stream continues if
+// this node is lost. Without backpressure, the read count says that.
 func (l *Machine) forwardAwaited(t *Task) {
-	if x := t.executor; t.Stream().awaited && t.Spec.Backpressure && x != nil && x.remote && !x.disconnected && t.phase != unsent {
+	if x := t.executor; t.Stream().awaited && t.Spec.Backpressure && x != nil && x.remote &&
+		!x.disconnected && t.phase != unsent {
 		l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: ReadAll})
 	}
 }
 
-// Item records that an executor has yielded item number index of task t, with a value of size bytes. t is nil for an abandoned task.
-// Item reports whether the item is new and still has a reader. An error means that the executor has violated the protocol.
+// Item records that an executor has yielded item number index of task t, with a value of size bytes. t is nil for an
+// abandoned task. Item reports whether the item is new and still has a reader. An error means that the executor has
+// violated the protocol.
 func (l *Machine) Item(x *Executor, t *Task, index uint32, size uint64) (wanted bool, err error) {
 	overdrawn := x.received >= x.Granted()
 	if !x.remote { // a remote node enforces the credit of its own workers
@@ -149,8 +153,8 @@ func (l *Machine) Item(x *Executor, t *Task, index uint32, size uint64) (wanted 
 	wanted = index > s.yielded && s.read < ReadAbandoned
 	s.yielded = max(s.yielded, index)
 	if x.remote && t.Spec.Backpressure && uint64(index) <= s.read && s.read < ReadAbandoned {
-		// This attempt repeats an item that was read. The remote node has ignored the read count, which exceeded the items that it had
-		// seen (see Read), and the reader will report no other before it gets a new item.
+		// This attempt repeats an item that was read. The remote node has ignored the read count, which exceeded the
+		// items that it had seen (see Read), and the reader will report no other before it gets a new item.
 		l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: uint64(index)})
 	}
 	return wanted, nil
@@ -182,7 +186,8 @@ func (l *Machine) Read(t *Task, count uint64) {
 	l.progress(t)
 }
 
-// ReaderGone stops or unblocks the executor's streams whose reader has disconnected. Their further items are dropped and need no space.
+// ReaderGone stops or unblocks the executor's streams whose reader has disconnected. Their further items are dropped
+// and need no space.
 func (l *Machine) ReaderGone(x *Executor, reader Caller, state ReaderState) {
 	var freed []*Task
 	for _, t := range x.streams {
@@ -206,7 +211,8 @@ func (l *Machine) progress(t *Task) {
 		return
 	}
 	// An abandoned stream is always reported, because the producer may then stop its loop.
-	if s.read < ReadAbandoned && !x.remote && !t.Spec.Backpressure && (x.stalledBy == nil || s.read+1 < uint64(s.next)) {
+	if s.read < ReadAbandoned && !x.remote && !t.Spec.Backpressure &&
+		(x.stalledBy == nil || s.read+1 < uint64(s.next)) {
 		return
 	}
 	l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: s.read})
@@ -218,14 +224,15 @@ func (l *Machine) streamLeft(x *Executor, t *Task) {
 	l.Replenish(x)
 }
 
-// Replenish grants an executor more credit once it has used half of its window. It grants none while the executor runs a stream of a job
-// whose items are over budget.
+// Replenish grants an executor more credit once it has used half of its window. It grants none while the executor runs
+// a stream of a job whose items are over budget.
 func (l *Machine) Replenish(x *Executor) {
 	if x.Granted() > x.received+ItemWindow/2 || x.disconnected {
 		return
 	}
 	for _, t := range x.streams {
-		if j := t.Spec.Job; l.itemsOverBudget(j) && t.Stream().read < ReadAbandoned { // items of abandoned streams are dropped and need no space
+		// items of abandoned streams are dropped and need no space
+		if j := t.Spec.Job; l.itemsOverBudget(j) && t.Stream().read < ReadAbandoned {
 			l.stall(x, j)
 			return
 		}
@@ -235,8 +242,8 @@ func (l *Machine) Replenish(x *Executor) {
 	l.emit(Effect{Kind: Grant, Executor: x, Count: x.granted})
 }
 
-// stall makes an executor wait until a job has space for items. The executor is told the read counts of its streams now and whenever
-// they grow.
+// stall makes an executor wait until a job has space for items. The executor is told the read counts of its streams now
+// and whenever they grow.
 func (l *Machine) stall(x *Executor, j *Job) {
 	if x.stalledBy == j {
 		return
@@ -248,8 +255,8 @@ func (l *Machine) stall(x *Executor, j *Job) {
 	}
 }
 
-// ItemsStalled reports whether a producer has used up its credit because the job's items are over budget. yielded is the total size of
-// the items of those producers, which still grows while their readers read.
+// ItemsStalled reports whether a producer has used up its credit because the job's items are over budget. yielded is
+// the total size of the items of those producers, which still grows while their readers read.
 func (j *Job) ItemsStalled() (yielded uint64, stalled bool) {
 	for _, x := range j.items.stalled {
 		if x.stalledBy == j && !x.disconnected && len(x.streams) > 0 && x.received >= x.Granted() {
@@ -264,7 +271,8 @@ func (l *Machine) itemsOverBudget(j *Job) bool {
 	return j.items.inline >= j.MaxBytes/inlineShare || j.items.stored >= l.cfg.StoreBytes/storedShare
 }
 
-// ItemAdded charges a stream item with a value of size bytes to its job. stored is set if the value is in the object store.
+// ItemAdded charges a stream item with a value of size bytes to its job. stored is set if the value is in the object
+// store.
 func (l *Machine) ItemAdded(j *Job, size uint64, stored bool) {
 	*j.items.of(stored) += size + ItemOverhead
 }

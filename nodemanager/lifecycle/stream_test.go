@@ -30,7 +30,8 @@ func (f *flow) give() bool {
 	p := processOf(t.Executor().Record)
 	r := p.at[t.Run]
 	next := f.given + 1
-	if !r.began || p.given >= p.may && uint64(next) > r.read+1 || f.pressure > 0 && uint64(next) > r.read+uint64(f.pressure) {
+	if !r.began || p.given >= p.may && uint64(next) > r.read+1 ||
+		f.pressure > 0 && uint64(next) > r.read+uint64(f.pressure) {
 		return false
 	}
 	f.given++
@@ -75,8 +76,8 @@ func (f *flow) leave() {
 	f.w.applyEffects()
 }
 
-// However large items are, however slow readers: whoever reads gets every item once, also when the producer runs again, and what waits to be read stays
-// within the budget, but for what was on its way and one item for each stream.
+// However large items are, however slow readers: whoever reads gets every item once, also when the producer runs again,
+// and what waits to be read stays within the budget, but for what was on its way and one item for each stream.
 func TestEveryItemArrivesOnceWithinTheBudget(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -84,7 +85,11 @@ func TestEveryItemArrivesOnceWithinTheBudget(t *testing.T) {
 		w.job.MaxBytes = 4 * ItemWindow
 		flows := make([]*flow, rapid.IntRange(1, 2).Draw(t, "streams"))
 		for i := range flows {
-			f := &flow{w: w, size: rapid.Uint64Range(0, ItemWindow).Draw(t, "size"), length: rapid.Uint32Range(0, 30).Draw(t, "length")}
+			f := &flow{
+				w:      w,
+				size:   rapid.Uint64Range(0, ItemWindow).Draw(t, "size"),
+				length: rapid.Uint32Range(0, 30).Draw(t, "length"),
+			}
 			f.pressure = rapid.Uint32Range(0, 2).Draw(t, "backpressure")
 			spec := w.function
 			spec.Backpressure = f.pressure > 0
@@ -113,7 +118,8 @@ func TestEveryItemArrivesOnceWithinTheBudget(t *testing.T) {
 				}
 			},
 			"crash": func(t *rapid.T) {
-				if f := some(t); f.task.MayRunAgain() && f.task.Executor() != nil && rapid.IntRange(0, 9).Draw(t, "really") == 0 {
+				if f := some(t); f.task.MayRunAgain() && f.task.Executor() != nil &&
+					rapid.IntRange(0, 9).Draw(t, "really") == 0 {
 					p := processOf(f.task.Executor().Record)
 					w.die(p, "killed")
 					all(func() bool { return w.receiveFrames(p) })
@@ -121,7 +127,8 @@ func TestEveryItemArrivesOnceWithinTheBudget(t *testing.T) {
 				}
 			},
 			"": func(t *rapid.T) {
-				if most := w.job.MaxBytes/inlineShare + 2*uint64(len(flows))*(ItemWindow+ItemOverhead); w.job.items.inline > most {
+				if most := w.job.MaxBytes/inlineShare +
+					2*uint64(len(flows))*(ItemWindow+ItemOverhead); w.job.items.inline > most {
 					t.Fatalf("%d bytes wait to be read, and %d may", w.job.items.inline, most)
 				}
 			},

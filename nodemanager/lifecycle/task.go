@@ -49,7 +49,8 @@ type Spec struct {
 	latestAwaiting *Task // the task that joined them last, or nil if that task has left them
 }
 
-// Awaiting returns how many unfinished tasks wait for dependencies. latest is the task that began to wait last, or nil if it waits no more.
+// Awaiting returns how many unfinished tasks wait for dependencies. latest is the task that began to wait last, or nil
+// if it waits no more.
 func (s *Spec) Awaiting() (count int, latest *Task) { return s.awaiting, s.latestAwaiting }
 
 // phase is the state of a task. The package comment shows the transitions.
@@ -62,8 +63,8 @@ const (
 	done
 )
 
-// Task is the lifecycle state of one submitted task. The node manager embeds it in its own record. A node may have millions of tasks, so
-// rarely used fields are in Extra.
+// Task is the lifecycle state of one submitted task. The node manager embeds it in its own record. A node may have
+// millions of tasks, so rarely used fields are in Extra.
 type Task struct {
 	// Sched is the scheduler's state of the task. Its Record is the node manager's record.
 	Sched scheduler.Task
@@ -71,7 +72,8 @@ type Task struct {
 	Spec *Spec
 	// Extra holds rarely used fields. It is nil if the task uses none of them.
 	Extra *Extra
-	// Run is the number that the node manager gave to the current run at the executor, or 0 if no executor has the task.
+	// Run is the number that the node manager gave to the current run at the executor, or 0 if no executor has the
+	// task.
 	Run uint64
 	// Ready is the time at which the task's arguments were all ready, or 0 if some are missing.
 	Ready int64
@@ -82,8 +84,8 @@ type Task struct {
 	retries  int32 // retries that remain; -1 means no limit
 	missing  uint16
 
-	// Args is the number of arguments that are refs. The node manager sets it. Args and OutlivesDriver are stored here because they fit
-	// into the struct's padding.
+	// Args is the number of arguments that are refs. The node manager sets it. Args and OutlivesDriver are stored here
+	// because they fit into the struct's padding.
 	Args uint16
 	// OutlivesDriver means that the task keeps running after its driver exits.
 	OutlivesDriver bool
@@ -101,15 +103,18 @@ type Extra struct {
 	Deadline int64
 	// Stream is set if the task streams its results.
 	Stream *Stream
-	// UncountedRestarts is set for a creation task. It is how many of the actor's restarts were caused by draining nodes.
+	// UncountedRestarts is set for a creation task. It is how many of the actor's restarts were caused by draining
+	// nodes.
 	UncountedRestarts uint32
-	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they first finished, from 1.
-	LineageOrder    uint64
-	stopped         *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
-	interruption    *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
-	returned        mobulav1.CallReturn  // why a peer's call goes back to that peer
-	laterAttempts   []*Task              // the retries of a peer's call that wait until this attempt has ended
-	suspected       int32                // see attempts
+	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they
+	// first finished, from 1.
+	LineageOrder uint64
+	stopped      *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
+	// why a call that awaits a new route was interrupted; nil if it has not started
+	interruption    *mobulav1.ErrorValue
+	returned        mobulav1.CallReturn // why a peer's call goes back to that peer
+	laterAttempts   []*Task             // the retries of a peer's call that wait until this attempt has ended
+	suspected       int32               // see attempts
 	oomKills        int32
 	earlierAttempts uint32 // the attempts of a forwarded function task before it arrived
 	pause           pauseState
@@ -128,8 +133,8 @@ func (l *Machine) extra(t *Task) *Extra {
 // Init initializes a task. The node manager then calls Await for each missing argument, and finally Schedule or Call.
 func (t *Task) Init(spec *Spec) { t.Spec, t.attempt, t.retries = spec, 1, spec.Retries }
 
-// SetAttempt marks the task as a later attempt of an earlier task, or as the constructor of a later incarnation of an actor that ran on
-// another node. It must be called after Init.
+// SetAttempt marks the task as a later attempt of an earlier task, or as the constructor of a later incarnation of an
+// actor that ran on another node. It must be called after Init.
 func (t *Task) SetAttempt(incarnation uint32) { t.attempt = max(1, incarnation) }
 
 // Await adds one dependency that must be resolved before the task can run. The event ArgResolved follows.
@@ -163,7 +168,8 @@ func (t *Task) Attempt() uint32 { return t.attempt }
 // MayRunAgain reports whether the task may run more than once.
 func (t *Task) MayRunAgain() bool { return t.MaxRetries() != 0 }
 
-// MaxRetries returns how many times the task may be retried; -1 means no limit. A call without its own setting uses that of its actor.
+// MaxRetries returns how many times the task may be retried; -1 means no limit. A call without its own setting uses
+// that of its actor.
 func (t *Task) MaxRetries() int32 { return t.retriesAt(t.actor) }
 
 // retriesAt is MaxRetries for a call of a, which may be nil.
@@ -205,8 +211,8 @@ func taskOf(s *scheduler.Task) *Task {
 	return nil
 }
 
-// Schedule gives a function or creation task to the scheduler, where it waits for its arguments. A task with a failed argument fails at
-// once, without waiting for its other arguments.
+// Schedule gives a function or creation task to the scheduler, where it waits for its arguments. A task with a failed
+// argument fails at once, without waiting for its other arguments.
 func (l *Machine) Schedule(t *Task, now int64) {
 	l.now = now
 	if t.ArgFailed {
@@ -248,8 +254,8 @@ func (l *Machine) ArgResolved(t *Task, failed bool, now int64) {
 	}
 }
 
-// Dispatched records that the scheduler has assigned a task to an executor. It reports whether to send the task, which is false if the
-// task was stopped in the meantime.
+// Dispatched records that the scheduler has assigned a task to an executor. It reports whether to send the task, which
+// is false if the task was stopped in the meantime.
 func (l *Machine) Dispatched(t *Task, x *Executor, lane *scheduler.Lane, now int64) bool {
 	l.now = now
 	if t.phase == done { // its job has finished, which also disposes of the lane
@@ -267,16 +273,17 @@ func (l *Machine) Dispatched(t *Task, x *Executor, lane *scheduler.Lane, now int
 	return true
 }
 
-// MarkUnsent records that the task is assigned to an executor but has not been sent to it. If the executor exits now, the task counts as
-// not executed.
+// MarkUnsent records that the task is assigned to an executor but has not been sent to it. If the executor exits now,
+// the task counts as not executed.
 func (t *Task) MarkUnsent() { t.phase = unsent }
 
 // MarkSent reverses MarkUnsent when the task is sent after all.
 func (t *Task) MarkSent() { t.phase = sent }
 
-// Postpone takes back a function task or a call that its executor has not received, because arguments were lost after they had been ready.
-// The node manager first calls Await for each of them. The task must not wait at its executor, because the reconstruction may need the
-// same resources or the same actor. callerOf returns the caller of an unfinished call.
+// Postpone takes back a function task or a call that its executor has not received, because arguments were lost after
+// they had been ready. The node manager first calls Await for each of them. The task must not wait at its executor,
+// because the reconstruction may need the same resources or the same actor. callerOf returns the caller of an
+// unfinished call.
 func (l *Machine) Postpone(t *Task, callerOf func(*Task) Caller, now int64) {
 	l.now, t.Ready = now, 0
 	if t.Spec.Kind == Call {
@@ -353,12 +360,15 @@ func (l *Machine) unassign(t *Task) (wasUnsent bool) {
 		return false
 	}
 	wasUnsent = t.phase == unsent
-	l.emit(Effect{Kind: Unassign, Task: t, Executor: t.executor, Run: t.Run, StillRunning: !wasUnsent && !t.executor.gone})
+	l.emit(Effect{
+		Kind: Unassign, Task: t, Executor: t.executor, Run: t.Run, StillRunning: !wasUnsent && !t.executor.gone,
+	})
 	l.takeBack(t)
 	return wasUnsent
 }
 
-// Finished records that a task has succeeded and its results are resolved. x is the executor that ran it, or nil if none did.
+// Finished records that a task has succeeded and its results are resolved. x is the executor that ran it, or nil if
+// none did.
 func (l *Machine) Finished(t *Task, x *Executor, now int64) {
 	l.now = now
 	l.markDone(t)
@@ -370,8 +380,9 @@ func (l *Machine) Finished(t *Task, x *Executor, now int64) {
 	}
 }
 
-// Failed records that a task has failed at its executor. e is nil if the error cannot be decoded. again means that the task's options
-// ask for a retry after this error. If the error is needed and is nil, Failed changes nothing and returns false.
+// Failed records that a task has failed at its executor. e is nil if the error cannot be decoded. again means that the
+// task's options ask for a retry after this error. If the error is needed and is nil, Failed changes nothing and
+// returns false.
 func (l *Machine) Failed(t *Task, e *mobulav1.ErrorValue, again bool, now int64) bool {
 	l.now = now
 	a := t.actor

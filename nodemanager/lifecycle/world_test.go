@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// world owns a Machine and simulates the processes that run its tasks, in virtual time. What the two say to each other lies in their inboxes until the
-// test has it read, so that everything may cross everything.
+// world owns a Machine and simulates the processes that run its tasks, in virtual time. What the two say to each other
+// lies in their inboxes until the test has it read, so that everything may cross everything.
 type world struct {
 	t         rapid.TB
 	l         *Machine
@@ -86,7 +86,13 @@ func newWorld(t rapid.TB, kind scheduler.Kind) *world {
 		t.Fatal(err)
 	}
 	queue := func(function uint64, actor bool) *scheduler.Class {
-		spec := scheduler.Spec{Function: function, Shape: cpu, Kind: kind, Actor: actor, NeedsPermits: function == 2 && kind == scheduler.Isolated}
+		spec := scheduler.Spec{
+			Function:     function,
+			Shape:        cpu,
+			Kind:         kind,
+			Actor:        actor,
+			NeedsPermits: function == 2 && kind == scheduler.Isolated,
+		}
 		if actor {
 			spec.Running = none
 		}
@@ -94,7 +100,14 @@ func newWorld(t rapid.TB, kind scheduler.Kind) *world {
 	}
 	w.function = Spec{Name: "f", Job: &w.job, Kind: Function, Retries: 3, Grace: 1e9, Queue: queue(1, false)}
 	w.once = Spec{Name: "once", Job: &w.job, Kind: Function, Grace: 1e9, Queue: queue(2, false)}
-	w.creation = Spec{Name: "A", Job: &w.job, Kind: Creation, Grace: 1e9, Queue: queue(3, true), Class: Class{Restarts: 2, Capacity: 1}}
+	w.creation = Spec{
+		Name:  "A",
+		Job:   &w.job,
+		Kind:  Creation,
+		Grace: 1e9,
+		Queue: queue(3, true),
+		Class: Class{Restarts: 2, Capacity: 1},
+	}
 	w.call = Spec{Name: "A.m", Job: &w.job, Kind: Call, Grace: 1e9}
 	return w
 }
@@ -143,7 +156,8 @@ func (w *world) decide(a *instance, c NameClaim) {
 
 func (w *world) callActor(a *instance, spec *Spec, caller uint32, args int) *submission {
 	t := w.newTask(spec)
-	t.caller = Caller{Origin: uint32(a.number), Session: caller} // in which order calls of two handles run is not promised
+	// In which order calls of two handles run is not promised.
+	t.caller = Caller{Origin: uint32(a.number), Session: caller}
 	for range args {
 		t.Await()
 	}
@@ -221,7 +235,8 @@ func (w *world) schedule(e scheduler.Effect) {
 		p.inbox = append(p.inbox, func() { w.giveBack(p, e.Lane) })
 	case scheduler.WakeAt:
 		w.after(e.Time-w.now, func() { w.s.Tick(w.now) })
-	case scheduler.Infeasible, scheduler.Unplaceable, scheduler.BlockedByReservations, scheduler.StartFailed, scheduler.Warn, scheduler.Spillback, scheduler.Overdue:
+	case scheduler.Infeasible, scheduler.Unplaceable, scheduler.BlockedByReservations, scheduler.StartFailed,
+		scheduler.Warn, scheduler.Spillback, scheduler.Overdue:
 	}
 }
 
@@ -391,7 +406,8 @@ func (w *world) outcome(p *process, r *run, e *mobulav1.ErrorValue) {
 	w.l.KillIfRetired(&p.Executor)
 }
 
-// rest lets everything come to its end, without faults, and checks that every task has one outcome and that all is given back.
+// rest lets everything come to its end, without faults, and checks that every task has one outcome and that all is
+// given back.
 func (w *world) rest() {
 	for _, a := range w.actors {
 		if !a.named {
@@ -426,7 +442,8 @@ func (w *world) rest() {
 	}
 	for _, t := range w.tasks {
 		if !t.ended {
-			w.t.Fatalf("task %d (%s) has no outcome; it is %v, at %v", t.number, t.Spec.Name, t.Sched.State(), t.Executor() != nil)
+			w.t.Fatalf("task %d (%s) has no outcome; it is %v, at %v", t.number, t.Spec.Name, t.Sched.State(),
+				t.Executor() != nil)
 		}
 	}
 }

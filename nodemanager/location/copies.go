@@ -36,7 +36,8 @@ func (o *Object) Copies() (peers []Peer) {
 	return peers
 }
 
-// LinkClosed forgets the copy and the requests of the node behind a link. It does not concern the upstream: see UpstreamLost.
+// LinkClosed forgets the copy and the requests of the node behind a link. It does not concern the upstream: see
+// UpstreamLost.
 func (o *Object) LinkClosed(link any) {
 	o.drop(func(c replica) bool { return c.Link == link })
 	o.requests = slices.DeleteFunc(o.requests, func(r Request) bool { return r.From.Link == link })
@@ -62,17 +63,18 @@ func (o *Object) find(node id.Node) *replica {
 
 func (o *Object) drop(match func(replica) bool) { o.copies = slices.DeleteFunc(o.copies, match) }
 
-// dropComplete forgets a copy that a reader has not found. An incomplete copy stays, because its node reports the end of its pull.
+// dropComplete forgets a copy that a reader has not found. An incomplete copy stays, because its node reports the end
+// of its pull.
 func (o *Object) dropComplete(node id.Node) {
 	o.drop(func(c replica) bool { return c.Node == node && c.complete })
 }
 
-// readerCost is how many levels of the tree one more reader of a node is worth. A reader takes a share of the node's bandwidth, but a
-// level only delays the bytes by the time of a few ranges.
+// readerCost is how many levels of the tree one more reader of a node is worth. A reader takes a share of the node's
+// bandwidth, but a level only delays the bytes by the time of a few ranges.
 const readerCost = 2
 
-// bestCopy returns the copy that is best for a request, or nil. An incomplete copy serves only receivers, and none from which it reads
-// itself, directly or not.
+// bestCopy returns the copy that is best for a request, or nil. An incomplete copy serves only receivers, and none from
+// which it reads itself, directly or not.
 func (o *Object) bestCopy(r Request) *replica {
 	readers, sources := make(map[id.Node]int), make(map[id.Node]id.Node)
 	for _, c := range o.copies {
@@ -103,7 +105,8 @@ func (o *Object) bestCopy(r Request) *replica {
 	return best
 }
 
-// Check verifies the invariants of the object between two events, and returns an error if one is broken. It is for tests.
+// Check verifies the invariants of the object between two events, and returns an error if one is broken. It is for
+// tests.
 func Check(o *Object) error {
 	waits := len(o.requests) > 0 || o.pull.state == Waiting
 	switch {

@@ -1,19 +1,21 @@
 // Package location decides from which node the bytes of a stored value are read.
 //
-// A node that holds an object at a peer calls that peer its upstream. The upstream of a borrower leads to the owner, and the upstream of
-// the owner is the node that keeps the primary copy. These holds keep the primary copy alive. All other copies may be freed at any time,
-// so the list of copies is only a hint, and a reader whose source fails asks again.
+// A node that holds an object at a peer calls that peer its upstream. The upstream of a borrower leads to the owner,
+// and the upstream of the owner is the node that keeps the primary copy. These holds keep the primary copy alive. All
+// other copies may be freed at any time, so the list of copies is only a hint, and a reader whose source fails asks
+// again.
 //
-// A node has one Object for a value that it pulls, or about which other nodes ask it. The Object lists the copies of the nodes that have
-// asked, including the copies that are still being received. It sends each reader to such a copy if there is one, so that the readers form
-// a tree and the primary copy is sent once. Otherwise it sends the reader to the origin, which is the source that its own upstream has
-// named.
+// A node has one Object for a value that it pulls, or about which other nodes ask it. The Object lists the copies of
+// the nodes that have asked, including the copies that are still being received. It sends each reader to such a copy if
+// there is one, so that the readers form a tree and the primary copy is sent once. Otherwise it sends the reader to the
+// origin, which is the source that its own upstream has named.
 //
-// The package is a pure state machine. Its methods are events, and they return the effects that the caller must perform. There is one
-// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and Check verifies the
-// invariants.
+// The package is a pure state machine. Its methods are events, and they return the effects that the caller must
+// perform. There is one caller, which holds the node's lock. Every change of state goes through the table in
+// transitions.go, and Check verifies the invariants.
 //
-// The states of an Object. Every state leads to Local when the bytes arrive, and to Closed when the value is freed or lost:
+// The states of an Object. Every state leads to Local when the bytes arrive, and to Closed when the value is freed or
+// lost:
 //
 //	          a request has no source            the upstream answers
 //	Unlocated ───────────────────────► Asking ────────────────────────► Located

@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// The model is a cluster with one value. Node 0 has the primary copy, node 1 owns the object, and the others borrow it. Frames between
-// two nodes keep their order, and everything else happens in a random order.
+// The model is a cluster with one value. Node 0 has the primary copy, node 1 owns the object, and the others borrow it.
+// Frames between two nodes keep their order, and everything else happens in a random order.
 
 const (
 	primary, owner = 0, 1
@@ -48,7 +48,13 @@ func linked(i int) Peer     { return Peer{Node: nodeID(i), Link: i} }
 // newModel returns a cluster. If nested is set, some borrowers have got the ref from other borrowers.
 func newModel(t *testing.T, seed uint64, size int, nested bool, observed map[edge]bool) *model {
 	t.Helper()
-	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), frames: make(map[[2]int][]func()), cut: make(map[[2]int]bool), observed: observed}
+	m := &model{
+		t:        t,
+		rng:      rand.New(rand.NewPCG(seed, 0)),
+		frames:   make(map[[2]int][]func()),
+		cut:      make(map[[2]int]bool),
+		observed: observed,
+	}
 	m.small = nested && m.rng.IntN(4) == 0
 	for i := range size {
 		n := &modelNode{upstream: min(i-1, owner), source: -1}
@@ -200,7 +206,9 @@ func (m *model) read(i int) func() {
 // step performs one of the possible steps, and reports whether there was one.
 func (m *model) step() bool {
 	var steps []func()
-	for _, pair := range slices.SortedFunc(maps.Keys(m.frames), func(a, b [2]int) int { return slices.Compare(a[:], b[:]) }) {
+	for _, pair := range slices.SortedFunc(maps.Keys(m.frames), func(a, b [2]int) int {
+		return slices.Compare(a[:], b[:])
+	}) {
 		if queue := m.frames[pair]; len(queue) > 0 && m.nodes[pair[0]].object != nil && m.nodes[pair[1]].object != nil {
 			steps = append(steps, func() { m.frames[pair] = queue[1:]; queue[0]() })
 		}
@@ -368,7 +376,8 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 	}
 }
 
-// afterCacheHits are the transitions that the model rarely or never reaches, because it has no cache. The tests below use them.
+// afterCacheHits are the transitions that the model rarely or never reaches, because it has no cache. The tests below
+// use them.
 var afterCacheHits = []edge{{Unlocated, arrived}, {Unlocated, copyChosen}, {Asking, copyChosen}}
 
 func TestACachedCopyIsReported(t *testing.T) {

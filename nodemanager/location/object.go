@@ -10,7 +10,8 @@ import (
 type Peer struct {
 	Node    id.Node
 	Address string
-	// Link is the caller's record of its link to the node. It is nil for an origin that the upstream has named. It must be comparable.
+	// Link is the caller's record of its link to the node. It is nil for an origin that the upstream has named. It must
+	// be comparable.
 	Link any
 }
 
@@ -42,7 +43,8 @@ const (
 	Refuse
 	// Fetch means that the pull reads the missing bytes from Peer. The caller answers with Arrived or FetchFailed.
 	Fetch
-	// Keep means that Peer is the upstream from now on, and that the caller asks it for a hold. It answers with Kept or UpstreamLost.
+	// Keep means that Peer is the upstream from now on, and that the caller asks it for a hold. It answers with Kept or
+	// UpstreamLost.
 	Keep
 	// Copied means that the caller tells the upstream that this node has a complete copy.
 	Copied
@@ -91,7 +93,8 @@ func New(cfg Config) *Object {
 	switch {
 	case cfg.Upstream == Peer{}:
 		o.state = Local
-	case cfg.AtUpstream && (cfg.Small || cfg.Owner): // A borrower of a large value asks, in order to get a place in the tree.
+	case cfg.AtUpstream && (cfg.Small || cfg.Owner):
+		// A borrower of a large value asks, in order to get a place in the tree.
 		o.state, o.origin = Located, cfg.Upstream
 	}
 	return o
@@ -167,7 +170,8 @@ func (o *Object) close() {
 	o.copies = nil
 }
 
-// settle gives a source to every request that can have one, asks the upstream for the others, and returns the effects of the event.
+// settle gives a source to every request that can have one, asks the upstream for the others, and returns the effects
+// of the event.
 func (o *Object) settle() []Effect {
 	o.serve(false)
 	if len(o.requests) > 0 || o.pull.state == Waiting {
@@ -181,7 +185,8 @@ func (o *Object) settle() []Effect {
 	return effects
 }
 
-// serve answers the requests that have a source, and gives the pull one. answered means that the origin has just been confirmed.
+// serve answers the requests that have a source, and gives the pull one. answered means that the origin has just been
+// confirmed.
 func (o *Object) serve(answered bool) {
 	o.requests = slices.DeleteFunc(o.requests, func(r Request) bool {
 		if o.state == Closed {
@@ -199,10 +204,11 @@ func (o *Object) serve(answered bool) {
 	}
 }
 
-// sourceFor chooses the source for another node. confirmed means that the origin was confirmed after the request arrived. The reader is
-// then sent there even if the origin has failed for it, because there is no other source.
+// sourceFor chooses the source for another node. confirmed means that the origin was confirmed after the request
+// arrived. The reader is then sent there even if the origin has failed for it, because there is no other source.
 func (o *Object) sourceFor(r Request, confirmed bool) (source Peer, ok bool) {
-	usable := o.state == Local || o.state == Located && !slices.Contains(r.Avoid, o.origin.Node) && o.origin.Node != r.From.Node
+	usable := o.state == Local ||
+		o.state == Located && !slices.Contains(r.Avoid, o.origin.Node) && o.origin.Node != r.From.Node
 	if !usable || !o.cfg.Small {
 		if c := o.bestCopy(r); c != nil {
 			if reader := o.find(r.From.Node); reader != nil && r.Receiving {

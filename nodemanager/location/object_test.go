@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// If the owner named the reader's freed copy, the node between them would relay the reader's own pull back to the reader.
+// If the owner named the reader's freed copy, the node between them would relay the reader's own pull back to the
+// reader.
 func TestAReaderThatAsksThroughAnotherNodeDoesNotGetItsOwnFreedCopy(t *testing.T) {
 	t.Parallel()
 	peer := func(number byte) Peer { return Peer{Node: id.Node{number}, Link: number} }

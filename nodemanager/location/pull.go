@@ -6,11 +6,11 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// A source that has failed is used again only if the upstream confirms it, because there is no other. A repeat is one more failure of
-// such a source, without any progress.
+// A source that has failed is used again only if the upstream confirms it, because there is no other. A repeat is one
+// more failure of such a source, without any progress.
 const (
-	// relayAfter is the number of repeats after which a pull reads from the upstream, which then pulls the value itself. That is the
-	// way around a broken network path between the reader and the source.
+	// relayAfter is the number of repeats after which a pull reads from the upstream, which then pulls the value
+	// itself. That is the way around a broken network path between the reader and the source.
 	relayAfter = 2
 	// giveUpAfter is the number of repeats after which the upstream is regarded as having lost the value.
 	giveUpAfter = 4
@@ -34,17 +34,20 @@ const (
 	Gone Failure = iota + 1
 	// Unreachable means that the source does not answer, or cannot read the bytes.
 	Unreachable
-	// Slow means that the source answers, but has been waiting for the bytes itself for a long time. That never ends a pull.
+	// Slow means that the source answers, but has been waiting for the bytes itself for a long time. That never ends a
+	// pull.
 	Slow
 )
 
-// Pull starts this node's own pull. The caller must have room for the value, because other nodes may wait for its copy from now on.
+// Pull starts this node's own pull. The caller must have room for the value, because other nodes may wait for its copy
+// from now on.
 func (o *Object) Pull() []Effect {
 	o.step(&o.pull.state, pullStarted)
 	return o.settle()
 }
 
-// FetchFailed records that the source of the effect Fetch has failed. progress means that some bytes have arrived from it.
+// FetchFailed records that the source of the effect Fetch has failed. progress means that some bytes have arrived from
+// it.
 func (o *Object) FetchFailed(why Failure, progress bool) []Effect {
 	p := &o.pull
 	o.step(&p.state, sourceFailed)
@@ -77,8 +80,8 @@ func (o *Object) endPull() {
 	o.pull = pull{state: o.pull.state}
 }
 
-// servePull gives the waiting pull a source, if there is one. See sourceFor for confirmed. The pull never reads an incomplete copy from
-// this node's own list, because that copy may be relayed through this node.
+// servePull gives the waiting pull a source, if there is one. See sourceFor for confirmed. The pull never reads an
+// incomplete copy from this node's own list, because that copy may be relayed through this node.
 func (o *Object) servePull(confirmed bool) {
 	p := &o.pull
 	switch c := o.bestCopy(Request{Avoid: p.avoid}); {

@@ -54,7 +54,8 @@ type edge struct {
 	on   event
 }
 
-// transitions lists every event that can arrive in each state, with the state that follows. Any other pair is a broken invariant.
+// transitions lists every event that can arrive in each state, with the state that follows. Any other pair is a broken
+// invariant.
 var transitions = map[edge]State{
 	{Unlocated, sourceNeeded}: Asking,
 	{Unlocated, copyChosen}:   Moving,

@@ -35,11 +35,11 @@ type waiter struct {
 	diskErr    *DiskError // why it has got no file, or nil
 }
 
-// RequestGrant requests a segment. The effect Granted or Refused answers it, at once or later, unless the session closes or withdraws
-// the request.
+// RequestGrant requests a segment. The effect Granted or Refused answers it, at once or later, unless the session
+// closes or withdraws the request.
 //
-// Jobs take turns, and the requests of one job are served in order. Smaller requests do not overtake the request whose turn it is,
-// because a large request could then starve. Its deadline bounds how long it can delay the others.
+// Jobs take turns, and the requests of one job are served in order. Smaller requests do not overtake the request whose
+// turn it is, because a large request could then starve. Its deadline bounds how long it can delay the others.
 func (s *Store) RequestGrant(now time.Time, r Request) error {
 	c, err := s.client(r.Session)
 	if err != nil {
@@ -69,8 +69,8 @@ func (s *Store) RequestGrant(now time.Time, r Request) error {
 	return nil
 }
 
-// Withdraw cancels a waiting request. Withdrawing an answered request is not an error, because the answer may be in flight. The client
-// then gives back the segment that it does not want.
+// Withdraw cancels a waiting request. Withdrawing an answered request is not an error, because the answer may be in
+// flight. The client then gives back the segment that it does not want.
 func (s *Store) Withdraw(sid Session, request uint64) {
 	if c := s.sessions[sid]; c != nil && c.waiters[request] != nil {
 		s.dequeue(c.waiters[request])
@@ -86,8 +86,8 @@ func (s *Store) Waiting(sid Session) int {
 	return 0
 }
 
-// Tick refuses expired requests, resumes spilling and repeats the request to collect garbage. The caller must call it at the time that
-// Next returns.
+// Tick refuses expired requests, resumes spilling and repeats the request to collect garbage. The caller must call it
+// at the time that Next returns.
 func (s *Store) Tick(now time.Time) {
 	if !s.earliest.IsZero() && !now.Before(s.earliest) {
 		s.expire(now)
@@ -123,11 +123,11 @@ func (s *Store) Next() time.Time {
 	return next
 }
 
-// Progress reports, before each Tick, whether any work is running that could free space. While such work runs, WaitMax does not expire
-// requests, but their own deadlines still do.
+// Progress reports, before each Tick, whether any work is running that could free space. While such work runs, WaitMax
+// does not expire requests, but their own deadlines still do.
 //
-// If nothing runs and nothing is freed for StuckMax, the waiters themselves hold the memory. The request whose turn it is is then
-// refused. If that does not help, the next request is refused soon after.
+// If nothing runs and nothing is freed for StuckMax, the waiters themselves hold the memory. The request whose turn it
+// is is then refused. If that does not help, the next request is refused soon after.
 func (s *Store) Progress(now time.Time, running bool) {
 	switch {
 	case s.waiting == 0:
@@ -246,8 +246,8 @@ func (s *Store) waitsForMemory() bool {
 	return s.waiting > 0 && s.newFile == nil && !s.tooLarge(&s.turns[0].waiters[0].Request)
 }
 
-// lengthFor returns the length of the segment for a request, and whether it fits. A small object gets a shared segment if there is space
-// for one. Otherwise the segment is just large enough for the object.
+// lengthFor returns the length of the segment for a request, and whether it fits. A small object gets a shared segment
+// if there is space for one. Otherwise the segment is just large enough for the object.
 func (s *Store) lengthFor(r Request) (uint64, bool) {
 	room, need := s.cfg.CapacityBytes-s.used, segment.RoundUp(r.Bytes)
 	if !r.Dedicated && r.Bytes <= s.cfg.SegmentBytes/2 && s.cfg.SegmentBytes <= room {
@@ -267,10 +267,14 @@ func (s *Store) grant(wt *waiter, length uint64) {
 	s.used += length
 	s.stuckSince = time.Time{}
 	s.totals.granted++
-	s.effects = append(s.effects, Effect{Kind: Granted, Session: wt.client.id, Request: wt.ID, Segment: sg.id, Length: length})
+	s.effects = append(s.effects, Effect{
+		Kind: Granted, Session: wt.client.id, Request: wt.ID, Segment: sg.id, Length: length,
+	})
 }
 
 func (s *Store) refuse(wt *waiter, why Reason) {
 	s.totals.refused++
-	s.effects = append(s.effects, Effect{Kind: Refused, Session: wt.client.id, Request: wt.ID, Err: s.fullError(wt, why)})
+	s.effects = append(s.effects, Effect{
+		Kind: Refused, Session: wt.client.id, Request: wt.ID, Err: s.fullError(wt, why),
+	})
 }

@@ -8,15 +8,16 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// The store caches copies of remote objects for a while after their last hold is dropped, because the next task may need them again.
-// Cached copies are evicted first when space is short.
+// The store caches copies of remote objects for a while after their last hold is dropped, because the next task may
+// need them again. Cached copies are evicted first when space is short.
 const (
 	// Cached copies may use 1/cacheShare of the capacity.
 	cacheShare = 2
 	// cacheEntriesMax bounds the number of cached copies.
 	cacheEntriesMax = 1024
-	// Cached copies that never had a cache hit, apart from the newest entry, may use 1/unreusedShare of the capacity and at most unreusedMax
-	// bytes. Evicting them lets a writer reuse its old pages. Touching new pages costs as much as pulling the value again.
+	// Cached copies that never had a cache hit, apart from the newest entry, may use 1/unreusedShare of the capacity
+	// and at most unreusedMax bytes. Evicting them lets a writer reuse its old pages. Touching new pages costs as much
+	// as pulling the value again.
 	unreusedShare = 8
 	unreusedMax   = 256 << 20
 )
@@ -28,8 +29,8 @@ type cacheEntry struct {
 	since  time.Time
 }
 
-// Cache is like Free, but keeps the object as a cached copy if possible. Until the copy is evicted, TakeCached with the same stamp
-// restores it.
+// Cache is like Free, but keeps the object as a cached copy if possible. Until the copy is evicted, TakeCached with the
+// same stamp restores it.
 func (s *Store) Cache(now time.Time, oid id.Object, stamp uint64) {
 	o := s.objects[oid]
 	if o == nil || o.freed {
@@ -63,8 +64,8 @@ func (s *Store) evictUnreused() {
 	}
 }
 
-// TakeCached turns a cached copy back into a held object, and reports whether there was a cache hit. A copy with a different stamp is
-// stale and is evicted.
+// TakeCached turns a cached copy back into a held object, and reports whether there was a cache hit. A copy with a
+// different stamp is stale and is evicted.
 func (s *Store) TakeCached(oid id.Object, stamp uint64) bool {
 	o := s.objects[oid]
 	if o == nil || !o.cached {
@@ -86,7 +87,8 @@ func (s *Store) HasCached(oid id.Object, stamp uint64) bool {
 	return o != nil && o.cached && s.cache[s.cacheIndex(o)].stamp == stamp
 }
 
-// EvictCached evicts the copies that were cached before the given time. It returns how many it evicted and how many remain.
+// EvictCached evicts the copies that were cached before the given time. It returns how many it evicted and how many
+// remain.
 func (s *Store) EvictCached(before time.Time) (dropped, left int) {
 	for ; len(s.cache) > 0 && s.cache[0].since.Before(before); dropped++ {
 		s.evict(0)
@@ -97,8 +99,8 @@ func (s *Store) EvictCached(before time.Time) (dropped, left int) {
 	return dropped, len(s.cache)
 }
 
-// makeRoom evicts cached copies until an object fits, or will fit once writers have given back their empty segments. It reports whether
-// the cache had any copies.
+// makeRoom evicts cached copies until an object fits, or will fit once writers have given back their empty segments. It
+// reports whether the cache had any copies.
 func (s *Store) makeRoom(size uint64) bool {
 	had := len(s.cache) > 0
 	for len(s.cache) > 0 && s.projectedFree() < segment.RoundUp(size) {

@@ -45,7 +45,8 @@ func TestCachedCopiesAreReusedUntilTheSpaceIsNeeded(t *testing.T) {
 	}
 	must(t, s.RequestGrant(now, Request{Session: 1, ID: 11, Bytes: spillObject}))
 	e := s.Effects()
-	if freed := kinds(e, Freed); len(freed) != 1 || !freed[0].GiveBack || len(freed[0].Blocks) != 1 || len(kinds(e, Spill)) > 0 {
+	if freed := kinds(e, Freed); len(freed) != 1 || !freed[0].GiveBack || len(freed[0].Blocks) != 1 ||
+		len(kinds(e, Spill)) > 0 {
 		t.Errorf("somebody waits, and the cached copy stays: %+v", e)
 	}
 	if s.TakeCached(newObject(0), 7) {
@@ -98,7 +99,8 @@ func TestACachedCopyThatIsSealedAgainIsKept(t *testing.T) {
 	number, _ := grant(t, s, 1, mib)
 	sealAt(t, s, 1, oid, number, 100, Meta{})
 	s.Cache(time.Unix(1e9, 0), oid, 1)
-	if err := s.Seal(1, oid, segment.Block{Segment: number, Offset: 4096, Size: 100}, Meta{}); !errors.Is(err, ErrExists) {
+	if err := s.Seal(1, oid, segment.Block{Segment: number, Offset: 4096, Size: 100},
+		Meta{}); !errors.Is(err, ErrExists) {
 		t.Error(err)
 	}
 	if st := s.Stats(); st.Objects != 1 || st.ObjectBytes != 100 {

@@ -77,7 +77,8 @@ func (s *Store) checkSegments() error {
 	}
 	if used != s.used || used > s.cfg.CapacityBytes || objects != len(s.objects) ||
 		objectBytes != s.totals.objectBytes || pinnedBytes != s.totals.pinnedBytes {
-		return fmt.Errorf("used %d of %d, counted %d; %d objects, counted %d", used, s.cfg.CapacityBytes, s.used, objects, len(s.objects))
+		return fmt.Errorf("used %d of %d, counted %d; %d objects, counted %d", used, s.cfg.CapacityBytes, s.used,
+			objects, len(s.objects))
 	}
 	for _, m := range s.spills {
 		j := perJob[m.from.job]
@@ -126,7 +127,8 @@ func (s *Store) checkDisk() error {
 			}
 		}
 		if objects != len(sg.places) || pinned != sg.pinned {
-			return fmt.Errorf("segment %d lists %d objects, %d pinned, for %d and %d", number, objects, pinned, len(sg.places), sg.pinned)
+			return fmt.Errorf("segment %d lists %d objects, %d pinned, for %d and %d", number, objects, pinned,
+				len(sg.places), sg.pinned)
 		}
 		if sg.file {
 			disk += sg.disk
@@ -139,7 +141,8 @@ func (s *Store) checkDisk() error {
 		}
 	}
 	if disk != s.disk || diskBytes != s.totals.diskBytes || disk > s.cfg.DiskBytes {
-		return fmt.Errorf("%d bytes on disk, counted %d of %d; objects %d, counted %d", disk, s.disk, s.cfg.DiskBytes, diskBytes, s.totals.diskBytes)
+		return fmt.Errorf("%d bytes on disk, counted %d of %d; objects %d, counted %d", disk, s.disk, s.cfg.DiskBytes,
+			diskBytes, s.totals.diskBytes)
 	}
 	var last *seg
 	for sg := s.oldest; sg != nil; sg = sg.newer {

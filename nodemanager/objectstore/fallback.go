@@ -6,15 +6,17 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Spilling cannot free the memory of pinned objects, or the segments that a busy writer has not given back. If a request still waits when
-// nothing is being spilled, it gets a fallback segment, which is a file on disk:
+// Spilling cannot free the memory of pinned objects, or the segments that a busy writer has not given back. If a
+// request still waits when nothing is being spilled, it gets a fallback segment, which is a file on disk:
 //
 //	waits ─(effect CreateFile)─► still waits ─FileCreated─► granted and registered
 //	                                  └─ FileFailed ─► waits for memory, or is refused if it can never fit
 //
-// Its writer uses it like any other segment, and is asked to give it back whenever it is empty. To a reader, it is a spill file.
+// Its writer uses it like any other segment, and is asked to give it back whenever it is empty. To a reader, it is a
+// spill file.
 
-// fallbackAfter is how long a request waits for memory before it gets a file. For noGracePeriod after a fallback, it is collectGrace instead.
+// fallbackAfter is how long a request waits for memory before it gets a file. For noGracePeriod after a fallback, it is
+// collectGrace instead.
 const fallbackAfter = time.Second
 
 // pendingFile is a fallback segment that is being created.
@@ -118,7 +120,9 @@ func (s *Store) FileCreated(now time.Time, d Descriptor) {
 	c.job.segments++
 	s.stuckSince, s.lastFallback = time.Time{}, now
 	s.totals.granted++
-	s.effects = append(s.effects, Effect{Kind: Granted, Session: c.id, Request: wt.ID, Segment: sg.id, Length: sg.length, Descriptor: d})
+	s.effects = append(s.effects, Effect{
+		Kind: Granted, Session: c.id, Request: wt.ID, Segment: sg.id, Length: sg.length, Descriptor: d,
+	})
 	s.admit()
 }
 

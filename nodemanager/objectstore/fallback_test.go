@@ -43,7 +43,9 @@ func awaitAnswer(t *testing.T, s *Store, now time.Time, r Request, kind EffectKi
 
 func TestAValueThatFindsNoMemoryGetsAFile(t *testing.T) {
 	t.Parallel()
-	for name, size := range map[string]uint64{"the store is pinned": spillObject, "it is larger than the store": 8 * spillObject} {
+	for name, size := range map[string]uint64{
+		"the store is pinned": spillObject, "it is larger than the store": 8 * spillObject,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, now := pinnedStore(t, Config{DiskBytes: 1 << 30})
@@ -97,7 +99,8 @@ func TestWithoutAFileARequestIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, now := pinnedStore(t, Config{DiskBytes: spillObject})
-			if e, _ := awaitAnswer(t, s, now, c.request, Refused); e.Err.Reason != c.want || (e.Err.DiskErr != nil) != c.disk {
+			if e, _ := awaitAnswer(t, s, now, c.request, Refused); e.Err.Reason != c.want ||
+				(e.Err.DiskErr != nil) != c.disk {
 				t.Errorf("refused with %v", e.Err)
 			}
 		})

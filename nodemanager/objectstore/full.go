@@ -36,7 +36,8 @@ type FullError struct {
 	Requested uint64
 	// CallSite is the source location that made the request.
 	CallSite string
-	// Capacity is the store's capacity, Used is the accounted size of all segments, and Objects is the size of the objects in them.
+	// Capacity is the store's capacity, Used is the accounted size of all segments, and Objects is the size of the
+	// objects in them.
 	Capacity, Used, Objects uint64
 	// Jobs, Sessions and Largest list the largest users and objects, in descending order.
 	Jobs     []JobUse
@@ -69,8 +70,8 @@ type JobUse struct {
 type SessionUse struct {
 	Session Session
 	Job     id.Job
-	// SegmentBytes is the length of the segments that the session writes, and FreeBytes is their unused part. HeldBytes is the size of the
-	// objects that were created for the session, and PinnedBytes is the size of those that it reads.
+	// SegmentBytes is the length of the segments that the session writes, and FreeBytes is their unused part. HeldBytes
+	// is the size of the objects that were created for the session, and PinnedBytes is the size of those that it reads.
 	SegmentBytes, FreeBytes, HeldBytes, PinnedBytes uint64
 }
 
@@ -85,7 +86,8 @@ func (e *FullError) Error() string {
 	case QueueFull:
 		fmt.Fprintf(&b, "too many requests wait for room in the object store; refused one for %s", size(e.Requested))
 	case Stuck:
-		fmt.Fprintf(&b, "object store has no room for an object of %s, and no running task can free any: it is full of values that are still referenced", size(e.Requested))
+		fmt.Fprintf(&b, "object store has no room for an object of %s, "+
+			"and no running task can free any: it is full of values that are still referenced", size(e.Requested))
 	default:
 		fmt.Fprintf(&b, "object store refused an object of %s for reason %d", size(e.Requested), e.Reason)
 	}
@@ -104,7 +106,8 @@ func (e *FullError) Error() string {
 			c.Session, size(c.HeldBytes), size(c.PinnedBytes), size(c.SegmentBytes), size(c.FreeBytes))
 	}
 	for _, p := range e.CallSites {
-		fmt.Fprintf(&b, "\n  %s at %s: %d objects of %s together", cmp.Or(p.Name, "put"), cmp.Or(p.CallSite, "an unknown place"), p.Objects, size(p.Bytes))
+		fmt.Fprintf(&b, "\n  %s at %s: %d objects of %s together", cmp.Or(p.Name, "put"),
+			cmp.Or(p.CallSite, "an unknown place"), p.Objects, size(p.Bytes))
 	}
 	for i := range e.Largest {
 		o := &e.Largest[i]
@@ -129,8 +132,14 @@ func size(n uint64) string {
 
 func (s *Store) fullError(wt *waiter, why Reason) *FullError {
 	e := &FullError{
-		Reason: why, Requested: wt.Bytes, CallSite: wt.CallSite,
-		Capacity: s.cfg.CapacityBytes, Used: s.used, Objects: s.totals.objectBytes, Disk: s.totals.diskBytes, DiskErr: cmp.Or(wt.diskErr, s.diskErr),
+		Reason:    why,
+		Requested: wt.Bytes,
+		CallSite:  wt.CallSite,
+		Capacity:  s.cfg.CapacityBytes,
+		Used:      s.used,
+		Objects:   s.totals.objectBytes,
+		Disk:      s.totals.diskBytes,
+		DiskErr:   cmp.Or(wt.diskErr, s.diskErr),
 	}
 	jobs := slices.SortedFunc(maps.Values(s.jobs), func(a, b *job) int {
 		return cmp.Or(cmp.Compare(b.segmentBytes, a.segmentBytes), bytes.Compare(a.id[:], b.id[:]))
@@ -178,8 +187,8 @@ func (c *session) use() SessionUse {
 	}
 }
 
-// largestObjects visits every object once, and returns the n largest. It costs a few hundred nanoseconds per object, and runs only when
-// a request is refused.
+// largestObjects visits every object once, and returns the n largest. It costs a few hundred nanoseconds per object,
+// and runs only when a request is refused.
 func (s *Store) largestObjects(n int) []ObjectInfo {
 	larger := func(a, b *object) int {
 		return cmp.Or(cmp.Compare(b.block.Size, a.block.Size), bytes.Compare(a.id[:], b.id[:]))

@@ -65,7 +65,9 @@ func (m *model) apply(t *rapid.T, effects []Effect) {
 		case Granted:
 			m.granted(t, e)
 		case Refused:
-			i := slices.IndexFunc(m.queue, func(r modelRequest) bool { return r.session == e.Session && r.id == e.Request })
+			i := slices.IndexFunc(m.queue, func(r modelRequest) bool {
+				return r.session == e.Session && r.id == e.Request
+			})
 			if i < 0 || e.Err.Reason != TimedOut || m.now.Before(m.queue[i].deadline) {
 				t.Fatalf("refused %+v", e)
 			}
@@ -105,7 +107,8 @@ func (m *model) apply(t *rapid.T, effects []Effect) {
 		case Orphaned:
 			orphans = append(orphans, e.Segment)
 		case Collect:
-			if m.clients[e.Session] == nil || e.Length == 0 || (!m.now.Equal(m.collected) && m.now.Before(m.collected.Add(time.Second/activeFactor))) {
+			if m.clients[e.Session] == nil || e.Length == 0 ||
+				(!m.now.Equal(m.collected) && m.now.Before(m.collected.Add(time.Second/activeFactor))) {
 				t.Fatalf("collect %+v", e)
 			}
 			m.collected = m.now

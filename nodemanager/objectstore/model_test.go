@@ -29,7 +29,8 @@ type model struct {
 	segments map[uint32]*modelSegmentState
 	objects  map[id.Object]*modelObject
 	queue    []modelRequest // in order of arrival
-	// served counts, for each job that waits, how often each other job was granted something since the first last was, or began to wait.
+	// served counts, for each job that waits, how often each other job was granted something since the first last was,
+	// or began to wait.
 	served    map[id.Job]map[id.Job]int
 	nextID    uint64
 	nextNo    Session
@@ -74,14 +75,32 @@ type modelDescriptor struct{ closed *int }
 func (d modelDescriptor) Close() error { *d.closed++; return nil }
 
 func newModel(t *rapid.T) *model {
-	s, err := New(Config{CapacityBytes: modelCapacity, SegmentBytes: modelSegment, WaitersMax: 4, WaitMax: time.Minute, DiskBytes: modelCapacity * 3 / 2})
+	s, err := New(Config{
+		CapacityBytes: modelCapacity,
+		SegmentBytes:  modelSegment,
+		WaitersMax:    4,
+		WaitMax:       time.Minute,
+		DiskBytes:     modelCapacity * 3 / 2,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &model{
-		store: s, now: time.Unix(1e9, 0), clients: map[Session]*modelClient{}, segments: map[uint32]*modelSegmentState{},
-		objects: map[id.Object]*modelObject{}, served: map[id.Job]map[id.Job]int{}, freeing: map[segment.Block]Session{},
-		gone: map[Session][]uint32{}, punching: map[segment.Block]bool{},
+		store: s,
+
+		now: time.Unix(1e9, 0),
+
+		clients: map[Session]*modelClient{},
+
+		segments: map[uint32]*modelSegmentState{},
+		objects:  map[id.Object]*modelObject{},
+
+		served: map[id.Job]map[id.Job]int{},
+
+		freeing: map[segment.Block]Session{},
+		gone:    map[Session][]uint32{},
+
+		punching: map[segment.Block]bool{},
 	}
 }
 
@@ -98,8 +117,8 @@ func TestStoreAgreesWithTheModel(t *testing.T) {
 			weight int
 			action func(*rapid.T)
 		}{
-			{1, m.open}, {8, m.request}, {1, m.withdraw}, {8, m.announce}, {12, m.seal}, {2, m.reseal}, {6, m.pin}, {4, m.unpin},
-			{6, m.free}, {4, m.giveBack}, {4, m.tick}, {1, m.die}, {6, m.finishSpill},
+			{1, m.open}, {8, m.request}, {1, m.withdraw}, {8, m.announce}, {12, m.seal}, {2, m.reseal},
+			{6, m.pin}, {4, m.unpin}, {6, m.free}, {4, m.giveBack}, {4, m.tick}, {1, m.die}, {6, m.finishSpill},
 		} {
 			actions = append(actions, slices.Repeat([]func(*rapid.T){a.action}, a.weight)...)
 		}
@@ -196,12 +215,15 @@ func (m *model) withdraw(t *rapid.T) {
 }
 
 func (m *model) announce(t *rapid.T) {
-	number, ok := one(t, m.segments, compareNumbers[uint32], func(s *modelSegmentState) bool { return !s.registered && s.owner != 0 })
+	number, ok := one(t, m.segments, compareNumbers[uint32], func(s *modelSegmentState) bool {
+		return !s.registered && s.owner != 0
+	})
 	if !ok {
 		return
 	}
 	s := m.segments[number]
-	if m.store.Register(s.owner, number, s.length+1, nil) == nil || m.store.Register(s.owner+100, number, s.length, nil) == nil {
+	if m.store.Register(s.owner, number, s.length+1, nil) == nil ||
+		m.store.Register(s.owner+100, number, s.length, nil) == nil {
 		t.Fatal("a lie was believed")
 	}
 	if err := m.store.Register(s.owner, number, s.length, modelDescriptor{&m.closing}); err != nil {
@@ -212,7 +234,9 @@ func (m *model) announce(t *rapid.T) {
 
 // seal puts an object at a free place of a segment.
 func (m *model) seal(t *rapid.T) {
-	number, ok := one(t, m.segments, compareNumbers[uint32], func(s *modelSegmentState) bool { return s.registered && s.owner != 0 })
+	number, ok := one(t, m.segments, compareNumbers[uint32], func(s *modelSegmentState) bool {
+		return s.registered && s.owner != 0
+	})
 	if !ok {
 		return
 	}

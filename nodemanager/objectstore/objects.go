@@ -15,8 +15,9 @@ import (
 var (
 	// ErrUnknownObject means that the store does not have the object.
 	ErrUnknownObject = errors.New("object is not in the store")
-	// ErrExists means that the object was already sealed at another location. The first copy is kept, even if it was freed and is only still
-	// being read, and Lookup returns its location. The writer is told that the space of the second copy is free.
+	// ErrExists means that the object was already sealed at another location. The first copy is kept, even if it was
+	// freed and is only still being read, and Lookup returns its location. The writer is told that the space of the
+	// second copy is free.
 	ErrExists = errors.New("object is already in the store")
 	// ErrNotPinned means that a session tried to unpin an object that it has not pinned.
 	ErrNotPinned = errors.New("object is not pinned by the session")
@@ -24,8 +25,8 @@ var (
 
 // Meta describes a sealed object, for reports on what fills the store.
 type Meta struct {
-	// Holder is the session for which the object was created, and which is asked to collect garbage. If it is 0 or a closed session, the
-	// writer is used.
+	// Holder is the session for which the object was created, and which is asked to collect garbage. If it is 0 or a
+	// closed session, the writer is used.
 	Holder Session
 	// CallSite is the source location that created the object.
 	CallSite string
@@ -87,8 +88,8 @@ type Placement struct {
 	Sum   uint32
 }
 
-// Seal adds an object that its writer has completed. It is idempotent. It returns ErrExists if the object is already stored at another
-// location.
+// Seal adds an object that its writer has completed. It is idempotent. It returns ErrExists if the object is already
+// stored at another location.
 func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error {
 	c, err := s.client(sid)
 	if err != nil {
@@ -136,8 +137,8 @@ func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error 
 	return nil
 }
 
-// Pin keeps an object in place for a session that will read it, until Unpin is called or the session closes. Pins are counted. The
-// session may belong to another job than the object, because the store does not check access.
+// Pin keeps an object in place for a session that will read it, until Unpin is called or the session closes. Pins are
+// counted. The session may belong to another job than the object, because the store does not check access.
 func (s *Store) Pin(sid Session, oid id.Object) (Placement, error) {
 	p, c, o, err := s.placementFor(sid, oid)
 	if err != nil {
@@ -152,7 +153,8 @@ func (s *Store) Pin(sid Session, oid id.Object) (Placement, error) {
 	return p, nil
 }
 
-// PinArg is like Pin, for an argument of a running task. The object stays in place until UnpinArg, regardless of the session's own pins.
+// PinArg is like Pin, for an argument of a running task. The object stays in place until UnpinArg, regardless of the
+// session's own pins.
 func (s *Store) PinArg(sid Session, oid id.Object) (Placement, error) {
 	p, _, o, err := s.placementFor(sid, oid)
 	if err != nil {
@@ -205,7 +207,9 @@ func (s *Store) placementFor(sid Session, oid id.Object) (p Placement, c *sessio
 		return p, c, nil, fmt.Errorf("pin object %v: %w", oid, ErrUnknownObject)
 	}
 	sg := o.seg
-	p = Placement{Block: o.block, Length: sg.length, Descriptor: sg.descriptor, File: sg.file, State: o.file, Sum: o.sum}
+	p = Placement{
+		Block: o.block, Length: sg.length, Descriptor: sg.descriptor, File: sg.file, State: o.file, Sum: o.sum,
+	}
 	if _, ok := sg.readers[sid]; !ok {
 		if sg.readers == nil {
 			sg.readers = make(map[Session]struct{})
@@ -244,8 +248,8 @@ func (s *Store) unpin(c *session, o *object, n uint32) {
 	s.dropPins(o, uint64(n))
 }
 
-// Free records that an object has no holds any more. The object is removed at once, or when its last pin is dropped. Free reports
-// whether the store had the object.
+// Free records that an object has no holds any more. The object is removed at once, or when its last pin is dropped.
+// Free reports whether the store had the object.
 func (s *Store) Free(oid id.Object) bool {
 	o := s.objects[oid]
 	if o == nil || o.freed {

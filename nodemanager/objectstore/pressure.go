@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// collectSessionsMax is how many sessions are asked to collect garbage at a time. Only the largest holders are asked.
+	// collectSessionsMax is how many sessions are asked to collect garbage at a time. Only the largest holders are
+	// asked.
 	collectSessionsMax = 4
 	// scarceFactor multiplies the collection interval when memory is scarce but no request waits.
 	scarceFactor = 10
@@ -19,9 +20,9 @@ const (
 // MostlyPinned reports whether pinned objects fill more than half of the store. Such objects cannot be spilled.
 func (s *Store) MostlyPinned() bool { return s.totals.pinnedBytes > s.cfg.CapacityBytes/2 }
 
-// recallEmptySegments asks writers to give back their empty segments if a request is waiting. A writer normally keeps an empty segment
-// for its next object, to avoid allocating and clearing pages, but that pays only while there is space. Unlike garbage collection, a
-// recall costs clients nothing else, so it happens at once, and once per segment.
+// recallEmptySegments asks writers to give back their empty segments if a request is waiting. A writer normally keeps
+// an empty segment for its next object, to avoid allocating and clearing pages, but that pays only while there is
+// space. Unlike garbage collection, a recall costs clients nothing else, so it happens at once, and once per segment.
 func (s *Store) recallEmptySegments() {
 	if s.waiting == 0 {
 		return
@@ -39,8 +40,8 @@ func (s *Store) queueGiveBack(sg *seg) {
 	sg.owner.giveBack = true
 }
 
-// collect asks the sessions that could give back the most memory to collect garbage. A client's garbage collector does not know that a
-// small handle keeps a gigabyte alive.
+// collect asks the sessions that could give back the most memory to collect garbage. A client's garbage collector does
+// not know that a small handle keeps a gigabyte alive.
 func (s *Store) collect(now time.Time) {
 	if s.waiting == 0 && s.used <= s.cfg.CapacityBytes/5*4 {
 		return
@@ -66,12 +67,13 @@ func (s *Store) collectInterval() time.Duration {
 	}
 }
 
-// activity counts the events that make another collection worthwhile. Frees and unpins show that collecting helps. New pins are ones
-// that clients may drop when they are asked.
+// activity counts the events that make another collection worthwhile. Frees and unpins show that collecting helps. New
+// pins are ones that clients may drop when they are asked.
 func (s *Store) activity() uint64 { return s.totals.freed + s.totals.unpinned + s.totals.pinned }
 
-// reclaimable returns an upper bound of the memory that a session could give back: the objects that it holds, those that it pins, and
-// the free space in its segments. An object that is both held and pinned counts twice, which is harmless for choosing whom to ask.
+// reclaimable returns an upper bound of the memory that a session could give back: the objects that it holds, those
+// that it pins, and the free space in its segments. An object that is both held and pinned counts twice, which is
+// harmless for choosing whom to ask.
 func (c *session) reclaimable() uint64 {
 	return c.heldBytes + c.pinnedBytes + c.segmentBytes - c.liveBytes
 }

@@ -54,8 +54,8 @@ func (sg *seg) unlink(o *object) {
 // place is the location of an object in its segment. It has no pointers, so moving places needs no write barriers.
 type place struct{ offset, end uint64 }
 
-// Register adds the descriptor of a granted segment, which the caller has checked with segment.Check. On success the store owns the
-// descriptor. After an error the caller still owns it.
+// Register adds the descriptor of a granted segment, which the caller has checked with segment.Check. On success the
+// store owns the descriptor. After an error the caller still owns it.
 func (s *Store) Register(sid Session, number uint32, length uint64, d Descriptor) error {
 	c, err := s.client(sid)
 	if err != nil {
@@ -74,7 +74,8 @@ func (s *Store) Register(sid Session, number uint32, length uint64, d Descriptor
 	return nil
 }
 
-// SharedWith returns the descriptor of a segment that a session writes or has been given to read. Otherwise it returns nil.
+// SharedWith returns the descriptor of a segment that a session writes or has been given to read. Otherwise it returns
+// nil.
 func (s *Store) SharedWith(sid Session, number uint32) Descriptor {
 	if c := s.sessions[sid]; c != nil && (c.reads[number] != nil || c.segments[number] != nil) {
 		return s.segments[number].descriptor
@@ -100,7 +101,8 @@ func (s *Store) GiveBack(sid Session, number uint32) error {
 	return nil
 }
 
-// Shrink answers the effect Orphaned with the memory that is really allocated to a segment. The segment may be gone by then.
+// Shrink answers the effect Orphaned with the memory that is really allocated to a segment. The segment may be gone by
+// then.
 func (s *Store) Shrink(number uint32, memory uint64) {
 	sg := s.segments[number]
 	if sg == nil || sg.owner != nil || memory >= sg.memory {
@@ -131,7 +133,9 @@ func (s *Store) drop(sg *seg) {
 		s.effects = append(s.effects, Effect{Kind: SegmentGone, Session: reader, Segment: sg.id})
 	}
 	if sg.registered {
-		s.effects = append(s.effects, Effect{Kind: CloseDescriptor, Segment: sg.id, Length: sg.length, Descriptor: sg.descriptor})
+		s.effects = append(s.effects, Effect{
+			Kind: CloseDescriptor, Segment: sg.id, Length: sg.length, Descriptor: sg.descriptor,
+		})
 	}
 	s.used -= sg.memory
 	sg.job.segments--
@@ -151,7 +155,8 @@ func (sg *seg) checkBlock(sid Session, b segment.Block) (index int, err error) {
 	}
 	i := sg.indexOf(b.Offset)
 	if i > 0 && sg.places[i-1].end > b.Offset {
-		return 0, protocolError(sid, "block %v overlaps an object at [%d:%d]", b, sg.places[i-1].offset, sg.places[i-1].end)
+		return 0, protocolError(sid, "block %v overlaps an object at [%d:%d]", b,
+			sg.places[i-1].offset, sg.places[i-1].end)
 	}
 	if i < len(sg.places) && b.End() > sg.places[i].offset {
 		return 0, protocolError(sid, "block %v overlaps an object at [%d:%d]", b, sg.places[i].offset, sg.places[i].end)
@@ -161,6 +166,8 @@ func (sg *seg) checkBlock(sid Session, b segment.Block) (index int, err error) {
 
 // indexOf returns the index of the first object that starts at or after the offset.
 func (sg *seg) indexOf(offset uint64) int {
-	i, _ := slices.BinarySearchFunc(sg.places, offset, func(p place, at uint64) int { return cmp.Compare(p.offset, at) })
+	i, _ := slices.BinarySearchFunc(sg.places, offset, func(p place, at uint64) int {
+		return cmp.Compare(p.offset, at)
+	})
 	return i
 }

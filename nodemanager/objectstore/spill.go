@@ -12,16 +12,17 @@ import (
 //	Sealed ─(effect Spill)─► spilling ─Spilled─► Sealed, in a file that uses none of the store's memory
 //	                            └─ SpillFailed, or pinned or freed in the meantime ─► unchanged
 //
-// To a reader, a spill file is a segment like any other, with the same descriptors, pins and notifications. It is read through the
-// kernel's page cache, which uses memory while some is available. Objects are therefore never restored to the store, and a reader never
-// waits for space.
+// To a reader, a spill file is a segment like any other, with the same descriptors, pins and notifications. It is read
+// through the kernel's page cache, which uses memory while some is available. Objects are therefore never restored to
+// the store, and a reader never waits for space.
 const (
 	// spillsMax is how many segments are spilled at a time. One is copied while another is written to disk.
 	spillsMax = 2
-	// While requests wait, spilling frees 1/headroomShare of the capacity beyond their need, so that the disk keeps working while clients
-	// write.
+	// While requests wait, spilling frees 1/headroomShare of the capacity beyond their need, so that the disk keeps
+	// working while clients write.
 	headroomShare = 16
-	// collectGrace is how long clients get to collect garbage before spilling starts, so that unreferenced values are not written to disk.
+	// collectGrace is how long clients get to collect garbage before spilling starts, so that unreferenced values are
+	// not written to disk.
 	collectGrace = 100 * time.Millisecond
 	// noGracePeriod is how long collectGrace is skipped after a grace period that did not free enough.
 	noGracePeriod = 10 * time.Second
@@ -59,7 +60,8 @@ type pendingSpill struct {
 
 // spill starts spills while requests wait for space, and afterwards until the headroom is free.
 func (s *Store) spill() {
-	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() || !s.recentPressure && !s.waitsForMemory() {
+	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() ||
+		!s.recentPressure && !s.waitsForMemory() {
 		return
 	}
 	goal := s.cfg.CapacityBytes / headroomShare
@@ -79,10 +81,11 @@ func (s *Store) spill() {
 	}
 }
 
-// UnderPressure reports whether memory is short or may soon be short. A session should then be given only the objects that it asks for,
-// because an object that it has been given cannot be spilled until it is unpinned.
+// UnderPressure reports whether memory is short or may soon be short. A session should then be given only the objects
+// that it asks for, because an object that it has been given cannot be spilled until it is unpinned.
 func (s *Store) UnderPressure() bool {
-	return s.cfg.DiskBytes > 0 && (s.recentPressure || s.waiting > 0 || s.totals.objectBytes-s.cachedBytes > s.cfg.CapacityBytes/2)
+	return s.cfg.DiskBytes > 0 &&
+		(s.recentPressure || s.waiting > 0 || s.totals.objectBytes-s.cachedBytes > s.cfg.CapacityBytes/2)
 }
 
 // startGrace starts the grace period for garbage collection, if no other request is waiting.
@@ -108,7 +111,8 @@ func (s *Store) endGrace(now time.Time) {
 	}
 }
 
-// projectedFree returns how much space will be free once empty segments are given back and pending spills have finished.
+// projectedFree returns how much space will be free once empty segments are given back and pending spills have
+// finished.
 func (s *Store) projectedFree() uint64 {
 	room := s.cfg.CapacityBytes - s.used
 	for _, sg := range s.segments {
@@ -124,8 +128,8 @@ func (s *Store) projectedFree() uint64 {
 	return room
 }
 
-// spillOldest starts spilling the least recently used segment, and reports whether it found one. A segment with pinned objects is
-// skipped, unless its writer is the next waiter, which can reuse the space between the pinned objects.
+// spillOldest starts spilling the least recently used segment, and reports whether it found one. A segment with pinned
+// objects is skipped, unless its writer is the next waiter, which can reuse the space between the pinned objects.
 func (s *Store) spillOldest() bool {
 	for sg := s.oldest; sg != nil; sg = sg.newer {
 		if sg.pinned == 0 && s.spillSegment(sg) {
@@ -143,7 +147,8 @@ func (s *Store) spillOldest() bool {
 	return false
 }
 
-// spillSegment starts spilling the objects of a segment that are neither pinned nor freed, and reports whether it started a spill.
+// spillSegment starts spilling the objects of a segment that are neither pinned nor freed, and reports whether it
+// started a spill.
 func (s *Store) spillSegment(sg *seg) bool {
 	if sg.file || sg.spilling || sg.job.memoryOnly > 0 {
 		return false
@@ -171,18 +176,23 @@ func (s *Store) spillSegment(sg *seg) bool {
 	s.disk += m.length
 	sg.job.segments++ // count the file, so that the job is kept
 	s.spills[number] = m
-	s.effects = append(s.effects, Effect{Kind: Spill, Segment: number, Length: m.length, Descriptor: sg.descriptor, Moves: m.moves})
+	s.effects = append(s.effects, Effect{
+		Kind: Spill, Segment: number, Length: m.length, Descriptor: sg.descriptor, Moves: m.moves,
+	})
 	return true
 }
 
-// Spilled answers the effect Spill. The objects are in the file d, and sums are their checksums in the order of the moves. Objects that
-// were freed or pinned in the meantime are left unchanged. The store owns the descriptor from then on.
+// Spilled answers the effect Spill. The objects are in the file d, and sums are their checksums in the order of the
+// moves. Objects that were freed or pinned in the meantime are left unchanged. The store owns the descriptor from then
+// on.
 func (s *Store) Spilled(number uint32, d Descriptor, sums []uint32) {
 	m := s.spills[number]
 	delete(s.spills, number)
 	m.from.spilling = false
 	s.diskErr = nil
-	f := &seg{id: number, length: m.length, job: m.from.job, registered: true, file: true, disk: m.length, descriptor: d}
+	f := &seg{
+		id: number, length: m.length, job: m.from.job, registered: true, file: true, disk: m.length, descriptor: d,
+	}
 	s.segments[number] = f
 	var unused []segment.Block
 	for i, o := range m.objects {
@@ -218,7 +228,8 @@ func (s *Store) SpillFailed(now time.Time, number uint32, diskErr *DiskError) {
 	s.admit()
 }
 
-// Unverified returns the placement of a spilled object whose checksum has not been checked. It returns false for any other object.
+// Unverified returns the placement of a spilled object whose checksum has not been checked. It returns false for any
+// other object.
 func (s *Store) Unverified(oid id.Object) (p Placement, ok bool) {
 	o := s.objects[oid]
 	if o == nil || !o.seg.file || o.file != Unverified {

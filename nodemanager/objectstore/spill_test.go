@@ -163,7 +163,8 @@ func TestAFullDiskIsReportedWithTheHolders(t *testing.T) {
 				}
 				refused = append(refused, kinds(e, Refused)...)
 			}
-			if len(refused) != 1 || refused[0].Err.DiskErr == nil || !refused[0].Err.DiskErr.Full || !strings.Contains(refused[0].Err.Error(), c.want) {
+			if len(refused) != 1 || refused[0].Err.DiskErr == nil || !refused[0].Err.DiskErr.Full ||
+				!strings.Contains(refused[0].Err.Error(), c.want) {
 				t.Errorf("refused %+v", refused)
 			}
 			if err := s.check(); err != nil {

@@ -14,32 +14,42 @@ type totals struct {
 	granted, refused, sealed, freed uint64
 	objectBytes, pinnedBytes        uint64
 	diskBytes, spilled              uint64
-	// unpinned counts how often a session dropped the last pin of a held object. pinned counts how often a session took its first pin of an
-	// object.
+	// unpinned counts how often a session dropped the last pin of a held object. pinned counts how often a session took
+	// its first pin of an object.
 	unpinned, pinned uint64
 }
 
 // Stats is a snapshot of the store.
 type Stats struct {
-	// CapacityBytes is the limit, and UsedBytes is the accounted size of all segments. ObjectBytes is the size of the objects in them,
-	// excluding cached copies. PinnedBytes is the size of the pinned objects in memory.
+	// CapacityBytes is the limit, and UsedBytes is the accounted size of all segments. ObjectBytes is the size of the
+	// objects in them, excluding cached copies. PinnedBytes is the size of the pinned objects in memory.
 	CapacityBytes, UsedBytes, ObjectBytes, PinnedBytes uint64
 	// Segments, Objects and Waiting are the current numbers of segments, objects and waiting requests.
 	Segments, Objects, Waiting int
 	// Granted, Refused, Sealed and Freed count events since the start.
 	Granted, Refused, Sealed, Freed uint64
-	// DiskBytes is the size of the objects on disk, and DiskMaxBytes is its limit. SpilledBytes is the total size of all objects ever
-	// spilled.
+	// DiskBytes is the size of the objects on disk, and DiskMaxBytes is its limit. SpilledBytes is the total size of
+	// all objects ever spilled.
 	DiskBytes, DiskMaxBytes, SpilledBytes uint64
 }
 
 // Stats returns a snapshot of the store.
 func (s *Store) Stats() Stats {
 	return Stats{
-		CapacityBytes: s.cfg.CapacityBytes, UsedBytes: s.used, ObjectBytes: s.totals.objectBytes - s.cachedBytes, PinnedBytes: s.totals.pinnedBytes,
-		Segments: len(s.segments), Objects: len(s.objects) - len(s.cache), Waiting: s.waiting,
-		Granted: s.totals.granted, Refused: s.totals.refused, Sealed: s.totals.sealed, Freed: s.totals.freed,
-		DiskBytes: s.totals.diskBytes, DiskMaxBytes: s.cfg.DiskBytes, SpilledBytes: s.totals.spilled,
+		CapacityBytes: s.cfg.CapacityBytes,
+		UsedBytes:     s.used,
+		ObjectBytes:   s.totals.objectBytes - s.cachedBytes,
+		PinnedBytes:   s.totals.pinnedBytes,
+		Segments:      len(s.segments),
+		Objects:       len(s.objects) - len(s.cache),
+		Waiting:       s.waiting,
+		Granted:       s.totals.granted,
+		Refused:       s.totals.refused,
+		Sealed:        s.totals.sealed,
+		Freed:         s.totals.freed,
+		DiskBytes:     s.totals.diskBytes,
+		DiskMaxBytes:  s.cfg.DiskBytes,
+		SpilledBytes:  s.totals.spilled,
 	}
 }
 
@@ -84,7 +94,9 @@ type ObjectInfo struct {
 }
 
 func (o *object) info() ObjectInfo {
-	i := ObjectInfo{ID: o.id, Job: o.seg.job.id, Block: o.block, State: Sealed, Pins: o.pins, File: o.seg.file, Meta: o.meta}
+	i := ObjectInfo{
+		ID: o.id, Job: o.seg.job.id, Block: o.block, State: Sealed, Pins: o.pins, File: o.seg.file, Meta: o.meta,
+	}
 	if o.freed {
 		i.State = Draining
 	}
@@ -103,7 +115,8 @@ func (s *Store) Lookup(oid id.Object) (ObjectInfo, bool) {
 	return o.info(), true
 }
 
-// Objects yields all objects except unpinned cached copies, in order of id. The store must not change during the iteration.
+// Objects yields all objects except unpinned cached copies, in order of id. The store must not change during the
+// iteration.
 func (s *Store) Objects() iter.Seq[ObjectInfo] {
 	return func(yield func(ObjectInfo) bool) {
 		for _, o := range sortedObjects(maps.Values(s.objects)) {

@@ -1,9 +1,9 @@
-// Package objectstore accounts for the shared memory of a node. It tracks which segments exist, where each object is stored and which
-// sessions read it, and it decides which requests for memory are granted.
+// Package objectstore accounts for the shared memory of a node. It tracks which segments exist, where each object is
+// stored and which sessions read it, and it decides which requests for memory are granted.
 //
-// Store is a state machine. Its methods are events, and Effects returns the actions that the caller must perform. There is one caller,
-// which holds the node's lock. Events never block, do no I/O, start no goroutine and read no clock. The store keeps descriptors but
-// never uses them. Only New reads from the system, to find the default capacity.
+// Store is a state machine. Its methods are events, and Effects returns the actions that the caller must perform. There
+// is one caller, which holds the node's lock. Events never block, do no I/O, start no goroutine and read no clock. The
+// store keeps descriptors but never uses them. Only New reads from the system, to find the default capacity.
 //
 // Memory is accounted by segment, because it returns to the system one segment at a time:
 //
@@ -13,9 +13,9 @@
 //
 //	(created, known only to the writer) ─Seal─► Sealed ─Free─► gone or, if pinned, Draining ─last Unpin─► gone
 //
-// Unpinned objects may be spilled to disk; see spill.go. The space of a removed or spilled object is returned to its writer, in batches,
-// for reuse. If the writer is dead, the space cannot be reused. The segment then stays until its last object is removed, and is
-// accounted by its allocated memory instead of its length.
+// Unpinned objects may be spilled to disk; see spill.go. The space of a removed or spilled object is returned to its
+// writer, in batches, for reuse. If the writer is dead, the space cannot be reused. The segment then stays until its
+// last object is removed, and is accounted by its allocated memory instead of its length.
 package objectstore
 
 import (
@@ -35,7 +35,8 @@ import (
 // Session is the number of a client's session on this node. Numbers start at 1 and are never reused.
 type Session uint64
 
-// Descriptor is the open file of a segment. The store returns it in a Placement, and asks the caller to close it with an effect.
+// Descriptor is the open file of a segment. The store returns it in a Placement, and asks the caller to close it with
+// an effect.
 type Descriptor interface{ io.Closer }
 
 // Defaults of Config.
@@ -49,14 +50,17 @@ const (
 	// DefaultCollectInterval is much longer than a garbage collection, and too short for a user to see as a hang.
 	DefaultCollectInterval = time.Second
 
-	// A shared segment is at most 1/segmentShare of the capacity, so that several clients can have one in a small store.
+	// A shared segment is at most 1/segmentShare of the capacity, so that several clients can have one in a small
+	// store.
 	segmentShare = 16
 	// segmentMin is the minimum length of a shared segment.
 	segmentMin = 64 << 10
-	// objectsPerSegmentMax bounds the cost of inserting or removing a place, which moves 16 bytes for each later place. It is the number of
-	// pages in a segment of the default length. That is 25 times as many objects as fit there if each is too large to be inline.
+	// objectsPerSegmentMax bounds the cost of inserting or removing a place, which moves 16 bytes for each later place.
+	// It is the number of pages in a segment of the default length. That is 25 times as many objects as fit there if
+	// each is too large to be inline.
 	objectsPerSegmentMax = segment.DefaultBytes / segment.PageBytes
-	// freedMax bounds the blocks in one effect. A block takes at most 27 bytes in a frame, so they fill a tenth of the largest frame.
+	// freedMax bounds the blocks in one effect. A block takes at most 27 bytes in a frame, so they fill a tenth of the
+	// largest frame.
 	freedMax = 4096
 	// blockAlign is the required alignment of every offset.
 	blockAlign = 64
@@ -66,8 +70,8 @@ const (
 type Config struct {
 	// CapacityBytes bounds the total length of all segments. The default is 30% of the memory that the process may use.
 	CapacityBytes uint64
-	// SegmentBytes is the length of a segment that small objects share. The default is segment.DefaultBytes, or a sixteenth of the capacity
-	// if that is less.
+	// SegmentBytes is the length of a segment that small objects share. The default is segment.DefaultBytes, or a
+	// sixteenth of the capacity if that is less.
 	SegmentBytes uint64
 	// WaitersMax is how many requests of one job may wait. Further requests are refused.
 	WaitersMax int
@@ -75,8 +79,8 @@ type Config struct {
 	WaitMax time.Duration
 	// StuckMax is how long requests wait while no running work could free space.
 	StuckMax time.Duration
-	// CollectInterval is the time between two requests to collect garbage while a request waits for memory. It is ten times as long while
-	// memory is merely scarce, and a tenth as long after activity in the store.
+	// CollectInterval is the time between two requests to collect garbage while a request waits for memory. It is ten
+	// times as long while memory is merely scarce, and a tenth as long after activity in the store.
 	CollectInterval time.Duration
 	// DiskBytes bounds the size of spilled objects; 0 disables spilling.
 	DiskBytes uint64
@@ -86,7 +90,8 @@ type Config struct {
 
 func (c Config) withDefaults() (Config, error) {
 	if c.CapacityBytes == 0 {
-		total, _ := machine.This().MemoryLimit() // If the memory is unknown, the assumed size is good enough for a default.
+		// If the memory is unknown, the assumed size is good enough for a default.
+		total, _ := machine.This().MemoryLimit()
 		c.CapacityBytes = total / 10 * 3
 	}
 	if c.CapacityBytes < segmentMin || c.CapacityBytes > segment.LengthMax {
@@ -108,8 +113,8 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// ProtocolError means that a client has violated the protocol, for example by naming an invalid block. The store is unchanged, and the
-// caller should close the session.
+// ProtocolError means that a client has violated the protocol, for example by naming an invalid block. The store is
+// unchanged, and the caller should close the session.
 type ProtocolError struct {
 	// Session is the client.
 	Session Session
@@ -128,27 +133,28 @@ func protocolError(s Session, format string, args ...any) error {
 type EffectKind uint8
 
 const (
-	// Granted: tell Session that its Request is granted. It may create Segment with Length bytes. If Descriptor is set, that file is
-	// the segment, and is already registered.
+	// Granted: tell Session that its Request is granted. It may create Segment with Length bytes. If Descriptor is set,
+	// that file is the segment, and is already registered.
 	Granted EffectKind = iota + 1
 	// Refused: tell Session that its Request is refused because of Err.
 	Refused
-	// Freed: tell Session, the writer, that Blocks are free again. If GiveBack is set, also tell it to give back its empty segments at once,
-	// because a request waits for space. Blocks may then be empty.
+	// Freed: tell Session, the writer, that Blocks are free again. If GiveBack is set, also tell it to give back its
+	// empty segments at once, because a request waits for space. Blocks may then be empty.
 	Freed
 	// SegmentGone: tell Session, a reader, that Segment is gone.
 	SegmentGone
-	// CloseDescriptor: close Descriptor. It may be the last reference to a lot of memory. Closing takes up to 0.1 ms per megabyte, so it
-	// should not happen under the node's lock.
+	// CloseDescriptor: close Descriptor. It may be the last reference to a lot of memory. Closing takes up to 0.1 ms
+	// per megabyte, so it should not happen under the node's lock.
 	CloseDescriptor
-	// Collect: ask Session to collect garbage, send its releases and give back its empty segments. It could give back up to Length bytes.
+	// Collect: ask Session to collect garbage, send its releases and give back its empty segments. It could give back
+	// up to Length bytes.
 	Collect
-	// Orphaned: the writer of Segment is dead, so the segment will not grow, but it still has objects. After applying the other effects,
-	// call Shrink with the memory that is allocated to Descriptor. Otherwise one small object from a finished program would be charged for a
-	// whole segment of 64 MiB.
+	// Orphaned: the writer of Segment is dead, so the segment will not grow, but it still has objects. After applying
+	// the other effects, call Shrink with the memory that is allocated to Descriptor. Otherwise one small object from a
+	// finished program would be charged for a whole segment of 64 MiB.
 	Orphaned
-	// Spill: copy the objects in Moves from the file of Descriptor to a new file of Length bytes, then call Spilled or SpillFailed. A later
-	// effect may close Descriptor while the copy is in progress.
+	// Spill: copy the objects in Moves from the file of Descriptor to a new file of Length bytes, then call Spilled or
+	// SpillFailed. A later effect may close Descriptor while the copy is in progress.
 	Spill
 	// Punch: Blocks in the file of Descriptor are unused. Release their disk space.
 	Punch
@@ -232,7 +238,8 @@ type job struct {
 	segmentBytes uint64
 	objectBytes  uint64
 	waiters      []*waiter // oldest first
-	memoryOnly   int       // number of sessions that cannot read files; while positive, the job's objects are not spilled
+	// number of sessions that cannot read files; while positive, the job's objects are not spilled
+	memoryOnly int
 }
 
 // New returns an empty store.
@@ -319,7 +326,9 @@ func (s *Store) SessionGone(sid Session) {
 			s.drop(sg)
 			continue
 		}
-		s.effects = append(s.effects, Effect{Kind: Orphaned, Segment: sg.id, Length: sg.length, Descriptor: sg.descriptor})
+		s.effects = append(s.effects, Effect{
+			Kind: Orphaned, Segment: sg.id, Length: sg.length, Descriptor: sg.descriptor,
+		})
 	}
 	c.freed, c.giveBack = nil, false
 	c.job.sessions--

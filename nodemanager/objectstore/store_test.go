@@ -76,7 +76,8 @@ func TestObjectThatCanNeverFitIsRefusedAtOnceWithTheHolders(t *testing.T) {
 		small, _ := grant(t, s, 2, 2*mib+uint64(i))
 		sealAt(t, s, 2, id.Object{10, byte(i)}, small, 2*mib+uint64(i), Meta{CallSite: "small.go:1"})
 	}
-	if uses := s.Sessions(); len(uses) != 3 || uses[2].HeldBytes != 60*mib || uses[0].FreeBytes != 0 || uses[1].HeldBytes != 20*mib+45 {
+	if uses := s.Sessions(); len(uses) != 3 || uses[2].HeldBytes != 60*mib || uses[0].FreeBytes != 0 ||
+		uses[1].HeldBytes != 20*mib+45 {
 		t.Errorf("sessions: %+v", uses)
 	}
 	for _, bytes := range []uint64{100*mib + 1, 1 << 63, ^uint64(0)} {
@@ -85,13 +86,17 @@ func TestObjectThatCanNeverFitIsRefusedAtOnceWithTheHolders(t *testing.T) {
 		if e.Kind != Refused || e.Request != 2 || e.Err.Reason != TooLarge {
 			t.Fatalf("got %+v", e)
 		}
-		if len(e.Err.Largest) != holdersMax || e.Err.Largest[0].CallSite != "train.go:42" || e.Err.Largest[4].Block.Size != 2*mib+6 {
+		if len(e.Err.Largest) != holdersMax || e.Err.Largest[0].CallSite != "train.go:42" ||
+			e.Err.Largest[4].Block.Size != 2*mib+6 {
 			t.Errorf("largest objects: %+v", e.Err.Largest)
 		}
 		if len(e.Err.Sessions) != 2 || e.Err.Sessions[0].Session != 7 || e.Err.Jobs[0].ObjectBytes != 80*mib+45 {
 			t.Errorf("holders: %+v, %+v", e.Err.Sessions, e.Err.Jobs)
 		}
-		for _, want := range []string{"never fit", "from main.go:7", "capacity 100.0 MiB", "session 7: holds 60.0 MiB", "made by train.Load at train.go:42"} {
+		for _, want := range []string{
+			"never fit", "from main.go:7", "capacity 100.0 MiB", "session 7: holds 60.0 MiB",
+			"made by train.Load at train.go:42",
+		} {
 			if !strings.Contains(e.Err.Error(), want) {
 				t.Errorf("%q is not in: %v", want, e.Err)
 			}
@@ -112,7 +117,9 @@ func TestRequestIsRefusedAtItsDeadlineAndAfterTheLongestWait(t *testing.T) {
 		for _, e := range s.Effects() {
 			if e.Kind == Refused {
 				refused = append(refused, e.Request)
-				if want := map[uint64]time.Duration{2: 20 * time.Second, 3: 5 * time.Second, 4: 0}[e.Request]; now.Sub(epoch) != want {
+				if want := map[uint64]time.Duration{
+					2: 20 * time.Second, 3: 5 * time.Second, 4: 0,
+				}[e.Request]; now.Sub(epoch) != want {
 					t.Errorf("request %d refused after %v, want %v", e.Request, now.Sub(epoch), want)
 				}
 				if e.Err.Reason != TimedOut {
@@ -170,7 +177,8 @@ func TestTheLargestHoldersAreAskedToCollectPeriodically(t *testing.T) {
 		s.Tick(now)
 		if e := collects(s); e != nil {
 			asked = append(asked, now.Sub(epoch))
-			if len(e) != collectSessionsMax || e[0].Session != 6 || e[0].Length != 30*mib || e[1].Session != 5 || e[1].Length != 20*mib {
+			if len(e) != collectSessionsMax || e[0].Session != 6 || e[0].Length != 30*mib || e[1].Session != 5 ||
+				e[1].Length != 20*mib {
 				t.Fatalf("asked %+v", e)
 			}
 		}
@@ -223,15 +231,16 @@ func TestInvalidClaimsAreProtocolErrors(t *testing.T) {
 	grant(t, s, 2, mib)
 	must(t, s.RequestGrant(epoch, Request{Session: 2, ID: 5, Bytes: 90 * mib}))
 	lies := map[string]error{
-		"an object of nothing":        s.RequestGrant(epoch, Request{Session: 1, ID: 6}),
-		"a request twice":             s.RequestGrant(epoch, Request{Session: 2, ID: 5, Bytes: 1}),
-		"a segment nobody granted":    s.Register(1, 99, length, nil),
-		"another's segment":           s.Register(2, number, length, nil),
-		"a segment twice":             s.Register(1, number, length, nil),
-		"giving back another's":       s.GiveBack(2, number),
-		"sealing in another's":        s.Seal(2, id.Object{1}, segment.Block{Segment: number, Size: 1}, Meta{}),
-		"sealing in what is not":      s.Seal(1, id.Object{1}, segment.Block{Segment: 77, Size: 1}, Meta{}),
-		"an offset that is not right": s.Seal(1, id.Object{1}, segment.Block{Segment: number, Offset: 32, Size: 1}, Meta{}),
+		"an object of nothing":     s.RequestGrant(epoch, Request{Session: 1, ID: 6}),
+		"a request twice":          s.RequestGrant(epoch, Request{Session: 2, ID: 5, Bytes: 1}),
+		"a segment nobody granted": s.Register(1, 99, length, nil),
+		"another's segment":        s.Register(2, number, length, nil),
+		"a segment twice":          s.Register(1, number, length, nil),
+		"giving back another's":    s.GiveBack(2, number),
+		"sealing in another's":     s.Seal(2, id.Object{1}, segment.Block{Segment: number, Size: 1}, Meta{}),
+		"sealing in what is not":   s.Seal(1, id.Object{1}, segment.Block{Segment: 77, Size: 1}, Meta{}),
+		"an offset that is not right": s.Seal(1, id.Object{1},
+			segment.Block{Segment: number, Offset: 32, Size: 1}, Meta{}),
 	}
 	for name, err := range lies {
 		var lie *ProtocolError
@@ -296,7 +305,11 @@ func FuzzSealedObjectsNeverOverlap(f *testing.F) {
 		s := newTestStore(t, Config{CapacityBytes: mib, SegmentBytes: 64 << 10})
 		number, _ := grant(t, s, 1, 1)
 		for n := uint64(0); len(places) >= 3; n++ {
-			b := segment.Block{Segment: number, Offset: uint64(places[0])<<8 | uint64(places[1])<<6, Size: uint64(places[2]) << (places[0] % 60)}
+			b := segment.Block{
+				Segment: number,
+				Offset:  uint64(places[0])<<8 | uint64(places[1])<<6,
+				Size:    uint64(places[2]) << (places[0] % 60),
+			}
 			if err := s.Seal(1, newObject(n), b, Meta{}); err != nil && s.Free(newObject(n)) {
 				t.Fatal("refused and kept")
 			}
@@ -345,7 +358,8 @@ func TestARequestThatNothingWillServeIsRefusedWithinSeconds(t *testing.T) {
 		s.Tick(epoch.Add(after))
 		for _, e := range s.Effects() {
 			if e.Kind == Refused {
-				if e.Err.Reason != Stuck || len(e.Err.CallSites) != 1 || e.Err.CallSites[0] != (CallSiteUse{CallSite: "main.py:12", Objects: 1, Bytes: 9 * mib}) {
+				if e.Err.Reason != Stuck || len(e.Err.CallSites) != 1 ||
+					e.Err.CallSites[0] != (CallSiteUse{CallSite: "main.py:12", Objects: 1, Bytes: 9 * mib}) {
 					t.Errorf("refused with %+v", e.Err)
 				}
 				return e.Request
@@ -367,7 +381,8 @@ func TestARequestThatNothingWillServeIsRefusedWithinSeconds(t *testing.T) {
 		{time.Hour + 7*time.Second, false, 3},
 	} {
 		if got := refused(step.after, step.running); got != step.want {
-			t.Errorf("after %v, with something running %v, request %d is refused, want %d", step.after, step.running, got, step.want)
+			t.Errorf("after %v, with something running %v, request %d is refused, want %d", step.after,
+				step.running, got, step.want)
 		}
 	}
 }
@@ -407,7 +422,8 @@ func TestAWaiterIsServedSoonWhenCollectingHelps(t *testing.T) {
 	}
 }
 
-// What a session has begun to read since it was asked is what fills the store now, and what it lets go when it is asked.
+// What a session has begun to read since it was asked is what fills the store now, and what it lets go when it is
+// asked.
 func TestAWaiterIsServedSoonAfterNewPins(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 10 * mib, SegmentBytes: mib})

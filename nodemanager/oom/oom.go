@@ -1,15 +1,17 @@
-// Package oom is the node's memory monitor. When the machine or the container is about to run out of memory, the monitor kills a worker of its
-// choice, before the kernel's OOM killer picks a process.
+// Package oom is the node's memory monitor. When the machine or the container is about to run out of memory, the
+// monitor kills a worker of its choice, before the kernel's OOM killer picks a process.
 //
-// The tasks of a killed worker are retried after a delay. These retries have their own budget and do not count against max_retries, because
-// other tasks may have used the memory. Package lifecycle applies that budget.
+// The tasks of a killed worker are retried after a delay. These retries have their own budget and do not count against
+// max_retries, because other tasks may have used the memory. Package lifecycle applies that budget.
 //
 // Invariants:
-//   - The monitor reads the memory use only while a worker has a task or an actor. At most one check is scheduled or running.
+//   - The monitor reads the memory use only while a worker has a task or an actor. At most one check is scheduled or
+//     running.
 //   - It kills a worker only if no cached copy can be evicted, and only after the previous victim has exited.
 //   - The reason for a kill names only workers of the victim's job.
 //
-// Locking: the node's lock guards the monitor's state. Checks run on a timer's goroutine, and call the Source without that lock.
+// Locking: the node's lock guards the monitor's state. Checks run on a timer's goroutine, and call the Source without
+// that lock.
 package oom
 
 import (
@@ -23,13 +25,16 @@ import (
 
 // Config says when workers are killed, and how their tasks are retried. The zero value is usable.
 type Config struct {
-	// Threshold is the fraction of the memory above which a worker is killed; 0 means 0.95. A value of 1 or more turns the monitor off.
+	// Threshold is the fraction of the memory above which a worker is killed; 0 means 0.95. A value of 1 or more turns
+	// the monitor off.
 	Threshold float64
 	// Interval is the time between two checks; 0 means 250 ms.
 	Interval time.Duration
-	// Retries is how often a task is retried after it was killed for lack of memory; 0 means 8, and a negative value means no limit.
+	// Retries is how often a task is retried after it was killed for lack of memory; 0 means 8, and a negative value
+	// means no limit.
 	Retries int
-	// RetryDelay is the delay before the first such retry; 0 means one second. It doubles with each retry, up to a minute.
+	// RetryDelay is the delay before the first such retry; 0 means one second. It doubles with each retry, up to a
+	// minute.
 	RetryDelay time.Duration
 	// Source reports the memory use; nil means the operating system.
 	Source Source
@@ -47,7 +52,8 @@ func (c Config) WithDefaults() Config {
 
 // Source reports memory use, in bytes. Its methods are called from one goroutine at a time, without the node's lock.
 type Source interface {
-	// Use returns the use and the limit of the machine or the container, whichever is fuller. Reclaimable memory does not count as used.
+	// Use returns the use and the limit of the machine or the container, whichever is fuller. Reclaimable memory does
+	// not count as used.
 	Use() (used, total uint64, err error)
 	// Groups returns the private memory of the process groups with these ids.
 	Groups(pids []int) map[int]uint64
@@ -66,13 +72,15 @@ type Loop interface {
 type Host interface {
 	// Busy reports whether any worker has a task or an actor.
 	Busy() bool
-	// BusyWorkers returns the ready workers that have a task or an actor, in a deterministic order. It leaves their Bytes zero.
+	// BusyWorkers returns the ready workers that have a task or an actor, in a deterministic order. It leaves their
+	// Bytes zero.
 	BusyWorkers() []Worker
 	// HasWorker reports whether a worker exists, which it does until the node has handled its exit.
 	HasWorker(id.Worker) bool
 	// EvictCache evicts cached copies of remote objects, and reports whether there were any.
 	EvictCache() bool
-	// Kill kills a worker, whose tasks then report the reason. It returns false if the worker has exited or is already being killed.
+	// Kill kills a worker, whose tasks then report the reason. It returns false if the worker has exited or is already
+	// being killed.
 	Kill(worker id.Worker, reason string) bool
 }
 
@@ -92,7 +100,8 @@ func New(cfg Config, loop Loop, host Host, log *slog.Logger) *Monitor {
 	return &Monitor{cfg: cfg.WithDefaults(), host: host, log: log, loop: loop}
 }
 
-// Watch starts periodic checks, which continue until no worker is busy. The node calls it under its lock whenever it dispatches a task.
+// Watch starts periodic checks, which continue until no worker is busy. The node calls it under its lock whenever it
+// dispatches a task.
 func (m *Monitor) Watch() {
 	if m.watching || m.cfg.Threshold >= 1 || m.loop.Closing() {
 		return
@@ -160,6 +169,7 @@ func (m *Monitor) killVictim(workers []Worker, used, total uint64) {
 	v := workers[i]
 	if m.host.Kill(v.ID, killReason(v, workers, used, total, m.cfg.Threshold)) {
 		m.lastVictim = v.ID
-		m.log.Warn("killed a worker because the node is low on memory", "worker", v.ID, "pid", v.PID, "bytes", v.Bytes, "used", used, "total", total)
+		m.log.Warn("killed a worker because the node is low on memory", "worker", v.ID, "pid", v.PID, "bytes", v.Bytes,
+			"used", used, "total", total)
 	}
 }

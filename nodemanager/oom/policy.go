@@ -26,11 +26,13 @@ type Worker struct {
 	Bytes uint64
 }
 
-// chooseVictim returns the index of the worker to kill, or -1 if there are no workers. It narrows the choice in four steps:
+// chooseVictim returns the index of the worker to kill, or -1 if there are no workers. It narrows the choice in four
+// steps:
 //  1. If any workers are retriable, only those remain.
 //  2. Only the job whose remaining workers use the most memory remains.
 //  3. Workers that use less than half as much as the largest one are spared, because killing them would free little.
-//  4. The worker that started last is chosen, because it loses the least work. Of workers that started together, the largest is chosen.
+//  4. The worker that started last is chosen, because it loses the least work. Of workers that started together, the
+//     largest is chosen.
 func chooseVictim(workers []Worker) int {
 	retriable := slices.ContainsFunc(workers, func(w Worker) bool { return w.Retriable })
 	eligible := func(w Worker) bool { return w.Retriable == retriable }
@@ -57,7 +59,8 @@ func chooseVictim(workers []Worker) int {
 		if !eligible(w) || w.Job != job || w.Bytes < largest/2 {
 			continue
 		}
-		if victim < 0 || w.Started > workers[victim].Started || w.Started == workers[victim].Started && w.Bytes > workers[victim].Bytes {
+		if victim < 0 || w.Started > workers[victim].Started ||
+			w.Started == workers[victim].Started && w.Bytes > workers[victim].Bytes {
 			victim = i
 		}
 	}
@@ -66,9 +69,12 @@ func chooseVictim(workers []Worker) int {
 
 // killReason explains to the user why a worker was killed, and which workers use the most memory.
 func killReason(victim Worker, workers []Worker, used, total uint64, threshold float64) string {
-	text := fmt.Sprintf("the machine or the container ran short of memory: %s of %s (%.1f %%) were in use, and the node's threshold is %.4g %%. The node killed the worker (pid %d) that ran %s and had %s.",
-		gibibytes(used), gibibytes(total), 100*float64(used)/float64(total), 100*threshold, victim.PID, victim.Running, gibibytes(victim.Bytes))
-	sorted := make([]*Worker, len(workers)) // sorting pointers shares its code with other sorts, which keeps the executable small
+	text := fmt.Sprintf("the machine or the container ran short of memory: %s of %s (%.1f %%) were in use, "+
+		"and the node's threshold is %.4g %%. The node killed the worker (pid %d) that ran %s and had %s.",
+		gibibytes(used), gibibytes(total), 100*float64(used)/float64(total), 100*threshold, victim.PID, victim.Running,
+		gibibytes(victim.Bytes))
+	// sorting pointers shares its code with other sorts, which keeps the executable small
+	sorted := make([]*Worker, len(workers))
 	for i := range workers {
 		sorted[i] = &workers[i]
 	}

@@ -21,13 +21,24 @@ func TestThePolicyChoosesTheRightVictim(t *testing.T) {
 	}{
 		{"no workers", nil, -1},
 		{"the only one", []Worker{worker(a, 1, 1, false)}, 0},
-		{"the newest of equal workers", []Worker{worker(a, 10, 1, true), worker(a, 10, 3, true), worker(a, 10, 2, true)}, 1},
+		{
+			"the newest of equal workers", []Worker{
+				worker(a, 10, 1, true), worker(a, 10, 3, true), worker(a, 10, 2, true),
+			}, 1,
+		},
 		{"a retriable worker first", []Worker{worker(a, 99, 9, false), worker(a, 1, 1, true)}, 1},
-		{"the job with the largest total", []Worker{worker(b, 9, 9, true), worker(a, 6, 1, true), worker(a, 6, 2, true)}, 2},
+		{
+			"the job with the largest total", []Worker{
+				worker(b, 9, 9, true), worker(a, 6, 1, true), worker(a, 6, 2, true),
+			}, 2,
+		},
 		{"not a newer one that is small", []Worker{worker(a, 100, 1, true), worker(a, 1, 9, true)}, 0},
 		{"a newer one that is half as large", []Worker{worker(a, 100, 1, true), worker(a, 50, 9, true)}, 1},
 		{"the largest of workers that started together", []Worker{worker(a, 60, 1, true), worker(a, 100, 1, true)}, 1},
-		{"a worker that is not retriable, if there is no other", []Worker{worker(a, 5, 1, false), worker(b, 9, 1, false)}, 1},
+		{
+			"a worker that is not retriable, if there is no other",
+			[]Worker{worker(a, 5, 1, false), worker(b, 9, 1, false)}, 1,
+		},
 		{"some worker, if no sizes are known", []Worker{worker(a, 0, 1, true), worker(b, 0, 2, true)}, 0},
 	} {
 		if got := chooseVictim(c.workers); got != c.want {

@@ -32,7 +32,8 @@ func (m *procSource) Use() (used, total uint64, err error) {
 	return fullest.Used, fullest.Total, err
 }
 
-// Groups implements Source. It counts the anonymous memory of a group's processes. Memory that they share with the object store belongs to the store.
+// Groups implements Source. It counts the anonymous memory of a group's processes. Memory that they share with the
+// object store belongs to the store.
 func (m *procSource) Groups(pids []int) map[int]uint64 {
 	sizes := make(map[int]uint64, len(pids))
 	for _, pid := range pids {

@@ -19,29 +19,42 @@ func TestUseReportsTheFullerOfMachineAndCgroup(t *testing.T) {
 	}{
 		{"the machine", fstest.MapFS{}, 400 << 10, 1000 << 10},
 		{"a cgroup without a limit", fstest.MapFS{
-			"proc/self/cgroup": file("0::/a\n"), "sys/fs/cgroup/a/memory.max": file("max\n"), "sys/fs/cgroup/a/memory.current": file("5\n"),
+			"proc/self/cgroup":               file("0::/a\n"),
+			"sys/fs/cgroup/a/memory.max":     file("max\n"),
+			"sys/fs/cgroup/a/memory.current": file("5\n"),
 		}, 400 << 10, 1000 << 10},
 		{"a cgroup that is nearly full", fstest.MapFS{
-			"proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/memory.max": file("1000\n"), "sys/fs/cgroup/a/memory.current": file("990\n"),
-			"sys/fs/cgroup/a/memory.stat": file("anon 1\ninactive_file 90\n"),
+			"proc/self/cgroup":               file("0::/a/b\n"),
+			"sys/fs/cgroup/a/memory.max":     file("1000\n"),
+			"sys/fs/cgroup/a/memory.current": file("990\n"),
+			"sys/fs/cgroup/a/memory.stat":    file("anon 1\ninactive_file 90\n"),
 		}, 900, 1000},
 		{"a cgroup that is full of reclaimable page cache", fstest.MapFS{ // 15 GiB in use, 47 GiB of cache, of 64
-			"proc/self/cgroup": file("0::/a\n"), "sys/fs/cgroup/a/memory.max": file("64000\n"), "sys/fs/cgroup/a/memory.current": file("62000\n"),
-			"sys/fs/cgroup/a/memory.stat": file("anon 15000\ninactive_file 1000\nactive_file 35000\n"),
+			"proc/self/cgroup":               file("0::/a\n"),
+			"sys/fs/cgroup/a/memory.max":     file("64000\n"),
+			"sys/fs/cgroup/a/memory.current": file("62000\n"),
+			"sys/fs/cgroup/a/memory.stat":    file("anon 15000\ninactive_file 1000\nactive_file 35000\n"),
 		}, 26000, 64000},
 		{"a cgroup that is throttled by memory.high", fstest.MapFS{
-			"proc/self/cgroup": file("0::/a\n"), "sys/fs/cgroup/a/memory.max": file("max\n"), "sys/fs/cgroup/a/memory.high": file("1000\n"),
+			"proc/self/cgroup":               file("0::/a\n"),
+			"sys/fs/cgroup/a/memory.max":     file("max\n"),
+			"sys/fs/cgroup/a/memory.high":    file("1000\n"),
 			"sys/fs/cgroup/a/memory.current": file("960\n"),
 		}, 960, 1000},
 		{"a cgroup that is less full than the machine", fstest.MapFS{
-			"proc/self/cgroup": file("0::/a\n"), "sys/fs/cgroup/a/memory.max": file("1000\n"), "sys/fs/cgroup/a/memory.current": file("100\n"),
+			"proc/self/cgroup":               file("0::/a\n"),
+			"sys/fs/cgroup/a/memory.max":     file("1000\n"),
+			"sys/fs/cgroup/a/memory.current": file("100\n"),
 		}, 400 << 10, 1000 << 10},
 		{"cgroup v1", fstest.MapFS{
-			"proc/self/cgroup": file("4:memory:/x\n"), "sys/fs/cgroup/memory/x/memory.limit_in_bytes": file("1000\n"),
-			"sys/fs/cgroup/memory/x/memory.usage_in_bytes": file("990\n"), "sys/fs/cgroup/memory/x/memory.stat": file("total_inactive_file 10\ntotal_active_file 20\n"),
+			"proc/self/cgroup": file("4:memory:/x\n"),
+			"sys/fs/cgroup/memory/x/memory.limit_in_bytes": file("1000\n"),
+			"sys/fs/cgroup/memory/x/memory.usage_in_bytes": file("990\n"),
+			"sys/fs/cgroup/memory/x/memory.stat":           file("total_inactive_file 10\ntotal_active_file 20\n"),
 		}, 960, 1000},
 		{"cgroup v1 without a limit", fstest.MapFS{
-			"proc/self/cgroup": file("4:memory:/x\n"), "sys/fs/cgroup/memory/x/memory.limit_in_bytes": file("9223372036854771712\n"),
+			"proc/self/cgroup": file("4:memory:/x\n"),
+			"sys/fs/cgroup/memory/x/memory.limit_in_bytes": file("9223372036854771712\n"),
 			"sys/fs/cgroup/memory/x/memory.usage_in_bytes": file("990\n"),
 		}, 400 << 10, 1000 << 10},
 	} {

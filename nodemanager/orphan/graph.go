@@ -1,11 +1,12 @@
-// Package orphan decides which orphans nobody can reach (ADR 49). An orphan is a task or an actor whose creator was killed or has crashed.
+// Package orphan decides which orphans nobody can reach (ADR 49). An orphan is a task or an actor whose creator was
+// killed or has crashed.
 //
-// The package uses trial deletion. A Graph starts at some objects of one node, and counts the holds that orphans, their values and the calls
-// of dead processes explain. An object with any further hold is reachable, and so is all that it holds. A hold of an unknown kind can
-// therefore keep an orphan running, but can never stop one.
+// The package uses trial deletion. A Graph starts at some objects of one node, and counts the holds that orphans, their
+// values and the calls of dead processes explain. An object with any further hold is reachable, and so is all that it
+// holds. A hold of an unknown kind can therefore keep an orphan running, but can never stop one.
 //
-// An object may also be held on other nodes. Each node then describes its part of the graph in a Summary, and Decide joins two rounds of
-// summaries.
+// An object may also be held on other nodes. Each node then describes its part of the graph in a Summary, and Decide
+// joins two rounds of summaries.
 //
 // The package is pure. It only reads the directory, except that it gives stamps to objects.
 package orphan
@@ -25,7 +26,8 @@ type Description struct {
 	Needed bool
 	// Session is that of a process which runs nothing but the object's actor, or 0.
 	Session ownership.Session
-	// Retained has an element for each internal hold that ends when the object's task or actor stops. It may include the object itself.
+	// Retained has an element for each internal hold that ends when the object's task or actor stops. It may include
+	// the object itself.
 	Retained []*ownership.Object
 	// KeptBy has the objects that keep this object reachable without holding it. For example, an actor keeps its calls.
 	KeptBy []*ownership.Object
@@ -72,7 +74,8 @@ type Graph struct {
 	byObject map[*ownership.Object]*vertex
 }
 
-// NewGraph marks all that is reachable on this node. Once it has looked at holdsMax holds, it counts the remaining objects as reachable.
+// NewGraph marks all that is reachable on this node. Once it has looked at holdsMax holds, it counts the remaining
+// objects as reachable.
 func NewGraph(dir *ownership.Directory, node Node, seeds []*ownership.Object, holdsMax int) *Graph {
 	g := &Graph{dir: dir, node: node, byObject: make(map[*ownership.Object]*vertex, len(seeds))}
 	for _, o := range seeds {
@@ -129,7 +132,8 @@ func (g *Graph) expand(v *vertex) int {
 	return len(inSession) + len(retained) + len(d.Related)
 }
 
-// hold adds an edge to an object, and returns the object's vertex. It returns nil if the object cannot lead to an orphan.
+// hold adds an edge to an object, and returns the object's vertex. It returns nil if the object cannot lead to an
+// orphan.
 func (g *Graph) hold(v *vertex, o *ownership.Object) *vertex {
 	if value := o.Value(); g.byObject[o] == nil && value != nil && len(value.Refs) == 0 && !g.node.MayLeadToWork(o) {
 		return nil
@@ -164,7 +168,8 @@ func reach(root *vertex) {
 	}
 }
 
-// Reachable reports whether an object is known to be reachable. Before Settle, other nodes may still reach an object that is not.
+// Reachable reports whether an object is known to be reachable. Before Settle, other nodes may still reach an object
+// that is not.
 func (g *Graph) Reachable(o *ownership.Object) bool {
 	v := g.byObject[o]
 	return v == nil || v.root != nil
@@ -178,8 +183,8 @@ func (g *Graph) Holder(o *ownership.Object) string {
 	return ""
 }
 
-// Settle marks all that other nodes may reach. That is each object in which they have a say, unless a verdict has found it unreachable and it
-// has got no hold since. The verdict may be empty.
+// Settle marks all that other nodes may reach. That is each object in which they have a say, unless a verdict has found
+// it unreachable and it has got no hold since. The verdict may be empty.
 func (g *Graph) Settle(verdict Verdict) {
 	for _, v := range g.vertices {
 		if v.root != nil || !v.isShared() {

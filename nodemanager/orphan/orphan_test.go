@@ -40,7 +40,8 @@ func newCluster() *cluster {
 	return c
 }
 
-// handle returns the handle of an orphan, and borrows it if necessary. The first hold of a handle stands for a call of the dead creator.
+// handle returns the handle of an orphan, and borrows it if necessary. The first hold of a handle stands for a call of
+// the dead creator.
 func (n *node) handle(orphan int) *ownership.Object {
 	o := n.dir.Lookup(handleID(orphan))
 	if o == nil {

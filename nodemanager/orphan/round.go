@@ -25,7 +25,8 @@ type Suspect struct {
 
 // sameAs reports whether nothing has happened between two descriptions of a suspect that could have made it reachable.
 func (s *Suspect) sameAs(later *Suspect) bool {
-	return later != nil && s.Stamp == later.Stamp && slices.Equal(s.Upstreams, later.Upstreams) && slices.Equal(s.Witnesses, later.Witnesses)
+	return later != nil && s.Stamp == later.Stamp && slices.Equal(s.Upstreams, later.Upstreams) &&
+		slices.Equal(s.Witnesses, later.Witnesses)
 }
 
 // Summary is the part of a node's graph in which other nodes have a say.
@@ -76,7 +77,13 @@ func (g *Graph) Summarize(seeds []*ownership.Object, suspectsMax int) Summary {
 }
 
 func (g *Graph) suspect(v *vertex) *Suspect {
-	s := &Suspect{Object: v.object.ID.String(), Stamp: g.dir.Stamp(v.object), Peers: v.peers, Upstreams: v.upstreams, Witnesses: v.witnesses}
+	s := &Suspect{
+		Object:    v.object.ID.String(),
+		Stamp:     g.dir.Stamp(v.object),
+		Peers:     v.peers,
+		Upstreams: v.upstreams,
+		Witnesses: v.witnesses,
+	}
 	for _, kept := range v.keeps {
 		if kept.root == nil {
 			s.Keeps = append(s.Keeps, g.dir.Stamp(kept.object))
@@ -119,18 +126,20 @@ type place struct {
 
 // Decide returns the verdict for one node. The second round must have begun after the first was complete.
 //
-// An object is unreachable only if it is a suspect on every node that has a say about it, and every hold of a peer belongs to such a suspect.
-// So a node that gives no summary keeps all that it may use, and so does a hold that belongs to a frame in transit.
+// An object is unreachable only if it is a suspect on every node that has a say about it, and every hold of a peer
+// belongs to such a suspect. So a node that gives no summary keeps all that it may use, and so does a hold that belongs
+// to a frame in transit.
 //
-// One round proves nothing, because a ref may move from a node that has not answered to one that has. But if a suspect has the same stamp in
-// both rounds, then at any moment between the rounds it had no holds beyond those of the first round. Such suspects therefore form a
-// consistent snapshot.
+// One round proves nothing, because a ref may move from a node that has not answered to one that has. But if a suspect
+// has the same stamp in both rounds, then at any moment between the rounds it had no holds beyond those of the first
+// round. Such suspects therefore form a consistent snapshot.
 func Decide(first, second Round, self Peer) Verdict {
 	j := joined{keeps: make(map[string][]string), reached: make(map[string]string)}
 	before, after := first.suspects(), second.suspects()
 	j.add(second, after, func(at place) bool { return before[at] != nil && before[at].sameAs(after[at]) })
 	j.add(first, before, func(at place) bool { return before[at].sameAs(after[at]) })
-	slices.SortStableFunc(j.roots, func(a, b root) int { return cmp.Compare(b.holder, a.holder) }) // Roots with a holder come first.
+	// Roots with a holder come first.
+	slices.SortStableFunc(j.roots, func(a, b root) int { return cmp.Compare(b.holder, a.holder) })
 	for _, r := range j.roots {
 		j.reach(r)
 	}
@@ -153,7 +162,8 @@ func (r Round) suspects() map[place]*Suspect {
 	return all
 }
 
-// joined is the graph of all nodes. It has one vertex for each object, which is reachable if the object is reachable on any node.
+// joined is the graph of all nodes. It has one vertex for each object, which is reachable if the object is reachable on
+// any node.
 type joined struct {
 	keeps   map[string][]string
 	roots   []root
@@ -177,7 +187,8 @@ func (j *joined) add(r Round, suspects map[place]*Suspect, unchanged func(place)
 				j.roots = append(j.roots, root{object: s.Object})
 			}
 			for _, peer := range slices.Concat(s.Peers, s.Upstreams, s.Witnesses) {
-				if other := suspects[place{peer, s.Object}]; other == nil || occurrences(s.Peers, peer) > occurrences(other.Upstreams, node) {
+				if other := suspects[place{peer, s.Object}]; other == nil ||
+					occurrences(s.Peers, peer) > occurrences(other.Upstreams, node) {
 					j.roots = append(j.roots, root{s.Object, r[peer].Holders[s.Object]})
 				}
 			}

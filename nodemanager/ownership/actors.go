@@ -6,7 +6,8 @@ import "slices"
 type Actor struct {
 	// Handle is the object whose holds keep the actor alive.
 	Handle *Object
-	// Session is that of a process which runs only this actor. If it is 0, UnreachableActors counts the actor as Needed.
+	// Session is that of a process which runs only this actor. If it is 0, UnreachableActors counts the actor as
+	// Needed.
 	Session Session
 	// Retained has an element for each internal hold that lasts as long as the actor.
 	Retained []*Object
@@ -26,13 +27,15 @@ func (v *vertex) hold(held *vertex) {
 	v.holds, held.holders = append(v.holds, held), append(held.holders, v)
 }
 
-// UnreachableActors reports for each actor whether it is held only by other such actors, directly or through values. It changes nothing.
+// UnreachableActors reports for each actor whether it is held only by other such actors, directly or through values. It
+// changes nothing.
 //
-// It uses trial deletion: it counts the holds that the actors and their values explain. An object with any further hold is reachable, and so is
-// all that it holds. So a hold of an unknown kind can cause a leak, but never a death. If the search would have to look at more than holdsMax
-// holds, it finds nothing.
+// It uses trial deletion: it counts the holds that the actors and their values explain. An object with any further hold
+// is reachable, and so is all that it holds. So a hold of an unknown kind can cause a leak, but never a death. If the
+// search would have to look at more than holdsMax holds, it finds nothing.
 //
-// An actor that waits for an object is needed. If a needed actor is not reachable, all that leads to it stays, and so does all that those hold.
+// An actor that waits for an object is needed. If a needed actor is not reachable, all that leads to it stays, and so
+// does all that those hold.
 func (d *Directory) UnreachableActors(actors []Actor, holdsMax int) []bool {
 	graph := d.holdGraph(actors, holdsMax)
 	var roots []*vertex
@@ -68,8 +71,8 @@ func keepNeeded(graph []*vertex) {
 	reach(kept)
 }
 
-// holdGraph returns the vertices of the actors in their order, and then those of the values with refs that they lead to. It returns nil
-// if they have more than room holds.
+// holdGraph returns the vertices of the actors in their order, and then those of the values with refs that they lead
+// to. It returns nil if they have more than room holds.
 func (d *Directory) holdGraph(actors []Actor, room int) []*vertex {
 	graph, byObject, ofActor := make([]*vertex, 0, len(actors)), make(map[*Object]*vertex), make(map[Session]bool)
 	for i, a := range actors {
@@ -87,7 +90,9 @@ func (d *Directory) holdGraph(actors []Actor, room int) []*vertex {
 			return nil
 		}
 		room -= count
-		v.keeps = v.keeps || slices.ContainsFunc(inSession, func(o *Object) bool { return o.AwaitedBy(v.actor.Session) })
+		v.keeps = v.keeps || slices.ContainsFunc(inSession, func(o *Object) bool {
+			return o.AwaitedBy(v.actor.Session)
+		})
 		for _, o := range slices.Concat(inSession, retained, v.object.refs()) {
 			held := byObject[o]
 			if held == nil && len(o.refs()) > 0 {

@@ -56,7 +56,8 @@ func randomHolds(t *rapid.T) (*Directory, []Actor, *holdModel) {
 	}
 	for n := range outside + rapid.IntRange(0, 8).Draw(t, "further holds") {
 		from, to, internal := rapid.IntRange(0, outside).Draw(t, "holder"), n%outside, rapid.Bool().Draw(t, "internal")
-		if n < outside && from >= to && to >= modelActors { // CollectCycles handles the cycles of values that nothing else holds.
+		// CollectCycles handles the cycles of values that nothing else holds.
+		if n < outside && from >= to && to >= modelActors {
 			from = outside
 		}
 		m.leads[from][to] = true
@@ -89,7 +90,8 @@ func TestExactlyTheUnreachableActorsAreFound(t *testing.T) {
 		limited := d.UnreachableActors(actors, rapid.IntRange(0, 16).Draw(t, "limit"))
 		for i, unreachable := range d.UnreachableActors(actors, 1000) {
 			if unreachable == m.stays(i) || limited[i] && m.stays(i) {
-				t.Fatalf("actor %d must stay: %v; is unreachable: %v, and with a limit: %v", i, m.stays(i), unreachable, limited[i])
+				t.Fatalf("actor %d must stay: %v; is unreachable: %v, and with a limit: %v", i, m.stays(i),
+					unreachable, limited[i])
 			}
 		}
 	})

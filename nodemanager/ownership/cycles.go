@@ -5,9 +5,10 @@ import (
 	"slices"
 )
 
-// CollectCycles frees objects that are held only by a reference cycle, which reference counting never frees. An object that refers to
-// itself is such a cycle. Only objects for which left returns true are considered. The caller selects the objects of finished programs,
-// because programs rarely create cycles. The search starts at objects with forward refs, and visits what they hold.
+// CollectCycles frees objects that are held only by a reference cycle, which reference counting never frees. An object
+// that refers to itself is such a cycle. Only objects for which left returns true are considered. The caller selects
+// the objects of finished programs, because programs rarely create cycles. The search starts at objects with forward
+// refs, and visits what they hold.
 func (d *Directory) CollectCycles(left func(*Object) bool) {
 	refsFromInside := make(map[*Object]int32) // number of holds on each candidate from the values of candidates
 	var next []*Object

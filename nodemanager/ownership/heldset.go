@@ -1,14 +1,14 @@
 package ownership
 
-// heldSet is the unordered set of objects that a session holds, which SessionGone must visit. Each object stores its index in the set,
-// so adding and removing take constant time.
+// heldSet is the unordered set of objects that a session holds, which SessionGone must visit. Each object stores its
+// index in the set, so adding and removing take constant time.
 type heldSet struct{ objects []*Object }
 
 // heldSetKept is the capacity up to which a heldSet is never shrunk.
 const heldSetKept = 1024
 
-// heldBy returns a session's heldSet, and creates it if necessary. It caches the last result, because the events of a session arrive in
-// batches.
+// heldBy returns a session's heldSet, and creates it if necessary. It caches the last result, because the events of a
+// session arrive in batches.
 func (d *Directory) heldBy(s Session) *heldSet {
 	if d.latest == s && d.latestSet != nil {
 		return d.latestSet
@@ -59,7 +59,8 @@ func (o *Object) moved(s Session, at uint32) {
 	}
 }
 
-// HeldBy returns the objects that a session holds, in no particular order. The slice is valid until the directory changes.
+// HeldBy returns the objects that a session holds, in no particular order. The slice is valid until the directory
+// changes.
 func (d *Directory) HeldBy(s Session) []*Object {
 	if set := d.sessions[s]; set != nil && s != 0 {
 		return set.objects

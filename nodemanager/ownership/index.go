@@ -9,20 +9,21 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// index finds objects by id. It is a set of hash tables of pointers, with linear probing. A Go map would store every id twice and leave
-// a third of its slots empty, which takes 80 MB instead of 25 MB for a million objects. There are many tables so that each stays small,
-// because a growing table is rehashed under the node's lock.
+// index finds objects by id. It is a set of hash tables of pointers, with linear probing. A Go map would store every id
+// twice and leave a third of its slots empty, which takes 80 MB instead of 25 MB for a million objects. There are many
+// tables so that each stays small, because a growing table is rehashed under the node's lock.
 type index struct {
 	seed   Seed
 	tables [256]table
 	n      int
 }
 
-// table is one hash table. Its number of slots is a power of two, and at least a quarter of them are empty. No slot between an object's
-// hash position and its actual position is empty.
+// table is one hash table. Its number of slots is a power of two, and at least a quarter of them are empty. No slot
+// between an object's hash position and its actual position is empty.
 type table struct {
 	slots []*Object
-	// hashes has the hash of the object in each slot, or 0. A search reads them instead of the objects, which are seldom in the cache.
+	// hashes has the hash of the object in each slot, or 0. A search reads them instead of the objects, which are
+	// seldom in the cache.
 	hashes []uint32
 	n      int
 }
@@ -35,9 +36,11 @@ type Seed [2]uint64
 
 // place returns an id's table and its hash, which is not 0. The lower bits of the hash select the slot.
 //
-// The last byte of the task's id does not select the table. A client counts its tasks there, so a batch of them needs only one table in the cache.
+// The last byte of the task's id does not select the table. A client counts its tasks there, so a batch of them needs
+// only one table in the cache.
 func (x *index) place(oid *id.Object) (*table, uint32) {
-	const p, q = 0xa0761d6478bd642f, 0xe7037ed1a0b428db // from wyhash; any constants with about half of their bits set would do
+	// From wyhash; any constants with about half of their bits set would do.
+	const p, q = 0xa0761d6478bd642f, 0xe7037ed1a0b428db
 	low, high := binary.LittleEndian.Uint64(oid[:8]), binary.LittleEndian.Uint64(oid[8:16])
 	h := mix(mix(low^x.seed[0]^p, high<<8^x.seed[1]^q)^uint64(binary.LittleEndian.Uint32(oid[16:])), p)
 	return &x.tables[h>>56], uint32(mix(h^high>>56, q)) | 1<<31
@@ -48,7 +51,8 @@ func mix(a, b uint64) uint64 {
 	return high ^ low
 }
 
-// find returns the slot that holds the object with that id, or the empty slot where it belongs. The table must have slots.
+// find returns the slot that holds the object with that id, or the empty slot where it belongs. The table must have
+// slots.
 func (t *table) find(oid *id.Object, hash uint32) uint32 {
 	mask := uint32(len(t.hashes) - 1)
 	at := hash & mask
@@ -119,8 +123,8 @@ func (x *index) remove(o *Object) {
 	x.n--
 }
 
-// all yields every object, in unspecified order. An object removed during the iteration is not yielded, and an added object may or may
-// not be.
+// all yields every object, in unspecified order. An object removed during the iteration is not yielded, and an added
+// object may or may not be.
 func (x *index) all() iter.Seq[*Object] {
 	return func(yield func(*Object) bool) {
 		for i := range x.tables {

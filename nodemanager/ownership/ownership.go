@@ -1,17 +1,18 @@
-// Package ownership keeps a node's directory of objects. For each object it records the value, the holds and the waiters.
+// Package ownership keeps a node's directory of objects. For each object it records the value, the holds and the
+// waiters.
 //
-// Directory is a pure state machine. Its methods are events, and Effects returns the actions that the caller must perform. There is one
-// caller, which holds the node's lock.
+// Directory is a pure state machine. Its methods are events, and Effects returns the actions that the caller must
+// perform. There is one caller, which holds the node's lock.
 //
 // An object is PENDING until its value or error is known, and then READY. It is freed when its last hold is dropped:
 //
 //	Create ──► PENDING ──Resolve──► READY ──last hold dropped──► freed (effect Freed)
 //	   └──────────────────────────────── last hold dropped ────► freed when Resolve comes
 //
-// Holds are reference counts, and there are two kinds. The holds of sessions (processes) are counted per session, so that those of a
-// dead process can be dropped. Internal holds share a single count. They come from a task that needs the object as an argument or will
-// produce it, from a value that contains a ref to it, or from an actor's name. Because a value holds the objects that it refers to, the
-// holder of a container needs no holds on its contents.
+// Holds are reference counts, and there are two kinds. The holds of sessions (processes) are counted per session, so
+// that those of a dead process can be dropped. Internal holds share a single count. They come from a task that needs
+// the object as an argument or will produce it, from a value that contains a ref to it, or from an actor's name.
+// Because a value holds the objects that it refers to, the holder of a container needs no holds on its contents.
 package ownership
 
 import (
@@ -42,8 +43,8 @@ const (
 
 // Value is the outcome of an object.
 type Value struct {
-	// Encoded is the encoded Value message. The directory owns it, and its bytes never change. It does not contain the location of a stored
-	// value, which can change and is tracked by the object store.
+	// Encoded is the encoded Value message. The directory owns it, and its bytes never change. It does not contain the
+	// location of a stored value, which can change and is tracked by the object store.
 	Encoded []byte
 	// Refs are the objects that the value refers to. The directory holds them until the value is freed.
 	Refs []*Object
@@ -57,12 +58,13 @@ type Value struct {
 	AtSender bool
 	// Residence is for the caller's use. The directory never reads it.
 	Residence Residence
-	// Stamp identifies the bytes of a stored value among all values that have had the object's id. It is 0 until a peer learns of them.
+	// Stamp identifies the bytes of a stored value among all values that have had the object's id. It is 0 until a peer
+	// learns of them.
 	Stamp uint32
 }
 
-// Object is one entry of the directory. The caller may embed it in its own record, and must not copy it after Create. A node has
-// millions of objects, so rarely used fields are behind one pointer.
+// Object is one entry of the directory. The caller may embed it in its own record, and must not copy it after Create. A
+// node has millions of objects, so rarely used fields are behind one pointer.
 type Object struct {
 	// ID is the object's id.
 	ID id.Object
@@ -80,8 +82,8 @@ type Object struct {
 	subReady      bool
 	live          bool
 	hasForwardRef bool // its value refers to itself or to an object that was pending; every cycle has such an object
-	// SharedAcrossJobs means that a job other than the object's own has received a ref to it. It is stored here because it fits into the
-	// struct's padding.
+	// SharedAcrossJobs means that a job other than the object's own has received a ref to it. It is stored here because
+	// it fits into the struct's padding.
 	SharedAcrossJobs bool
 	value            *Value
 	subSequence      uint64
@@ -154,12 +156,13 @@ type Effect struct {
 	Kind    EffectKind
 	Object  *Object
 	Session Session
-	// Sequence is set for Deliver. It identifies the submission whose result Object is, or is 0 for the answer to a Get.
+	// Sequence is set for Deliver. It identifies the submission whose result Object is, or is 0 for the answer to a
+	// Get.
 	Sequence uint64
 	// ReadyOnly means that Deliver reports only that the object is ready, without the value.
 	ReadyOnly bool
-	// Waiters is set for ArgReady. It lists the values passed to Wait, in order. One effect covers them all, because a million tasks may
-	// wait for one object.
+	// Waiters is set for ArgReady. It lists the values passed to Wait, in order. One effect covers them all, because a
+	// million tasks may wait for one object.
 	Waiters []any
 }
 
@@ -179,7 +182,9 @@ type Directory struct {
 
 // New returns an empty directory.
 func New(seed Seed) *Directory {
-	return &Directory{objects: index{seed: seed}, sessions: make(map[Session]*heldSet), forwardRefs: make(map[*Object]struct{})}
+	return &Directory{
+		objects: index{seed: seed}, sessions: make(map[Session]*heldSet), forwardRefs: make(map[*Object]struct{}),
+	}
 }
 
 // Len returns the number of objects.
@@ -300,8 +305,8 @@ func (d *Directory) Drop(o *Object) {
 	d.maybeFree(o)
 }
 
-// Resolve sets the outcome of a pending object, retains the objects that the value refers to, and drops the producer's hold. If the
-// object already has an outcome, Resolve keeps that outcome and returns false.
+// Resolve sets the outcome of a pending object, retains the objects that the value refers to, and drops the producer's
+// hold. If the object already has an outcome, Resolve keeps that outcome and returns false.
 func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 	if o.value != nil {
 		return false
@@ -333,7 +338,8 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 	return true
 }
 
-// MarkLost makes an object whose bytes are lost pending again. It adds a hold for the producer that will reconstruct the object.
+// MarkLost makes an object whose bytes are lost pending again. It adds a hold for the producer that will reconstruct
+// the object.
 func (d *Directory) MarkLost(o *Object) {
 	refs := o.refs()
 	o.value = nil
@@ -376,15 +382,18 @@ func (o *Object) AwaitedBy(s Session) bool {
 	if o.subSession == s {
 		return true
 	}
-	return o.overflow != nil && slices.ContainsFunc(o.overflow.subs, func(sub subscription) bool { return sub.session == s })
+	return o.overflow != nil &&
+		slices.ContainsFunc(o.overflow.subs, func(sub subscription) bool { return sub.session == s })
 }
 
 func (d *Directory) deliver(o *Object, s subscription) {
-	d.effects = append(d.effects, Effect{Kind: Deliver, Object: o, Session: s.session, Sequence: s.sequence, ReadyOnly: s.readyOnly})
+	d.effects = append(d.effects, Effect{
+		Kind: Deliver, Object: o, Session: s.session, Sequence: s.sequence, ReadyOnly: s.readyOnly,
+	})
 }
 
-// Wait adds a waiter that is listed in ArgReady when the outcome is known. If the outcome is already known, it does nothing and returns
-// false.
+// Wait adds a waiter that is listed in ArgReady when the outcome is known. If the outcome is already known, it does
+// nothing and returns false.
 func (d *Directory) Wait(o *Object, waiter any) bool {
 	if o.value != nil {
 		return false
@@ -402,8 +411,8 @@ func (o *Object) refs() []*Object {
 	return o.value.Refs
 }
 
-// SessionGone drops the holds of a closed session. It visits only the objects that the session holds. An object to which the session
-// subscribed without a hold may still be delivered to it, and the caller must ignore that effect.
+// SessionGone drops the holds of a closed session. It visits only the objects that the session holds. An object to
+// which the session subscribed without a hold may still be delivered to it, and the caller must ignore that effect.
 func (d *Directory) SessionGone(s Session) {
 	m := d.sessions[s]
 	if m == nil {
@@ -504,11 +513,13 @@ func (d *Directory) Each(f func(*Object)) {
 	}
 }
 
-// Supersede removes an object from the index, so that another object can be created with its id. Existing holders keep the old object.
+// Supersede removes an object from the index, so that another object can be created with its id. Existing holders keep
+// the old object.
 func (d *Directory) Supersede(o *Object) { d.objects.remove(o) }
 
-// MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id. A task or a value
-// that still refers to the old object can give that id to a session, so the old object holds its successor.
+// MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id. A
+// task or a value that still refers to the old object can give that id to a session, so the old object holds its
+// successor.
 func (d *Directory) MoveHolds(old, successor *Object) {
 	successor.clearStamp()
 	successor.holder, successor.holds, successor.at = old.holder, old.holds, old.at

@@ -253,7 +253,13 @@ func FuzzDirectoryAgreesWithOracle(f *testing.F) { rapidfuzz.Run(f, agree) }
 // agree drives directory and oracle through the same random history and compares what lives and who is told.
 func agree(t *rapid.T) {
 	d := New(Seed{})
-	o := &oracle{sessions: map[int]map[Session]int{}, internal: map[int]int{}, refs: map[int][]int{}, ready: map[int]bool{}, alive: map[int]bool{}}
+	o := &oracle{
+		sessions: map[int]map[Session]int{},
+		internal: map[int]int{},
+		refs:     map[int][]int{},
+		ready:    map[int]bool{},
+		alive:    map[int]bool{},
+	}
 	objects := map[int]*Object{}
 	var told, want int
 	subscribed := map[int]map[Session]int{}

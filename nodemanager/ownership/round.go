@@ -19,11 +19,13 @@ type stamped struct {
 	stamp uint64
 }
 
-// Unreachable returns the actors that are held only by each other. The second round must have begun after the first was complete.
+// Unreachable returns the actors that are held only by each other. The second round must have begun after the first was
+// complete.
 //
-// One round proves nothing, because a ref may move from a node that has not answered to one that has. But if a suspect has the same stamp in
-// both rounds, then at any moment between the rounds it had no holds beyond those of the first round. Such suspects therefore form a
-// consistent snapshot. A ref in transit at that moment is held at its sender, and no suspect explains that hold.
+// One round proves nothing, because a ref may move from a node that has not answered to one that has. But if a suspect
+// has the same stamp in both rounds, then at any moment between the rounds it had no holds beyond those of the first
+// round. Such suspects therefore form a consistent snapshot. A ref in transit at that moment is held at its sender, and
+// no suspect explains that hold.
 //
 // If a node is missing, or a link has opened or closed, Unreachable finds nothing.
 func Unreachable(first, second Round) Round {
@@ -34,7 +36,8 @@ func Unreachable(first, second Round) Round {
 	graph, later := join(first, after), join(second, before)
 	for _, summary := range first {
 		for _, s := range summary.Suspects {
-			if key := (stamped{summary.Node, s.Stamp}); later[key] == nil || later[key].reached || after[key].Upstream != s.Upstream {
+			if key := (stamped{summary.Node, s.Stamp}); later[key] == nil || later[key].reached ||
+				after[key].Upstream != s.Upstream {
 				reach([]*vertex{graph[key]})
 			}
 		}
@@ -58,7 +61,8 @@ func Unreachable(first, second Round) Round {
 func Confirmed(found Round, now Summary) (sessions []Session) {
 	before := suspectsOf(found)
 	for _, s := range now.Suspects {
-		if b := before[stamped{now.Node, s.Stamp}]; b != nil && s.Session != 0 && b.Object == s.Object && !s.Needed && !worked(b, &s) {
+		if b := before[stamped{now.Node, s.Stamp}]; b != nil && s.Session != 0 && b.Object == s.Object &&
+			!s.Needed && !worked(b, &s) {
 			sessions = append(sessions, s.Session)
 		}
 	}
@@ -93,7 +97,8 @@ func suspectsOf(r Round) map[stamped]*Suspect {
 	return all
 }
 
-// join connects the summaries of a round, and marks all that must stay. An actor is needed if the other round shows that it has worked.
+// join connects the summaries of a round, and marks all that must stay. An actor is needed if the other round shows
+// that it has worked.
 func join(r Round, other map[stamped]*Suspect) map[stamped]*vertex {
 	type peerHold struct {
 		link   Link

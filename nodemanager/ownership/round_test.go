@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Each node of the model has a driver. Actor a runs on node a%clusterNodes. A node knows peer p by the session firstPeer+p.
+// Each node of the model has a driver. Actor a runs on node a%clusterNodes. A node knows peer p by the session
+// firstPeer+p.
 const (
 	clusterNodes, clusterActors          = 3, 4
 	driverSession, firstPeer, firstActor = Session(1), Session(10), Session(20)
@@ -140,7 +141,11 @@ func (m *clusterModel) round(moves bool) (r Round) {
 }
 
 func (m *clusterModel) view(n int) *View {
-	view := &View{Work: make(map[Session]uint64), Links: make(map[Session]Link), Upstream: func(o *Object) Session { return m.upstream[o] }}
+	view := &View{
+		Work:     make(map[Session]uint64),
+		Links:    make(map[Session]Link),
+		Upstream: func(o *Object) Session { return m.upstream[o] },
+	}
 	for p := range clusterNodes {
 		if s := firstPeer + Session(p); p != n {
 			view.Peers, view.Links[s] = append(view.Peers, s), 1<<(n+p)
@@ -160,7 +165,8 @@ func (m *clusterModel) garbage() (actors []int) {
 	for range clusterActors {
 		for a := range reached {
 			for b := range reached {
-				reached[a] = reached[a] || m.moving[a] > 0 || m.has(process{b % clusterNodes, driverSession}, a) || reached[b] && m.has(actorProcess(b), a)
+				reached[a] = reached[a] || m.moving[a] > 0 || m.has(process{b % clusterNodes, driverSession}, a) ||
+					reached[b] && m.has(actorProcess(b), a)
 			}
 		}
 	}
@@ -214,7 +220,8 @@ func TestTwoRoundsFindExactlyTheUnreachableActorsWhileHandlesMove(t *testing.T) 
 		}
 	}
 	if collected < 100 || misled < 10 {
-		t.Errorf("the model is too weak: %d actors were collected, and a single round was wrong %d times", collected, misled)
+		t.Errorf("the model is too weak: %d actors were collected, and a single round was wrong %d times", collected,
+			misled)
 	}
 }
 
@@ -231,7 +238,9 @@ func TestAnyDoubtKeepsACycleAcrossNodes(t *testing.T) {
 	}
 	bystander := func(s Summary) bool { return s.Node == "2" }
 	for name, doubt := range map[string]func(first, second *Round){
-		"a silent node":  func(a, b *Round) { *a, *b = slices.DeleteFunc(*a, bystander), slices.DeleteFunc(*b, bystander) },
+		"a silent node": func(a, b *Round) {
+			*a, *b = slices.DeleteFunc(*a, bystander), slices.DeleteFunc(*b, bystander)
+		},
 		"a lost node":    func(_, b *Round) { *b = slices.DeleteFunc(*b, bystander) },
 		"another link":   func(_, b *Round) { (*b)[0].Links ^= 64; (*b)[1].Links ^= 64 },
 		"work":           each(func(s *Suspect) { s.Work++ }),

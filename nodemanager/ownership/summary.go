@@ -2,7 +2,8 @@ package ownership
 
 import "slices"
 
-// The search across nodes consists of functions and not of methods, so that a program without a cluster does not link it.
+// The search across nodes consists of functions and not of methods, so that a program without a cluster does not link
+// it.
 
 // Link is a random number by which both of its nodes know a link. It is 0 for no link.
 type Link uint64
@@ -40,8 +41,8 @@ type Suspect struct {
 	Needed bool `json:"needed,omitempty"`
 }
 
-// HasCandidates reports whether an actor that only peers can reach leads to a further hold at a peer. Every cycle through several nodes
-// has such an actor. It looks only at what the actors hold.
+// HasCandidates reports whether an actor that only peers can reach leads to a further hold at a peer. Every cycle
+// through several nodes has such an actor. It looks only at what the actors hold.
 func HasCandidates(d *Directory, view *View, holdsMax int) bool {
 	graph, _ := peerGraph(d, view, nil, holdsMax)
 	return slices.ContainsFunc(graph, func(v *vertex) bool {
@@ -49,7 +50,8 @@ func HasCandidates(d *Directory, view *View, holdsMax int) bool {
 	})
 }
 
-// Suspects returns the suspects that the actors and the peers lead to. It fails if it would have to look at more than holdsMax holds.
+// Suspects returns the suspects that the actors and the peers lead to. It fails if it would have to look at more than
+// holdsMax holds.
 func Suspects(d *Directory, view *View, holdsMax int) (suspects []Suspect, ok bool) {
 	graph, ok := peerGraph(d, view, view.Peers, holdsMax)
 	for _, v := range graph {
@@ -94,7 +96,8 @@ func (view *View) peersOf(o *Object) (links []Link) {
 	return links
 }
 
-// peerGraph returns what the actors and the given peers lead to, and marks all that is reachable without the job's links.
+// peerGraph returns what the actors and the given peers lead to, and marks all that is reachable without the job's
+// links.
 func peerGraph(d *Directory, view *View, peers []Session, room int) (graph []*vertex, ok bool) {
 	byObject := make(map[*Object]*vertex)
 	for i, a := range view.Actors {
@@ -119,14 +122,17 @@ func peerGraph(d *Directory, view *View, peers []Session, room int) (graph []*ve
 	}
 	for i := 0; i < len(graph); i++ { //nolint:intrange // The graph grows in the loop.
 		v := graph[i]
-		if _, ofActor := view.Work[v.object.holder]; v.object.holds > 0 && !ofActor && view.Links[v.object.holder] == 0 {
+		if _, ofActor := view.Work[v.object.holder]; v.object.holds > 0 && !ofActor &&
+			view.Links[v.object.holder] == 0 {
 			continue // A driver or a task holds the object, so its own holds need no explanation.
 		}
 		inSession, retained := d.heldByActor(v.actor)
 		if room -= len(inSession) + len(retained) + len(v.object.refs()); room < 0 {
 			return nil, false
 		}
-		v.keeps = v.keeps || slices.ContainsFunc(inSession, func(o *Object) bool { return o.AwaitedBy(v.actor.Session) })
+		v.keeps = v.keeps || slices.ContainsFunc(inSession, func(o *Object) bool {
+			return o.AwaitedBy(v.actor.Session)
+		})
 		for _, o := range slices.Concat(inSession, retained, v.object.refs()) {
 			if held := visit(o); held != nil {
 				v.hold(held)
@@ -134,7 +140,8 @@ func peerGraph(d *Directory, view *View, peers []Session, room int) (graph []*ve
 		}
 	}
 	for _, v := range graph {
-		if sessions, internal := v.object.Holders(); len(sessions)+internal != len(v.holders)+len(view.peersOf(v.object)) {
+		if sessions, internal := v.object.Holders(); len(sessions)+internal != len(v.holders)+
+			len(view.peersOf(v.object)) {
 			reach([]*vertex{v})
 		}
 	}

@@ -16,15 +16,17 @@ import (
 
 // This file defines the format of lineage records. They last only as long as their job.
 //
-// An encoded record consists of its total length, the CRC-32 of its body, and the body, which is an encoded mobulav1.Will. The length and
-// the checksum have four bytes each, in big-endian order. The record is cut into pieces, and each piece is one entry of the control
-// plane's lineage table. The keys are hashes, so the pieces are spread over all shards.
+// An encoded record consists of its total length, the CRC-32 of its body, and the body, which is an encoded
+// mobulav1.Will. The length and the checksum have four bytes each, in big-endian order. The record is cut into pieces,
+// and each piece is one entry of the control plane's lineage table. The keys are hashes, so the pieces are spread over
+// all shards.
 
 const (
 	headerSize = 8
 	// pieceSize is the most that one entry of the lineage table holds.
 	pieceSize = 4 << 10
-	// BatchPieces is the number of pieces that are written with one command or read with one call. They have at most 1 MiB.
+	// BatchPieces is the number of pieces that are written with one command or read with one call. They have at most 1
+	// MiB.
 	BatchPieces = 256
 	// encodedMax is the length of the longest record.
 	encodedMax = pieceSize * BatchPieces
@@ -36,8 +38,8 @@ type Key struct {
 	Owner id.Node
 }
 
-// Claim returns the key of the entry that names the new owner of one of the node's objects. The first node that writes the entry wins.
-// For a task that runs again, the object is the task's first result.
+// Claim returns the key of the entry that names the new owner of one of the node's objects. The first node that writes
+// the entry wins. For a task that runs again, the object is the task's first result.
 func (k Key) Claim(oid id.Object) []byte { return k.piece(oid, claimIndex) }
 
 // claimIndex is an index that no piece has.
@@ -62,7 +64,8 @@ func (k Key) piece(oid id.Object, index int) []byte {
 	return sum[:id.TaskSize]
 }
 
-// TemplateID returns the id under which the record of a template is stored. templateKey identifies the template within its job.
+// TemplateID returns the id under which the record of a template is stored. templateKey identifies the template within
+// its job.
 func TemplateID(job id.Job, templateKey string) id.Object {
 	sum := sha256.Sum256(append(job[:], templateKey...))
 	return id.Object(sum[:id.ObjectSize])
@@ -78,8 +81,8 @@ func Encode(m *mobulav1.Will) []byte {
 	return append(binary.BigEndian.AppendUint32(encoded, crc32.ChecksumIEEE(body)), body...)
 }
 
-// Decode is the inverse of Encode. It returns nil if the record is malformed or incomplete. A record is incomplete if its owner was lost
-// while it wrote or deleted the pieces.
+// Decode is the inverse of Encode. It returns nil if the record is malformed or incomplete. A record is incomplete if
+// its owner was lost while it wrote or deleted the pieces.
 func Decode(encoded []byte) *mobulav1.Will {
 	if len(encoded) < headerSize || encodedLength(encoded) != len(encoded) {
 		return nil
@@ -105,7 +108,8 @@ func encodedLength(prefix []byte) int {
 // Loaded holds the records that Load has read, by object. The entry of an object without a valid record is nil.
 type Loaded map[id.Object]*mobulav1.Will
 
-// Fetch reads pieces from the lineage table. It returns one element for each key, which is empty if the piece does not exist.
+// Fetch reads pieces from the lineage table. It returns one element for each key, which is empty if the piece does not
+// exist.
 type Fetch func(keys [][]byte) ([][]byte, error)
 
 // Load reads the records of the wanted objects, and all records that those depend on.
@@ -162,7 +166,8 @@ func loadEncoded(k Key, objects []id.Object, fetch Fetch) ([][]byte, error) {
 func (l Loaded) Actors() iter.Seq2[id.Actor, *mobulav1.Template] {
 	return func(yield func(id.Actor, *mobulav1.Template) bool) {
 		for _, oid := range sortedIDs(maps.Keys(l)) {
-			if m := l.template(l[oid]); m.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && !yield(oid.Task(), m) {
+			if m := l.template(l[oid]); m.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR &&
+				!yield(oid.Task(), m) {
 				return
 			}
 		}
@@ -174,7 +179,8 @@ func (l Loaded) IsActor(oid id.Object) bool {
 	return l.template(l[oid]).GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR
 }
 
-// template returns a new copy of the template of a task's record. It returns nil for other records, and if the template is missing.
+// template returns a new copy of the template of a task's record. It returns nil for other records, and if the template
+// is missing.
 func (l Loaded) template(r *mobulav1.Will) *mobulav1.Template {
 	if len(r.GetSubmit()) == 0 {
 		return nil

@@ -20,9 +20,11 @@ func TestTheStoredFormatIsFixed(t *testing.T) {
 	t.Parallel()
 	oid := id.Object{4}
 	for want, m := range map[string]*mobulav1.Will{
-		"0000000fb284beaa0a0576616c7565":                                           {Value: []byte("value")},
-		"000000129a9c1ba51a0874656d706c617465":                                     {Template: []byte("template")},
-		"0000002449c7d17012047370656322140400000000000000000000000000000000000000": {Submit: []byte("spec"), Needs: oid[:]},
+		"0000000fb284beaa0a0576616c7565":       {Value: []byte("value")},
+		"000000129a9c1ba51a0874656d706c617465": {Template: []byte("template")},
+		"0000002449c7d17012047370656322140400000000000000000000000000000000000000": {
+			Submit: []byte("spec"), Needs: oid[:],
+		},
 	} {
 		encoded := Encode(m)
 		if got := hex.EncodeToString(encoded); got != want {
@@ -37,7 +39,8 @@ func TestTheStoredFormatIsFixed(t *testing.T) {
 	for key, piece := range testKey.Pieces(oid, make([]byte, 4097)) {
 		keys, sizes = append(keys, hex.EncodeToString(key)), append(sizes, len(piece))
 	}
-	if !slices.Equal(keys, []string{"26ed3105fe437830b5bc94bc67880087", "a6a99573ee1eed13e4ecd71c2d85bb6b"}) || !slices.Equal(sizes, []int{4096, 1}) {
+	if !slices.Equal(keys, []string{"26ed3105fe437830b5bc94bc67880087", "a6a99573ee1eed13e4ecd71c2d85bb6b"}) ||
+		!slices.Equal(sizes, []int{4096, 1}) {
 		t.Errorf("the pieces have keys %v and sizes %v", keys, sizes)
 	}
 	if got := TemplateID(id.Job{}, "key"); hex.EncodeToString(got[:]) != "feb3fd2b37b72e8e58208bd9f5683467f0c7aeb8" {
@@ -73,7 +76,8 @@ func TestLoadFollowsDependenciesAndSkipsDamagedRecords(t *testing.T) {
 		t.Error("a damaged or missing record was loaded")
 	}
 	unavailable := errors.New("unavailable")
-	if _, err := Load(testKey, []id.Object{top}, func([][]byte) ([][]byte, error) { return nil, unavailable }); !errors.Is(err, unavailable) {
+	if _, err := Load(testKey, []id.Object{top},
+		func([][]byte) ([][]byte, error) { return nil, unavailable }); !errors.Is(err, unavailable) {
 		t.Errorf("Load returned %v for a fetch that failed", err)
 	}
 }
@@ -82,7 +86,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Encode(&mobulav1.Will{Submit: []byte("spec"), Needs: make([]byte, id.ObjectSize)}))
 	f.Add(Encode(&mobulav1.Will{Submit: []byte("spec")}))
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		if r := Decode(encoded); r != nil && (Loaded(nil).template(r) != nil || Decode(encoded[:len(encoded)-1]) != nil) {
+		if r := Decode(encoded); r != nil &&
+			(Loaded(nil).template(r) != nil || Decode(encoded[:len(encoded)-1]) != nil) {
 			t.Errorf("%v has a template that does not exist, or is valid without its last byte", r)
 		}
 	})

@@ -11,9 +11,10 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// This is a model checker for transfers that overlap. The new owner borrows the results of tasks from two nodes, and loses both. The checker
-// runs the real Object and Transfer through every layout of the objects and every order of the events. The model stands in for the node
-// manager, and calls the package as its ownerTransfers component does. The invariants are:
+// This is a model checker for transfers that overlap. The new owner borrows the results of tasks from two nodes, and
+// loses both. The checker runs the real Object and Transfer through every layout of the objects and every order of the
+// events. The model stands in for the node manager, and calls the package as its ownerTransfers component does. The
+// invariants are:
 //
 //   - An object does not fail while an unfinished transfer can still replay it.
 //   - A task is resubmitted at most once, and only if each of its arguments is available or may still become so.
@@ -99,18 +100,21 @@ func (m *model) available(object int) bool {
 	return o.owned || !o.failed && !o.AwaitsOwner()
 }
 
-// recoverable reports whether an unfinished transfer has the record of an object, and all its arguments are available or recoverable.
+// recoverable reports whether an unfinished transfer has the record of an object, and all its arguments are available
+// or recoverable.
 func (m *model) recoverable(object int) bool {
 	o := &m.objects[object]
 	recorded := m.active(0, object) && o.Recorded[0] || m.active(1, object) && o.Recorded[1]
-	return recorded && !o.failed && !slices.ContainsFunc(o.Needs, func(need int) bool { return !m.available(need) && !m.recoverable(need) })
+	return recorded && !o.failed &&
+		!slices.ContainsFunc(o.Needs, func(need int) bool { return !m.available(need) && !m.recoverable(need) })
 }
 
 func (m *model) Has(oid id.Object) bool { return m.available(int(oid[0] - 1)) }
 
 func (m *model) InOtherTransfer(oid id.Object) bool {
 	object := int(oid[0] - 1)
-	return m.flaw == waitsForAnything || m.flaw != ignoresOthers && m.objects[object].AwaitsOwner() && m.active(1-m.replaying, object)
+	return m.flaw == waitsForAnything ||
+		m.flaw != ignoresOthers && m.objects[object].AwaitsOwner() && m.active(1-m.replaying, object)
 }
 
 func (m *model) PutValue(id.Object, []byte) bool { return false }
@@ -229,7 +233,8 @@ func (m *model) finish(node int) {
 	m.finished[node] = true
 }
 
-// explore tries every order of events from this state on. It returns the number of states, and the events that lead to a violation.
+// explore tries every order of events from this state on. It returns the number of states, and the events that lead to
+// a violation.
 func (m *model) explore() (states int, story []string) {
 	for _, s := range m.next() {
 		after := *m

@@ -17,8 +17,8 @@ const (
 
 // Records holds the lineage records of one job on the node that owns their objects. The zero value is empty.
 //
-// Records are reference counted. A record is kept while its object exists or another record depends on it. It holds no object, so it can
-// outlive the object that it describes.
+// Records are reference counted. A record is kept while its object exists or another record depends on it. It holds no
+// object, so it can outlive the object that it describes.
 type Records struct {
 	byID  map[id.Object]*Record // without revoked records
 	bytes int                   // the cost of all records, including revoked ones on which others still depend
@@ -54,8 +54,8 @@ func (rs *Records) Bytes() int { return rs.bytes }
 // Get returns the record of an object or a template, or nil.
 func (rs *Records) Get(oid id.Object) *Record { return rs.byID[oid] }
 
-// Add adds a record that depends on needs. The record starts with its creator's reference, which Release drops. Add returns nil if the
-// record is too long, if fits rejects its cost, or if its chain of dependencies is too deep.
+// Add adds a record that depends on needs. The record starts with its creator's reference, which Release drops. Add
+// returns nil if the record is too long, if fits rejects its cost, or if its chain of dependencies is too deep.
 func (rs *Records) Add(oid id.Object, m *mobulav1.Will, needs []*Record, fits func(cost int) bool) *Record {
 	r := &Record{id: oid, encoded: Encode(m), needs: needs, refs: 1, held: true}
 	for _, need := range needs {
@@ -75,8 +75,8 @@ func (rs *Records) Add(oid id.Object, m *mobulav1.Will, needs []*Record, fits fu
 	return r
 }
 
-// Write puts a record and its dependencies into the store, dependencies first, and reports whether the record is new there. It skips
-// revoked records, and writes nothing while the store is unavailable.
+// Write puts a record and its dependencies into the store, dependencies first, and reports whether the record is new
+// there. It skips revoked records, and writes nothing while the store is unavailable.
 func (rs *Records) Write(s Store, r *Record) bool {
 	if r.written || rs.byID[r.id] != r || !s.Available() {
 		return false
@@ -89,7 +89,8 @@ func (rs *Records) Write(s Store, r *Record) bool {
 	return true
 }
 
-// SetSpec replaces the spec in the record of a task's result, if there is such a record. The records that depend on it stay valid.
+// SetSpec replaces the spec in the record of a task's result, if there is such a record. The records that depend on it
+// stay valid.
 func (rs *Records) SetSpec(s Store, oid id.Object, spec []byte) {
 	r := rs.byID[oid]
 	if r == nil {
@@ -107,8 +108,8 @@ func (rs *Records) SetSpec(s Store, oid id.Object, spec []byte) {
 	}
 }
 
-// Release drops the creator's reference to a record, if there is a record and it still has that reference. Call it when the object is
-// freed. For a template, call it once the record of the first task has been added or rejected.
+// Release drops the creator's reference to a record, if there is a record and it still has that reference. Call it when
+// the object is freed. For a template, call it once the record of the first task has been added or rejected.
 func (rs *Records) Release(s Store, oid id.Object) {
 	if r := rs.byID[oid]; r != nil && r.held {
 		r.held = false

@@ -99,7 +99,9 @@ func TestAddRejectsRecordsBeyondTheLimits(t *testing.T) {
 	if rs.Add(id.Object{1}, &mobulav1.Will{Value: make([]byte, encodedMax)}, nil, anyCost) != nil {
 		t.Error("a record that is too long was added")
 	}
-	if rs.Add(id.Object{1}, new(mobulav1.Will), nil, func(cost int) bool { return cost < headerSize+recordOverhead }) != nil {
+	if rs.Add(id.Object{1}, new(mobulav1.Will), nil, func(cost int) bool {
+		return cost < headerSize+recordOverhead
+	}) != nil {
 		t.Error("a record that exceeds the budget was added")
 	}
 	var needs []*Record

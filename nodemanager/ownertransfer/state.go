@@ -9,7 +9,8 @@ type State uint8
 const (
 	// Borrowed: another node owns the object.
 	Borrowed State = iota
-	// AwaitingOwner: the owner is lost, and this node is loading its records or looking for its detached actor. Readers and calls wait.
+	// AwaitingOwner: the owner is lost, and this node is loading its records or looking for its detached actor. Readers
+	// and calls wait.
 	AwaitingOwner
 	// Lost: no new owner was found.
 	Lost
@@ -92,11 +93,12 @@ type transition struct {
 
 // transitions is the transition table. A missing entry is a broken invariant.
 //
-// An object accepts each of its events in each of its states, because clients, other nodes and earlier transfers cause them in any order.
-// For example, an object that has found a copy is Borrowed again when its transfer sends RecordsLoaded and TransferEnded.
+// An object accepts each of its events in each of its states, because clients, other nodes and earlier transfers cause
+// them in any order. For example, an object that has found a copy is Borrowed again when its transfer sends
+// RecordsLoaded and TransferEnded.
 //
-// A claim is stricter. The control plane answers it once, and it belongs to one transfer, which sends RecordsLoaded once and then
-// TransferEnded once.
+// A claim is stricter. The control plane answers it once, and it belongs to one transfer, which sends RecordsLoaded
+// once and then TransferEnded once.
 var transitions = [stateCount][eventCount]transition{
 	Borrowed: {
 		OwnerLost:     {AwaitingOwner, LoadRecord},
@@ -207,8 +209,8 @@ type Object struct {
 
 // Apply applies an event, and returns what the caller must do. It panics if the event is one that only claims have.
 //
-// An object that finds a copy and loses that node too belongs to two transfers. Either may have its record, so only the last TransferEnded
-// changes its state.
+// An object that finds a copy and loses that node too belongs to two transfers. Either may have its record, so only the
+// last TransferEnded changes its state.
 func (o *Object) Apply(e Event) Action {
 	switch {
 	case e == OwnerLost:
@@ -232,8 +234,8 @@ func (o *Object) Stopped() bool {
 	return o.state == Stopped || o.state == StoppedAwaitingOwner || o.state == StoppedLost
 }
 
-// Check returns an error if the object's state contradicts what the caller knows. linked says that the caller has a link for the
-// object. inTransfer says that an unfinished transfer or search will send it TransferEnded.
+// Check returns an error if the object's state contradicts what the caller knows. linked says that the caller has a
+// link for the object. inTransfer says that an unfinished transfer or search will send it TransferEnded.
 func (o *Object) Check(linked, inTransfer bool) error {
 	switch {
 	case o.state >= Claimed:

@@ -10,8 +10,8 @@ import (
 
 // Transfer takes over the objects and actors of one lost owner. The zero value is ready for claims.
 //
-// The caller makes its claims, calls Begin once, replays the objects that it needs, and calls End once. The answer to a claim may come
-// at any time, even after End.
+// The caller makes its claims, calls Begin once, replays the objects that it needs, and calls End once. The answer to a
+// claim may come at any time, even after End.
 type Transfer struct {
 	phase   phase
 	records Loaded // a record is removed when it is replayed, so that each is tried once
@@ -34,7 +34,8 @@ var claimStates = [...][]State{
 	ended:     {ClaimExpired, Refused, Restarted, Abandoned},
 }
 
-// Claim is this node's request to restart an actor of the lost owner. The control plane grants each actor to at most one node.
+// Claim is this node's request to restart an actor of the lost owner. The control plane grants each actor to at most
+// one node.
 type Claim struct {
 	// Actor is the id of the actor.
 	Actor id.Actor
@@ -43,7 +44,8 @@ type Claim struct {
 	incarnation uint32
 }
 
-// Grant records that this node may start the given incarnation. It returns RecordDeath if the answer comes too late for the replay.
+// Grant records that this node may start the given incarnation. It returns RecordDeath if the answer comes too late for
+// the replay.
 func (c *Claim) Grant(incarnation uint32) Action {
 	c.incarnation = incarnation
 	return apply(&c.state, Grant)
@@ -55,23 +57,26 @@ func (c *Claim) Refuse() { apply(&c.state, Refuse) }
 // Incarnation returns the incarnation that was granted, or 0.
 func (c *Claim) Incarnation() uint32 { return c.incarnation }
 
-// Node is the new owner, on which a transfer replays records. Each method reports whether it has succeeded. The methods must not call
-// the transfer.
+// Node is the new owner, on which a transfer replays records. Each method reports whether it has succeeded. The methods
+// must not call the transfer.
 type Node interface {
-	// Has reports whether the node knows the object and needs no record for it: it has a value, or somebody will produce one.
+	// Has reports whether the node knows the object and needs no record for it: it has a value, or somebody will
+	// produce one.
 	Has(oid id.Object) bool
-	// InOtherTransfer reports whether the object awaits an owner in another unfinished transfer, which will either recover it or fail it.
+	// InOtherTransfer reports whether the object awaits an owner in another unfinished transfer, which will either
+	// recover it or fail it.
 	InOtherTransfer(oid id.Object) bool
 	// PutValue gives the object its encoded value.
 	PutValue(oid id.Object, value []byte) bool
 	// ResubmitTask submits a task again from its encoded spec. It may keep and change the template.
 	ResubmitTask(tid id.Task, template *mobulav1.Template, spec []byte) bool
-	// RestartActor submits the given incarnation of an actor from its encoded spec. It may keep and change the template.
+	// RestartActor submits the given incarnation of an actor from its encoded spec. It may keep and change the
+	// template.
 	RestartActor(aid id.Actor, incarnation uint32, template *mobulav1.Template, spec []byte) bool
 }
 
-// Claim adds a claim for an actor. The caller must send it to the control plane, and then call either Grant or Refuse once. If the actor
-// is already claimed, Claim returns nil.
+// Claim adds a claim for an actor. The caller must send it to the control plane, and then call either Grant or Refuse
+// once. If the actor is already claimed, Claim returns nil.
 func (t *Transfer) Claim(aid id.Actor) *Claim {
 	t.require(loading)
 	if t.byActor[aid] != nil {
@@ -94,8 +99,8 @@ func (t *Transfer) Begin(records Loaded) {
 	}
 }
 
-// Admit sends RecordsLoaded to one of the transfer's objects, and discards the record if the object is stopped. Call it for all objects
-// before the first Replay, because one record may depend on another.
+// Admit sends RecordsLoaded to one of the transfer's objects, and discards the record if the object is stopped. Call it
+// for all objects before the first Replay, because one record may depend on another.
 func (t *Transfer) Admit(oid id.Object, o *Object) {
 	t.require(replaying)
 	if o.Apply(RecordsLoaded) == DiscardRecord {
@@ -103,8 +108,9 @@ func (t *Transfer) Admit(oid id.Object, o *Object) {
 	}
 }
 
-// Replay replays the record of an object, after the records that it depends on. It reports whether the node has the object afterwards.
-// An object that the node already has is skipped, unless it is the handle of a granted actor: a handle keeps its value when the actor is lost.
+// Replay replays the record of an object, after the records that it depends on. It reports whether the node has the
+// object afterwards. An object that the node already has is skipped, unless it is the handle of a granted actor: a
+// handle keeps its value when the actor is lost.
 func (t *Transfer) Replay(n Node, oid id.Object) bool {
 	t.require(replaying)
 	r := t.records[oid]
@@ -127,7 +133,8 @@ func (t *Transfer) Replay(n Node, oid id.Object) bool {
 	}
 }
 
-// replayDependencies reports whether each object that a record needs is available, or may still be recovered from another lost owner.
+// replayDependencies reports whether each object that a record needs is available, or may still be recovered from
+// another lost owner.
 func (t *Transfer) replayDependencies(n Node, r *mobulav1.Will) bool {
 	for need := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {
 		if !t.Replay(n, id.Object(need)) && !n.InOtherTransfer(id.Object(need)) {
@@ -137,8 +144,8 @@ func (t *Transfer) replayDependencies(n Node, r *mobulav1.Will) bool {
 	return true
 }
 
-// RestartActor restarts an actor if its claim is granted, and reports whether it did. Replay calls it for the record of an actor. Call it
-// directly for an actor whose spec is stored elsewhere.
+// RestartActor restarts an actor if its claim is granted, and reports whether it did. Replay calls it for the record of
+// an actor. Call it directly for an actor whose spec is stored elsewhere.
 func (t *Transfer) RestartActor(n Node, aid id.Actor, template *mobulav1.Template, spec []byte) bool {
 	t.require(replaying)
 	c := t.granted(aid)
@@ -149,8 +156,8 @@ func (t *Transfer) RestartActor(n Node, aid id.Actor, template *mobulav1.Templat
 	return true
 }
 
-// End ends the transfer. It returns the claims that were granted but not used, in the order in which they were made. The caller must
-// perform RecordDeath for each of them, and send TransferEnded to the objects that are still borrowed.
+// End ends the transfer. It returns the claims that were granted but not used, in the order in which they were made.
+// The caller must perform RecordDeath for each of them, and send TransferEnded to the objects that are still borrowed.
 func (t *Transfer) End() (abandoned []*Claim) {
 	t.require(replaying)
 	t.phase, t.records = ended, nil
@@ -176,8 +183,8 @@ func (t *Transfer) require(p phase) {
 	}
 }
 
-// CheckTransfer returns an error if an invariant of the transfer is broken. In particular, a transfer that has ended has no unused grant, because
-// no other node could restart that actor.
+// CheckTransfer returns an error if an invariant of the transfer is broken. In particular, a transfer that has ended
+// has no unused grant, because no other node could restart that actor.
 func CheckTransfer(t *Transfer) error {
 	if t.phase != replaying && t.records != nil {
 		return fmt.Errorf("a transfer has records in phase %d", t.phase)

@@ -102,16 +102,20 @@ func (s *simulation) run() {
 	s.interfere()
 	for _, o := range s.objects {
 		if o.granted && o.restarted == o.recordedAsDead || !o.granted && (o.restarted || o.recordedAsDead) {
-			s.t.Fatalf("an actor is granted: %v, restarted: %v, recorded as dead: %v", o.granted, o.restarted, o.recordedAsDead)
+			s.t.Fatalf("an actor is granted: %v, restarted: %v, recorded as dead: %v", o.granted,
+				o.restarted, o.recordedAsDead)
 		}
 	}
 }
 
-// createObjects creates values, task results and actors, each of which may depend on earlier ones, and returns their records.
+// createObjects creates values, task results and actors, each of which may depend on earlier ones, and returns their
+// records.
 func (s *simulation) createObjects() Loaded {
 	records := make(Loaded)
 	function, actor := TemplateID(id.Job{}, "function"), TemplateID(id.Job{}, "actor")
-	for oid, kind := range map[id.Object]mobulav1.TemplateKind{function: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, actor: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR} {
+	for oid, kind := range map[id.Object]mobulav1.TemplateKind{
+		function: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, actor: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
+	} {
 		encoded, err := (&mobulav1.Template{Kind: kind}).MarshalVT()
 		if err != nil {
 			s.t.Fatal(err)
@@ -119,7 +123,9 @@ func (s *simulation) createObjects() Loaded {
 		records[oid] = &mobulav1.Will{Template: encoded}
 	}
 	for i := range byte(8) {
-		o := &modelObject{id: id.Task{i}.Object(0), linked: true, recorded: s.rand.IntN(8) > 0, present: s.rand.IntN(4) == 0}
+		o := &modelObject{
+			id: id.Task{i}.Object(0), linked: true, recorded: s.rand.IntN(8) > 0, present: s.rand.IntN(4) == 0,
+		}
 		r := &mobulav1.Will{Value: []byte("value")}
 		switch s.rand.IntN(3) {
 		case 0:
@@ -176,7 +182,8 @@ func (s *simulation) apply(o *modelObject, e Event) {
 	before := o.state
 	s.covered[row{before, e}] = true
 	if got := o.Apply(e); got != want || o.AwaitsOwner() != o.ownerLost || o.Stopped() != o.stopped {
-		s.t.Fatalf("%v in state %v leads to state %v and action %d; want action %d, owner lost %v, stopped %v", e, before, o.state, got, want, o.ownerLost, o.stopped)
+		s.t.Fatalf("%v in state %v leads to state %v and action %d; want action %d, owner lost %v, stopped %v", e,
+			before, o.state, got, want, o.ownerLost, o.stopped)
 	}
 	s.check()
 }
@@ -197,7 +204,8 @@ func (s *simulation) answer(o *modelObject) {
 
 func (s *simulation) recordDeath(o *modelObject) {
 	if o.recordedAsDead || o.claim.Incarnation() != 7 {
-		s.t.Fatalf("incarnation %d is recorded as dead; that has happened before: %v", o.claim.Incarnation(), o.recordedAsDead)
+		s.t.Fatalf("incarnation %d is recorded as dead; that has happened before: %v",
+			o.claim.Incarnation(), o.recordedAsDead)
 	}
 	o.recordedAsDead = true
 }

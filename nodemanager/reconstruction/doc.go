@@ -1,12 +1,13 @@
-// Package reconstruction makes the decisions of lineage reconstruction: which tasks can run again if their results are lost, and what
-// happens to a lost result.
+// Package reconstruction makes the decisions of lineage reconstruction: which tasks can run again if their results are
+// lost, and what happens to a lost result.
 //
-// A large result stays on the node that computed it until it is needed elsewhere, so it is lost with that node. The task's owner therefore
-// retains the task's lineage, which is its spec and its arguments, for as long as one of its results is remote. If such a result is lost,
-// the owner submits the task again. That run is called a reconstruction.
+// A large result stays on the node that computed it until it is needed elsewhere, so it is lost with that node. The
+// task's owner therefore retains the task's lineage, which is its spec and its arguments, for as long as one of its
+// results is remote. If such a result is lost, the owner submits the task again. That run is called a reconstruction.
 //
-// The package is a pure state machine. Its methods are events, and they return what the caller must do. There is one caller, which holds
-// the node's lock. Every change of state goes through the table in transitions.go, and Job.Check verifies the invariants.
+// The package is a pure state machine. Its methods are events, and they return what the caller must do. There is one
+// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and Job.Check
+// verifies the invariants.
 //
 // The states of a Task:
 //
@@ -18,7 +19,8 @@
 //	    │ finishes              no result is remote       └──────────────── Reconstructing
 //	Released ◄─────────────────────────────────────────────────────────────────────┘
 //
-// The states of an Item of a stream. An item cannot be computed alone, so a lost item waits until a run of its stream yields it again:
+// The states of an Item of a stream. An item cannot be computed alone, so a lost item waits until a run of its stream
+// yields it again:
 //
 //	Untracked ◄──► Remote ◄──► Awaited ──► Untracked
 //

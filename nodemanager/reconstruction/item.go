@@ -6,7 +6,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Item is the state of one item of a stream. The caller embeds it in its own record, and always passes it to the same Task.
+// Item is the state of one item of a stream. The caller embeds it in its own record, and always passes it to the same
+// Task.
 type Item struct {
 	// Record is the caller's record of the item.
 	Record any
@@ -24,8 +25,8 @@ func (x *Item) Cause() *mobulav1.ErrorValue { return x.cause }
 // StoredRemotely records that the bytes of a new item are on another node.
 func (t *Task) StoredRemotely(x *Item) { t.stepItem(x, itemStoredRemotely) }
 
-// Replaced records that an awaited item has a new value or an error. remote means that the bytes of the value are on another node. If
-// they are not, the caller must call Local next.
+// Replaced records that an awaited item has a new value or an error. remote means that the bytes of the value are on
+// another node. If they are not, the caller must call Local next.
 func (t *Task) Replaced(x *Item, remote bool) {
 	x.cause = nil
 	if remote {

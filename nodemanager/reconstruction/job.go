@@ -8,8 +8,8 @@ import (
 // budgetShare is the divisor of a job's byte budget that gives the budget for its lineage.
 const budgetShare = 4
 
-// Job is the lineage budget of one job. Retained specs share it with the lineage records that the caller writes for ownership transfer.
-// The zero value is ready to use.
+// Job is the lineage budget of one job. Retained specs share it with the lineage records that the caller writes for
+// ownership transfer. The zero value is ready to use.
 type Job struct {
 	specBytes   int
 	recordBytes int
@@ -49,9 +49,9 @@ func (j *Job) track(t *Task) {
 	}
 }
 
-// CheckJob verifies the invariants of the job and its tasks, and returns an error if one is broken. It calls more for every task that has
-// lineage, a reconstruction, or remote or awaited items, so that the caller can compare the task with its own records.
-// Check is for tests, because it takes time in proportion to their number.
+// CheckJob verifies the invariants of the job and its tasks, and returns an error if one is broken. It calls more for
+// every task that has lineage, a reconstruction, or remote or awaited items, so that the caller can compare the task
+// with its own records. Check is for tests, because it takes time in proportion to their number.
 func CheckJob(j *Job, more func(*Task) error) error {
 	specBytes := 0
 	calls := make(map[*Actor]int)

@@ -13,7 +13,8 @@ import (
 // jobBytes gives a lineage budget of 100 bytes, so that the simulated tasks sometimes exceed it.
 const jobBytes = 400
 
-// modelTask is what a caller knows about a task. It is updated from the machine's decisions only, and never from its state.
+// modelTask is what a caller knows about a task. It is updated from the machine's decisions only, and never from its
+// state.
 type modelTask struct {
 	*Task
 	spec       []byte
@@ -68,7 +69,9 @@ func (s *simulation) expect(ok bool, format string, args ...any) {
 func (s *simulation) chance(n int) bool { return s.IntN(n) == 0 }
 
 func (s *simulation) submit() {
-	m := &modelTask{spec: make([]byte, 1+s.IntN(60)), maxRetries: s.Int32N(5) - 1, stream: s.chance(2), latest: new(int)}
+	m := &modelTask{
+		spec: make([]byte, 1+s.IntN(60)), maxRetries: s.Int32N(5) - 1, stream: s.chance(2), latest: new(int),
+	}
 	m.Task, m.runs = s.job.NewTask(m), []*int{m.latest}
 	if s.chance(2) {
 		m.actor = &s.actor
@@ -103,8 +106,12 @@ func (s *simulation) finish(m *modelTask) {
 		m.remote = min(4, m.remote+s.IntN(5))
 	}
 	run := Run{
-		Record: record, JobBytes: jobBytes, RemoteResult: m.remote > 0, StoppedStream: m.stream && s.chance(8), Creation: s.chance(16),
-		Lineage: Lineage{Spec: m.spec, Retries: m.maxRetries, Actor: m.actor},
+		Record:        record,
+		JobBytes:      jobBytes,
+		RemoteResult:  m.remote > 0,
+		StoppedStream: m.stream && s.chance(8),
+		Creation:      s.chance(16),
+		Lineage:       Lineage{Spec: m.spec, Retries: m.maxRetries, Actor: m.actor},
 	}
 	want := Retain
 	switch {
@@ -123,7 +130,8 @@ func (s *simulation) finish(m *modelTask) {
 		s.expect(s.job.Retention(&run) == want, "Retention returns %v, want %v", s.job.Retention(&run), want)
 	}
 	got, dropped := m.Finished(&run)
-	s.expect(got == want && (dropped.Spec != nil) == (want == Drop), "Finished returns %v and %v, want %v", got, dropped, want)
+	s.expect(got == want && (dropped.Spec != nil) == (want == Drop),
+		"Finished returns %v and %v, want %v", got, dropped, want)
 	if got == Retain {
 		m.held, m.retries = true, m.maxRetries
 	}
@@ -166,8 +174,14 @@ func (s *simulation) replace(m *modelTask, x *modelItem, remote bool) {
 
 func (s *simulation) lose(m *modelTask, x *modelItem) {
 	l := Loss{
-		Cause: new(mobulav1.ErrorValue), MaxRetries: m.maxRetries, Stream: m.stream, Runnable: !s.chance(8), Running: m.latest != nil,
-		Done: m.done, Retried: s.chance(4), Stopped: s.chance(8),
+		Cause:      new(mobulav1.ErrorValue),
+		MaxRetries: m.maxRetries,
+		Stream:     m.stream,
+		Runnable:   !s.chance(8),
+		Running:    m.latest != nil,
+		Done:       m.done,
+		Retried:    s.chance(4),
+		Stopped:    s.chance(8),
 	}
 	if x != nil {
 		l.Item = &x.Item
@@ -179,7 +193,8 @@ func (s *simulation) lose(m *modelTask, x *modelItem) {
 	if got != Reconstruct && got != AwaitRun {
 		exhausted := m.held && m.retries == 0 || m.maxRetries == 0 && l.Retried
 		evicted := !m.held && m.maxRetries != 0 && m.done && !l.Stopped
-		s.expect((got == FailRetriesExhausted) == exhausted && (got == FailLineageEvicted) == evicted, "Lost returns %v for %+v", got, m)
+		s.expect((got == FailRetriesExhausted) == exhausted && (got == FailLineageEvicted) == evicted,
+			"Lost returns %v for %+v", got, m)
 		s.local(m, x)
 		return
 	}
@@ -198,10 +213,12 @@ func (s *simulation) resubmit(m *modelTask) {
 	}
 	before := m.Lineage().Attempt
 	l := m.Resubmit(m.latest)
-	s.expect(l.Attempt == before+1 && l.Retries == m.retries && len(l.Spec) == len(m.spec), "Resubmit returns %+v for %+v", l, m)
+	s.expect(l.Attempt == before+1 && l.Retries == m.retries && len(l.Spec) == len(m.spec),
+		"Resubmit returns %+v for %+v", l, m)
 }
 
-// pick chooses an item of a stream, or takes away one remote result of any other task. It returns false if there is none.
+// pick chooses an item of a stream, or takes away one remote result of any other task. It returns false if there is
+// none.
 func (s *simulation) pick(m *modelTask) (*modelItem, bool) {
 	if len(m.items) > 0 {
 		return m.items[s.IntN(len(m.items))], true
@@ -250,7 +267,8 @@ func (s *simulation) event() {
 	case 8:
 		replaceable := !s.chance(4)
 		called := slices.ContainsFunc(s.tasks, func(m *modelTask) bool { return m.held && m.actor != nil })
-		s.expect(s.job.RetainSpec(&s.actor, replaceable) == (called && replaceable), "RetainSpec is wrong for %+v", s.actor)
+		s.expect(s.job.RetainSpec(&s.actor, replaceable) == (called && replaceable),
+			"RetainSpec is wrong for %+v", s.actor)
 	}
 }
 
@@ -259,13 +277,18 @@ func (s *simulation) check() {
 	visited := make(map[*Task]bool)
 	err := CheckJob(&s.job, func(t *Task) error { visited[t] = true; return nil })
 	s.expect(err == nil, "%v", err)
-	s.expect(s.job.Bytes() == s.used() && s.used() <= jobBytes/budgetShare, "%d bytes are charged, and %d are used", s.job.Bytes(), s.used())
+	s.expect(s.job.Bytes() == s.used() && s.used() <= jobBytes/budgetShare, "%d bytes are charged, and %d are used",
+		s.job.Bytes(), s.used())
 	for _, m := range s.tasks {
 		reconstructing := m.done && m.latest != nil
-		s.expect(m.held == m.State().hasLineage() && m.due == (m.State() == Due), "the state is %v for %+v", m.State(), m)
-		s.expect(reconstructing == (m.Reconstruction() != nil), "the reconstruction is %v for %+v", m.Reconstruction(), m)
-		s.expect(visited[m.Task] == (m.held || reconstructing || m.count(Remote, Awaited) > 0), "Check visits the wrong tasks")
-		s.expect(m.nonLocalItems == m.count(Remote, Awaited) && len(m.AwaitedItems()) == m.count(Awaited), "items are miscounted in %+v", m.Task)
+		s.expect(m.held == m.State().hasLineage() && m.due == (m.State() == Due),
+			"the state is %v for %+v", m.State(), m)
+		s.expect(reconstructing == (m.Reconstruction() != nil), "the reconstruction is %v for %+v",
+			m.Reconstruction(), m)
+		s.expect(visited[m.Task] == (m.held || reconstructing || m.count(Remote, Awaited) > 0),
+			"Check visits the wrong tasks")
+		s.expect(m.nonLocalItems == m.count(Remote, Awaited) && len(m.AwaitedItems()) == m.count(Awaited),
+			"items are miscounted in %+v", m.Task)
 		for _, x := range m.items {
 			s.expect(x.state == x.want, "an item is %v, want %v", x.state, x.want)
 		}
@@ -296,7 +319,8 @@ func TestRandomEventsKeepTheInvariantsAndUseEveryTransition(t *testing.T) {
 func TestAnEventOutsideTheTablePanics(t *testing.T) {
 	t.Parallel()
 	defer func() {
-		if got := fmt.Sprint(recover()); !strings.Contains(got, "no transition from state Untracked when the task is resubmitted") {
+		if got := fmt.Sprint(recover()); !strings.Contains(got,
+			"no transition from state Untracked when the task is resubmitted") {
 			t.Errorf("the panic is %q", got)
 		}
 	}()
@@ -306,18 +330,24 @@ func TestAnEventOutsideTheTablePanics(t *testing.T) {
 func TestCheckFindsBrokenInvariants(t *testing.T) {
 	t.Parallel()
 	for name, corrupt := range map[string]func(*Task){
-		"the budget":           func(t *Task) { t.job.specBytes++ },
-		"the records":          func(t *Task) { t.job.RefundRecord(1) },
-		"the lineage":          func(t *Task) { t.order = 0 },
-		"the reconstruction":   func(t *Task) { t.state = Reconstructing },
-		"the actor's calls":    func(t *Task) { t.lineage.Actor.calls-- },
-		"the awaited items":    func(t *Task) { t.awaited, t.nonLocalItems = []*Item{{state: Remote}}, 1 },
-		"the count of items":   func(t *Task) { t.awaited = []*Item{{state: Awaited, cause: new(mobulav1.ErrorValue)}} },
+		"the budget":         func(t *Task) { t.job.specBytes++ },
+		"the records":        func(t *Task) { t.job.RefundRecord(1) },
+		"the lineage":        func(t *Task) { t.order = 0 },
+		"the reconstruction": func(t *Task) { t.state = Reconstructing },
+		"the actor's calls":  func(t *Task) { t.lineage.Actor.calls-- },
+		"the awaited items":  func(t *Task) { t.awaited, t.nonLocalItems = []*Item{{state: Remote}}, 1 },
+		"the count of items": func(t *Task) {
+			t.awaited = []*Item{{state: Awaited, cause: new(mobulav1.ErrorValue)}}
+		},
 		"the state of an item": func(t *Task) { t.state = Awaited },
 	} {
 		job := new(Job)
 		task := job.NewTask(nil)
-		task.Finished(&Run{JobBytes: jobBytes, RemoteResult: true, Lineage: Lineage{Spec: []byte("spec"), Retries: 1, Actor: new(Actor)}})
+		task.Finished(&Run{
+			JobBytes:     jobBytes,
+			RemoteResult: true,
+			Lineage:      Lineage{Spec: []byte("spec"), Retries: 1, Actor: new(Actor)},
+		})
 		check := func() error { return CheckJob(job, func(*Task) error { return nil }) }
 		if err := check(); err != nil {
 			t.Fatal(err)

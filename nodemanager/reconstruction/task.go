@@ -7,16 +7,18 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// Task is the state of one submitted task and of all its reconstructions. A task whose results were never remote needs none.
+// Task is the state of one submitted task and of all its reconstructions. A task whose results were never remote needs
+// none.
 type Task struct {
 	// Record is the caller's record of the original task.
 	Record any
 
-	job            *Job
-	slot           int // the position in job.tracked, from 1; 0 if the task is not there
-	state          State
-	lineage        Lineage
-	order          uint64  // the position of the lineage among those that the job has retained, from 1; 0 without lineage
+	job     *Job
+	slot    int // the position in job.tracked, from 1; 0 if the task is not there
+	state   State
+	lineage Lineage
+	// The position of the lineage among those that the job has retained, from 1; 0 without lineage.
+	order          uint64
 	reconstruction any     // the caller's record of the latest reconstruction, until that finishes
 	nonLocalItems  int     // the items that are Remote or Awaited
 	awaited        []*Item // in the order in which they were lost
@@ -47,8 +49,8 @@ func (t *Task) State() State { return t.state }
 // Lineage returns the retained lineage, or the zero value.
 func (t *Task) Lineage() Lineage { return t.lineage }
 
-// Order returns a number that sorts the tasks of a job by the time at which their lineage was retained. An actor must get repeated calls
-// in that order.
+// Order returns a number that sorts the tasks of a job by the time at which their lineage was retained. An actor must
+// get repeated calls in that order.
 func (t *Task) Order() uint64 { return t.order }
 
 // Reconstruction returns the record that was last passed to Resubmit, or nil if that run has finished.
@@ -62,11 +64,13 @@ type Run struct {
 	Record any
 	// Lineage is retained if it is needed. Retries is the task's limit. Refs is copied.
 	Lineage Lineage
-	// RetriesUsed is how much of that limit the run and the runs before it have used. Retries and reconstructions share the limit.
+	// RetriesUsed is how much of that limit the run and the runs before it have used. Retries and reconstructions share
+	// the limit.
 	RetriesUsed int32
 	// JobBytes is the whole byte budget of the job.
 	JobBytes uint64
-	// RemoteResult means that the bytes of a result are on another node. Items do not count, because the Task knows about them.
+	// RemoteResult means that the bytes of a result are on another node. Items do not count, because the Task knows
+	// about them.
 	RemoteResult bool
 	// StoppedStream means that the run is a stream that was cancelled or has passed its deadline.
 	StoppedStream bool
@@ -86,14 +90,15 @@ const (
 	AlreadyRetained
 	// NotNeeded means that no result is remote, and there is nothing to drop.
 	NotNeeded
-	// NotRepeatable means that the task must not run again. It allows no retries, is a stopped stream, or is a constructor.
+	// NotRepeatable means that the task must not run again. It allows no retries, is a stopped stream, or is a
+	// constructor.
 	NotRepeatable
 	// OverBudget means that the job's lineage budget has no room for the spec.
 	OverBudget
 )
 
-// Retention returns the decision about the lineage of a run whose task has none, without changing any state. The caller needs no Task
-// for the run unless the result is Retain.
+// Retention returns the decision about the lineage of a run whose task has none, without changing any state. The caller
+// needs no Task for the run unless the result is Retain.
 func (j *Job) Retention(r *Run) Retention { return j.retention(r, r.RemoteResult) }
 
 func (j *Job) retention(r *Run, needed bool) Retention {
@@ -109,8 +114,8 @@ func (j *Job) retention(r *Run, needed bool) Retention {
 	}
 }
 
-// Finished records that a run has finished, with any outcome. The caller must resolve the awaited items first, or report them as lost
-// again afterwards. If the decision is Drop, dropped is the lineage that the task had.
+// Finished records that a run has finished, with any outcome. The caller must resolve the awaited items first, or
+// report them as lost again afterwards. If the decision is Drop, dropped is the lineage that the task had.
 func (t *Task) Finished(r *Run) (decision Retention, dropped Lineage) {
 	if t.reconstruction != nil && t.reconstruction == r.Record {
 		t.reconstruction = nil
@@ -133,7 +138,8 @@ func (t *Task) Finished(r *Run) (decision Retention, dropped Lineage) {
 	return decision, Lineage{}
 }
 
-// countRetries takes the retries that a run has used from those of the lineage. A task that is Due keeps the one that it was promised.
+// countRetries takes the retries that a run has used from those of the lineage. A task that is Due keeps the one that
+// it was promised.
 func (t *Task) countRetries(r *Run) {
 	if t.lineage.Retries > 0 && r.RetriesUsed > 0 && t.state != Due {
 		t.lineage.Retries = max(0, min(t.lineage.Retries, r.Lineage.Retries-r.RetriesUsed))
@@ -141,9 +147,9 @@ func (t *Task) countRetries(r *Run) {
 	}
 }
 
-// Local records that a result or item is no longer remote, because it was pulled, has failed or was freed. x is the item, or nil for a
-// result. remoteResult means that another result is still remote. If nothing is remote any more, Local drops the lineage and returns it,
-// and the caller must release its refs.
+// Local records that a result or item is no longer remote, because it was pulled, has failed or was freed. x is the
+// item, or nil for a result. remoteResult means that another result is still remote. If nothing is remote any more,
+// Local drops the lineage and returns it, and the caller must release its refs.
 func (t *Task) Local(x *Item, remoteResult bool) (dropped Lineage, ok bool) {
 	if x != nil {
 		t.stepItem(x, itemLocal)
@@ -164,11 +170,13 @@ type Loss struct {
 	MaxRetries int32
 	// Stream means that the task is a stream.
 	Stream bool
-	// Runnable means that the task could run now. Its job and its template are usable, and so is its actor or a replacement.
+	// Runnable means that the task could run now. Its job and its template are usable, and so is its actor or a
+	// replacement.
 	Runnable bool
 	// Running means that the latest run has not finished.
 	Running bool
-	// Retried, Done and Stopped describe the original task: it had several attempts, it has finished, and it was cancelled or timed out.
+	// Retried, Done and Stopped describe the original task: it had several attempts, it has finished, and it was
+	// cancelled or timed out.
 	Retried, Done, Stopped bool
 }
 
@@ -188,7 +196,8 @@ const (
 	Fail
 )
 
-// Lost records that the bytes of a result or item are lost. If the object is to fail, the caller must resolve it and then call Local.
+// Lost records that the bytes of a result or item are lost. If the object is to fail, the caller must resolve it and
+// then call Local.
 func (t *Task) Lost(l Loss) Recovery {
 	decision := t.recovery(l)
 	if decision == Reconstruct {
@@ -218,8 +227,8 @@ func (t *Task) recovery(l Loss) Recovery {
 	}
 }
 
-// Resubmit starts a reconstruction of a task that is Due, and uses up one retry. record is the caller's record of the new run. Resubmit
-// returns the lineage, whose Attempt is the number of that run.
+// Resubmit starts a reconstruction of a task that is Due, and uses up one retry. record is the caller's record of the
+// new run. Resubmit returns the lineage, whose Attempt is the number of that run.
 func (t *Task) Resubmit(record any) Lineage {
 	t.step(resubmitted)
 	t.reconstruction = record
@@ -249,7 +258,8 @@ func (t *Task) retain(l Lineage) {
 	}
 }
 
-// release records that no result is remote. If the task loses its lineage by that, release refunds the lineage and returns it.
+// release records that no result is remote. If the task loses its lineage by that, release refunds the lineage and
+// returns it.
 func (t *Task) release() (dropped Lineage, ok bool) {
 	if from := t.step(lineageUnneeded); !from.hasLineage() || t.state.hasLineage() {
 		return Lineage{}, false

@@ -6,18 +6,19 @@ import "fmt"
 type State uint8
 
 const (
-	// Untracked is the initial state of all three. A task has no lineage and no reconstruction. An item is local, has failed or was freed.
-	// An actor is alive, or its spec is not needed.
+	// Untracked is the initial state of all three. A task has no lineage and no reconstruction. An item is local, has
+	// failed or was freed. An actor is alive, or its spec is not needed.
 	Untracked State = iota
 
 	// Retained means that a task has lineage and no reconstruction.
 	Retained
-	// Due means that a result of a task is lost, and the caller must call Resubmit before its current event is over. The caller first
-	// reports all results that are lost together, because they may be arguments of each other's tasks.
+	// Due means that a result of a task is lost, and the caller must call Resubmit before its current event is over.
+	// The caller first reports all results that are lost together, because they may be arguments of each other's tasks.
 	Due
 	// Reconstructing means that a task has lineage and an unfinished reconstruction.
 	Reconstructing
-	// Released means that a task has an unfinished reconstruction, but its lineage was dropped because no result is remote.
+	// Released means that a task has an unfinished reconstruction, but its lineage was dropped because no result is
+	// remote.
 	Released
 
 	// Remote means that the bytes of an item are on another node.
@@ -31,14 +32,17 @@ const (
 
 // String returns the name of the state.
 func (s State) String() string {
-	return [...]string{"Untracked", "Retained", "Due", "Reconstructing", "Released", "Remote", "Awaited", "SpecRetained"}[s]
+	return [...]string{
+		"Untracked", "Retained", "Due", "Reconstructing", "Released", "Remote", "Awaited", "SpecRetained",
+	}[s]
 }
 
 // event is a cause of a transition. The exported methods derive events from the facts that the caller reports.
 type event string
 
 const (
-	lineageNeeded          event = "lineage is needed"           // a run has finished, a result is remote, and the task may run again
+	// A run has finished, a result is remote, and the task may run again.
+	lineageNeeded          event = "lineage is needed"
 	lineageUnneeded        event = "lineage is not needed"       // no result is remote
 	resultLost             event = "a result is lost"            // and it can be reconstructed
 	resubmitted            event = "the task is resubmitted"     // a reconstruction starts
@@ -60,7 +64,8 @@ type edge struct {
 	on   event
 }
 
-// transitions lists every event that can arrive in each state, with the state that follows. Any other pair is a broken invariant.
+// transitions lists every event that can arrive in each state, with the state that follows. Any other pair is a broken
+// invariant.
 var transitions = map[edge]State{
 	{Untracked, lineageNeeded}:   Retained,
 	{Untracked, lineageUnneeded}: Untracked,
@@ -84,8 +89,8 @@ var transitions = map[edge]State{
 	{Released, lineageUnneeded}:        Released,
 	{Released, reconstructionFinished}: Untracked,
 
-	// The caller finds lost objects by id, and a task that is submitted again reuses its ids. A report may therefore concern an
-	// earlier object with the same id, so itemLost and itemLocal are allowed in every state of an item.
+	// The caller finds lost objects by id, and a task that is submitted again reuses its ids. A report may therefore
+	// concern an earlier object with the same id, so itemLost and itemLocal are allowed in every state of an item.
 	{Untracked, itemStoredRemotely}: Remote,
 	{Untracked, itemLocal}:          Untracked,
 	{Untracked, itemLost}:           Awaited,

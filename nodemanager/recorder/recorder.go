@@ -2,13 +2,17 @@
 //
 // Invariants:
 //   - Commands reach the control plane in the order in which they were queued, with one batch in flight at a time.
-//   - A batch is retried until it is answered or the node closes. Each command has a sequence number, so the control plane applies it only once.
+//   - A batch is retried until it is answered or the node closes. Each command has a sequence number, so the control
+//     plane applies it only once.
 //   - A command that Record has queued is never dropped. Note drops its command if the queue is full.
-//   - Each batch names the node's epoch, so the control plane refuses it after the node's death. Nothing is sent after the lease has expired.
-//   - A malformed command fails alone. A text that only people read is shortened, so that it cannot make its command malformed.
+//   - Each batch names the node's epoch, so the control plane refuses it after the node's death. Nothing is sent after
+//     the lease has expired.
+//   - A malformed command fails alone. A text that only people read is shortened, so that it cannot make its command
+//     malformed.
 //
-// Locking: the recorder has no lock of its own. The node's lock guards the queue, so commands are queued in the order of the events that
-// cause them. Flush, Apply, List and Run block, and must be called without that lock. All other methods need it.
+// Locking: the recorder has no lock of its own. The node's lock guards the queue, so commands are queued in the order
+// of the events that cause them. Flush, Apply, List and Run block, and must be called without that lock. All other
+// methods need it.
 package recorder
 
 import (
@@ -29,11 +33,11 @@ import (
 )
 
 const (
-	// A batch is complete when it has batchCommands commands or batchBytes bytes. Its last command may add a key's value of 1 MiB, and the
-	// control plane accepts 3 MiB.
+	// A batch is complete when it has batchCommands commands or batchBytes bytes. Its last command may add a key's
+	// value of 1 MiB, and the control plane accepts 3 MiB.
 	batchCommands, batchBytes = 1024, 1 << 20
-	// queueMax is the queue length at which Note drops commands. Record ignores it, because the tasks and queries that cause its commands are
-	// bounded themselves.
+	// queueMax is the queue length at which Note drops commands. Record ignores it, because the tasks and queries that
+	// cause its commands are bounded themselves.
 	queueMax = 64 << 10
 	// attemptTimeout bounds one attempt to send a batch.
 	attemptTimeout = 5 * time.Second
@@ -89,14 +93,17 @@ type flushWaiter struct {
 }
 
 // New returns a recorder that works until ctx is cancelled. It sends nothing until Run is called.
-func New(ctx context.Context, client mobulav1.ControlPlaneServiceClient, sender Sender, loop Loop, log *slog.Logger) *Recorder {
+func New(
+	ctx context.Context, client mobulav1.ControlPlaneServiceClient, sender Sender, loop Loop, log *slog.Logger,
+) *Recorder {
 	r := &Recorder{ctx: ctx, client: client, sender: sender, log: log, wake: make(chan struct{}, 1), loop: loop}
 	_, _ = rand.Read(r.clientID[:]) // never fails: crypto/rand stops the process instead
 	return r
 }
 
-// Record queues a command. If done is not nil, it is called under the node's lock with the command's result. If the batch failed or the node is
-// dead, done receives an error instead, which says whether the command may have been applied.
+// Record queues a command. If done is not nil, it is called under the node's lock with the command's result. If the
+// batch failed or the node is dead, done receives an error instead, which says whether the command may have been
+// applied.
 func (r *Recorder) Record(c *mobulav1.Command, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	r.queued++
 	c.Sequence = r.queued
@@ -117,7 +124,8 @@ func (r *Recorder) Note(c *mobulav1.Command) {
 	r.Record(c, nil)
 }
 
-// Last returns the command at the end of the queue, to which the caller may add entries. It returns nil if the queue is empty.
+// Last returns the command at the end of the queue, to which the caller may add entries. It returns nil if the queue is
+// empty.
 func (r *Recorder) Last() *mobulav1.Command {
 	if len(r.queue) == 0 {
 		return nil
@@ -149,8 +157,8 @@ func (r *Recorder) TimeoutError() *mobulav1.ErrorValue {
 	return e
 }
 
-// Flush waits until the outcome of every command that was queued before the call is known. If ctx is done first, the error also says why
-// the last attempt has failed.
+// Flush waits until the outcome of every command that was queued before the call is known. If ctx is done first, the
+// error also says why the last attempt has failed.
 func (r *Recorder) Flush(ctx context.Context) error {
 	r.loop.Lock()
 	if r.committed == r.queued {
@@ -173,8 +181,8 @@ func (r *Recorder) Flush(ctx context.Context) error {
 	}
 }
 
-// Apply queues a command on a key and waits for its outcome. It writes the key's new version to reply, or an error if the command fails or
-// ctx is done first.
+// Apply queues a command on a key and waits for its outcome. It writes the key's new version to reply, or an error if
+// the command fails or ctx is done first.
 func (r *Recorder) Apply(ctx context.Context, c *mobulav1.Command, reply *mobulav1.Reply) {
 	type outcome struct {
 		result *mobulav1.CommandResult
@@ -192,7 +200,11 @@ func (r *Recorder) Apply(ctx context.Context, c *mobulav1.Command, reply *mobula
 		case o.result.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK:
 			reply.Entries = []*mobulav1.KeyValueEntry{{Version: o.result.GetVersion()}}
 		default:
-			reply.Error = &mobulav1.ErrorValue{Kind: errorKind(o.result.GetCode()), Message: o.result.GetMessage(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}
+			reply.Error = &mobulav1.ErrorValue{
+				Kind:      errorKind(o.result.GetCode()),
+				Message:   o.result.GetMessage(),
+				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			}
 		}
 	case <-ctx.Done():
 		r.loop.Lock()
@@ -201,9 +213,11 @@ func (r *Recorder) Apply(ctx context.Context, c *mobulav1.Command, reply *mobula
 	}
 }
 
-// List calls visit with each page of the control plane's records that have the prefix. A job id that is not empty selects that job's records.
-// List does not wait for queued commands.
-func (r *Recorder) List(ctx context.Context, prefix *mobulav1.RecordKey, job []byte, visit func([]*mobulav1.Record)) error {
+// List calls visit with each page of the control plane's records that have the prefix. A job id that is not empty
+// selects that job's records. List does not wait for queued commands.
+func (r *Recorder) List(
+	ctx context.Context, prefix *mobulav1.RecordKey, job []byte, visit func([]*mobulav1.Record),
+) error {
 	req := &mobulav1.ListRecordsRequest{Prefix: prefix, JobId: job}
 	for {
 		page, err := r.client.ListRecords(ctx, req)
@@ -231,8 +245,8 @@ func (r *Recorder) Run() {
 	}
 }
 
-// deliver sends a batch, and reports its outcome. One malformed command makes the control plane refuse the whole batch, so the halves of a
-// refused batch are sent by themselves.
+// deliver sends a batch, and reports its outcome. One malformed command makes the control plane refuse the whole batch,
+// so the halves of a refused batch are sent by themselves.
 func (r *Recorder) deliver(batch []entry) {
 	results, failed := r.send(batch)
 	if failed.GetKind() == mobulav1.ErrorKind_ERROR_KIND_INTERNAL && len(batch) > 1 {
@@ -257,7 +271,8 @@ func (r *Recorder) takeBatch() []entry {
 	return batch
 }
 
-// send retries a batch until the control plane answers it, the lease expires or the node closes. It runs without the node's lock.
+// send retries a batch until the control plane answers it, the lease expires or the node closes. It runs without the
+// node's lock.
 func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.ErrorValue) {
 	m := &mobulav1.Batch{ClientId: r.clientID[:], Sender: r.sender.Ref, Acked: batch[0].command.GetSequence() - 1}
 	for _, e := range batch {
@@ -309,8 +324,10 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 			result = results[i]
 		}
 		switch {
-		case e.done != nil && result.GetCode() == mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD: // The refusal says nothing about the record.
-			e.done(nil, unavailable("the control plane refuses this node's commands: "+result.GetMessage(), mobulav1.Execution_EXECUTION_NOT_EXECUTED))
+		case e.done != nil && result.GetCode() == mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD:
+			// The refusal says nothing about the record.
+			e.done(nil, unavailable("the control plane refuses this node's commands: "+result.GetMessage(),
+				mobulav1.Execution_EXECUTION_NOT_EXECUTED))
 		case e.done != nil:
 			e.done(result, failed)
 		case result != nil && result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
@@ -327,14 +344,15 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 	})
 }
 
-// logRefusal logs the refusal of a command that has no callback. Most refusals only mean that the record has already changed. A limit means
-// that the record is missing, which is a warning unless it repeats the last one.
+// logRefusal logs the refusal of a command that has no callback. Most refusals only mean that the record has already
+// changed. A limit means that the record is missing, which is a warning unless it repeats the last one.
 func (r *Recorder) logRefusal(c *mobulav1.Command, result *mobulav1.CommandResult) {
 	level, kind := slog.LevelDebug, kindOf(c)
 	if result.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED && kind != r.reported {
 		level, r.reported = slog.LevelWarn, kind
 	}
-	r.log.Log(r.ctx, level, "control plane refused a command", "command", kind, "code", result.GetCode(), "message", result.GetMessage())
+	r.log.Log(r.ctx, level, "control plane refused a command", "command", kind, "code", result.GetCode(), "message",
+		result.GetMessage())
 }
 
 func unavailable(message string, x mobulav1.Execution) *mobulav1.ErrorValue {
@@ -355,7 +373,8 @@ func isDiskFull(err error) bool {
 // retryable reports whether the same batch may succeed later.
 func retryable(err error) bool {
 	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Aborted, codes.ResourceExhausted, codes.Canceled, codes.Unknown:
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Aborted, codes.ResourceExhausted,
+		codes.Canceled, codes.Unknown:
 		return true
 	default:
 		return false

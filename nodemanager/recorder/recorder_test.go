@@ -28,7 +28,8 @@ func (l *fakeLoop) Event(f func()) {
 	f()
 }
 
-// fakeControlPlane fails its first calls with errs. It then accepts every batch, unless that has a command that writes a key without a name.
+// fakeControlPlane fails its first calls with errs. It then accepts every batch, unless that has a command that writes
+// a key without a name.
 type fakeControlPlane struct {
 	mobulav1.ControlPlaneServiceClient
 	errs     []error
@@ -36,7 +37,9 @@ type fakeControlPlane struct {
 	attempts [][]uint64 // the sequence numbers of each call
 }
 
-func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+func (c *fakeControlPlane) ApplyCommands(
+	_ context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ApplyCommandsResponse, error) {
 	var sequences []uint64
 	result, code := new(mobulav1.BatchResult), mobulav1.ResultCode_RESULT_CODE_OK
 	if c.dead != 0 && r.GetBatch().GetSender().GetEpoch() == c.dead {
@@ -50,7 +53,9 @@ func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCom
 	if i := len(c.attempts) - 1; i < len(c.errs) {
 		return nil, c.errs[i]
 	}
-	if slices.ContainsFunc(r.GetBatch().GetCommands(), func(m *mobulav1.Command) bool { return m.GetPutKey() != nil && m.GetPutKey().GetKey() == "" }) {
+	if slices.ContainsFunc(r.GetBatch().GetCommands(), func(m *mobulav1.Command) bool {
+		return m.GetPutKey() != nil && m.GetPutKey().GetKey() == ""
+	}) {
 		return nil, status.Error(codes.InvalidArgument, "key is empty")
 	}
 	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
@@ -104,7 +109,8 @@ func TestApplyReportsWhyTheControlPlaneDidNotAnswer(t *testing.T) {
 			reply := new(mobulav1.Reply)
 			r.Apply(ctx, new(mobulav1.Command), reply)
 			e := reply.GetError()
-			if e.GetKind() != want || !strings.Contains(e.GetMessage(), "the reason") || e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
+			if e.GetKind() != want || !strings.Contains(e.GetMessage(), "the reason") ||
+				e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
 				t.Errorf("%v: the error is %v", code, e)
 			}
 		})
@@ -119,7 +125,8 @@ func TestFlushReportsWhyTheControlPlaneDidNotAnswer(t *testing.T) {
 		go r.Run()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
-		if err := r.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no majority") {
+		if err := r.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "no majority") {
 			t.Errorf("the error is %v", err)
 		}
 	})
@@ -145,7 +152,9 @@ func TestLongCommandsAreSplitIntoSeveralBatches(t *testing.T) {
 	t.Parallel()
 	r, _ := newRecorder(t)
 	for range 10 {
-		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Value: make([]byte, 900<<10)}}}, nil)
+		r.Record(&mobulav1.Command{
+			Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Value: make([]byte, 900<<10)}},
+		}, nil)
 	}
 	for r.Last() != nil {
 		size := 0
@@ -190,7 +199,9 @@ func TestTextsForPeopleFitTheLimitsOfTheControlPlane(t *testing.T) {
 		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: start}}, nil)
 		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: drain}}, nil)
 		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{Cause: job}}}, nil)
-		r.Note(&mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{Cause: actor}}})
+		r.Note(&mobulav1.Command{
+			Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{Cause: actor}},
+		})
 		for i, got := range []string{start.GetProgram(), drain.GetReason(), job.GetMessage(), actor.GetMessage()} {
 			if got == "" || len(got) > messageMax || i == 0 && len(got) > nameMax || !utf8.ValidString(got) {
 				t.Errorf("text %d has %d bytes: %.20q", i, len(got), got)
@@ -207,7 +218,8 @@ func TestTheCommandsOfADeadNodeFail(t *testing.T) {
 		go r.Run()
 		reply := new(mobulav1.Reply)
 		r.Apply(t.Context(), new(mobulav1.Command), reply)
-		if e := reply.GetError(); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE || e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+		if e := reply.GetError(); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE ||
+			e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 			t.Errorf("the error is %v", e)
 		}
 	})

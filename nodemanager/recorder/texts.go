@@ -9,8 +9,8 @@ import (
 // The control plane accepts names of nameMax bytes and messages of messageMax bytes.
 const nameMax, messageMax = 256, 4 << 10
 
-// shortenTexts makes the texts of a command that only people read acceptable to the control plane. They come from programs and their errors,
-// so they may have any length and any bytes.
+// shortenTexts makes the texts of a command that only people read acceptable to the control plane. They come from
+// programs and their errors, so they may have any length and any bytes.
 func shortenTexts(c *mobulav1.Command) {
 	switch k := c.GetKind().(type) {
 	case *mobulav1.Command_StartJob:

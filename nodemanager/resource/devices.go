@@ -16,7 +16,8 @@ type Share struct {
 	Units int64
 }
 
-// Devices has a Share for each part of a shape's demand, in the order of the columns and then of accelerator.Demand. It is immutable.
+// Devices has a Share for each part of a shape's demand, in the order of the columns and then of accelerator.Demand. It
+// is immutable.
 type Devices []Share
 
 // Indexes returns the devices of one column, in ascending order.
@@ -63,11 +64,12 @@ func (s *Set) deviceNeeds(r Request, needs []need) []deviceNeed {
 	return devices
 }
 
-// FreeDevices returns the free units of each device of a column, or nil if the column has no devices. The caller must not change them.
+// FreeDevices returns the free units of each device of a column, or nil if the column has no devices. The caller must
+// not change them.
 func (l *Ledger) FreeDevices(c Column) []int64 { return l.devices[c].free }
 
-// Choose returns the devices that Acquire would take if the claimed devices were taken already, and whether there are enough. It does not
-// examine the other resources.
+// Choose returns the devices that Acquire would take if the claimed devices were taken already, and whether there are
+// enough. It does not examine the other resources.
 func (l *Ledger) Choose(s *Shape, claimed Devices) (Devices, bool) {
 	var chosen Devices
 	for _, n := range s.devices {
@@ -85,8 +87,8 @@ func (l *Ledger) Choose(s *Shape, claimed Devices) (Devices, bool) {
 	return chosen, true
 }
 
-// Substitute moves a result of Choose to the wanted devices. That is possible only if those are as full as the chosen ones, so that the
-// packing stays as good.
+// Substitute moves a result of Choose to the wanted devices. That is possible only if those are as full as the chosen
+// ones, so that the packing stays as good.
 func (l *Ledger) Substitute(chosen, wanted, claimed Devices) (Devices, bool) {
 	if len(chosen) != len(wanted) {
 		return nil, false
@@ -123,7 +125,8 @@ func (l *Ledger) unclaimed(c Column, claimed Devices) []int64 {
 	return free
 }
 
-// packs reports whether the shape's need in a column can be divided among devices with the given units. Without devices, it always can.
+// packs reports whether the shape's need in a column can be divided among devices with the given units. Without
+// devices, it always can.
 func (s *Shape) packs(c Column, units []int64) bool {
 	for _, n := range s.devices {
 		if n.column != c || units == nil {

@@ -9,12 +9,13 @@ import (
 
 // Ledger tracks the total, free and taken resources of a node. For every column, free + taken = total.
 //
-// Free CPU may be negative. A blocked task releases its CPUs (ReleaseCPU), and other tasks acquire them. When the task resumes, it takes
-// them back at once (ReacquireCPU), whether or not they are free. No shape that needs a CPU fits until enough CPUs have been released
-// again.
+// Free CPU may be negative. A blocked task releases its CPUs (ReleaseCPU), and other tasks acquire them. When the task
+// resumes, it takes them back at once (ReacquireCPU), whether or not they are free. No shape that needs a CPU fits
+// until enough CPUs have been released again.
 type Ledger struct {
-	set                *Set
-	total, free, taken []int64                 // by column; columns beyond the last one of the capacity are absent and count as zero
+	set *Set
+	// By column; columns beyond the last one of the capacity are absent and count as zero.
+	total, free, taken []int64
 	devices            map[Column]deviceColumn // the columns that consist of numbered devices
 }
 
@@ -73,7 +74,8 @@ func (l *Ledger) Name(c Column) string { return l.set.Name(c) }
 // Total returns how much of a column the node has.
 func (l *Ledger) Total(c Column) int64 { return at(l.total, c) }
 
-// Free returns how much of a column is not taken. It is negative for CPUs that were reacquired while other tasks held them.
+// Free returns how much of a column is not taken. It is negative for CPUs that were reacquired while other tasks held
+// them.
 func (l *Ledger) Free(c Column) int64 { return at(l.free, c) }
 
 func at(vector []int64, c Column) int64 {
@@ -108,8 +110,8 @@ func (l *Ledger) HasUnneeded(s *Shape) bool {
 	return false
 }
 
-// FitsWith reports whether s would fit if the shape given were released. For GPUs it compares only the sum, so the result may be true
-// although no single device would have enough.
+// FitsWith reports whether s would fit if the shape given were released. For GPUs it compares only the sum, so the
+// result may be true although no single device would have enough.
 func (l *Ledger) FitsWith(s, given *Shape) bool {
 	for _, n := range s.needs {
 		if at(l.free, n.column)+given.Need(n.column) < n.amount {
@@ -138,8 +140,8 @@ func (l *Ledger) Oversubscribed(s *Shape) bool {
 	return false
 }
 
-// Acquire takes the resources of a shape and returns the devices that it chose. If the shape does not fit, it changes nothing and returns
-// false.
+// Acquire takes the resources of a shape and returns the devices that it chose. If the shape does not fit, it changes
+// nothing and returns false.
 func (l *Ledger) Acquire(s *Shape) (Devices, bool) {
 	if !l.Fits(s) {
 		return nil, false
@@ -179,8 +181,8 @@ func (l *Ledger) Shrink(from, to *Shape) {
 	}
 }
 
-// ReleaseCPU releases the CPUs of an acquired shape while its task is blocked. Memory, GPUs and custom resources stay taken, because the
-// task still has its data there.
+// ReleaseCPU releases the CPUs of an acquired shape while its task is blocked. Memory, GPUs and custom resources stay
+// taken, because the task still has its data there.
 func (l *Ledger) ReleaseCPU(s *Shape) { l.move(CPU, -s.cpu) }
 
 // ReacquireCPU reverses ReleaseCPU, even if the free amount becomes negative.
@@ -197,13 +199,15 @@ type Shortage struct {
 	Resource string
 	// Column is the resource's column.
 	Column Column
-	// Need is the amount that the shape needs, Free is the amount that is free now, and Total is the amount that the node has.
+	// Need is the amount that the shape needs, Free is the amount that is free now, and Total is the amount that the
+	// node has.
 	Need, Free, Total int64
 }
 
 // String formats the shortage for users.
 func (s Shortage) String() string {
-	text := fmt.Sprintf("%s: needs %s, free %s of %s", s.Resource, Format(s.Column, s.Need), Format(s.Column, s.Free), Format(s.Column, s.Total))
+	text := fmt.Sprintf("%s: needs %s, free %s of %s", s.Resource, Format(s.Column, s.Need), Format(s.Column, s.Free),
+		Format(s.Column, s.Total))
 	if s.Need <= s.Free && accelerator.Is(s.Resource) {
 		text += ", but fractions of different devices do not add up"
 	}
@@ -220,8 +224,8 @@ func (l *Ledger) Infeasible(s *Shape) (Shortage, bool) {
 	return Shortage{}, false
 }
 
-// Short lists the resources of which too little is free for a shape now. It also lists GPUs if their sum is enough but no suitable
-// devices are free.
+// Short lists the resources of which too little is free for a shape now. It also lists GPUs if their sum is enough but
+// no suitable devices are free.
 func (l *Ledger) Short(s *Shape) []Shortage {
 	var short []Shortage
 	for _, n := range s.needs {
@@ -233,14 +237,17 @@ func (l *Ledger) Short(s *Shape) []Shortage {
 }
 
 func (l *Ledger) shortage(n need) Shortage {
-	return Shortage{Resource: l.Name(n.column), Column: n.column, Need: n.amount, Free: l.Free(n.column), Total: l.Total(n.column)}
+	return Shortage{
+		Resource: l.Name(n.column), Column: n.column, Need: n.amount, Free: l.Free(n.column), Total: l.Total(n.column),
+	}
 }
 
 // CheckLedger verifies the ledger's invariants; tests call it after every step.
 func CheckLedger(l *Ledger) error {
 	for c := range l.total {
 		if l.free[c]+l.taken[c] != l.total[c] {
-			return fmt.Errorf("%s: free %d + taken %d is not total %d", l.set.names[c], l.free[c], l.taken[c], l.total[c])
+			return fmt.Errorf("%s: free %d + taken %d is not total %d", l.set.names[c], l.free[c],
+				l.taken[c], l.total[c])
 		}
 		if l.taken[c] < 0 || Column(c) != CPU && l.free[c] < 0 {
 			return fmt.Errorf("%s: taken %d, free %d of %d", l.set.names[c], l.taken[c], l.free[c], l.total[c])

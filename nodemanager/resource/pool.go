@@ -6,9 +6,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/accelerator"
 )
 
-// Pool holds the resources of a placement group, which are reserved together and divided into bundles. Each bundle has its own Ledger.
-// The bundles' resources were taken from the node's Ledger when the pool was reserved. A Pool supplies no resources until Open is
-// called.
+// Pool holds the resources of a placement group, which are reserved together and divided into bundles. Each bundle has
+// its own Ledger. The bundles' resources were taken from the node's Ledger when the pool was reserved. A Pool supplies
+// no resources until Open is called.
 type Pool struct {
 	bundles []*Ledger
 	devices []Devices // by bundle, once the pool has been opened
@@ -43,15 +43,15 @@ func (s *Set) NewPool(bundles []Request) (*Pool, error) {
 	return p, nil
 }
 
-// Total returns the resources that must be taken from the node for all bundles together. Its Shape keeps the fraction of each bundle
-// on one device.
+// Total returns the resources that must be taken from the node for all bundles together. Its Shape keeps the fraction
+// of each bundle on one device.
 func (p *Pool) Total() Request { return p.total }
 
 // Opened reports whether the pool supplies resources.
 func (p *Pool) Opened() bool { return p.open }
 
-// Open makes the pool's resources available. The caller must have taken Total from the node. devices are the devices that it got.
-// Shares of equal size are assigned to the bundles in order.
+// Open makes the pool's resources available. The caller must have taken Total from the node. devices are the devices
+// that it got. Shares of equal size are assigned to the bundles in order.
 func (p *Pool) Open(devices Devices) {
 	p.open = true
 	unassigned := make(map[Share]Devices) // by column and size
@@ -85,8 +85,8 @@ func (p *Pool) assign(c Column, unassigned map[Share]Devices) {
 	}
 }
 
-// Take moves some bundles of another pool with as many bundles into this one. Both must have been opened, and nothing may use these bundles in
-// either. The slices that Bundle has returned show the change. Total does not.
+// Take moves some bundles of another pool with as many bundles into this one. Both must have been opened, and nothing
+// may use these bundles in either. The slices that Bundle has returned show the change. Total does not.
 func (p *Pool) Take(from *Pool, bundles []uint32) {
 	for _, i := range bundles {
 		p.bundles[i], p.devices[i] = from.bundles[i], from.devices[i]
@@ -107,8 +107,8 @@ func (p *Pool) HasFree(s *Shape) bool {
 	return len(p.bundles) > 1
 }
 
-// MoveDevices gives whole, free devices of the pool to one bundle. The bundles that had them get free devices of that bundle in exchange, so it
-// must have enough of those.
+// MoveDevices gives whole, free devices of the pool to one bundle. The bundles that had them get free devices of that
+// bundle in exchange, so it must have enough of those.
 func (p *Pool) MoveDevices(devices Devices, to int) {
 	for _, wanted := range devices {
 		from := slices.IndexFunc(p.devices, func(d Devices) bool { return slices.Contains(d, wanted) })
@@ -141,8 +141,8 @@ func (p *Pool) DevicesFrom(bundle int) Devices { return slices.Concat(p.devices[
 // Close stops the pool from supplying resources.
 func (p *Pool) Close() { p.open = false }
 
-// Bundle returns the ledger of one bundle, or all ledgers if index is -1. It returns nil for an invalid index. The ledgers are not
-// copies, and resources must be released to the ledger from which they were acquired.
+// Bundle returns the ledger of one bundle, or all ledgers if index is -1. It returns nil for an invalid index. The
+// ledgers are not copies, and resources must be released to the ledger from which they were acquired.
 func (p *Pool) Bundle(index int) []*Ledger {
 	switch {
 	case index == -1:

@@ -1,11 +1,12 @@
 // Package resource accounts for the CPUs, memory, GPUs and custom resources of a node, in exact fixed-point numbers.
 //
-// A Set interns resource names to columns, and requests to Shapes. A Ledger is a dense vector of columns. The operations of the hot path
-// (Fits, Acquire and Release) are therefore a few additions and, unless they choose devices, allocate nothing.
+// A Set interns resource names to columns, and requests to Shapes. A Ledger is a dense vector of columns. The
+// operations of the hot path (Fits, Acquire and Release) are therefore a few additions and, unless they choose devices,
+// allocate nothing.
 //
-// The package is pure. It uses no I/O, clock, goroutine or lock, and does not depend on map order. A Set, its Shapes and its Ledgers
-// have one caller, which holds the node's lock. Set.Shape, Set.NewLedger and Units validate external input, and all other functions
-// trust their arguments.
+// The package is pure. It uses no I/O, clock, goroutine or lock, and does not depend on map order. A Set, its Shapes
+// and its Ledgers have one caller, which holds the node's lock. Set.Shape, Set.NewLedger and Units validate external
+// input, and all other functions trust their arguments.
 package resource
 
 import (
@@ -24,8 +25,8 @@ import (
 // Unit is one CPU, one GPU or one of a custom resource in fixed-point numbers. Memory is counted in bytes.
 const Unit = accelerator.Unit
 
-// Limits on external input. They keep the sums of a Ledger from overflowing. 2^40 units (a hundred million CPUs) oversubscribed 2^22
-// times, or 2^50 bytes (a pebibyte) taken once, stay below 2^63.
+// Limits on external input. They keep the sums of a Ledger from overflowing. 2^40 units (a hundred million CPUs)
+// oversubscribed 2^22 times, or 2^50 bytes (a pebibyte) taken once, stay below 2^63.
 const (
 	// MaxQuantity is the largest amount of any resource except memory, in fixed-point units.
 	MaxQuantity = 1 << 40
@@ -103,7 +104,8 @@ func Units(x float64) (int64, error) {
 	return u, nil
 }
 
-// Request is the unvalidated resource need of a task or capacity of a node. Memory is in bytes, and all else is in fixed-point units.
+// Request is the unvalidated resource need of a task or capacity of a node. Memory is in bytes, and all else is in
+// fixed-point units.
 type Request struct {
 	// CPUs, GPUs are in units of 1/Unit.
 	CPUs, GPUs int64
@@ -148,7 +150,8 @@ func (s *Shape) Len() int { return len(s.needs) }
 // At returns the ith column that the shape needs, in column order, and the needed amount.
 func (s *Shape) At(i int) (Column, int64) { return s.needs[i].column, s.needs[i].amount }
 
-// Within reports whether the shape needs at most as much of each resource as o, and exactly the same amount of each accelerator.
+// Within reports whether the shape needs at most as much of each resource as o, and exactly the same amount of each
+// accelerator.
 func (s *Shape) Within(o *Shape) bool {
 	for _, n := range o.devices {
 		if s.Need(n.column) != o.Need(n.column) {
@@ -250,7 +253,8 @@ func (s *Set) Shape(r Request) (*Shape, error) {
 	return shape, nil
 }
 
-// needs validates a request and returns its non-zero columns in order. It interns names only if the whole request is valid.
+// needs validates a request and returns its non-zero columns in order. It interns names only if the whole request is
+// valid.
 func (s *Set) needs(r Request) ([]need, error) {
 	for _, q := range []struct {
 		column   Column

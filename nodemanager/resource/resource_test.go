@@ -19,10 +19,12 @@ func TestUnitsRefusesInvalidQuantities(t *testing.T) {
 		want int64
 		err  error
 	}{
-		{0, 0, nil}, {1, Unit, nil}, {0.5, Unit / 2, nil}, {0.0001, 1, nil}, {0.1 + 0.2, 3000, nil}, {math.Copysign(0, -1), 0, nil},
-		{MaxQuantity / Unit, MaxQuantity / Unit * Unit, nil},
-		{-0.1, 0, ErrNegative}, {math.NaN(), 0, ErrNotNumber}, {math.Inf(1), 0, ErrNotNumber}, {math.Inf(-1), 0, ErrNotNumber},
-		{1e308, 0, ErrTooLarge}, {MaxQuantity, 0, ErrTooLarge}, {0.00001, 0, ErrTooFine}, {math.SmallestNonzeroFloat64, 0, ErrTooFine},
+		{0, 0, nil}, {1, Unit, nil}, {0.5, Unit / 2, nil}, {0.0001, 1, nil}, {0.1 + 0.2, 3000, nil},
+		{math.Copysign(0, -1), 0, nil}, {MaxQuantity / Unit, MaxQuantity / Unit * Unit, nil},
+		{-0.1, 0, ErrNegative}, {math.NaN(), 0, ErrNotNumber}, {math.Inf(1), 0, ErrNotNumber},
+		{math.Inf(-1), 0, ErrNotNumber},
+		{1e308, 0, ErrTooLarge}, {MaxQuantity, 0, ErrTooLarge}, {0.00001, 0, ErrTooFine},
+		{math.SmallestNonzeroFloat64, 0, ErrTooFine},
 	} {
 		if got, err := Units(c.in); got != c.want || !errors.Is(err, c.err) {
 			t.Errorf("Units(%v) = %d, %v; want %d, %v", c.in, got, err, c.want, c.err)
@@ -85,7 +87,8 @@ func TestLedgerRefusesAnInvalidCapacity(t *testing.T) {
 		capacity Request
 		err      error
 	}{
-		{Request{GPUs: Unit / 2}, ErrFraction}, {Request{GPUs: 65 * Unit}, ErrTooMany}, {Request{CPUs: -1}, ErrNegative},
+		{Request{GPUs: Unit / 2}, ErrFraction}, {Request{GPUs: 65 * Unit}, ErrTooMany},
+		{Request{CPUs: -1}, ErrNegative},
 	} {
 		if _, err := NewSet().NewLedger(c.capacity); !errors.Is(err, c.err) {
 			t.Errorf("capacity %+v: %v, want %v", c.capacity, err, c.err)
@@ -196,7 +199,8 @@ func TestCountFittingRespectsDeviceBoundaries(t *testing.T) {
 	}
 	l.Release(half, taken[0])
 	l.Release(half, taken[2])
-	for gpus, want := range map[int64]int{Unit: 1, 2 * Unit: 0, Unit / 2: 4, Unit * 3 / 4: 1} { // half, half and one are free
+	// half, half and one are free
+	for gpus, want := range map[int64]int{Unit: 1, 2 * Unit: 0, Unit / 2: 4, Unit * 3 / 4: 1} {
 		if got := l.CountFitting(shape(gpus), 100); got != want {
 			t.Errorf("room for %d of %v GPUs, want %d", got, float64(gpus)/Unit, want)
 		}
@@ -215,7 +219,8 @@ func TestAnyAmountOfAnotherAcceleratorCanBeDeclaredAndReserved(t *testing.T) {
 		}
 		reserved, _ := l.Acquire(shape)
 		pool.Open(reserved)
-		if got, ok := pool.Bundle(1)[0].Acquire(shape); !ok || len(got) != 1+numbered || !slices.Equal(got, reserved) || CheckLedger(l) != nil {
+		if got, ok := pool.Bundle(1)[0].Acquire(shape); !ok || len(got) != 1+numbered ||
+			!slices.Equal(got, reserved) || CheckLedger(l) != nil {
 			t.Errorf("of %d units, %v are reserved and %v acquired", capacity, reserved, got)
 		}
 	}
@@ -261,7 +266,9 @@ type hold struct {
 
 func ledgerMachine(t *rapid.T) {
 	set := NewSet()
-	l, err := set.NewLedger(Request{CPUs: 3 * Unit, GPUs: 3 * Unit, Memory: 1000, Custom: map[string]int64{"tape": Unit}})
+	l, err := set.NewLedger(Request{
+		CPUs: 3 * Unit, GPUs: 3 * Unit, Memory: 1000, Custom: map[string]int64{"tape": Unit},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,7 +284,10 @@ func ledgerMachine(t *rapid.T) {
 				CPUs:   rapid.SampledFrom([]int64{0, 1, Unit / 2, Unit, 3 * Unit, 4 * Unit}).Draw(t, "cpus"),
 				GPUs:   rapid.SampledFrom([]int64{0, 0, Unit / 4, Unit / 2, Unit, 2 * Unit}).Draw(t, "gpus"),
 				Memory: rapid.SampledFrom([]int64{0, 1, 999, 1001}).Draw(t, "memory"),
-				Custom: map[string]int64{"tape": rapid.SampledFrom([]int64{0, 0, Unit}).Draw(t, "tape"), "late": rapid.SampledFrom([]int64{0, 0, 0, 1}).Draw(t, "late")},
+				Custom: map[string]int64{
+					"tape": rapid.SampledFrom([]int64{0, 0, Unit}).Draw(t, "tape"),
+					"late": rapid.SampledFrom([]int64{0, 0, 0, 1}).Draw(t, "late"),
+				},
 			})
 			if err != nil {
 				t.Fatal(err)

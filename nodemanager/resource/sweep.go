@@ -5,15 +5,17 @@ import "iter"
 // sweepMin is the least number of new shapes and names between two sweeps.
 const sweepMin = 256
 
-// SweepDue reports whether enough shapes and names have been added to pay for a Sweep, or whether the names are running out.
+// SweepDue reports whether enough shapes and names have been added to pay for a Sweep, or whether the names are running
+// out.
 func (s *Set) SweepDue() bool {
 	return len(s.shapes)+len(s.columns) >= 2*s.swept+sweepMin || len(s.columns) > MaxColumns-sweepMin
 }
 
-// Sweep forgets all shapes except the live ones, and all names that neither a live shape nor the node's ledger has. live may yield nil,
-// and may yield a shape more than once.
+// Sweep forgets all shapes except the live ones, and all names that neither a live shape nor the node's ledger has.
+// live may yield nil, and may yield a shape more than once.
 //
-// The columns of the forgotten names are used again. So any other Shape or Pool stays valid only if it has none of those names.
+// The columns of the forgotten names are used again. So any other Shape or Pool stays valid only if it has none of
+// those names.
 func (s *Set) Sweep(node *Ledger, live iter.Seq[*Shape]) {
 	used := make([]bool, len(s.names))
 	s.shapes = make(map[string]*Shape)

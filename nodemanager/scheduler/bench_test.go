@@ -98,7 +98,8 @@ func BenchmarkThousandTasksOf4Jobs(b *testing.B)  { benchmarkTurns(b, 4, 1000) }
 func BenchmarkThousandTasksOf64Jobs(b *testing.B) { benchmarkTurns(b, 64, 1000) }
 func BenchmarkMillionTasks(b *testing.B)          { benchmarkTurns(b, 1, 1_000_000) }
 
-// BenchmarkBacklogOfAMillion is what a look at a class costs, and taking ten tasks out and back, however many are queued.
+// BenchmarkBacklogOfAMillion is what a look at a class costs, and taking ten tasks out and back, however many are
+// queued.
 func BenchmarkBacklogOfAMillion(b *testing.B) {
 	l := newLoad(b, 1)
 	l.s.SetSpillback(true)
@@ -137,7 +138,8 @@ func TestSteadyStateAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestQueuedTaskCostsItsOwnSizeOnly: a queued task is linked through itself, so a million of them cost the scheduler nothing beside.
+// TestQueuedTaskCostsItsOwnSizeOnly: a queued task is linked through itself, so a million of them cost the scheduler
+// nothing beside.
 //
 //nolint:paralleltest // AllocsPerRun counts the allocations of the whole process.
 func TestQueuedTaskCostsItsOwnSizeOnly(t *testing.T) {

@@ -7,17 +7,19 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Work that names no bundle is not tied to the bundle in which it has started. If a class of a pool fits in no bundle, the scheduler searches
-// for another assignment of that work, and moves its lanes. That changes only the accounts. A lane keeps its devices, so the two bundles
-// exchange devices. A lane stays in its bundle while it is blocked, or if it has a fraction of a device.
+// Work that names no bundle is not tied to the bundle in which it has started. If a class of a pool fits in no bundle,
+// the scheduler searches for another assignment of that work, and moves its lanes. That changes only the accounts. A
+// lane keeps its devices, so the two bundles exchange devices. A lane stays in its bundle while it is blocked, or if it
+// has a fraction of a device.
 //
-// Work cannot move to a bundle on another node. So a class with Spec.SparesBundles at first leaves alone the bundles that have resources
-// which it does not need, because later work may fit only there.
+// Work cannot move to a bundle on another node. So a class with Spec.SparesBundles at first leaves alone the bundles
+// that have resources which it does not need, because later work may fit only there.
 
 const (
 	// SpareBundlesNs is how long an actor waits for another bundle before it uses one that it would rather spare.
 	SpareBundlesNs = 2 * second
-	// searchStepsMax bounds one search for an assignment to about a millisecond. That is enough for an exhaustive search of small groups.
+	// searchStepsMax bounds one search for an assignment to about a millisecond. That is enough for an exhaustive
+	// search of small groups.
 	searchStepsMax = 1 << 15
 )
 
@@ -28,8 +30,8 @@ type bundleState struct {
 	searchedAfter uint64 // Scheduler.poolChanges at its last unsuccessful search, plus one
 }
 
-// fractionsFirst returns the bundles in the order in which a shape tries them. Work with a fraction of a GPU never moves, so it prefers the bundles
-// that have only a fraction, and leaves the whole GPUs to other work.
+// fractionsFirst returns the bundles in the order in which a shape tries them. Work with a fraction of a GPU never
+// moves, so it prefers the bundles that have only a fraction, and leaves the whole GPUs to other work.
 func fractionsFirst(bundles []*resource.Ledger, shape *resource.Shape) []*resource.Ledger {
 	if shape.Need(resource.GPU)%resource.Unit == 0 {
 		return bundles
@@ -56,13 +58,15 @@ func (c *Class) fitsIn(l *resource.Ledger) bool { return l.Fits(c.spec.Shape) &&
 // UseAnyBundle makes a class stop sparing bundles for a short time, because its tasks have waited on another node.
 func (c *Class) UseAnyBundle(now int64) { c.bundles.anyUntil = now + second }
 
-// makeRoom moves other work so that a class of a pool fits, if that is necessary and possible. It reports whether it has moved any.
+// makeRoom moves other work so that a class of a pool fits, if that is necessary and possible. It reports whether it
+// has moved any.
 func (c *Class) makeRoom(s *Scheduler, now int64) bool {
 	if c.spec.SparesBundles {
 		c.updateSparing(s, now)
 	}
 	b := &c.bundles
-	if b.sparing || b.searchedAfter == s.poolChanges+1 || c.infeasible || c.spec.Shape.Empty() || !c.spec.Pool.Opened() || c.fitting() != nil {
+	if b.sparing || b.searchedAfter == s.poolChanges+1 || c.infeasible || c.spec.Shape.Empty() ||
+		!c.spec.Pool.Opened() || c.fitting() != nil {
 		return false
 	}
 	if c.spec.Pool.HasFree(c.spec.Shape) && (c.reassign(s, false) || c.reassign(s, true)) {
@@ -73,7 +77,8 @@ func (c *Class) makeRoom(s *Scheduler, now int64) bool {
 	return false
 }
 
-// updateSparing decides whether a class still spares bundles. Once it has stopped, it does not begin again while it has queued tasks.
+// updateSparing decides whether a class still spares bundles. Once it has stopped, it does not begin again while it has
+// queued tasks.
 func (c *Class) updateSparing(s *Scheduler, now int64) {
 	b := &c.bundles
 	if c.queue.n == 0 || c.since == never {
@@ -88,8 +93,8 @@ func (c *Class) updateSparing(s *Scheduler, now int64) {
 	}
 }
 
-// makeRoomInPools calls makeRoom for the classes of pools that have queued tasks, and reports whether it has moved any work. One class may
-// undo the moves for another, but the last one that has moved work fits.
+// makeRoomInPools calls makeRoom for the classes of pools that have queued tasks, and reports whether it has moved any
+// work. One class may undo the moves for another, but the last one that has moved work fits.
 func makeRoomInPools(s *Scheduler, now int64) (moved bool) {
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
@@ -99,14 +104,15 @@ func makeRoomInPools(s *Scheduler, now int64) (moved bool) {
 	return moved
 }
 
-// movableLanes returns the lanes that may move to another bundle of the class's pool. Lanes with equal shapes are adjacent, and those that need
-// more come first.
+// movableLanes returns the lanes that may move to another bundle of the class's pool. Lanes with equal shapes are
+// adjacent, and those that need more come first.
 func (c *Class) movableLanes(s *Scheduler, withDevices bool) (lanes []*Lane) {
 	for _, j := range s.jobs {
 		for _, g := range j.groups {
 			for _, w := range g.all {
 				for _, l := range w.lanes.lanes {
-					if l.class.spec.Pool == c.spec.Pool && l.class.spec.Bundle == -1 && !l.cpuReleased && !l.shape.Empty() &&
+					if l.class.spec.Pool == c.spec.Pool && l.class.spec.Bundle == -1 &&
+						!l.cpuReleased && !l.shape.Empty() &&
 						(len(l.devices) == 0 || withDevices && l.devices.Whole()) {
 						lanes = append(lanes, l)
 					}
@@ -118,7 +124,8 @@ func (c *Class) movableLanes(s *Scheduler, withDevices bool) (lanes []*Lane) {
 	return lanes
 }
 
-// reassign searches for an assignment in which one more lane of the class fits, and reports whether it has found and applied one.
+// reassign searches for an assignment in which one more lane of the class fits, and reports whether it has found and
+// applied one.
 func (c *Class) reassign(s *Scheduler, withDevices bool) bool {
 	lanes := c.movableLanes(s, withDevices)
 	if !slices.ContainsFunc(lanes, func(l *Lane) bool {
@@ -129,7 +136,12 @@ func (c *Class) reassign(s *Scheduler, withDevices bool) bool {
 	for _, l := range lanes {
 		l.ledger.Release(l.shape, l.devices)
 	}
-	a := assignment{bundles: c.spec.Pool.Bundle(-1), lanes: lanes, at: make([]int, len(lanes)), steps: searchStepsMax + 2*len(lanes)}
+	a := assignment{
+		bundles: c.spec.Pool.Bundle(-1),
+		lanes:   lanes,
+		at:      make([]int, len(lanes)),
+		steps:   searchStepsMax + 2*len(lanes),
+	}
 	found := false
 	for _, l := range c.ledgers {
 		if devices, ok := l.Acquire(c.spec.Shape); ok {

@@ -140,7 +140,8 @@ func (r *groupRig) check() error {
 	}
 	for _, w := range r.work {
 		if w.lane == nil && assignable(r.bundles, append([]*groupWork{w}, running...)) {
-			return fmt.Errorf("%v for bundle %d waits, although it fits into %v with the running work", w.needs, w.bundle, r.bundles)
+			return fmt.Errorf("%v for bundle %d waits, although it fits into %v with the running work", w.needs,
+				w.bundle, r.bundles)
 		}
 	}
 	for _, l := range r.pool.Bundle(-1) {
@@ -167,7 +168,9 @@ func TestWorkStartsWheneverSomeAssignmentToBundlesFits(t *testing.T) {
 			if len(r.work) > 9 || len(r.work) > 0 && random.IntN(4) == 0 {
 				r.end(r.work[random.IntN(len(r.work))])
 			} else {
-				r.submit(draw(4, 1+random.Int64N(2)), Spec{Actor: random.IntN(3) > 0, Bundle: max(-1, random.IntN(3*len(bundles))-2*len(bundles))})
+				r.submit(draw(4, 1+random.Int64N(2)), Spec{
+					Actor: random.IntN(3) > 0, Bundle: max(-1, random.IntN(3*len(bundles))-2*len(bundles)),
+				})
 			}
 			if err := r.check(); err != nil {
 				t.Fatalf("seed %d, step %d: %v", seed, step, err)

@@ -7,7 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// check verifies every invariant of the state from scratch. Tests call it after every event; it costs time linear in tasks.
+// check verifies every invariant of the state from scratch. Tests call it after every event; it costs time linear in
+// tasks.
 func (s *Scheduler) check() error {
 	if err := resource.CheckLedger(s.ledger); err != nil {
 		return fmt.Errorf("ledger: %w", err)
@@ -28,9 +29,12 @@ func (s *Scheduler) check() error {
 		what      string
 		got, want int
 	}{
-		{"active classes", s.active, sum.active}, {"jobs in the ring", s.ring.n, sum.rings}, {"workers", s.workers, sum.workers},
-		{"exempt workers", s.blockedWorkers, sum.exempt}, {"starting workers", s.starting, sum.starting},
-		{"stopping workers", s.stopping, sum.stopping}, {"idle workers", s.idle.n, sum.idle}, {"pipelined lanes", len(s.pipelined.lanes), sum.pipelined},
+		{"active classes", s.active, sum.active}, {"jobs in the ring", s.ring.n, sum.rings},
+		{"workers", s.workers, sum.workers}, {"exempt workers", s.blockedWorkers, sum.exempt},
+		{"starting workers", s.starting, sum.starting}, {"stopping workers", s.stopping, sum.stopping},
+		{"idle workers", s.idle.n, sum.idle}, {
+			"pipelined lanes", len(s.pipelined.lanes), sum.pipelined,
+		},
 	} {
 		if n.got != n.want {
 			return fmt.Errorf("%s: %d are counted, %d exist", n.what, n.got, n.want)
@@ -107,7 +111,8 @@ func (s *Scheduler) checkWorker(w *Worker, held []int64, sum *counts) error {
 		if len(w.lanes.lanes) == 0 {
 			sum.idle++
 		}
-		if inGroup := slices.Contains(w.group.idle, w); inGroup != (w.group.kind == Isolated && len(w.lanes.lanes) == 0) {
+		if inGroup := slices.Contains(w.group.idle, w); inGroup != (w.group.kind == Isolated &&
+			len(w.lanes.lanes) == 0) {
 			return fmt.Errorf("isolated worker with %d lanes is idle: %t", len(w.lanes.lanes), inGroup)
 		}
 	case workerRetiring:
@@ -183,7 +188,8 @@ func (c *Class) check(sum *counts) error {
 		sum.active++
 	}
 	if c.ringLinks.in != served || served && !c.job.ringLinks.in {
-		return fmt.Errorf("class with %d queued tasks: in its ring %t, its job %t", c.queue.n, c.ringLinks.in, c.job.ringLinks.in)
+		return fmt.Errorf("class with %d queued tasks: in its ring %t, its job %t", c.queue.n,
+			c.ringLinks.in, c.job.ringLinks.in)
 	}
 	running := 0
 	for _, l := range c.lanes.lanes {

@@ -34,15 +34,15 @@ type Spec struct {
 	Function uint64
 	// Shape is the resources that a task needs to be placed. It must come from the Set of the scheduler's Ledger.
 	Shape *resource.Shape
-	// Running is the resources that an actor holds once it is created. It must be within Shape; nil means all of Shape. It applies only to
-	// actors.
+	// Running is the resources that an actor holds once it is created. It must be within Shape; nil means all of Shape.
+	// It applies only to actors.
 	Running *resource.Shape
 	// Kind is the isolation of the worker process.
 	Kind Kind
 	// Env identifies the worker's environment: language, executable and variables. The scheduler only compares it.
 	Env string
-	// Imports identifies the slow imports for which a new worker waits. Classes share workers only if it is equal. If it is not empty, the
-	// class leaves the last start that MaxStarting allows to other classes.
+	// Imports identifies the slow imports for which a new worker waits. Classes share workers only if it is equal. If
+	// it is not empty, the class leaves the last start that MaxStarting allows to other classes.
 	Imports string
 	// Actor means that the task creates an actor.
 	Actor bool
@@ -52,29 +52,32 @@ type Spec struct {
 	NoPipeline bool
 	// NeedsPermits means that tasks are pipelined only on workers for which UsePermits was called.
 	NeedsPermits bool
-	// Pool supplies the resources; nil means the node's Ledger. A pool's resources were taken from the node when the pool was opened. They
-	// are not counted again, either for fairness or against reservations.
+	// Pool supplies the resources; nil means the node's Ledger. A pool's resources were taken from the node when the
+	// pool was opened. They are not counted again, either for fairness or against reservations.
 	Pool *resource.Pool
 	// Bundle is the index of the pool's bundle, or -1 for any bundle.
 	Bundle int
-	// SparesBundles means that another node has a bundle that suits the tasks better than some bundles here; see bundles.go.
+	// SparesBundles means that another node has a bundle that suits the tasks better than some bundles here; see
+	// bundles.go.
 	SparesBundles bool
 	// LocalOnly means that the tasks are never forwarded to other nodes, for example because they came from one.
 	LocalOnly bool
 	// Forwarded means that the tasks came from another node and can be returned to it.
 	Forwarded bool
-	// UnmetConstraint describes a node constraint that this node does not meet. It is empty if the node meets all constraints.
+	// UnmetConstraint describes a node constraint that this node does not meet. It is empty if the node meets all
+	// constraints.
 	UnmetConstraint string
 }
 
-// Class is an interned Spec of a job. It has a queue, the lanes that serve the queue, and the measured run time of its tasks.
+// Class is an interned Spec of a job. It has a queue, the lanes that serve the queue, and the measured run time of its
+// tasks.
 type Class struct {
 	spec   Spec
 	job    *Job
 	group  *group
 	claims *claims // those of the scheduler
-	// ledgers are the sources of the class's resources, in the order in which they are tried. There is only one unless any bundle of a pool
-	// may be used.
+	// ledgers are the sources of the class's resources, in the order in which they are tried. There is only one unless
+	// any bundle of a pool may be used.
 	ledgers  []*resource.Ledger
 	size     float64 // the largest fraction of a column that one task needs
 	isolated *Class  // the isolated variant, without pipelining, for tasks suspected of a crash; created on demand
@@ -135,14 +138,15 @@ func (c *Class) MeanRunNs() int64 { return c.mean / 8 }
 // Depth returns how many tasks a lane of the class may have while its queue is short, including the running one.
 func (c *Class) Depth() int { return c.depth }
 
-// maxRun bounds the run time that a worker may report, in nanoseconds, so that a wrong clock cannot overflow the average.
+// maxRun bounds the run time that a worker may report, in nanoseconds, so that a wrong clock cannot overflow the
+// average.
 const maxRun = int64(24 * 3600 * 1e9)
 
 // clampRunTime limits a reported run time to the range from 0 to maxRun.
 func clampRunTime(runNs int64) int64 { return max(0, min(runNs, maxRun)) }
 
-// observe records one run time and updates the pipeline depth. The depth is the number of tasks that fit into PipelineTargetNs. Its
-// upper limit doubles with each measured run, because the first measurements are unreliable.
+// observe records one run time and updates the pipeline depth. The depth is the number of tasks that fit into
+// PipelineTargetNs. Its upper limit doubles with each measured run, because the first measurements are unreliable.
 func (c *Class) observe(run int64, cfg *Config) {
 	if c.runs == 0 {
 		c.mean = run * 8
@@ -161,8 +165,8 @@ func (c *Class) observe(run int64, cfg *Config) {
 	c.depth, c.backlogDepth = fitting(cfg.PipelineTargetNs), fitting(cfg.BacklogPipelineNs)
 }
 
-// Job is the unit of fairness, and owns classes and workers. It corresponds to one session of a driver. A detached actor that outlives
-// its driver needs its Job to outlive the driver too.
+// Job is the unit of fairness, and owns classes and workers. It corresponds to one session of a driver. A detached
+// actor that outlives its driver needs its Job to outlive the driver too.
 type Job struct {
 	// Record is for the caller's use. The scheduler never reads it.
 	Record any
@@ -177,8 +181,9 @@ type Job struct {
 	usable  int                 // number of workers that are starting or ready
 	held    []int64             // resources that its lanes hold, by column, excluding released CPUs
 	share   float64             // the largest fraction of a column in held
-	used    float64             // sum over its tasks of run time in nanoseconds times the task's dominant share; never decreases
-	gone    bool
+	// sum over its tasks of run time in nanoseconds times the task's dominant share; never decreases
+	used float64
+	gone bool
 
 	priority    int32
 	prioritized bool  // one of its classes has had a priority other than 0
@@ -192,9 +197,9 @@ func (j *Job) links() *links[Job] { return &j.ringLinks }
 // Share returns the job's dominant share: the largest fraction of any one of the node's columns that its lanes hold.
 func (j *Job) Share() float64 { return j.share }
 
-// Tasks returns the job's tasks that are not Idle and whose class satisfies match. Dispatched and queued tasks come first, class by
-// class and in order, followed by tasks that wait for arguments. Tasks of other classes are not visited, except that all waiting tasks
-// are visited if any class matches.
+// Tasks returns the job's tasks that are not Idle and whose class satisfies match. Dispatched and queued tasks come
+// first, class by class and in order, followed by tasks that wait for arguments. Tasks of other classes are not
+// visited, except that all waiting tasks are visited if any class matches.
 func (j *Job) Tasks(match func(*Class) bool) []*Task {
 	var tasks []*Task
 	list := func(l *taskList, all bool) {
@@ -237,8 +242,8 @@ func (s *Scheduler) NewJob(record any) *Job {
 	return j
 }
 
-// Class interns a Spec in a job. It panics if the Spec is invalid, so the caller must validate options first. Class costs a map lookup,
-// so the caller should store the result with its template instead of calling it for every task.
+// Class interns a Spec in a job. It panics if the Spec is invalid, so the caller must validate options first. Class
+// costs a map lookup, so the caller should store the result with its template instead of calling it for every task.
 func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 	if c, ok := j.classes[spec]; ok {
 		return c
@@ -263,7 +268,10 @@ func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	if spec.Pool != nil {
 		c.ledgers = fractionsFirst(spec.Pool.Bundle(spec.Bundle), spec.Shape)
 	}
-	c.infeasible = spec.UnmetConstraint != "" || !slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { _, never := l.Infeasible(spec.Shape); return !never })
+	c.infeasible = spec.UnmetConstraint != "" || !slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool {
+		_, never := l.Infeasible(spec.Shape)
+		return !never
+	})
 	for i := range spec.Shape.Len() {
 		c.size = max(c.size, s.fraction(spec.Shape.At(i)))
 	}
@@ -284,7 +292,8 @@ func (s *Scheduler) isolated(c *Class) *Class {
 	return c.isolated
 }
 
-// account adds a shape to the resources that the class's job holds (sign 1) or subtracts it (sign -1), and updates the job's share.
+// account adds a shape to the resources that the class's job holds (sign 1) or subtracts it (sign -1), and updates the
+// job's share.
 func (s *Scheduler) account(c *Class, shape *resource.Shape, sign int64) {
 	if c.spec.Pool != nil {
 		s.poolChanges++
@@ -330,8 +339,8 @@ func (s *Scheduler) shareWith(j *Job, shape *resource.Shape) float64 {
 	return share
 }
 
-// fraction returns an amount as a fraction of the column's total. It is a single rounded division, so its result is the same on every
-// machine.
+// fraction returns an amount as a fraction of the column's total. It is a single rounded division, so its result is the
+// same on every machine.
 func (s *Scheduler) fraction(c resource.Column, amount int64) float64 {
 	total := s.ledger.Total(c)
 	if total == 0 {

@@ -20,11 +20,12 @@ type binding struct {
 	devices resource.Devices
 }
 
-// Devices returns the devices of the worker's process, and the class for which it was started. Both are nil for a worker without devices.
+// Devices returns the devices of the worker's process, and the class for which it was started. Both are nil for a
+// worker without devices.
 func (w *Worker) Devices() (resource.Devices, *Class) { return w.bound.devices, w.bound.class }
 
-// claims chooses devices. A starting worker holds no resources, but it claims its devices, so that other workers are started with other
-// devices. A claim ends when the start has succeeded or failed.
+// claims chooses devices. A starting worker holds no resources, but it claims its devices, so that other workers are
+// started with other devices. A claim ends when the start has succeeded or failed.
 type claims struct {
 	starting []*Worker // at most MaxStarting
 }
@@ -66,8 +67,8 @@ func (cl *claims) next(c *Class) (binding, bool) {
 	return binding{}, false
 }
 
-// idleSlot returns an idle worker whose devices are as good for a class as those that a new worker would get. The slot is zero if there is
-// no such worker.
+// idleSlot returns an idle worker whose devices are as good for a class as those that a new worker would get. The slot
+// is zero if there is no such worker.
 func (cl *claims) idleSlot(c *Class) slot {
 	if len(c.group.idle) == 0 {
 		return slot{}
@@ -117,7 +118,8 @@ func (c *Class) slot() slot {
 	case c.group.devices:
 		return c.claims.idleSlot(c)
 	}
-	// A placement group needs no process. It takes claimed devices if it must, because its node was chosen by what is free.
+	// A placement group needs no process. It takes claimed devices if it must, because its node was chosen by what is
+	// free.
 	b, ok := c.claims.next(c)
 	if !ok {
 		b.ledger = c.fitting()
@@ -126,18 +128,23 @@ func (c *Class) slot() slot {
 	return slot{c.group.pick(), b.ledger, b.devices}
 }
 
-// startsInTurn reports whether a class with devices may use its turn to start a worker. Otherwise classes that have workers would always
-// take the free resources first. The last start that the limits allow is left to the round in which all classes start workers.
+// startsInTurn reports whether a class with devices may use its turn to start a worker. Otherwise classes that have
+// workers would always take the free resources first. The last start that the limits allow is left to the round in
+// which all classes start workers.
 func (c *Class) startsInTurn(s *Scheduler, now int64) bool {
 	spare := min(1, len(s.claims.starting))
-	return now >= c.group.retryAt && s.starting+spare < s.cfg.MaxStarting && s.workers-s.blockedWorkers+1 < s.cfg.MaxWorkers &&
-		!c.group.atStartLimit(s) && s.fits(c) && !s.reserve.forbids(s.ledger, c) && c.needsStart(s.cfg.MaxZeroResourceLanes)
+	return now >= c.group.retryAt && s.starting+spare < s.cfg.MaxStarting &&
+		s.workers-s.blockedWorkers+1 < s.cfg.MaxWorkers &&
+		!c.group.atStartLimit(s) && s.fits(c) && !s.reserve.forbids(s.ledger, c) &&
+		c.needsStart(s.cfg.MaxZeroResourceLanes)
 }
 
-// serveClaim gives a worker that has just become ready to the class for which it was started, if that class can still use it.
+// serveClaim gives a worker that has just become ready to the class for which it was started, if that class can still
+// use it.
 func (w *Worker) serveClaim(s *Scheduler, now int64) {
 	b := w.bound
-	if c := b.class; c != nil && c.queue.n > 0 && s.fits(c) && !s.reserve.forbids(s.ledger, c) && b.ledger.Fits(c.spec.Shape) && b.ledger.HasFree(b.devices) {
+	if c := b.class; c != nil && c.queue.n > 0 && s.fits(c) && !s.reserve.forbids(s.ledger, c) &&
+		b.ledger.Fits(c.spec.Shape) && b.ledger.HasFree(b.devices) {
 		s.openLane(c, slot{w, b.ledger, b.devices}, now)
 	}
 }

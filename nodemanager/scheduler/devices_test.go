@@ -93,7 +93,8 @@ func (m *gpuModel) placed(w *gpuWork, l *Lane) {
 	}
 	if w.pool != nil {
 		m.open(w, held)
-	} else if own, _ := l.Worker().Devices(); !slices.Equal(own.Indexes(resource.GPU), l.Devices().Indexes(resource.GPU)) {
+	} else if own, _ := l.Worker().Devices(); !slices.Equal(own.Indexes(resource.GPU),
+		l.Devices().Indexes(resource.GPU)) {
 		m.t.Fatalf("work with %v runs in a process with %v", l.Devices(), own)
 	}
 	if l.Class().spec.Actor {
@@ -153,7 +154,8 @@ func (m *gpuModel) settle(t *rapid.T) {
 		some(t, "worker", m.pending, m.answer)
 	}
 	for _, w := range m.work {
-		if w.lane == nil && fitsSomehow(w.from, parts(w.amounts...)) && (!m.s.atWorkerLimit() || m.s.evictable() != nil) {
+		if w.lane == nil && fitsSomehow(w.from, parts(w.amounts...)) &&
+			(!m.s.atWorkerLimit() || m.s.evictable() != nil) {
 			t.Fatalf("work that needs %v waits, and %v is free", w.amounts, w.from)
 		}
 	}
@@ -169,7 +171,9 @@ func TestRandomTasksActorsAndBundlesShareGPUsLikeTheModel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m.s, err = New(Config{MaxWorkers: rapid.SampledFrom([]int{1000, 5}).Draw(t, "workers"), ReserveAfterNs: -1}, ledger); err != nil {
+		if m.s, err = New(Config{
+			MaxWorkers: rapid.SampledFrom([]int{1000, 5}).Draw(t, "workers"), ReserveAfterNs: -1,
+		}, ledger); err != nil {
 			t.Fatal(err)
 		}
 		m.jobs = []*Job{m.s.NewJob(nil), m.s.NewJob(nil)}
@@ -187,7 +191,11 @@ func TestRandomTasksActorsAndBundlesShareGPUsLikeTheModel(t *testing.T) {
 				})
 			},
 			"group": func(t *rapid.T) {
-				w := &gpuWork{from: m.free, amounts: rapid.SliceOfN(rapid.OneOf(amount, amount, rapid.Just[int64](15000)), 1, 5).Draw(t, "bundles")}
+				w := &gpuWork{
+					from: m.free,
+					amounts: rapid.SliceOfN(rapid.OneOf(amount, amount, rapid.Just[int64](15000)), 1, 5).Draw(t,
+						"bundles"),
+				}
 				var bundles []resource.Request
 				for _, units := range w.amounts {
 					bundles = append(bundles, resource.Request{GPUs: units})

@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// dispatch opens lanes for queued tasks in order of fairness until nothing more fits. It then starts the workers that are missing.
+// dispatch opens lanes for queued tasks in order of fairness until nothing more fits. It then starts the workers that
+// are missing.
 func (s *Scheduler) dispatch(now int64) {
 	s.reserve.released = false
 	if s.active == 0 {
@@ -42,8 +43,8 @@ func (s *Scheduler) dispatch(now int64) {
 	}
 }
 
-// dispatchClass dispatches what it can after a task of class c was queued. Other classes are not examined, because their dispatchable
-// tasks have already been dispatched.
+// dispatchClass dispatches what it can after a task of class c was queued. Other classes are not examined, because
+// their dispatchable tasks have already been dispatched.
 func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if c.infeasible {
 		if s.spillback && c.needsWatch() {
@@ -86,12 +87,12 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	}
 }
 
-// reportBlockedAfter is how long a class may go unserved before the caller is told that actors or pools hold the resources that it
-// needs.
+// reportBlockedAfter is how long a class may go unserved before the caller is told that actors or pools hold the
+// resources that it needs.
 const reportBlockedAfter = 8 * second
 
-// reportForwardedBlockedAfter is the same delay for forwarded tasks. It is longer than most actor starts, during which an actor may hold
-// a CPU only for its placement.
+// reportForwardedBlockedAfter is the same delay for forwarded tasks. It is longer than most actor starts, during which
+// an actor may hold a CPU only for its placement.
 const reportForwardedBlockedAfter = 500 * millisecond
 
 func (c *Class) blockedAfter() int64 {
@@ -101,8 +102,8 @@ func (c *Class) blockedAfter() int64 {
 	return reportBlockedAfter
 }
 
-// reportBlocked emits BlockedByReservations for classes that would not fit even if all running tasks finished, because actors and pools
-// hold the resources.
+// reportBlocked emits BlockedByReservations for classes that would not fit even if all running tasks finished, because
+// actors and pools hold the resources.
 func (s *Scheduler) reportBlocked(now int64) {
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
@@ -129,7 +130,8 @@ func (s *Scheduler) runnable(c *Class) bool {
 	return c.worker() != nil && s.fits(c) && !s.reserve.forbids(s.ledger, c)
 }
 
-// ensureWorker starts a worker for a class whose queued tasks lack only a worker or are due a turn, and reports whether it started one.
+// ensureWorker starts a worker for a class whose queued tasks lack only a worker or are due a turn, and reports whether
+// it started one.
 func (s *Scheduler) ensureWorker(c *Class, now int64) bool {
 	switch {
 	case c.queue.n == 0:
@@ -141,7 +143,8 @@ func (s *Scheduler) ensureWorker(c *Class, now int64) bool {
 	}
 }
 
-// displaces reports whether a class lacks only a worker, and an idle worker of another group must be stopped to stay within MaxWorkers.
+// displaces reports whether a class lacks only a worker, and an idle worker of another group must be stopped to stay
+// within MaxWorkers.
 func (s *Scheduler) displaces(c *Class, now int64) bool {
 	g := c.group
 	return s.atWorkerLimit() && s.stopping == 0 && g.starting == 0 && now >= g.retryAt && c.worker() == nil &&
@@ -174,9 +177,10 @@ func (c *Class) oversubscribed() bool {
 	return slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.Oversubscribed(c.spec.Shape) })
 }
 
-// pick returns the class that gets the next lane, or nil. In the ring of the job with the best claim, it is the first runnable class of
-// the highest priority. The class may need an idle worker of another group to be evicted first, or a worker with its devices to be started.
-// A class for which resources are reserved goes before all others of its priority.
+// pick returns the class that gets the next lane, or nil. In the ring of the job with the best claim, it is the first
+// runnable class of the highest priority. The class may need an idle worker of another group to be evicted first, or a
+// worker with its devices to be started. A class for which resources are reserved goes before all others of its
+// priority.
 func (s *Scheduler) pick(now int64) *Class {
 	if s.reserve.hasTurn(s) {
 		return s.reserve.class
@@ -200,8 +204,8 @@ func (s *Scheduler) pick(now int64) *Class {
 	return best
 }
 
-// before reports whether job j is served before job o. The higher priority wins, then the lower share, and then the lower usage.
-// The order of the ring breaks ties.
+// before reports whether job j is served before job o. The higher priority wins, then the lower share, and then the
+// lower usage. The order of the ring breaks ties.
 func (j *Job) before(o *Job) bool {
 	if j.priority != o.priority {
 		return j.priority > o.priority
@@ -209,13 +213,15 @@ func (j *Job) before(o *Job) bool {
 	return j.share < o.share || j.share == o.share && j.used < o.used
 }
 
-// mayKeep reports whether a lane of a class may take more tasks. Otherwise the lane must close, so that other classes get its resources.
+// mayKeep reports whether a lane of a class may take more tasks. Otherwise the lane must close, so that other classes
+// get its resources.
 func (s *Scheduler) mayKeep(c *Class) bool {
 	return !c.job.gone && !c.oversubscribed() && !s.reserve.forbids(s.ledger, c) && !s.contested(c)
 }
 
-// contested reports whether another class with queued tasks has a better claim on the resources of one of c's lanes. That requires two
-// things: the other class would fit or get a worker if the lane closed, and hasBetterClaim holds for it.
+// contested reports whether another class with queued tasks has a better claim on the resources of one of c's lanes.
+// That requires two things: the other class would fit or get a worker if the lane closed, and hasBetterClaim holds for
+// it.
 func (s *Scheduler) contested(c *Class) bool {
 	if s.active == 0 || s.active == 1 && c.queue.n > 0 {
 		return false
@@ -232,7 +238,9 @@ func (s *Scheduler) contested(c *Class) bool {
 				}
 				continue // d waits for a starting worker, not for this lane
 			}
-			if d.spec.Pool == c.spec.Pool && slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.FitsWith(d.spec.Shape, c.spec.Shape) }) {
+			if d.spec.Pool == c.spec.Pool && slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool {
+				return l.FitsWith(d.spec.Shape, c.spec.Shape)
+			}) {
 				return true
 			}
 		}
@@ -240,8 +248,8 @@ func (s *Scheduler) contested(c *Class) bool {
 	return false
 }
 
-// hasBetterClaim reports whether d would hold no more than c holds now if d got one of c's lanes. Classes of one job are compared by
-// lanes, and classes of different jobs by share. A priority overrides both.
+// hasBetterClaim reports whether d would hold no more than c holds now if d got one of c's lanes. Classes of one job
+// are compared by lanes, and classes of different jobs by share. A priority overrides both.
 func (s *Scheduler) hasBetterClaim(d, c *Class) bool {
 	if d.outranks(c) || c.outranks(d) {
 		return d.outranks(c)

@@ -44,11 +44,12 @@ func (s *Scheduler) dequeue(t *Task) {
 	}
 }
 
-// Submit gives the scheduler a task, which must be Idle and have a Class. The task waits for its missing arguments, if any, and is then
-// queued.
+// Submit gives the scheduler a task, which must be Idle and have a Class. The task waits for its missing arguments, if
+// any, and is then queued.
 //
-// If this node cannot run the task, Submit emits Unplaceable, and the task still waits because another node may join. If the task can
-// never run, because its pool is too small or its job is gone, Submit emits Infeasible and the task stays Idle.
+// If this node cannot run the task, Submit emits Unplaceable, and the task still waits because another node may join.
+// If the task can never run, because its pool is too small or its job is gone, Submit emits Infeasible and the task
+// stays Idle.
 func (s *Scheduler) Submit(t *Task, missing int, now int64) {
 	if t.state != Idle {
 		panic("scheduler: submitted task is not idle")
@@ -74,8 +75,9 @@ func (s *Scheduler) submit(t *Task, missing int, front bool, now int64) {
 	}
 }
 
-// Requeue queues a task whose arguments are ready so that it runs again. front selects the front or the back of the queue. If isolate is
-// set, the task's Class is changed so that it runs alone in a process, and a crash of that process can be blamed on it.
+// Requeue queues a task whose arguments are ready so that it runs again. front selects the front or the back of the
+// queue. If isolate is set, the task's Class is changed so that it runs alone in a process, and a crash of that process
+// can be blamed on it.
 func (s *Scheduler) Requeue(t *Task, front, isolate bool, now int64) {
 	if t.state != Idle {
 		panic("scheduler: requeued task is not idle")
@@ -86,7 +88,8 @@ func (s *Scheduler) Requeue(t *Task, front, isolate bool, now int64) {
 	s.submit(t, 0, front, now)
 }
 
-// Reason returns the resource shortage that makes a task Infeasible or Unplaceable. It returns false if the reason is not a resource.
+// Reason returns the resource shortage that makes a task Infeasible or Unplaceable. It returns false if the reason is
+// not a resource.
 func (s *Scheduler) Reason(t *Task) (resource.Shortage, bool) {
 	return t.Class.ledgers[0].Infeasible(t.Class.spec.Shape)
 }
@@ -104,8 +107,9 @@ func (s *Scheduler) ArgReady(t *Task, now int64) {
 	s.dispatchClass(t.Class, now)
 }
 
-// Done records that a worker has finished a task after runNs nanoseconds. If the task created an actor, its lane now belongs to the
-// actor; if the creation failed, the caller must call ActorGone next. If no worker has the task, Done does nothing and returns false.
+// Done records that a worker has finished a task after runNs nanoseconds. If the task created an actor, its lane now
+// belongs to the actor; if the creation failed, the caller must call ActorGone next. If no worker has the task, Done
+// does nothing and returns false.
 func (s *Scheduler) Done(t *Task, runNs, now int64) bool {
 	if t.state != Dispatched && t.state != Blocked {
 		return false
@@ -142,8 +146,9 @@ func (s *Scheduler) becomeActor(l *Lane, now int64) {
 	l.reportDisplaced(s)
 }
 
-// reportDisplaced emits BlockedByReservations for the forwarded actors whose resources the new actor of a lane keeps. That cannot wait for
-// the timer: the new actor's first call may bring their handles to this node, and they could then no longer be returned.
+// reportDisplaced emits BlockedByReservations for the forwarded actors whose resources the new actor of a lane keeps.
+// That cannot wait for the timer: the new actor's first call may bring their handles to this node, and they could then
+// no longer be returned.
 func (l *Lane) reportDisplaced(s *Scheduler) {
 	for j := s.ring.first; j != nil && !l.shape.Empty(); j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
@@ -178,8 +183,8 @@ func (s *Scheduler) ActorUnblocked(l *Lane) {
 	}
 }
 
-// Cancel removes a Waiting or Queued task, which becomes Idle. It returns false for any other task. If a worker has the task, the caller
-// must interrupt the worker and report Done later.
+// Cancel removes a Waiting or Queued task, which becomes Idle. It returns false for any other task. If a worker has the
+// task, the caller must interrupt the worker and report Done later.
 func (s *Scheduler) Cancel(t *Task, now int64) bool {
 	switch t.state {
 	case Waiting:
@@ -199,9 +204,9 @@ func (s *Scheduler) Cancel(t *Task, now int64) bool {
 	return true
 }
 
-// Blocked records that a running task is blocked in a get. returned lists the tasks behind it that the worker gives back. Tasks that
-// were still in flight to the worker are revoked. Blocked may be called again with more tasks. It returns false if no worker has the
-// task.
+// Blocked records that a running task is blocked in a get. returned lists the tasks behind it that the worker gives
+// back. Tasks that were still in flight to the worker are revoked. Blocked may be called again with more tasks. It
+// returns false if no worker has the task.
 func (s *Scheduler) Blocked(t *Task, returned []*Task, now int64) bool {
 	l := t.lane
 	if t.state == Dispatched && !l.cpuReleased {
@@ -233,8 +238,8 @@ func (s *Scheduler) Returned(t *Task, returned []*Task, now int64) {
 	s.fill(l.class, now)
 }
 
-// Unblocked records that a blocked task has resumed. The task reacquires its CPUs at once. Unblocked returns false if the task was not
-// blocked.
+// Unblocked records that a blocked task has resumed. The task reacquires its CPUs at once. Unblocked returns false if
+// the task was not blocked.
 func (s *Scheduler) Unblocked(t *Task, now int64) bool {
 	if t.state != Blocked {
 		return false
@@ -275,8 +280,8 @@ func (s *Scheduler) Revoked(l *Lane, returned []*Task, now int64) {
 	s.fill(c, now)
 }
 
-// JobGone records that a job has finished. It returns all of the job's tasks, in unspecified order, and stops the job's workers. Their
-// resources become free when they exit.
+// JobGone records that a job has finished. It returns all of the job's tasks, in unspecified order, and stops the job's
+// workers. Their resources become free when they exit.
 func (s *Scheduler) JobGone(j *Job, now int64) []*Task {
 	if j.gone {
 		return nil

@@ -17,30 +17,35 @@ type Explanation struct {
 	State State
 	// MissingArgs is the number of arguments that the task waits for.
 	MissingArgs int
-	// Ahead is the number of tasks before this one in its class's queue or, if it is dispatched, in its lane. MoreAhead means that counting
-	// stopped at that number.
+	// Ahead is the number of tasks before this one in its class's queue or, if it is dispatched, in its lane. MoreAhead
+	// means that counting stopped at that number.
 	Ahead     int
 	MoreAhead bool
-	// Short lists the resources that the class lacks, with their holders. It is empty if the task does not wait for resources.
+	// Short lists the resources that the class lacks, with their holders. It is empty if the task does not wait for
+	// resources.
 	Short []Short
 	// NoWorker is the reason why the task has no worker. It is empty if there is a worker.
 	NoWorker string
 	// ReservedFor is the class for which the needed resources are reserved, or nil.
 	ReservedFor *Class
-	// Unplaceable means that this node can never run the task. If a node constraint is the reason, UnmetConstraint describes it.
+	// Unplaceable means that this node can never run the task. If a node constraint is the reason, UnmetConstraint
+	// describes it.
 	Unplaceable     bool
 	UnmetConstraint string
-	// Elsewhere means that another node may be able to run an unplaceable task. The scheduler cannot know that, so the caller sets it.
+	// Elsewhere means that another node may be able to run an unplaceable task. The scheduler cannot know that, so the
+	// caller sets it.
 	Elsewhere bool
 	// Closed means that the task's pool has not acquired its resources yet.
 	Closed bool
 	// Contested means that lanes of the task's class are being closed because it is another class's turn.
 	Contested bool
-	// OtherWork describes the work of other jobs or priorities that goes first. Only the caller knows its names, so the caller sets it.
+	// OtherWork describes the work of other jobs or priorities that goes first. Only the caller knows its names, so the
+	// caller sets it.
 	OtherWork string
 	// Worker is the worker to which the task was dispatched.
 	Worker *Worker
-	// HeadNs is set for a dispatched task. It is how long the head of its lane has run, in nanoseconds. The head may be the task itself.
+	// HeadNs is set for a dispatched task. It is how long the head of its lane has run, in nanoseconds. The head may be
+	// the task itself.
 	HeadNs int64
 }
 
@@ -122,7 +127,8 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 	}
 }
 
-// LacksWorker reports whether a job has queued tasks that lack only a worker, and whether MaxWorkers or MaxZeroResourceLanes is the reason.
+// LacksWorker reports whether a job has queued tasks that lack only a worker, and whether MaxWorkers or
+// MaxZeroResourceLanes is the reason.
 func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
 	for c := j.ring.first; c != nil; c = c.ringLinks.next {
 		if c.spec.Shape.Empty() && c.running >= s.cfg.MaxZeroResourceLanes {
@@ -133,8 +139,8 @@ func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
 	return lacks, lacks && s.atWorkerLimit()
 }
 
-// AtStartLimit reports whether MaxStarting delays a worker for the job's queued tasks. It also returns how many starts of any job have
-// finished.
+// AtStartLimit reports whether MaxStarting delays a worker for the job's queued tasks. It also returns how many starts
+// of any job have finished.
 func (j *Job) AtStartLimit(s *Scheduler) (finished uint64, waits bool) {
 	if s.starting >= s.cfg.MaxStarting && !s.atWorkerLimit() {
 		for c := j.ring.first; c != nil && !waits; c = c.ringLinks.next {
@@ -144,8 +150,8 @@ func (j *Job) AtStartLimit(s *Scheduler) (finished uint64, waits bool) {
 	return s.startsFinished, waits
 }
 
-// AtWorkerLimit reports whether the node has the resources for another task of the class, but MaxWorkers or MaxZeroResourceLanes forbids
-// it. The class needs no queued task.
+// AtWorkerLimit reports whether the node has the resources for another task of the class, but MaxWorkers or
+// MaxZeroResourceLanes forbids it. The class needs no queued task.
 func (c *Class) AtWorkerLimit(s *Scheduler) bool {
 	if c.infeasible || c.job.gone {
 		return false
@@ -247,8 +253,8 @@ func seconds(ns int64) string { return fmt.Sprintf("%.3f s", float64(ns)/float64
 
 // Stats is a snapshot of the scheduler.
 type Stats struct {
-	// Workers is the number of workers that were started and are not gone. Of these, Starting are not ready yet, Idle have no lane, and
-	// Waiting have a blocked task and do not count against MaxWorkers.
+	// Workers is the number of workers that were started and are not gone. Of these, Starting are not ready yet, Idle
+	// have no lane, and Waiting have a blocked task and do not count against MaxWorkers.
 	Workers, Starting, Idle, Waiting int
 	// Classes has a row for each class that has queued tasks or lanes.
 	Classes []ClassStats
@@ -259,7 +265,8 @@ type Stats struct {
 // ClassStats describes one class in Stats.
 type ClassStats struct {
 	Class *Class
-	// Queued is the number of queued tasks. Lanes is the number of lanes that run tasks, and Running is how many of those are not blocked.
+	// Queued is the number of queued tasks. Lanes is the number of lanes that run tasks, and Running is how many of
+	// those are not blocked.
 	Queued, Lanes, Running int
 }
 
@@ -275,13 +282,17 @@ func (s *Scheduler) Stats() Stats {
 	for _, j := range s.jobs {
 		for _, c := range j.ordered {
 			if c.queue.n > 0 || len(c.lanes.lanes) > 0 {
-				st.Classes = append(st.Classes, ClassStats{Class: c, Queued: c.queue.n, Lanes: len(c.lanes.lanes), Running: c.running})
+				st.Classes = append(st.Classes, ClassStats{
+					Class: c, Queued: c.queue.n, Lanes: len(c.lanes.lanes), Running: c.running,
+				})
 			}
 		}
 	}
 	for i := range s.ledger.Columns() {
 		if c := resource.Column(i); s.ledger.Total(c) > 0 {
-			st.Resources = append(st.Resources, ResourceStats{Name: s.ledger.Name(c), Total: s.ledger.Total(c), Free: s.ledger.Free(c)})
+			st.Resources = append(st.Resources, ResourceStats{
+				Name: s.ledger.Name(c), Total: s.ledger.Total(c), Free: s.ledger.Free(c),
+			})
 		}
 	}
 	return st

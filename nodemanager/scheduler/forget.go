@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Forget records that no more tasks of a class will be submitted. The class is removed once it has no queued tasks and no lanes.
+// Forget records that no more tasks of a class will be submitted. The class is removed once it has no queued tasks and
+// no lanes.
 func (s *Scheduler) Forget(c *Class) {
 	c.forgotten = true
 	s.removeIfUnused(c)

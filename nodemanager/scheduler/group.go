@@ -25,8 +25,8 @@ type group struct {
 
 func (g *group) links() *links[group] { return &g.unused }
 
-// group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate group, because
-// their workers are stopped when they die.
+// group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate
+// group, because their workers are stopped when they die.
 func (j *Job) group(kind Kind, env, imports string, actors, devices bool) *group {
 	actors, devices = actors && kind == Shared, devices && kind == Isolated
 	for _, g := range j.groups {
@@ -39,9 +39,9 @@ func (j *Job) group(kind Kind, env, imports string, actors, devices bool) *group
 	return g
 }
 
-// takePrestarted moves a prestarted worker to a shared group that has no worker, and reports whether it did. The worker comes from the
-// job's other shared group (tasks or actors) for the same environment. It must never have run a task, and no task may be waiting for it.
-// A job that uses only tasks or only actors thus needs only one process.
+// takePrestarted moves a prestarted worker to a shared group that has no worker, and reports whether it did. The worker
+// comes from the job's other shared group (tasks or actors) for the same environment. It must never have run a task,
+// and no task may be waiting for it. A job that uses only tasks or only actors thus needs only one process.
 func (s *Scheduler) takePrestarted(g *group) bool {
 	if g.kind != Shared {
 		return false
@@ -83,8 +83,8 @@ func (g *group) pick() *Worker {
 	return nil
 }
 
-// startIfNeeded starts a worker for a class that fits but has no worker, unless enough workers are already starting. A shared group
-// needs one worker. An isolated group needs one for each queued task that fits.
+// startIfNeeded starts a worker for a class that fits but has no worker, unless enough workers are already starting. A
+// shared group needs one worker. An isolated group needs one for each queued task that fits.
 func (s *Scheduler) startIfNeeded(c *Class, now int64) bool {
 	c.atLimit = s.atWorkerLimit()
 	if !c.needsStart(s.cfg.MaxZeroResourceLanes) || !s.start(c.group, now) {
@@ -126,7 +126,8 @@ func (c *Class) countFitting(limit int) int {
 // atWorkerLimit reports whether MaxWorkers forbids another worker.
 func (s *Scheduler) atWorkerLimit() bool { return s.workers-s.blockedWorkers >= s.cfg.MaxWorkers }
 
-// atStartLimit reports whether MaxStarting forbids the group another start. Workers that wait for imports must not delay all others.
+// atStartLimit reports whether MaxStarting forbids the group another start. Workers that wait for imports must not
+// delay all others.
 func (g *group) atStartLimit(s *Scheduler) bool {
 	if g.imports != "" {
 		return s.starting >= max(1, s.cfg.MaxStarting-1)
@@ -134,8 +135,8 @@ func (g *group) atStartLimit(s *Scheduler) bool {
 	return s.starting >= s.cfg.MaxStarting
 }
 
-// start starts a worker of a group unless a limit or the backoff forbids it. When such an obstacle goes away, an event causes another
-// attempt.
+// start starts a worker of a group unless a limit or the backoff forbids it. When such an obstacle goes away, an event
+// causes another attempt.
 func (s *Scheduler) start(g *group, now int64) bool {
 	if now < g.retryAt {
 		s.wakeAt(g.retryAt)
@@ -157,9 +158,9 @@ func (s *Scheduler) start(g *group, now int64) bool {
 	return true
 }
 
-// evictable returns the longest-idle worker that may be stopped to make room for another group, or nil. A worker that was started for
-// queued tasks is not evicted before it has served one. Every start thus leads to progress, however the groups compete. A worker with
-// devices has had its turn when it became ready, and its devices may never be free again.
+// evictable returns the longest-idle worker that may be stopped to make room for another group, or nil. A worker that
+// was started for queued tasks is not evicted before it has served one. Every start thus leads to progress, however the
+// groups compete. A worker with devices has had its turn when it became ready, and its devices may never be free again.
 func (s *Scheduler) evictable() *Worker {
 	for w := s.idle.first; w != nil; w = w.idleLinks.next {
 		if w.served || w.group.devices || !w.group.hasRunnable() {
@@ -182,8 +183,8 @@ func (s *Scheduler) warn() {
 	}
 }
 
-// Prestart starts up to n workers of a job before they are needed, as far as the limits currently allow. For a shared group it starts at
-// most one.
+// Prestart starts up to n workers of a job before they are needed, as far as the limits currently allow. For a shared
+// group it starts at most one.
 func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	if j.gone {
 		return
@@ -200,8 +201,8 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	}
 }
 
-// startFailed counts a failed start. The group backs off and, after too many failures, returns its queued tasks to the caller.
-// Concurrent starts count as one failure, however far apart they fail.
+// startFailed counts a failed start. The group backs off and, after too many failures, returns its queued tasks to the
+// caller. Concurrent starts count as one failure, however far apart they fail.
 func (s *Scheduler) startFailed(w *Worker, now int64) {
 	g := w.group
 	if w.round != g.round {
@@ -229,9 +230,9 @@ func (s *Scheduler) startFailed(w *Worker, now int64) {
 	}
 }
 
-// trimIdle marks a group as unused if all of its workers are idle, and stops the workers of the job's oldest unused groups beyond
-// IdleGroups. Work that alternates between a few environments thus keeps its workers. Work with a new environment for each task does not
-// leave a process behind for each.
+// trimIdle marks a group as unused if all of its workers are idle, and stops the workers of the job's oldest unused
+// groups beyond IdleGroups. Work that alternates between a few environments thus keeps its workers. Work with a new
+// environment for each task does not leave a process behind for each.
 func (s *Scheduler) trimIdle(g *group) {
 	if g.lanes > 0 || g.pick() == nil {
 		return
@@ -240,7 +241,8 @@ func (s *Scheduler) trimIdle(g *group) {
 	j.unused.pushBack(g)
 	for o := j.unused.first; o != nil && j.unused.n > s.cfg.IdleGroups; {
 		next := o.unused.next
-		for !o.hasRunnable() && o.pick() != nil { // a group with runnable tasks keeps the workers that were started for them
+		// A group with runnable tasks keeps the workers that were started for them.
+		for !o.hasRunnable() && o.pick() != nil {
 			s.stop(o.pick())
 		}
 		o = next

@@ -208,15 +208,21 @@ func TestAClassWithALargeShapeIsNotStarved(t *testing.T) {
 	}
 }
 
-// reserved returns a node of two CPUs and two tapes on which a big task, passed over for more than a second, has a reservation: a task of
-// class holder runs, and small tasks are queued.
+// reserved returns a node of two CPUs and two tapes on which a big task, passed over for more than a second, has a
+// reservation: a task of class holder runs, and small tasks are queued.
 func reserved(t *testing.T, children ...time.Duration) (m *sim, big *simTask, born []*simTask) {
 	t.Helper()
-	m = newSim(t, Config{}, resource.Request{CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit}})
+	m = newSim(t, Config{}, resource.Request{
+		CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit},
+	})
 	j := m.s.NewJob(nil)
 	small := m.class(j, 1, Shared, cpus(1))
-	holder := m.class(j, 2, Shared, resource.Request{CPUs: resource.Unit, Custom: map[string]int64{"tape": resource.Unit}})
-	large := m.class(j, 3, Shared, resource.Request{CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit}})
+	holder := m.class(j, 2, Shared, resource.Request{
+		CPUs: resource.Unit, Custom: map[string]int64{"tape": resource.Unit},
+	})
+	large := m.class(j, 3, Shared, resource.Request{
+		CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit},
+	})
 	for _, length := range children {
 		born = append(born, m.task(small, length))
 	}
@@ -251,11 +257,17 @@ func TestReservationEndsWhenABlockedTaskHoldsTheResources(t *testing.T) {
 
 func TestReservationDoesNotStartWhenABlockedTaskHoldsTheResources(t *testing.T) {
 	t.Parallel()
-	m := newSim(t, Config{}, resource.Request{CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit}})
+	m := newSim(t, Config{}, resource.Request{
+		CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit},
+	})
 	j := m.s.NewJob(nil)
 	small := m.class(j, 1, Shared, cpus(1))
-	holder := m.class(j, 2, Shared, resource.Request{CPUs: resource.Unit, Custom: map[string]int64{"tape": resource.Unit}})
-	large := m.class(j, 3, Shared, resource.Request{CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit}})
+	holder := m.class(j, 2, Shared, resource.Request{
+		CPUs: resource.Unit, Custom: map[string]int64{"tape": resource.Unit},
+	})
+	large := m.class(j, 3, Shared, resource.Request{
+		CPUs: 2 * resource.Unit, Custom: map[string]int64{"tape": 2 * resource.Unit},
+	})
 	var children []*simTask
 	for range 60 {
 		children = append(children, m.task(small, 100*time.Millisecond))
@@ -354,7 +366,9 @@ func TestAnEnvironmentForEachTaskLeavesFewWorkers(t *testing.T) {
 	m := newSim(t, Config{}, cpus(2))
 	j := m.s.NewJob(nil)
 	in := func(env string) *Class {
-		return m.s.Class(j, Spec{Function: 1, Shape: m.class(j, 1, Isolated, cpus(1)).spec.Shape, Kind: Isolated, Env: env})
+		return m.s.Class(j, Spec{
+			Function: 1, Shape: m.class(j, 1, Isolated, cpus(1)).spec.Shape, Kind: Isolated, Env: env,
+		})
 	}
 	turn := func(env string) {
 		m.submit(in(env), time.Millisecond)
@@ -417,7 +431,9 @@ func TestNoTaskRunsInTheProcessOfAnActor(t *testing.T) {
 	j := m.s.NewJob(nil)
 	m.s.Prestart(j, Shared, "", 1, m.now)
 	m.effects()
-	actor := m.s.Class(j, Spec{Function: 1, Shape: m.class(j, 2, Shared, cpus(1)).spec.Shape, Kind: Shared, Actor: true})
+	actor := m.s.Class(j, Spec{
+		Function: 1, Shape: m.class(j, 2, Shared, cpus(1)).spec.Shape, Kind: Shared, Actor: true,
+	})
 	m.submit(actor, time.Millisecond) // while the worker that was started ahead of need is not ready yet
 	m.run(50 * time.Millisecond)
 	if m.starts != 1 || len(m.workers) != 1 || len(m.workers[0].w.Actors()) != 1 {
@@ -436,7 +452,8 @@ func TestFractionsOfGPUsArePackedAndReported(t *testing.T) {
 	t.Parallel()
 	m := newSim(t, Config{}, resource.Request{CPUs: 8 * resource.Unit, GPUs: 2 * resource.Unit})
 	j := m.s.NewJob(nil)
-	half, whole := m.class(j, 1, Shared, resource.Request{GPUs: resource.Unit / 2}), m.class(j, 2, Shared, resource.Request{GPUs: resource.Unit})
+	half, whole := m.class(j, 1, Shared, resource.Request{GPUs: resource.Unit / 2}),
+		m.class(j, 2, Shared, resource.Request{GPUs: resource.Unit})
 	for range 2 {
 		m.submit(half, time.Second)
 	}
@@ -473,7 +490,8 @@ func TestExplainSaysWhatATaskWaitsFor(t *testing.T) {
 	explain(&second.Task, "queued", "memory: needs 60 bytes, free 40 bytes of 100 bytes")
 	explain(&third.Task, "behind 1 tasks")
 	e := m.s.Explain(&second.Task, m.now)
-	if len(e.Short) != 1 || len(e.Short[0].Holders) != 1 || e.Short[0].Holders[0].Class != c || e.Short[0].Holders[0].Amount != 60 {
+	if len(e.Short) != 1 || len(e.Short[0].Holders) != 1 || e.Short[0].Holders[0].Class != c ||
+		e.Short[0].Holders[0].Amount != 60 {
 		t.Errorf("holders: %+v", e.Short)
 	}
 	m.s.Cancel(waiting, m.now)
@@ -486,19 +504,26 @@ func TestAnUnplaceableTaskWaitsAndDelaysNoOtherTask(t *testing.T) {
 	m := newSim(t, Config{}, cpus(2))
 	j := m.s.NewJob(nil)
 	tape := resource.Request{CPUs: resource.Unit, Custom: map[string]int64{"tape": resource.Unit}}
-	elsewhere := m.s.Class(j, Spec{Function: 2, Shape: m.class(j, 1, Shared, cpus(1)).spec.Shape, Kind: Shared, UnmetConstraint: "it needs a label"})
+	elsewhere := m.s.Class(j, Spec{
+		Function:        2,
+		Shape:           m.class(j, 1, Shared, cpus(1)).spec.Shape,
+		Kind:            Shared,
+		UnmetConstraint: "it needs a label",
+	})
 	var waiting []*Task
 	for _, c := range []*Class{m.class(j, 1, Shared, tape), m.class(j, 1, Isolated, tape), elsewhere} {
 		for range 3 {
 			task := &Task{Class: c}
 			m.s.Submit(task, 0, m.now)
-			if effects := m.s.Effects(); len(effects) != 1 || effects[0].Kind != Unplaceable || effects[0].Task != task || task.State() != Queued {
+			if effects := m.s.Effects(); len(effects) != 1 || effects[0].Kind != Unplaceable ||
+				effects[0].Task != task || task.State() != Queued {
 				t.Fatalf("effects %+v", effects)
 			}
 			waiting = append(waiting, task)
 		}
 	}
-	if got := m.s.Explain(waiting[0], m.now).String(); !strings.Contains(got, "no node can run it") || !strings.Contains(got, "tape: needs 1, free 0 of 0") {
+	if got := m.s.Explain(waiting[0], m.now).String(); !strings.Contains(got, "no node can run it") ||
+		!strings.Contains(got, "tape: needs 1, free 0 of 0") {
 		t.Errorf("explained as %q", got)
 	}
 	if got := m.s.Explain(waiting[8], m.now).String(); !strings.Contains(got, "it needs a label") {
@@ -560,7 +585,9 @@ func TestAForwardedActorIsReportedAsSoonAsAnotherActorKeepsItsResources(t *testi
 	t.Parallel()
 	m := newSim(t, Config{}, cpus(1))
 	j := m.s.NewJob(nil)
-	spec := Spec{Function: 2, Shape: m.class(j, 1, Shared, cpus(1)).spec.Shape, Kind: Shared, Actor: true, Forwarded: true}
+	spec := Spec{
+		Function: 2, Shape: m.class(j, 1, Shared, cpus(1)).spec.Shape, Kind: Shared, Actor: true, Forwarded: true,
+	}
 	m.submit(m.s.Class(j, spec), time.Millisecond)
 	spec.Function++
 	m.submit(m.s.Class(j, spec), time.Millisecond)
@@ -653,7 +680,9 @@ func TestConfigIsRefusedWhenItCannotWork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, cfg := range []Config{{MaxWorkers: -1}, {IdleTimeoutNs: -1}, {MaxDepth: -2}, {PipelineTargetNs: int64(2 * time.Hour)}} {
+	for _, cfg := range []Config{
+		{MaxWorkers: -1}, {IdleTimeoutNs: -1}, {MaxDepth: -2}, {PipelineTargetNs: int64(2 * time.Hour)},
+	} {
 		if _, err := New(cfg, ledger); err == nil {
 			t.Errorf("%+v is accepted", cfg)
 		}
@@ -665,8 +694,10 @@ func TestAReassignedPrestartedWorkerServesAllWaitingClasses(t *testing.T) {
 	m := newSim(t, Config{StartBackoffNs: int64(time.Second)}, cpus(2))
 	m.refuse = func(n int) bool { return n == 1 }
 	j := m.s.NewJob(nil)
-	first := m.submit(m.class(j, 1, Shared, cpus(1)), time.Microsecond) // for which no worker can be started for a while
-	actor := m.submit(m.s.Class(j, Spec{Function: 2, Shape: first.Class.spec.Shape, Kind: Shared, Actor: true}), time.Microsecond)
+	// For which no worker can be started for a while.
+	first := m.submit(m.class(j, 1, Shared, cpus(1)), time.Microsecond)
+	actor := m.submit(m.s.Class(j, Spec{Function: 2, Shape: first.Class.spec.Shape, Kind: Shared, Actor: true}),
+		time.Microsecond)
 	m.s.Cancel(&actor.Task, m.now)
 	m.run(50 * time.Millisecond)
 	m.submit(m.class(j, 3, Shared, cpus(1)), time.Minute) // takes over the one that was started for the actor

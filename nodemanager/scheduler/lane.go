@@ -16,8 +16,9 @@ const (
 	laneAwaitingRevoke                  // closed while a Revoke was outstanding; becomes spare when the worker answers
 )
 
-// Lane is a lease of resources on a worker, either for tasks that run one after another or for an actor. Lanes are reused, so a pointer
-// is valid only while a task in the lane is Dispatched or Blocked or, for an actor, until ActorGone.
+// Lane is a lease of resources on a worker, either for tasks that run one after another or for an actor. Lanes are
+// reused, so a pointer is valid only while a task in the lane is Dispatched or Blocked or, for an actor, until
+// ActorGone.
 type Lane struct {
 	// Record is the caller's record of the actor. It is reset to nil when the lane closes.
 	Record any
@@ -121,13 +122,14 @@ func (s *Scheduler) endTurn(c *Class) {
 	s.ring.moveToBack(c.job)
 }
 
-// fillNewLanes fills the pipelines of newly opened lanes, round-robin. A turn is always a full pipeline, even if other classes wait.
-// Otherwise jobs with short tasks would get less than jobs with long tasks.
+// fillNewLanes fills the pipelines of newly opened lanes, round-robin. A turn is always a full pipeline, even if other
+// classes wait. Otherwise jobs with short tasks would get less than jobs with long tasks.
 func (s *Scheduler) fillNewLanes(now int64) {
 	for more := true; more; {
 		more = false
 		for _, l := range s.newLanes {
-			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && l.pipelines() && !s.reserve.forbids(s.ledger, c) && !l.ledger.Oversubscribed(l.shape) {
+			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && l.pipelines() &&
+				!s.reserve.forbids(s.ledger, c) && !l.ledger.Oversubscribed(l.shape) {
 				s.assign(l, now)
 				more = true
 			}
@@ -139,8 +141,8 @@ func (s *Scheduler) fillNewLanes(now int64) {
 	s.newLanes = s.newLanes[:0]
 }
 
-// offer adds a lane to its class's notFull set if the lane is at least half empty. Refilling half a pipeline at a time results in fewer
-// and fuller frames.
+// offer adds a lane to its class's notFull set if the lane is at least half empty. Refilling half a pipeline at a time
+// results in fewer and fuller frames.
 func (s *Scheduler) offer(l *Lane, now int64) {
 	c := l.class
 	if limit := s.laneLimit(c, now); limit > 1 && l.tasks.n <= limit/2 && l.pipelines() && l.acceptsTasks() {
@@ -148,7 +150,8 @@ func (s *Scheduler) offer(l *Lane, now int64) {
 	}
 }
 
-// fill pipelines queued tasks of a class into its lanes that have space. It is the last step of each event that serves a class.
+// fill pipelines queued tasks of a class into its lanes that have space. It is the last step of each event that serves
+// a class.
 func (s *Scheduler) fill(c *Class, now int64) {
 	s.pipeline(c, now)
 	s.dispatchIfReleased(now)
@@ -189,8 +192,8 @@ func (s *Scheduler) removeFromLane(t *Task, now int64) {
 	}
 }
 
-// refillOrClose handles a lane that a task has left. The lane either gets more tasks or closes, so that the next class gets its
-// resources.
+// refillOrClose handles a lane that a task has left. The lane either gets more tasks or closes, so that the next class
+// gets its resources.
 func (s *Scheduler) refillOrClose(l *Lane, now int64) {
 	c := l.class
 	if l.tasks.n == 0 {
@@ -266,8 +269,8 @@ func (s *Scheduler) reacquireCPU(l *Lane) {
 	}
 }
 
-// takeBack requeues tasks that a worker has returned from a lane. They keep their order and go to the front of their class's queue. A
-// worker's report may be wrong, so tasks that are blocked or are not in the lane are ignored.
+// takeBack requeues tasks that a worker has returned from a lane. They keep their order and go to the front of their
+// class's queue. A worker's report may be wrong, so tasks that are blocked or are not in the lane are ignored.
 func (s *Scheduler) takeBack(l *Lane, returned []*Task, now int64) {
 	for _, t := range slices.Backward(returned) {
 		if t.lane == l && t.state == Dispatched {
@@ -277,7 +280,8 @@ func (s *Scheduler) takeBack(l *Lane, returned []*Task, now int64) {
 	}
 }
 
-// revokeOverdue revokes the tasks behind heads that have run for too long, and requests a Tick for when the next head becomes overdue.
+// revokeOverdue revokes the tasks behind heads that have run for too long, and requests a Tick for when the next head
+// becomes overdue.
 func (s *Scheduler) revokeOverdue(now int64) {
 	for _, l := range s.pipelined.lanes {
 		switch {

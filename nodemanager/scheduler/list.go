@@ -12,7 +12,8 @@ type linked[T any] interface {
 	links() *links[T]
 }
 
-// list is an intrusive doubly linked list. Adding a value that is already in the list, or removing one that is not, does nothing.
+// list is an intrusive doubly linked list. Adding a value that is already in the list, or removing one that is not,
+// does nothing.
 type list[T any, P linked[T]] struct {
 	first, last *T
 	n           int
@@ -68,7 +69,8 @@ const (
 	ofClass                // the lanes of a class that run tasks
 	notFull                // the lanes of a class that may take more tasks
 	pipelined              // the scheduler's lanes with tasks behind the head
-	leased                 // the scheduler's lanes that hold resources for tasks, and not for actors or their constructors
+	// The scheduler's lanes that hold resources for tasks, and not for actors or their constructors.
+	leased
 	places
 )
 

@@ -32,8 +32,16 @@ func newMachine(t *rapid.T) *machine {
 		t.Fatal(err)
 	}
 	s, err := New(Config{
-		MaxWorkers: rapid.IntRange(2, 8).Draw(t, "maxWorkers"), MaxStarting: rapid.IntRange(1, 3).Draw(t, "maxStarting"),
-		IdleTimeoutNs: int64(50 * time.Millisecond), StartBackoffNs: int64(time.Millisecond), MaxZeroResourceLanes: 3, ReserveAfterNs: int64(20 * time.Millisecond),
+		MaxWorkers: rapid.IntRange(2, 8).Draw(t, "maxWorkers"),
+
+		MaxStarting:   rapid.IntRange(1, 3).Draw(t, "maxStarting"),
+		IdleTimeoutNs: int64(50 * time.Millisecond),
+
+		StartBackoffNs: int64(time.Millisecond),
+
+		MaxZeroResourceLanes: 3,
+
+		ReserveAfterNs: int64(20 * time.Millisecond),
 	}, ledger)
 	if err != nil {
 		t.Fatal(err)
@@ -70,12 +78,16 @@ func (m *machine) addJob(set *resource.Set) {
 		{request: resource.Request{CPUs: resource.Unit / 2, Memory: 1 << 28}, kind: Shared},
 		{request: resource.Request{}, kind: Shared},
 		{request: resource.Request{CPUs: resource.Unit}, kind: Isolated},
-		{request: resource.Request{CPUs: m.total[resource.CPU], Custom: map[string]int64{"tape": resource.Unit}}, kind: Shared},
+		{
+			request: resource.Request{CPUs: m.total[resource.CPU], Custom: map[string]int64{"tape": resource.Unit}},
+			kind:    Shared,
+		},
 		{request: resource.Request{CPUs: resource.Unit, GPUs: resource.Unit / 4}, kind: Isolated},
 		{request: resource.Request{GPUs: resource.Unit}, kind: Isolated},
 		{request: resource.Request{CPUs: resource.Unit}, running: &resource.Request{}, kind: Shared, actor: true},
 		{request: resource.Request{CPUs: resource.Unit / 2}, kind: Isolated, actor: true},
-		{request: resource.Request{Custom: map[string]int64{"robot": resource.Unit}}, kind: Shared}, // which other nodes have
+		// Which other nodes have.
+		{request: resource.Request{Custom: map[string]int64{"robot": resource.Unit}}, kind: Shared},
 		{request: resource.Request{CPUs: resource.Unit}, kind: Shared, ofPeer: true},
 		{request: resource.Request{CPUs: resource.Unit}, kind: Isolated, ofPeer: true},
 	} {
@@ -90,8 +102,15 @@ func (m *machine) addJob(set *resource.Set) {
 			}
 		}
 		m.classes = append(m.classes, m.s.Class(j, Spec{
-			Function: uint64(i), Shape: shape, Running: running, Kind: spec.kind, Actor: spec.actor, LocalOnly: spec.ofPeer, Forwarded: spec.ofPeer,
-			NeedsPermits: spec.kind == Isolated && len(m.classes)%2 == 1, Priority: int32(i % levels),
+			Function:     uint64(i),
+			Shape:        shape,
+			Running:      running,
+			Kind:         spec.kind,
+			Actor:        spec.actor,
+			LocalOnly:    spec.ofPeer,
+			Forwarded:    spec.ofPeer,
+			NeedsPermits: spec.kind == Isolated && len(m.classes)%2 == 1,
+			Priority:     int32(i % levels),
 		}))
 	}
 }
@@ -208,7 +227,8 @@ func (m *machine) lose(w *workerModel) {
 	m.workers = slices.DeleteFunc(m.workers, func(o *workerModel) bool { return o == w })
 	gone := m.s.WorkerGone(w.w, m.now)
 	if !sameTasks(gone.Started, heads) || !sameTasks(gone.Pipelined, behind) || len(gone.Actors) != actors {
-		m.t.Fatalf("worker left %d started, %d behind, %d actors; want %d, %d, %d", len(gone.Started), len(gone.Pipelined), len(gone.Actors),
+		m.t.Fatalf("worker left %d started, %d behind, %d actors; want %d, %d, %d", len(gone.Started),
+			len(gone.Pipelined), len(gone.Actors),
 			len(heads), len(behind), actors)
 	}
 	m.idle = append(append(m.idle, gone.Started...), gone.Pipelined...)
@@ -227,7 +247,8 @@ func (m *machine) endJob(j *Job) {
 		m.t.Fatalf("job lists other tasks than it has")
 	}
 	for _, c := range m.classes {
-		if !sameTasks(only(had, func(t *Task) bool { return t.Class == c }), j.Tasks(func(o *Class) bool { return o == c })) {
+		if !sameTasks(only(had, func(t *Task) bool { return t.Class == c }),
+			j.Tasks(func(o *Class) bool { return o == c })) {
 			m.t.Fatalf("job lists other tasks of class %v than it has", c.spec)
 		}
 	}
@@ -274,7 +295,8 @@ func (m *machine) lanesThat(ok func(*laneModel) bool) []*laneModel {
 
 func running(l *laneModel) bool { return !l.actor && len(l.tasks) > 0 }
 
-// some does something with one of a list, and nothing when the list is empty: skipping instead would make short fuzz inputs fail.
+// some does something with one of a list, and nothing when the list is empty: skipping instead would make short fuzz
+// inputs fail.
 func some[T any](t *rapid.T, label string, from []T, do func(T)) {
 	if len(from) > 0 {
 		do(from[rapid.IntRange(0, len(from)-1).Draw(t, label)])
@@ -314,7 +336,9 @@ func (m *machine) taskActions() map[string]func(*rapid.T) {
 			some(t, "task", only(m.all, func(t *Task) bool { return m.missing[t] > 0 }), m.argReady)
 		},
 		"finish": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(running), func(l *laneModel) { m.finish(l, rapid.SampledFrom(runs).Draw(t, "run")) })
+			some(t, "lane", m.lanesThat(running), func(l *laneModel) {
+				m.finish(l, rapid.SampledFrom(runs).Draw(t, "run"))
+			})
 		},
 		"finishMany": func(t *rapid.T) {
 			for range rapid.IntRange(1, 12).Draw(t, "n") {
@@ -322,12 +346,16 @@ func (m *machine) taskActions() map[string]func(*rapid.T) {
 			}
 		},
 		"block": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && !l.blocked }), func(l *laneModel) {
+			some(t, "lane", m.lanesThat(func(l *laneModel) bool {
+				return running(l) && !l.blocked
+			}), func(l *laneModel) {
 				m.block(l, rapid.IntRange(0, 2).Draw(t, "keep"))
 			})
 		},
 		"giveBack": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(running), func(l *laneModel) { m.giveBack(l, rapid.IntRange(0, 2).Draw(t, "keep")) })
+			some(t, "lane", m.lanesThat(running), func(l *laneModel) {
+				m.giveBack(l, rapid.IntRange(0, 2).Draw(t, "keep"))
+			})
 		},
 		"unblock": func(t *rapid.T) {
 			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && l.blocked }), m.unblock)
@@ -353,14 +381,18 @@ func (m *machine) processActions() map[string]func(*rapid.T) {
 			some(t, "revoke", m.revokes, func(l *Lane) { m.answer(l, rapid.Bool().Draw(t, "withHead")) })
 		},
 		"started": func(t *rapid.T) {
-			some(t, "worker", only(m.workers, func(w *workerModel) bool { return w.starting && !w.stopping }), m.started)
+			some(t, "worker", only(m.workers, func(w *workerModel) bool {
+				return w.starting && !w.stopping
+			}), m.started)
 		},
 		"lose": func(t *rapid.T) { some(t, "worker", m.workers, m.lose) },
 		"stopped": func(t *rapid.T) {
 			some(t, "worker", only(m.workers, func(w *workerModel) bool { return w.stopping }), m.lose)
 		},
 		"retire": func(t *rapid.T) {
-			some(t, "worker", only(m.workers, func(w *workerModel) bool { return !w.starting && !w.stopping }), func(w *workerModel) {
+			some(t, "worker", only(m.workers, func(w *workerModel) bool {
+				return !w.starting && !w.stopping
+			}), func(w *workerModel) {
 				w.retiring = true
 				m.s.Retire(w.w, m.now)
 				m.applyEffects()
@@ -531,8 +563,8 @@ func schedulerMachine(t *rapid.T) {
 	}
 }
 
-// TestSchedulerAgreesWithOracle: whatever happens in whatever order, nothing is over-committed, lost, run twice or out of order; nothing
-// that could run waits; everything ends; the ledger is balanced.
+// TestSchedulerAgreesWithOracle: whatever happens in whatever order, nothing is over-committed, lost, run twice or out
+// of order; nothing that could run waits; everything ends; the ledger is balanced.
 func TestSchedulerAgreesWithOracle(t *testing.T) {
 	t.Parallel()
 	for _, part := range []string{"first", "second", "third"} {

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// oracle is a dumb second book of everything: slices and maps, everything recomputed for every question. It learns of events from the
-// machine that makes them and checks every effect against what must hold.
+// oracle is a dumb second book of everything: slices and maps, everything recomputed for every question. It learns of
+// events from the machine that makes them and checks every effect against what must hold.
 type oracle struct {
 	t     *rapid.T
 	s     *Scheduler
@@ -135,7 +135,8 @@ func (o *oracle) hasWorkerFor(c *Class) bool {
 	})
 }
 
-// hasBestDevice says whether a worker's GPU is among the fullest that have room for a class, beside the claims of starting workers.
+// hasBestDevice says whether a worker's GPU is among the fullest that have room for a class, beside the claims of
+// starting workers.
 func (o *oracle) hasBestDevice(w *Worker, c *Class) bool {
 	need, free := c.spec.Shape.Need(resource.GPU), o.deviceFree()
 	if need == 0 {
@@ -177,7 +178,8 @@ func (o *oracle) applyEffects() {
 	}
 	for c := range o.queues {
 		if o.openable(c) {
-			o.t.Fatalf("not work-conserving: class %v has %d queued tasks, fits and has a worker", c.spec, len(o.queues[c]))
+			o.t.Fatalf("not work-conserving: class %v has %d queued tasks, fits and has a worker",
+				c.spec, len(o.queues[c]))
 		}
 	}
 }
@@ -244,7 +246,9 @@ func (o *oracle) dispatched(e Effect) {
 	if w.starting || w.stopping || w.retiring || e.Worker.group != c.group || e.Lane.Worker() != e.Worker {
 		o.t.Fatalf("dispatch to a worker that must not get it: %+v", w)
 	}
-	if e.Worker.Kind() == Shared && slices.ContainsFunc(o.lanesOf(e.Worker), func(l *laneModel) bool { return l.lane.Class().spec.Actor != c.spec.Actor }) {
+	if e.Worker.Kind() == Shared && slices.ContainsFunc(o.lanesOf(e.Worker), func(l *laneModel) bool {
+		return l.lane.Class().spec.Actor != c.spec.Actor
+	}) {
 		o.t.Fatalf("a task and an actor share a process")
 	}
 	if own, _ := e.Worker.Devices(); !slices.Equal(own.Indexes(resource.GPU), e.Lane.Devices().Indexes(resource.GPU)) {

@@ -2,14 +2,15 @@ package scheduler
 
 import "slices"
 
-// MinPriority and MaxPriority are the range of the priorities of jobs and classes. It is small because each value creates a class, and
-// dispatching scans the classes.
+// MinPriority and MaxPriority are the range of the priorities of jobs and classes. It is small because each value
+// creates a class, and dispatching scans the classes.
 const (
 	MinPriority = -9
 	MaxPriority = 9
 )
 
-// wantedFor is how long a call of Want counts. It covers several of the requests that an owner repeats every SpillbackEveryNs.
+// wantedFor is how long a call of Want counts. It covers several of the requests that an owner repeats every
+// SpillbackEveryNs.
 const wantedFor = 250 * millisecond
 
 // SetPriority sets the priority of a new job, which must be within the range. The default is 0.
@@ -34,16 +35,16 @@ func (j *Job) mayOutrank(c *Class) bool {
 	return j.priority > c.job.priority || j == c.job && j.prioritized
 }
 
-// Want records that another node has ready tasks for the class. If they do not fit, the class counts as waiting for a short time, although
-// its queue may be empty.
+// Want records that another node has ready tasks for the class. If they do not fit, the class counts as waiting for a
+// short time, although its queue may be empty.
 func (c *Class) Want(s *Scheduler, now int64) {
 	if !c.infeasible && !s.fits(c) {
 		c.wantedUntil, c.job.wantedUntil = now+wantedFor, now+wantedFor
 	}
 }
 
-// yields reports whether the free resources must be left to a class with a higher priority whose tasks are still on another node.
-// Otherwise the owner that happens to ask first would get them.
+// yields reports whether the free resources must be left to a class with a higher priority whose tasks are still on
+// another node. Otherwise the owner that happens to ask first would get them.
 func (c *Class) yields(s *Scheduler, now int64) bool {
 	for _, j := range s.jobs {
 		if j.wantedUntil > now && j.mayOutrank(c) && slices.ContainsFunc(j.ordered, func(d *Class) bool {

@@ -11,8 +11,8 @@ func higher(c, d *Class) bool {
 	return c.job.Priority() > d.job.Priority() || c.job == d.job && c.spec.Priority > d.spec.Priority
 }
 
-// checkPriority fails if a class gets resources into which a class with a higher priority and a ready worker fits. A class with devices
-// may also wait for the claims of starting workers.
+// checkPriority fails if a class gets resources into which a class with a higher priority and a ready worker fits. A
+// class with devices may also wait for the claims of starting workers.
 func (o *oracle) checkPriority(c *Class) {
 	for d := range o.queues {
 		if higher(d, c) && c.overlaps(d) && !d.group.devices && o.openable(d) {
@@ -110,7 +110,8 @@ func TestAHigherClassTakesOverAReservation(t *testing.T) {
 	m.run(3500 * time.Millisecond)
 	high := m.submit(m.jobClass(1, 3), time.Second)
 	if m.run(0); high.ended > low.ended || high.ended > 8*second {
-		t.Errorf("the higher task has finished at %v, and the lower at %v", time.Duration(high.ended), time.Duration(low.ended))
+		t.Errorf("the higher task has finished at %v, and the lower at %v", time.Duration(high.ended),
+			time.Duration(low.ended))
 	}
 }
 

@@ -9,18 +9,20 @@ import (
 // reservationMax bounds how long a reservation may stay active at a time.
 const reservationMax = minute
 
-// reservation keeps a class with a large shape from being starved by classes with small shapes. There is at most one reservation at a
-// time.
+// reservation keeps a class with a large shape from being starved by classes with small shapes. There is at most one
+// reservation at a time.
 //
-// A class is passed over when it does not fit and a competing class without a better claim is served. If it still waits after
-// ReserveAfterNs, the resources that it lacks are reserved for it. No other task that needs them starts until the class fits or the time
-// is over. The other classes then get a turn, and the next reservation lasts twice as long, up to reservationMax. The class therefore
-// runs eventually even if the other tasks are long, and the other classes are unrestricted at least half of the time.
+// A class is passed over when it does not fit and a competing class without a better claim is served. If it still waits
+// after ReserveAfterNs, the resources that it lacks are reserved for it. No other task that needs them starts until the
+// class fits or the time is over. The other classes then get a turn, and the next reservation lasts twice as long, up
+// to reservationMax. The class therefore runs eventually even if the other tasks are long, and the other classes are
+// unrestricted at least half of the time.
 //
-// A reservation never delays a class with a higher priority. If such a class is passed over itself, it takes over the reservation.
+// A reservation never delays a class with a higher priority. If such a class is passed over itself, it takes over the
+// reservation.
 //
-// A reservation is active only while running, unblocked tasks hold the missing resources. Such tasks either finish or block, and if they
-// block the reservation is reconsidered. A reservation therefore cannot deadlock with nested tasks.
+// A reservation is active only while running, unblocked tasks hold the missing resources. Such tasks either finish or
+// block, and if they block the reservation is reconsidered. A reservation therefore cannot deadlock with nested tasks.
 type reservation struct {
 	class    *Class
 	active   bool
@@ -48,8 +50,9 @@ func (r *reservation) forbids(ledger *resource.Ledger, c *Class) bool {
 	return r.active && r.class != c && c.spec.Pool == nil && !c.outranks(r.class) && competes(ledger, r.class, c)
 }
 
-// hasTurn reports whether the reserved class can start now, and no class with a higher priority can. The shares of the jobs do not count.
-// Otherwise another job could take the collected resources again and again, and no other class would ever get a reservation.
+// hasTurn reports whether the reserved class can start now, and no class with a higher priority can. The shares of the
+// jobs do not count. Otherwise another job could take the collected resources again and again, and no other class would
+// ever get a reservation.
 func (r *reservation) hasTurn(s *Scheduler) bool {
 	if !r.active || !s.runnable(r.class) {
 		return false
@@ -76,7 +79,8 @@ func competes(ledger *resource.Ledger, d, c *Class) bool {
 	return false
 }
 
-// notePassedOver is called when c is served. If that passes over another class, it prepares a reservation for that class.
+// notePassedOver is called when c is served. If that passes over another class, it prepares a reservation for that
+// class.
 func (s *Scheduler) notePassedOver(c *Class, now int64) {
 	if s.active == 0 || s.active == 1 && c.queue.n > 0 || s.cfg.ReserveAfterNs < 0 || c.spec.Pool != nil {
 		return
@@ -91,16 +95,23 @@ func (s *Scheduler) notePassedOver(c *Class, now int64) {
 				continue
 			}
 			if r.class == nil || s.fitsAfterTasks(d) {
-				*r = reservation{class: d, duration: s.cfg.ReserveAfterNs, due: now + s.cfg.ReserveAfterNs, released: r.released || r.active}
+				*r = reservation{
+					class:    d,
+					duration: s.cfg.ReserveAfterNs,
+					due:      now + s.cfg.ReserveAfterNs,
+					released: r.released || r.active,
+				}
 				s.wakeAt(r.due)
 			}
 		}
 	}
 }
 
-// passesOver reports whether c takes resources that d lacks, although c has no higher priority and d needs another shape.
+// passesOver reports whether c takes resources that d lacks, although c has no higher priority and d needs another
+// shape.
 func (c *Class) passesOver(s *Scheduler, d *Class) bool {
-	return d.spec.Shape != c.spec.Shape && d.spec.Pool == nil && !c.outranks(d) && !s.fits(d) && competes(s.ledger, d, c)
+	return d.spec.Shape != c.spec.Shape && d.spec.Pool == nil && !c.outranks(d) && !s.fits(d) &&
+		competes(s.ledger, d, c)
 }
 
 // updateReservation activates or deactivates the reservation, according to the time and to who holds the resources.

@@ -19,8 +19,8 @@ func (r *RoundTrip) Observe(ns int64) {
 	r.count++
 }
 
-// Ns returns the least of the latest samples, because a longer sample includes time for which a node was busy. For the same reason, it
-// returns 0 until there are two samples.
+// Ns returns the least of the latest samples, because a longer sample includes time for which a node was busy. For the
+// same reason, it returns 0 until there are two samples.
 func (r *RoundTrip) Ns() int64 {
 	if r.count < 2 {
 		return 0
@@ -32,8 +32,8 @@ func (r *RoundTrip) Ns() int64 {
 	return least
 }
 
-// SetRoundTrip records the round trip to the node that sends the tasks of a class. A task that replaces a finished task arrives that much
-// later. So the class accepts the tasks that it starts within SpillbackAfterNs and that round trip.
+// SetRoundTrip records the round trip to the node that sends the tasks of a class. A task that replaces a finished task
+// arrives that much later. So the class accepts the tasks that it starts within SpillbackAfterNs and that round trip.
 func (c *Class) SetRoundTrip(ns int64) {
 	if c.spec.LocalOnly || c.spec.Forwarded { // Otherwise this node would keep tasks that it should forward.
 		c.roundTripNs = min(max(ns, 0), roundTripMaxNs)

@@ -39,7 +39,8 @@ func TestCapacityCoversTheRoundTripToTheOwner(t *testing.T) {
 		c.spec.Forwarded = true
 		c.SetRoundTrip(int64(test.roundTrip))
 		if got := m.s.Capacity(c, m.now); got != test.want {
-			t.Errorf("four CPUs accept %d tasks of %v with a round trip of %v, want %d", got, test.mean, test.roundTrip, test.want)
+			t.Errorf("four CPUs accept %d tasks of %v with a round trip of %v, want %d", got, test.mean,
+				test.roundTrip, test.want)
 		}
 	}
 }

@@ -22,14 +22,15 @@ type Config struct {
 	MaxStarting int
 	// StartAttempts is how many consecutive starts of a group may fail before its queued tasks are returned; default 3.
 	StartAttempts int
-	// StartBackoffNs is the pause after a group's first failed start. It doubles with each further failure; default 100 ms.
+	// StartBackoffNs is the pause after a group's first failed start. It doubles with each further failure; default 100
+	// ms.
 	StartBackoffNs int64
 	// StartBackoffMaxNs bounds that pause; default 10 s.
 	StartBackoffMaxNs int64
 	// IdleTimeoutNs is how long a worker may have no lane before it is stopped; default 60 s.
 	IdleTimeoutNs int64
-	// IdleGroups is how many groups with only idle workers a job may keep. Beyond that, the workers of the least recently used group are
-	// stopped; default 4.
+	// IdleGroups is how many groups with only idle workers a job may keep. Beyond that, the workers of the least
+	// recently used group are stopped; default 4.
 	IdleGroups int
 	// WarmWorkers is how many workers of a job are never stopped for being idle; default 1, negative for none.
 	WarmWorkers int
@@ -43,13 +44,15 @@ type Config struct {
 	RevokeAfterNs int64
 	// MaxZeroResourceLanes bounds the lanes of a class that needs no resources; default 1000.
 	MaxZeroResourceLanes int
-	// ReserveAfterNs is how long a class may be passed over by smaller ones before it gets a reservation; default 1 s, negative for never.
+	// ReserveAfterNs is how long a class may be passed over by smaller ones before it gets a reservation; default 1 s,
+	// negative for never.
 	ReserveAfterNs int64
 	// SpillbackAfterNs is the expected wait beyond which a task may be forwarded to another node; default 10 ms.
 	SpillbackAfterNs int64
 	// SpillbackEveryNs is the interval between the Spillback effects for a backlog that stays; default 50 ms.
 	SpillbackEveryNs int64
-	// OverdueCheckNs is the interval at which queued tasks of other nodes are checked for the effect Overdue; default 10 ms.
+	// OverdueCheckNs is the interval at which queued tasks of other nodes are checked for the effect Overdue; default
+	// 10 ms.
 	OverdueCheckNs int64
 }
 
@@ -86,11 +89,13 @@ func (c *Config) validate() error {
 		name  string
 		value int64
 	}{
-		{"MaxWorkers", int64(c.MaxWorkers)}, {"MaxStarting", int64(c.MaxStarting)}, {"StartAttempts", int64(c.StartAttempts)},
-		{"StartBackoffNs", c.StartBackoffNs}, {"StartBackoffMaxNs", c.StartBackoffMaxNs}, {"IdleTimeoutNs", c.IdleTimeoutNs},
-		{"PipelineTargetNs", c.PipelineTargetNs}, {"MaxDepth", int64(c.MaxDepth)}, {"RevokeAfterNs", c.RevokeAfterNs},
-		{"MaxZeroResourceLanes", int64(c.MaxZeroResourceLanes)}, {"IdleGroups", int64(c.IdleGroups)},
-		{"SpillbackAfterNs", c.SpillbackAfterNs}, {"SpillbackEveryNs", c.SpillbackEveryNs}, {"OverdueCheckNs", c.OverdueCheckNs},
+		{"MaxWorkers", int64(c.MaxWorkers)}, {"MaxStarting", int64(c.MaxStarting)},
+		{"StartAttempts", int64(c.StartAttempts)},
+		{"StartBackoffNs", c.StartBackoffNs}, {"StartBackoffMaxNs", c.StartBackoffMaxNs},
+		{"IdleTimeoutNs", c.IdleTimeoutNs}, {"PipelineTargetNs", c.PipelineTargetNs}, {"MaxDepth", int64(c.MaxDepth)},
+		{"RevokeAfterNs", c.RevokeAfterNs}, {"MaxZeroResourceLanes", int64(c.MaxZeroResourceLanes)},
+		{"IdleGroups", int64(c.IdleGroups)}, {"SpillbackAfterNs", c.SpillbackAfterNs},
+		{"SpillbackEveryNs", c.SpillbackEveryNs}, {"OverdueCheckNs", c.OverdueCheckNs},
 		{"BacklogPipelineNs", c.BacklogPipelineNs},
 	} {
 		if f.value < 0 {
@@ -109,7 +114,8 @@ type EffectKind uint8
 const (
 	// Dispatch: send Task to Worker in Lane.
 	Dispatch EffectKind = iota + 1
-	// StartWorker: start a process for Worker (its Job, Kind, Env and Devices), then call WorkerStarted or WorkerStartFailed.
+	// StartWorker: start a process for Worker (its Job, Kind, Env and Devices), then call WorkerStarted or
+	// WorkerStartFailed.
 	StartWorker
 	// StopWorker: stop the process of Worker, which is idle or whose job is gone, then call WorkerGone.
 	StopWorker
@@ -119,11 +125,13 @@ const (
 	Infeasible
 	// Unplaceable: this node cannot run Task; Scheduler.Reason says why. The task waits for a node that can.
 	//
-	// If spillback is enabled, the Spillback effect of the task's class comes first, in the same event or up to SpillbackEveryNs earlier.
-	// The exception is a task with missing arguments: Unplaceable comes when it is submitted, and Spillback when it is queued.
+	// If spillback is enabled, the Spillback effect of the task's class comes first, in the same event or up to
+	// SpillbackEveryNs earlier. The exception is a task with missing arguments: Unplaceable comes when it is submitted,
+	// and Spillback when it is queued.
 	Unplaceable
-	// BlockedByReservations: Task, the first in its queue, has waited a long time for resources that actors and pools hold indefinitely. The
-	// task keeps waiting. A local class is reported once. A class of forwarded tasks is reported sooner and repeatedly, with Class set.
+	// BlockedByReservations: Task, the first in its queue, has waited a long time for resources that actors and pools
+	// hold indefinitely. The task keeps waiting. A local class is reported once. A class of forwarded tasks is reported
+	// sooner and repeatedly, with Class set.
 	BlockedByReservations
 	// StartFailed: no worker could be started for Task. The task belongs to the caller again.
 	StartFailed
@@ -131,12 +139,13 @@ const (
 	WakeAt
 	// Warn: there are Count workers, which is more than MaxWorkers, because nested tasks are blocked.
 	Warn
-	// Spillback: Class has queued tasks that this node cannot run, or cannot start soon. Scheduler.Backlog counts them, and TakeBacklog
-	// removes them for forwarding. The effect is emitted when the backlog appears and every SpillbackEveryNs while it lasts, but only if
-	// SetSpillback has enabled it.
+	// Spillback: Class has queued tasks that this node cannot run, or cannot start soon. Scheduler.Backlog counts them,
+	// and TakeBacklog removes them for forwarding. The effect is emitted when the backlog appears and every
+	// SpillbackEveryNs while it lasts, but only if SetSpillback has enabled it.
 	Spillback
-	// Overdue: Class has forwarded tasks that lack resources and will not start soon. Class.Surplus lists the tasks that their owners may
-	// recall. The effect is repeated at growing intervals while there are such tasks, but only if SetSpillback has enabled it.
+	// Overdue: Class has forwarded tasks that lack resources and will not start soon. Class.Surplus lists the tasks
+	// that their owners may recall. The effect is repeated at growing intervals while there are such tasks, but only if
+	// SetSpillback has enabled it.
 	Overdue
 )
 
@@ -205,7 +214,8 @@ type Scheduler struct {
 
 	poolChanges uint64 // counts the events that may have changed the ledgers of a pool
 
-	minUsed [MaxPriority - MinPriority + 1]float64 // by priority: a job that enters the ring is charged at least this usage
+	// By priority: a job that enters the ring is charged at least this usage.
+	minUsed [MaxPriority - MinPriority + 1]float64
 
 	spillback bool     // tasks may be forwarded to other nodes
 	watched   []*Class // classes that may have a backlog; empty unless spillback is enabled
@@ -233,8 +243,8 @@ func New(cfg Config, ledger *resource.Ledger) (*Scheduler, error) {
 	return s, nil
 }
 
-// Effects returns the effects of the events since the last call, in order. The slice is valid until the next call, so the caller may
-// report events while it iterates.
+// Effects returns the effects of the events since the last call, in order. The slice is valid until the next call, so
+// the caller may report events while it iterates.
 func (s *Scheduler) Effects() []Effect {
 	out := s.effects
 	clear(s.drained) // so that finished tasks are not kept alive
@@ -245,7 +255,8 @@ func (s *Scheduler) Effects() []Effect {
 	return out
 }
 
-// effectsKept is the largest capacity of an effect buffer that is reused, so that one burst does not hold memory forever.
+// effectsKept is the largest capacity of an effect buffer that is reused, so that one burst does not hold memory
+// forever.
 const effectsKept = 1 << 14
 
 func (s *Scheduler) emit(e Effect) { s.effects = append(s.effects, e) }

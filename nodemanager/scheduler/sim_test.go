@@ -18,7 +18,8 @@ const (
 	simStart   = 20 * int64(time.Millisecond) // of a worker process
 )
 
-// sim is a node with worker processes in virtual time: messages take time, tasks run, wait for their children, and workers die.
+// sim is a node with worker processes in virtual time: messages take time, tasks run, wait for their children, and
+// workers die.
 type sim struct {
 	t       rapid.TB
 	s       *Scheduler
@@ -82,7 +83,9 @@ func newSim(t rapid.TB, cfg Config, capacity resource.Request) *sim {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &sim{t: t, s: s, set: set, wake: never, now: 1, tasks: map[*Task]*simTask{}, process: map[*Worker]*simWorker{}}
+	return &sim{
+		t: t, s: s, set: set, wake: never, now: 1, tasks: map[*Task]*simTask{}, process: map[*Worker]*simWorker{},
+	}
 }
 
 func cpus(n float64) resource.Request {
@@ -372,8 +375,8 @@ func (m *sim) balanced() {
 	}
 }
 
-// simulation runs a random load: functions whose tasks take from a microsecond to ten seconds, trees of nested tasks, two jobs, workers
-// that die and workers that do not start.
+// simulation runs a random load: functions whose tasks take from a microsecond to ten seconds, trees of nested tasks,
+// two jobs, workers that die and workers that do not start.
 func simulation(t *rapid.T) {
 	seed := rapid.Uint64().Draw(t, "seed")
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -384,7 +387,8 @@ func simulation(t *rapid.T) {
 	for range 2 {
 		j := m.s.NewJob(nil)
 		for f := range 3 {
-			classes = append(classes, m.class(j, uint64(f), Kind(1+r.IntN(2)), cpus([]float64{0, 0.5, 1, 1}[r.IntN(4)])))
+			classes = append(classes,
+				m.class(j, uint64(f), Kind(1+r.IntN(2)), cpus([]float64{0, 0.5, 1, 1}[r.IntN(4)])))
 		}
 	}
 	length := func() time.Duration { // from 1 µs to 10 s, each power of ten as likely
@@ -430,7 +434,8 @@ func simulation(t *rapid.T) {
 	m.balanced()
 }
 
-// TestEveryTaskFinishesWhateverDies: in virtual time, with tasks of any length, nested ones, and workers that die or do not start.
+// TestEveryTaskFinishesWhateverDies: in virtual time, with tasks of any length, nested ones, and workers that die or do
+// not start.
 func TestEveryTaskFinishesWhateverDies(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, simulation)

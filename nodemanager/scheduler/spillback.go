@@ -7,20 +7,21 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Spillback is based on one estimate: how many tasks of a class this node will have started within SpillbackAfterNs. Queued tasks beyond
-// that number are the Backlog, and may be forwarded. If fewer tasks are queued, the difference is the Capacity for tasks of other nodes.
-// For a class of such tasks, the estimate also covers the round trip to their owner (see Class.SetRoundTrip).
+// Spillback is based on one estimate: how many tasks of a class this node will have started within SpillbackAfterNs.
+// Queued tasks beyond that number are the Backlog, and may be forwarded. If fewer tasks are queued, the difference is
+// the Capacity for tasks of other nodes. For a class of such tasks, the estimate also covers the round trip to their
+// owner (see Class.SetRoundTrip).
 //
-// While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts, when its queue grows
-// beyond the last estimate, and periodically in Tick. The cost of an event therefore does not depend on the queue length, and a single
-// node does no extra work.
+// While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts,
+// when its queue grows beyond the last estimate, and periodically in Tick. The cost of an event therefore does not
+// depend on the queue length, and a single node does no extra work.
 //
-// The estimate is wrong if tasks take longer than those before them. A class of forwarded tasks is therefore watched too. If such tasks
-// will not start soon, the effect Overdue lets the caller tell their owner, which may recall them.
+// The estimate is wrong if tasks take longer than those before them. A class of forwarded tasks is therefore watched
+// too. If such tasks will not start soon, the effect Overdue lets the caller tell their owner, which may recall them.
 // Only the owner knows whether another node is idle and can run them, so overdue tasks never return by themselves.
 
-// SetSpillback records whether other nodes may take tasks. While it is off, the scheduler emits no Spillback effects and sets no timers
-// for them.
+// SetSpillback records whether other nodes may take tasks. While it is off, the scheduler emits no Spillback effects
+// and sets no timers for them.
 func (s *Scheduler) SetSpillback(on bool) {
 	if s.spillback == on {
 		return
@@ -49,9 +50,9 @@ func (s *Scheduler) SetSpillback(on bool) {
 
 // Backlog returns how many queued tasks of a class would wait on this node for longer than SpillbackAfterNs.
 //
-// If the node cannot run the class, that is all of them. Otherwise it is those that the class's lanes will not have started by then,
-// judging by the mean run time. A class may have no mean yet, or no unblocked lane. Once such a class has gone unserved for
-// SpillbackAfterNs, its backlog is all tasks for which no worker is starting.
+// If the node cannot run the class, that is all of them. Otherwise it is those that the class's lanes will not have
+// started by then, judging by the mean run time. A class may have no mean yet, or no unblocked lane. Once such a class
+// has gone unserved for SpillbackAfterNs, its backlog is all tasks for which no worker is starting.
 func (s *Scheduler) Backlog(c *Class, now int64) int {
 	if !c.forwardable() {
 		return 0
@@ -67,9 +68,9 @@ func (s *Scheduler) excess(c *Class, now int64) int {
 	return max(0, c.queue.n-s.startingSoon(c, now))
 }
 
-// startingSoon returns how many queued tasks of a class this node will have started within SpillbackAfterNs. While it is too early to
-// tell, it returns math.MaxInt. If unmeasured tasks were forwarded at once, a program's first empty tasks would start
-// workers on other nodes.
+// startingSoon returns how many queued tasks of a class this node will have started within SpillbackAfterNs. While it
+// is too early to tell, it returns math.MaxInt. If unmeasured tasks were forwarded at once, a program's first empty
+// tasks would start workers on other nodes.
 func (s *Scheduler) startingSoon(c *Class, now int64) int {
 	switch {
 	case c.infeasible:
@@ -83,16 +84,16 @@ func (s *Scheduler) startingSoon(c *Class, now int64) int {
 	}
 }
 
-// skippedMax bounds how many tasks TakeBacklog leaves at the front of a queue, because it steps over them one by one under the node's
-// lock.
+// skippedMax bounds how many tasks TakeBacklog leaves at the front of a queue, because it steps over them one by one
+// under the node's lock.
 const skippedMax = 256
 
-// TakeBacklog removes up to n queued tasks of a class for forwarding, but never more than its Backlog. The tasks are Idle and in queue
-// order. If their node is lost or sends them back, Requeue returns them to the front of the queue.
+// TakeBacklog removes up to n queued tasks of a class for forwarding, but never more than its Backlog. The tasks are
+// Idle and in queue order. If their node is lost or sends them back, Requeue returns them to the front of the queue.
 //
-// It takes the oldest tasks of the backlog, and leaves those that will start locally soon (up to skippedMax) at the front. Tasks thus
-// start roughly in order across nodes. If it took the newest tasks, a program that reads results in order would wait for this node while
-// later results pile up in memory.
+// It takes the oldest tasks of the backlog, and leaves those that will start locally soon (up to skippedMax) at the
+// front. Tasks thus start roughly in order across nodes. If it took the newest tasks, a program that reads results in
+// order would wait for this node while later results pile up in memory.
 //
 // If it takes the whole backlog, the next backlog is reported without the pause of SpillbackEveryNs.
 func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
@@ -119,9 +120,10 @@ func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
 	return tasks
 }
 
-// Capacity returns how many more tasks of a class could start on this node now, using free resources that no queued task will get. It
-// adds the tasks that the class's lanes start within SpillbackAfterNs, so that a lane does not idle while its next task is in flight. It
-// does not account for tasks that other nodes were invited to send and that have not arrived.
+// Capacity returns how many more tasks of a class could start on this node now, using free resources that no queued
+// task will get. It adds the tasks that the class's lanes start within SpillbackAfterNs, so that a lane does not idle
+// while its next task is in flight. It does not account for tasks that other nodes were invited to send and that have
+// not arrived.
 func (s *Scheduler) Capacity(c *Class, now int64) int {
 	if c.spec.Pool != nil && c.queue.n == 0 && c.makeRoom(s, now) && s.active > 0 {
 		s.wakeAt(now) // Queued work may need other moves again.
@@ -141,7 +143,8 @@ func (s *Scheduler) Capacity(c *Class, now int64) int {
 	return max(0, room-c.queue.n)
 }
 
-// Concurrency returns how many lanes a class has, and how many more it could open with resources that no other class waits for.
+// Concurrency returns how many lanes a class has, and how many more it could open with resources that no other class
+// waits for.
 func (s *Scheduler) Concurrency(c *Class, now int64) (open, openable int) {
 	if !c.infeasible && !c.job.gone && !s.reserve.forbids(s.ledger, c) {
 		openable, _ = s.openableLanes(c, now)
@@ -149,8 +152,9 @@ func (s *Scheduler) Concurrency(c *Class, now int64) (open, openable int) {
 	return len(c.lanes.lanes), openable
 }
 
-// Surplus returns the queued tasks of a class for which no resources are free, the newest first, and at most limit of them. They stay
-// queued. A task that lacks only a worker is not among them, because another node may need as long to start one.
+// Surplus returns the queued tasks of a class for which no resources are free, the newest first, and at most limit of
+// them. They stay queued. A task that lacks only a worker is not among them, because another node may need as long to
+// start one.
 func (c *Class) Surplus(limit int) []*Task {
 	tasks := make([]*Task, min(limit, c.surplus()))
 	t := c.queue.last
@@ -166,8 +170,8 @@ func (c *Class) surplus() int { return c.queue.n - c.countFitting(c.queue.n) }
 // Observe records that a task of a class ran on another node for runNs nanoseconds.
 func (s *Scheduler) Observe(c *Class, runNs int64) { c.observe(clampRunTime(runNs), &s.cfg) }
 
-// Suspect reports whether the tasks of a class run alone in a process because they may have caused a crash. They are forwarded only if
-// this node cannot run them, and must run alone on the other node too.
+// Suspect reports whether the tasks of a class run alone in a process because they may have caused a crash. They are
+// forwarded only if this node cannot run them, and must run alone on the other node too.
 func (c *Class) Suspect() bool { return c.isolated == c }
 
 // UnservedFor returns for how many nanoseconds a class has had queued tasks without dispatching one.
@@ -189,7 +193,8 @@ func (c *Class) recallable() bool { return c.spec.Forwarded && !c.Suspect() }
 // needsWatch reports whether watch must be called for a class after its queue has changed.
 func (c *Class) needsWatch() bool { return c.queue.n > 0 && (!c.watched || c.queue.n > c.checkAbove) }
 
-// watch starts watching a class that has queued tasks, unless it is watched already. If its tasks may be forwarded, it checks the backlog.
+// watch starts watching a class that has queued tasks, unless it is watched already. If its tasks may be forwarded, it
+// checks the backlog.
 func (s *Scheduler) watch(c *Class, now int64) {
 	if !c.forwardable() && !c.recallable() {
 		return
@@ -253,8 +258,8 @@ func (s *Scheduler) checkBacklog(now int64) {
 	})
 }
 
-// startsPerLane returns how many tasks of a class a lane will have started within SpillbackAfterNs, if the lane becomes free in freeIn
-// nanoseconds.
+// startsPerLane returns how many tasks of a class a lane will have started within SpillbackAfterNs, if the lane becomes
+// free in freeIn nanoseconds.
 func (s *Scheduler) startsPerLane(c *Class, freeIn int64) int {
 	left := c.allowedWaitNs(&s.cfg) - freeIn
 	switch {
@@ -267,12 +272,12 @@ func (s *Scheduler) startsPerLane(c *Class, freeIn int64) int {
 	}
 }
 
-// nsPerTask returns how long a lane needs for one task of the class. It is the mean run time, but at least a microsecond, because
-// sending a task costs more than that.
+// nsPerTask returns how long a lane needs for one task of the class. It is the mean run time, but at least a
+// microsecond, because sending a task costs more than that.
 func (c *Class) nsPerTask() int64 { return max(millisecond/1000, c.MeanRunNs()) }
 
-// upcomingStarts returns how many more tasks the lanes of a class will have started within SpillbackAfterNs. A head that has exceeded
-// the mean run time is assumed to keep running for as long as it is already late.
+// upcomingStarts returns how many more tasks the lanes of a class will have started within SpillbackAfterNs. A head
+// that has exceeded the mean run time is assumed to keep running for as long as it is already late.
 func (s *Scheduler) upcomingStarts(c *Class, now int64) int {
 	n, nsPerTask := 0, c.nsPerTask()
 	for _, l := range c.lanes.lanes {
@@ -298,8 +303,8 @@ func (s *Scheduler) awaitingWorkers(c *Class) int {
 	return lanes * s.startsPerLane(c, 0)
 }
 
-// openableLanes returns how many lanes of a class could be opened after all queued tasks of other classes that fit have got their lanes.
-// It also reports whether other classes wait for resources that the class uses.
+// openableLanes returns how many lanes of a class could be opened after all queued tasks of other classes that fit have
+// got their lanes. It also reports whether other classes wait for resources that the class uses.
 func (s *Scheduler) openableLanes(c *Class, now int64) (lanes int, contested bool) {
 	if s.fits(c) {
 		lanes = min(c.countFitting(math.MaxInt32), s.laneCapacity(c.group, now))
@@ -331,7 +336,8 @@ func displaced(shape, other *resource.Shape, n int64) int {
 	return int(lost)
 }
 
-// laneCapacity returns how many more lanes the workers of a group could run, including workers that may still be started.
+// laneCapacity returns how many more lanes the workers of a group could run, including workers that may still be
+// started.
 func (s *Scheduler) laneCapacity(g *group, now int64) int {
 	if g.pick() == nil && now < g.retryAt {
 		return 0

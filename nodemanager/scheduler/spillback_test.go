@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// forwardBacklog gives tasks to another node, which has places for a few that have no children. It is lost again and again, and what it had comes back.
+// forwardBacklog gives tasks to another node, which has places for a few that have no children. It is lost again and
+// again, and what it had comes back.
 func (m *sim) forwardBacklog(places int, lost func() bool) {
 	type stay struct{ tasks []*simTask }
 	var there *stay
@@ -125,7 +126,8 @@ func TestTasksBehindALateTaskAreBacklog(t *testing.T) {
 	for range 5 {
 		m.submit(c, 100*time.Microsecond)
 	}
-	if told := m.spillbackTimes(time.Duration(m.now) + 40*time.Millisecond); len(told) != 1 || m.s.Backlog(c, m.now) != 5 {
+	if told := m.spillbackTimes(time.Duration(m.now) + 40*time.Millisecond); len(told) != 1 ||
+		m.s.Backlog(c, m.now) != 5 {
 		t.Errorf("told at %v of a backlog of %d", told, m.s.Backlog(c, m.now))
 	}
 }
@@ -141,16 +143,20 @@ func TestSpillbackIsReportedWhileABacklogLasts(t *testing.T) {
 	m.submit(c, 180*time.Millisecond)
 	m.submit(c, time.Millisecond)
 	told := m.spillbackTimes(400 * time.Millisecond)
-	want := []time.Duration{110 * time.Millisecond, 160 * time.Millisecond, 210 * time.Millisecond, 260 * time.Millisecond}
+	want := []time.Duration{
+		110 * time.Millisecond, 160 * time.Millisecond, 210 * time.Millisecond, 260 * time.Millisecond,
+	}
 	if !slices.Equal(told, want) {
 		t.Errorf("told at %v, want %v", told, want)
 	}
 	if wake := m.wake; wake < m.now+second || len(m.s.watched) > 0 {
-		t.Errorf("with nothing queued the next look is at %v, and %d classes are watched", time.Duration(wake), len(m.s.watched))
+		t.Errorf("with nothing queued the next look is at %v, and %d classes are watched",
+			time.Duration(wake), len(m.s.watched))
 	}
 }
 
-// TestANewBacklogIsReportedByTheEventThatCausesIt: while other nodes take every backlog, no long task waits for a timer.
+// TestANewBacklogIsReportedByTheEventThatCausesIt: while other nodes take every backlog, no long task waits for a
+// timer.
 func TestANewBacklogIsReportedByTheEventThatCausesIt(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -321,7 +327,12 @@ func TestCapacityCountsTasksThatCouldStartNow(t *testing.T) {
 		{name: "beside its own", own: 3, min: 1, max: 1},
 		{name: "behind its own", own: 7},
 		{name: "more short ones beside short ones", mean: time.Millisecond, own: 10, min: 30, max: 40},
-		{name: "beside one that needs more than is free", here: []load{{2, time.Second, 1}, {3, time.Second, 1}}, min: 2, max: 2},
+		{
+			name: "beside one that needs more than is free",
+			here: []load{{2, time.Second, 1}, {3, time.Second, 1}},
+			min:  2,
+			max:  2,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -356,7 +367,8 @@ func TestCapacityCountsTasksThatCouldStartNow(t *testing.T) {
 	}
 }
 
-// TestEnablingSpillbackDoesNotChangeLocalScheduling: a node that could share and yields nothing does exactly what it does alone, at the same times.
+// TestEnablingSpillbackDoesNotChangeLocalScheduling: a node that could share and yields nothing does exactly what it
+// does alone, at the same times.
 func TestEnablingSpillbackDoesNotChangeLocalScheduling(t *testing.T) {
 	t.Parallel()
 	run := func(share bool) (trace []int64) {
@@ -485,7 +497,8 @@ func (m *machine) takeBacklog(c *Class, n int) {
 	}
 	tasks := m.s.TakeBacklog(c, n, m.now)
 	if len(tasks) > min(n, limit) || m.unplaceable(c) && len(tasks) < min(n, len(queue)) {
-		m.t.Fatalf("%d of %d tasks are taken, %d were asked for, at most %d are a backlog", len(tasks), len(queue), n, limit)
+		m.t.Fatalf("%d of %d tasks are taken, %d were asked for, at most %d are a backlog", len(tasks),
+			len(queue), n, limit)
 	}
 	if len(tasks) > 0 {
 		i := slices.Index(queue, tasks[0])
@@ -515,10 +528,14 @@ func (m *machine) spillbackActions() map[string]func(*rapid.T) {
 			some(t, "class", m.classes, func(c *Class) { m.takeBacklog(c, rapid.IntRange(0, 5).Draw(t, "n")) })
 		},
 		"recall": func(t *rapid.T) {
-			some(t, "class", only(m.classes, (*Class).recallable), func(c *Class) { m.recall(c, rapid.IntRange(0, 5).Draw(t, "limit")) })
+			some(t, "class", only(m.classes, (*Class).recallable), func(c *Class) {
+				m.recall(c, rapid.IntRange(0, 5).Draw(t, "limit"))
+			})
 		},
 		"observe": func(t *rapid.T) {
-			some(t, "class", m.classes, func(c *Class) { m.s.Observe(c, rapid.SampledFrom([]int64{-1, 1_000, 3_000_000}).Draw(t, "run")) })
+			some(t, "class", m.classes, func(c *Class) {
+				m.s.Observe(c, rapid.SampledFrom([]int64{-1, 1_000, 3_000_000}).Draw(t, "run"))
+			})
 		},
 		"capacity": func(t *rapid.T) {
 			some(t, "class", m.classes, func(c *Class) {

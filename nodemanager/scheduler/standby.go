@@ -7,20 +7,23 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// The rules of fairness apply only to tasks that are queued on this node. While classes of different jobs or priorities compete for a
-// resource, each of them therefore keeps a few standby tasks in its queue, and the rest of its backlog stays on its owner. A job that is
-// alone and uses no priorities has no standby tasks.
+// The rules of fairness apply only to tasks that are queued on this node. While classes of different jobs or priorities
+// compete for a resource, each of them therefore keeps a few standby tasks in its queue, and the rest of its backlog
+// stays on its owner. A job that is alone and uses no priorities has no standby tasks.
 
 const (
 	// NoTurn is the expected wait of a class for which no running task will make room. It leaves room for arithmetic.
 	NoTurn = int64(math.MaxInt64 / 16)
-	// earlyStartPause is how long startEarly leaves a class alone that needs no worker, because the check visits all lanes.
+	// earlyStartPause is how long startEarly leaves a class alone that needs no worker, because the check visits all
+	// lanes.
 	earlyStartPause = 20 * millisecond
 )
 
-// Standby says how many tasks of a class may wait on this node for their turn. It is zero if the class has no competitor.
+// Standby says how many tasks of a class may wait on this node for their turn. It is zero if the class has no
+// competitor.
 type Standby struct {
-	// Queue is how many tasks the class should have queued. Limit is that number plus the dispatched tasks, or 0 if Queue is 0.
+	// Queue is how many tasks the class should have queued. Limit is that number plus the dispatched tasks, or 0 if
+	// Queue is 0.
 	Queue, Limit int
 	// WaitNs is how long the first queued task is expected to wait, or NoTurn.
 	WaitNs int64
@@ -28,7 +31,8 @@ type Standby struct {
 	Ahead *Class
 }
 
-// Standby returns how many tasks of the class may wait here: enough for its fair share of the lanes that running tasks will free.
+// Standby returns how many tasks of the class may wait here: enough for its fair share of the lanes that running tasks
+// will free.
 func (c *Class) Standby(s *Scheduler, now int64) Standby {
 	if c.infeasible || c.job.gone || c.spec.Pool != nil && (c.spec.Actor || !c.spec.Pool.Opened()) {
 		return Standby{}
@@ -100,8 +104,8 @@ func (c *Class) overlaps(d *Class) bool {
 	return false
 }
 
-// mayFollow reports whether the class may get the resources of a leased lane when the lane's task finishes. A blocked task does not count,
-// because it may wait for a task of this class.
+// mayFollow reports whether the class may get the resources of a leased lane when the lane's task finishes. A blocked
+// task does not count, because it may wait for a task of this class.
 func (c *Class) mayFollow(l *Lane) bool {
 	return !l.cpuReleased && !l.class.outranks(c) && c.overlaps(l.class) && slices.Contains(c.ledgers, l.ledger)
 }
@@ -109,7 +113,8 @@ func (c *Class) mayFollow(l *Lane) bool {
 // HasTurn reports whether the class would fit once the running tasks without a higher priority have finished.
 func (c *Class) HasTurn(s *Scheduler) bool { return !c.infeasible && c.fairLanes(s, competitors{}) > 0 }
 
-// fairLanes returns how many lanes of the class fit into its job's share of the resources that are free or that it may get, rounded up.
+// fairLanes returns how many lanes of the class fit into its job's share of the resources that are free or that it may
+// get, rounded up.
 func (c *Class) fairLanes(s *Scheduler, found competitors) int {
 	lanes := int64(math.MaxInt32)
 	for i := range c.spec.Shape.Len() {
@@ -128,8 +133,8 @@ func (c *Class) fairLanes(s *Scheduler, found competitors) int {
 	return (int(lanes) + found.equalJobs) / (1 + found.equalJobs)
 }
 
-// expectedWait estimates when the class will fit. That is when the first lane closes whose resources are enough, or else the last lane. As
-// in upcomingStarts, a late task is assumed to keep running for as long as it is already late.
+// expectedWait estimates when the class will fit. That is when the first lane closes whose resources are enough, or
+// else the last lane. As in upcomingStarts, a late task is assumed to keep running for as long as it is already late.
 func (c *Class) expectedWait(s *Scheduler, now int64) int64 {
 	if s.fits(c) {
 		return 0
@@ -148,21 +153,25 @@ func (c *Class) expectedWait(s *Scheduler, now int64) int64 {
 	return min(first, last)
 }
 
-// startEarly starts a worker for a queued class that does not fit yet, but is due resources that a competitor holds. It reports whether it
-// did. Without a ready worker the class would miss every turn, because the competitor's next task starts at once.
+// startEarly starts a worker for a queued class that does not fit yet, but is due resources that a competitor holds. It
+// reports whether it did. Without a ready worker the class would miss every turn, because the competitor's next task
+// starts at once.
 //
-// Early starts use only half of MaxWorkers, so that they never keep a task that fits from getting a worker. A class with devices needs
-// none, because its starting workers claim the devices.
+// Early starts use only half of MaxWorkers, so that they never keep a task that fits from getting a worker. A class
+// with devices needs none, because its starting workers claim the devices.
 func (c *Class) startEarly(s *Scheduler, now int64) bool {
 	g := c.group
-	if len(s.jobs) == 1 && !c.job.prioritized || now < c.nextEarlyStart || g.devices || 2*s.workers >= s.cfg.MaxWorkers {
+	if len(s.jobs) == 1 && !c.job.prioritized || now < c.nextEarlyStart || g.devices ||
+		2*s.workers >= s.cfg.MaxWorkers {
 		return false
 	}
 	spare := len(g.idle) + g.starting
 	if g.shared != nil || g.kind == Shared && spare > 0 || spare >= c.queue.n {
 		return false
 	}
-	if !slices.ContainsFunc(s.leased.lanes, func(l *Lane) bool { return l.class.group != g && c.competesWith(l.class) && c.mayFollow(l) }) ||
+	if !slices.ContainsFunc(s.leased.lanes, func(l *Lane) bool {
+		return l.class.group != g && c.competesWith(l.class) && c.mayFollow(l)
+	}) ||
 		spare+c.running >= c.fairLanes(s, c.competitors(s, now)) {
 		c.nextEarlyStart = now + earlyStartPause
 		return false

@@ -34,8 +34,8 @@ func (s State) String() string {
 	}
 }
 
-// Task is the scheduler's state of a task. It takes 56 bytes and is meant to be embedded in the caller's record. Unless it is Idle, it
-// is linked into the scheduler's lists and must not be copied.
+// Task is the scheduler's state of a task. It takes 56 bytes and is meant to be embedded in the caller's record. Unless
+// it is Idle, it is linked into the scheduler's lists and must not be copied.
 type Task struct {
 	// Class is the task's class. The caller sets it before Submit. Requeue changes it if isolate is set.
 	Class *Class
@@ -57,8 +57,8 @@ func (t *Task) Lane() *Lane { return t.lane }
 // Pipelined reports whether the task is in a lane, behind its head.
 func (t *Task) Pipelined() bool { return t.lane != nil && t.prev != nil }
 
-// taskList is a doubly linked list through Task.next and Task.prev. A task is in at most one list: its job's waiting list, its class's
-// queue or its lane.
+// taskList is a doubly linked list through Task.next and Task.prev. A task is in at most one list: its job's waiting
+// list, its class's queue or its lane.
 type taskList struct {
 	first, last *Task
 	n           int

@@ -2,7 +2,8 @@ package scheduler
 
 import "slices"
 
-// workerState is the state of a worker: starting → ready → (retiring →) stopping → gone. A worker can also become gone from any state.
+// workerState is the state of a worker: starting → ready → (retiring →) stopping → gone. A worker can also become gone
+// from any state.
 type workerState uint8
 
 const (
@@ -67,7 +68,8 @@ func (w *Worker) Imports() string { return w.group.imports }
 // State returns the name of the worker's state.
 func (w *Worker) State() string { return w.state.String() }
 
-// UsePermits lets the worker's lanes pipeline the classes with Spec.NeedsPermits. It must be called before WorkerStarted.
+// UsePermits lets the worker's lanes pipeline the classes with Spec.NeedsPermits. It must be called before
+// WorkerStarted.
 func (w *Worker) UsePermits() { w.usesPermits = true }
 
 // Lanes returns the number of lanes that are leased on the worker.
@@ -93,12 +95,13 @@ func (w *Worker) Actors() []*Lane {
 	return actors
 }
 
-// OldestRunning returns the unblocked task that has run longest on the worker, or nil. It is the task to mark as blocked when a process
-// reports a blocking get without knowing which task made it.
+// OldestRunning returns the unblocked task that has run longest on the worker, or nil. It is the task to mark as
+// blocked when a process reports a blocking get without knowing which task made it.
 func (w *Worker) OldestRunning() *Task {
 	var oldest *Lane
 	for _, l := range w.lanes.lanes {
-		if l.state == laneTasks && !l.cpuReleased && l.tasks.n > 0 && (oldest == nil || l.headSince < oldest.headSince) {
+		if l.state == laneTasks && !l.cpuReleased && l.tasks.n > 0 &&
+			(oldest == nil || l.headSince < oldest.headSince) {
 			oldest = l
 		}
 	}
@@ -148,15 +151,16 @@ func (s *Scheduler) WorkerStartFailed(w *Worker, now int64) { s.WorkerGone(w, no
 type LostWork struct {
 	// Started are the heads of the lanes, including blocked ones. They may have started.
 	Started []*Task
-	// Pipelined are the tasks behind the heads, lane by lane and in order. They have not started if the worker sends each task's Done before
-	// it starts the next task. If the worker batches several Done messages into one write, some may have started or even finished.
+	// Pipelined are the tasks behind the heads, lane by lane and in order. They have not started if the worker sends
+	// each task's Done before it starts the next task. If the worker batches several Done messages into one write, some
+	// may have started or even finished.
 	Pipelined []*Task
 	// Actors are the caller's records of the actors that were on the worker.
 	Actors []any
 }
 
-// WorkerGone records that a worker's process has exited, for any reason, and frees its resources. The caller decides which of its tasks
-// to Requeue.
+// WorkerGone records that a worker's process has exited, for any reason, and frees its resources. The caller decides
+// which of its tasks to Requeue.
 func (s *Scheduler) WorkerGone(w *Worker, now int64) LostWork {
 	var gone LostWork
 	if w.state == workerGone {
@@ -236,8 +240,8 @@ func (s *Scheduler) Retire(w *Worker, now int64) {
 	s.dispatch(now)
 }
 
-// onIdle marks a worker as idle, or stops it, if it has no lanes. hadActor is set for an isolated worker that hosted an actor. Such a
-// worker is stopped so that the actor's state cannot leak into other tasks.
+// onIdle marks a worker as idle, or stops it, if it has no lanes. hadActor is set for an isolated worker that hosted an
+// actor. Such a worker is stopped so that the actor's state cannot leak into other tasks.
 func (s *Scheduler) onIdle(w *Worker, hadActor bool, now int64) {
 	if len(w.lanes.lanes) > 0 {
 		return

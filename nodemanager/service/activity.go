@@ -22,8 +22,8 @@ const (
 	activityTextMax = 900
 )
 
-// activityRecorder records what the node's tasks do, in the ledger of nodemanager/activity. It never changes how a task runs. For a task that
-// succeeds, it allocates nothing and reads no clock. All of its methods need the node's lock.
+// activityRecorder records what the node's tasks do, in the ledger of nodemanager/activity. It never changes how a task
+// runs. For a task that succeeds, it allocates nothing and reads no clock. All of its methods need the node's lock.
 //
 // Invariants:
 //   - A submission and its outcome are counted once, on the node to which a driver or a worker submitted the task.
@@ -40,7 +40,8 @@ type activityRecorder struct {
 	arguments activity.Arguments
 	attempts  activity.Ring[failedAttempt]
 	returned  uint64 // the number of attempts that workers have returned
-	// crashedConstructors holds the first constructors that were replaced by a restart. Their outcome is that of the restart.
+	// crashedConstructors holds the first constructors that were replaced by a restart. Their outcome is that of the
+	// restart.
 	crashedConstructors map[*task]bool
 }
 
@@ -52,25 +53,33 @@ type failedAttempt struct {
 
 func newActivityRecorder(sh *shared, loop *eventLoop, running *runningTasks, history *taskHistory) *activityRecorder {
 	return &activityRecorder{
-		shared: sh, loop: loop, running: running, history: history, epoch: sh.wall(0), arguments: activity.NewArguments(),
-		attempts: activity.NewRing[failedAttempt](failedAttemptsMax), crashedConstructors: make(map[*task]bool),
+		shared:              sh,
+		loop:                loop,
+		running:             running,
+		history:             history,
+		epoch:               sh.wall(0),
+		arguments:           activity.NewArguments(),
+		attempts:            activity.NewRing[failedAttempt](failedAttemptsMax),
+		crashedConstructors: make(map[*task]bool),
 	}
 }
 
 // now returns the Unix time of the current event.
 func (ar *activityRecorder) now() int64 { return ar.epoch + ar.loop.now() }
 
-// submittedHere reports whether a driver or a worker of this node has submitted the task. That is not so for a forwarded or a repeated task.
+// submittedHere reports whether a driver or a worker of this node has submitted the task. That is not so for a
+// forwarded or a repeated task.
 func (t *task) submittedHere() bool { return !t.forwardedHere() && !t.repeated() }
 
-// repeated reports whether this node has submitted the task again: as a reconstruction, as a restart, or from a lineage record.
+// repeated reports whether this node has submitted the task again: as a reconstruction, as a restart, or from a lineage
+// record.
 func (t *task) repeated() bool {
 	return t.from.conn == nil || t.Extra != nil && t.original() != t ||
 		t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.actor() != nil && t.actor().creation != t
 }
 
-// onDriver opens the record of a job whose driver is on this node. It reads the driver's command line in the background, because the
-// system may block that read.
+// onDriver opens the record of a job whose driver is on this node. It reads the driver's command line in the
+// background, because the system may block that read.
 func (ar *activityRecorder) onDriver(j *job, pid int32) {
 	record := ar.ledger.Open(j.id, j.started)
 	ar.loop.goBackground(func() {
@@ -131,7 +140,12 @@ func (ar *activityRecorder) onWorkerExited(w *worker) {
 func (ar *activityRecorder) recordSpan(t *task, w *worker, runNs int64, failed bool) {
 	if !t.tmpl.options.GetNoTaskEvents() {
 		ar.function(t.tmpl).Record(activity.Attempt{
-			Task: t.id(), Lane: ar.laneOf(t, w), Ended: ar.now(), RanNs: runNs, Failed: failed, Concurrent: t.concurrent(),
+			Task:       t.id(),
+			Lane:       ar.laneOf(t, w),
+			Ended:      ar.now(),
+			RanNs:      runNs,
+			Failed:     failed,
+			Concurrent: t.concurrent(),
 		})
 	}
 }
@@ -238,7 +252,9 @@ func hasRoomInActor(t *task) bool {
 func (ar *activityRecorder) onRetry(t *task, e lifecycle.Effect) {
 	ar.function(t.tmpl).Retried()
 	row := &mobulav1.TaskAttempt{
-		NodeId: ar.id[:], EndedUnixNs: ar.now(), Error: activity.Shorten(cmp.Or(e.Error.GetMessage(), "the error cannot be read"), activityTextMax),
+		NodeId:      ar.id[:],
+		EndedUnixNs: ar.now(),
+		Error:       activity.Shorten(cmp.Or(e.Error.GetMessage(), "the error cannot be read"), activityTextMax),
 	}
 	if e.Ran > 0 {
 		row.BegunUnixNs = ar.now() - e.Ran
@@ -283,7 +299,8 @@ func (ar *activityRecorder) onOtherFinished(t *task) {
 // onActorDied counts the failure of a constructor that has crashed and is not restarted.
 func (ar *activityRecorder) onActorDied(a *actor) { ar.settleConstructor(a) }
 
-// settleConstructor counts the outcome of an actor's first constructor, if that has crashed and its result is resolved now.
+// settleConstructor counts the outcome of an actor's first constructor, if that has crashed and its result is resolved
+// now.
 func (ar *activityRecorder) settleConstructor(a *actor) {
 	if t := a.creation; ar.crashedConstructors[t] && t.object().Value() != nil {
 		delete(ar.crashedConstructors, t)
@@ -291,7 +308,8 @@ func (ar *activityRecorder) settleConstructor(a *actor) {
 	}
 }
 
-// countOutcome counts a task whose results are resolved. It reports whether the task is the first failure of its group or its function.
+// countOutcome counts a task whose results are resolved. It reports whether the task is the first failure of its group
+// or its function.
 func (ar *activityRecorder) countOutcome(t *task) bool {
 	if v := t.failure(); v != nil {
 		return ar.function(t.tmpl).Failed(errorvalue.Decode(v.Encoded), ar.now())
@@ -313,7 +331,9 @@ func (ar *activityRecorder) recordArguments(t *task) {
 
 // argumentOf describes an argument of a task.
 func argumentOf(t *task, o *ownership.Object) activity.Argument {
-	a := activity.Argument{Consumer: t.id(), Object: o.ID, Of: t.Args, ConsumerFunction: t.tmpl.countedName(), Pending: true}
+	a := activity.Argument{
+		Consumer: t.id(), Object: o.ID, Of: t.Args, ConsumerFunction: t.tmpl.countedName(), Pending: true,
+	}
 	if v := o.Value(); v != nil {
 		a.SizeBytes, a.Pending = v.Size, false
 	}

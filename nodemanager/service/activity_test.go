@@ -29,7 +29,8 @@ func (w *world) state() *stateapi.Server {
 // progress returns the progress of a driver's job, as the world's node reports it for the cluster.
 func (w *world) progress(d *peer) *mobulav1.JobProgress {
 	w.t.Helper()
-	r, err := w.state().Activity().GetProgress(w.t.Context(), &mobulav1.GetProgressRequest{Scope: wholeCluster, JobId: d.welcome.GetJobId()})
+	r, err := w.state().Activity().GetProgress(w.t.Context(),
+		&mobulav1.GetProgressRequest{Scope: wholeCluster, JobId: d.welcome.GetJobId()})
 	if err != nil || len(r.GetJobs()) != 1 {
 		w.t.Fatalf("the progress is %v, %v", r, err)
 	}
@@ -43,9 +44,13 @@ func (w *world) awaitCounts(d *peer, want string) {
 		var rows []string
 		for _, f := range w.progress(d).GetFunctions() {
 			row := f.GetFunction() + ":"
-			for i, count := range []uint64{f.GetSubmitted(), f.GetWaiting(), f.GetQueued(), f.GetRunning(), f.GetFinished(), f.GetFailed(), f.GetRetries()} {
+			for i, count := range []uint64{
+				f.GetSubmitted(), f.GetWaiting(), f.GetQueued(), f.GetRunning(), f.GetFinished(),
+				f.GetFailed(), f.GetRetries(),
+			} {
 				if count > 0 {
-					row += fmt.Sprintf(" %d %s", count, []string{"tasks", "waiting", "queued", "running", "finished", "failed", "retries"}[i])
+					row += fmt.Sprintf(" %d %s", count,
+						[]string{"tasks", "waiting", "queued", "running", "finished", "failed", "retries"}[i])
 				}
 			}
 			rows = append(rows, row)
@@ -62,12 +67,14 @@ func (w *world) awaitWaiting(want ...string) (r *mobulav1.GetWaitingResponse) {
 	w.t.Helper()
 	wait.UntilMet(w.t, func() string {
 		var err error
-		if r, err = w.state().Activity().GetWaiting(w.t.Context(), &mobulav1.GetWaitingRequest{Scope: wholeCluster}); err != nil {
+		if r, err = w.state().Activity().GetWaiting(w.t.Context(),
+			&mobulav1.GetWaitingRequest{Scope: wholeCluster}); err != nil {
 			return err.Error()
 		}
 		var got []string
 		for _, g := range r.GetGroups() {
-			got = append(got, fmt.Sprintf("%d %s %s", g.GetCount(), g.GetFunction(), strings.TrimPrefix(g.GetReason().String(), "WAIT_REASON_")))
+			got = append(got, fmt.Sprintf("%d %s %s", g.GetCount(), g.GetFunction(),
+				strings.TrimPrefix(g.GetReason().String(), "WAIT_REASON_")))
 		}
 		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 			return fmt.Sprintf("%q wait, want %q", got, want)
@@ -79,7 +86,8 @@ func (w *world) awaitWaiting(want ...string) (r *mobulav1.GetWaitingResponse) {
 
 func (w *world) describe(c call) *mobulav1.GetTaskResponse {
 	w.t.Helper()
-	r, err := w.state().Activity().GetTask(w.t.Context(), &mobulav1.GetTaskRequest{Scope: wholeCluster, TaskId: c.TaskId})
+	r, err := w.state().Activity().GetTask(w.t.Context(),
+		&mobulav1.GetTaskRequest{Scope: wholeCluster, TaskId: c.TaskId})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -100,7 +108,8 @@ func TestTasksAreCountedInEveryStateAndAfterTheirJob(t *testing.T) {
 	k := w.worker()
 	e := k.executes(first)
 	w.awaitCounts(d, "f: 3 tasks 1 waiting 1 queued 1 running")
-	if r := w.describe(third); len(r.GetInputs()) != 2 || !r.GetInputs()[0].GetPending() || !bytes.Equal(r.GetInputs()[1].GetTaskId(), second.TaskId) {
+	if r := w.describe(third); len(r.GetInputs()) != 2 || !r.GetInputs()[0].GetPending() ||
+		!bytes.Equal(r.GetInputs()[1].GetTaskId(), second.TaskId) {
 		t.Errorf("the waiting task is %v", r)
 	}
 	k.done(e, "first")
@@ -111,13 +120,15 @@ func TestTasksAreCountedInEveryStateAndAfterTheirJob(t *testing.T) {
 
 	w.awaitCounts(d, "f: 3 tasks 1 finished 2 failed")
 	p := w.progress(d)
-	if g := p.GetFailures(); len(g) != 2 || !bytes.Equal(g[0].GetError().GetTaskId(), second.TaskId) || id.Node(g[0].GetNodeId()) != w.n.id || !g[1].GetFromArgument() {
+	if g := p.GetFailures(); len(g) != 2 || !bytes.Equal(g[0].GetError().GetTaskId(), second.TaskId) ||
+		id.Node(g[0].GetNodeId()) != w.n.id || !g[1].GetFromArgument() {
 		t.Errorf("the failures are %v", g)
 	}
 	if e := p.GetEdges(); len(e) != 1 || e[0].GetProducer() != "f" || e[0].GetCount() != 2 {
 		t.Errorf("the edges are %v", e)
 	}
-	if r := w.describe(first); len(r.GetConsumers()) != 1 || !bytes.Equal(r.GetConsumers()[0].GetTaskId(), third.TaskId) {
+	if r := w.describe(first); len(r.GetConsumers()) != 1 ||
+		!bytes.Equal(r.GetConsumers()[0].GetTaskId(), third.TaskId) {
 		t.Errorf("the finished task is %v", r)
 	}
 }
@@ -138,10 +149,12 @@ func TestAForwardedTaskThatIsRetriedCountsOnceFromEveryNode(t *testing.T) {
 	for _, w := range []*world{here, there} {
 		w.awaitCounts(d, "f: 1 tasks 1 finished 2 retries")
 		r := w.describe(c)
-		if a := r.GetFailedAttempts(); len(a) != 2 || a[0].GetError() != "the user's error" || r.GetTask().GetAttempt() != 3 || r.GetTask().GetPid() != int32(k.process.PID()) {
+		if a := r.GetFailedAttempts(); len(a) != 2 || a[0].GetError() != "the user's error" ||
+			r.GetTask().GetAttempt() != 3 || r.GetTask().GetPid() != int32(k.process.PID()) {
 			t.Errorf("the task is %v", r)
 		}
-		stream, err := w.state().Activity().GetTaskStream(t.Context(), &mobulav1.GetTaskStreamRequest{Scope: wholeCluster, JobId: d.welcome.GetJobId()})
+		stream, err := w.state().Activity().GetTaskStream(t.Context(),
+			&mobulav1.GetTaskStreamRequest{Scope: wholeCluster, JobId: d.welcome.GetJobId()})
 		var attempts, failed uint32
 		for _, l := range stream.GetLanes() {
 			for _, s := range l.GetSpans() {
@@ -153,7 +166,8 @@ func TestAForwardedTaskThatIsRetriedCountsOnceFromEveryNode(t *testing.T) {
 		}
 	}
 	wid := k.process.spec.Worker
-	listed, err := here.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{Scope: wholeCluster, WorkerId: wid[:]})
+	listed, err := here.state().ListTasks(t.Context(),
+		&mobulav1.ListTasksRequest{Scope: wholeCluster, WorkerId: wid[:]})
 	if err != nil || len(listed.GetTasks()) != 1 {
 		t.Errorf("the tasks of the other node's worker are %v, %v", listed, err)
 	}
@@ -190,19 +204,25 @@ func TestWaitingWorkIsGroupedByItsReason(t *testing.T) {
 	if first := r.GetGroups()[0]; first.GetReason() != mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
 		t.Errorf("the first group is %v", first)
 	}
-	if x := r.GetDemands(); len(x) != 2 || !x[0].GetInfeasible() || x[0].GetCount() != 2 || x[0].GetResources()["nowhere"] != unit || x[1].GetInfeasible() || x[1].GetCount() != 2 {
+	if x := r.GetDemands(); len(x) != 2 || !x[0].GetInfeasible() || x[0].GetCount() != 2 ||
+		x[0].GetResources()["nowhere"] != unit || x[1].GetInfeasible() || x[1].GetCount() != 2 {
 		t.Errorf("the demands are %v", x)
 	}
 	explained, err := w.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: waiting.TaskId})
-	if s := explained.GetSteps(); err != nil || len(s) != 3 || s[0].GetReason() != mobulav1.WaitReason_WAIT_REASON_ARGUMENTS || s[2].GetDepth() != 2 ||
+	if s := explained.GetSteps(); err != nil || len(s) != 3 ||
+		s[0].GetReason() != mobulav1.WaitReason_WAIT_REASON_ARGUMENTS || s[2].GetDepth() != 2 ||
 		s[1].GetReason() != mobulav1.WaitReason_WAIT_REASON_RESOURCES || !bytes.Equal(s[1].GetTaskId(), queued.TaskId) {
 		t.Errorf("the explanation is %v, %v", explained, err)
 	}
-	events, err := w.state().ListEvents(t.Context(), &mobulav1.ListEventsRequest{JobId: d.welcome.GetJobId(), ProblemsOnly: true})
-	if e := events.GetEvents(); err != nil || len(e) != 1 || e[0].GetKind() != mobulav1.EventKind_EVENT_KIND_DRIVER_WARNING {
+	events, err := w.state().ListEvents(t.Context(),
+		&mobulav1.ListEventsRequest{JobId: d.welcome.GetJobId(), ProblemsOnly: true})
+	if e := events.GetEvents(); err != nil || len(e) != 1 ||
+		e[0].GetKind() != mobulav1.EventKind_EVENT_KIND_DRIVER_WARNING {
 		t.Fatalf("the problems are %v, %v", e, err)
 	}
-	if later, err := w.state().ListEvents(t.Context(), &mobulav1.ListEventsRequest{AfterUnixNs: events.GetEvents()[0].GetUnixNs()}); err != nil || later.GetTotal() != 0 {
+	if later, err := w.state().ListEvents(t.Context(),
+		&mobulav1.ListEventsRequest{AfterUnixNs: events.GetEvents()[0].GetUnixNs()}); err != nil ||
+		later.GetTotal() != 0 {
 		t.Errorf("the later events are %v, %v", later, err)
 	}
 	d.cancel(stuck, false)
@@ -234,18 +254,25 @@ func TestADeadlockIsListedWhileItLasts(t *testing.T) {
 	k := w.worker()
 	e := k.executes(parent)
 	k.hold(parent.object(0))
-	child := k.submit(k.template(aFunction), refs(parent.object(0)), func(m *mobulav1.Submit) { m.Parent = e.GetHandle() })
+	child := k.submit(k.template(aFunction), refs(parent.object(0)),
+		func(m *mobulav1.Submit) { m.Parent = e.GetHandle() })
 	k.send(awaiting(e, 0, child.object(0)))
 	d.warning()
-	if got := w.awaitWaiting("1 f GET", "1 f ARGUMENTS").GetDeadlocks(); len(got) != 1 || len(got[0].GetCycle()) != 2 || !bytes.Equal(got[0].GetCycle()[1].GetTaskId(), child.TaskId) {
+	if got := w.awaitWaiting("1 f GET", "1 f ARGUMENTS").GetDeadlocks(); len(got) != 1 ||
+		len(got[0].GetCycle()) != 2 || !bytes.Equal(got[0].GetCycle()[1].GetTaskId(), child.TaskId) {
 		t.Errorf("the deadlocks are %v", got)
 	}
-	for want, r := range map[id.Task]*mobulav1.ListTasksRequest{child.id: {ParentTaskId: parent.TaskId}, parent.id: {NodeId: w.n.id[:]}} {
-		if listed, err := w.state().ListTasks(t.Context(), r); err != nil || len(listed.GetTasks()) != 1 || id.Task(listed.GetTasks()[0].GetTaskId()) != want {
+	for want, r := range map[id.Task]*mobulav1.ListTasksRequest{
+		child.id: {ParentTaskId: parent.TaskId}, parent.id: {NodeId: w.n.id[:]},
+	} {
+		if listed, err := w.state().ListTasks(t.Context(), r); err != nil || len(listed.GetTasks()) != 1 ||
+			id.Task(listed.GetTasks()[0].GetTaskId()) != want {
 			t.Errorf("%v lists %v, %v", r, listed, err)
 		}
 	}
-	if listed, err := w.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{NewestFirst: true, Limit: 1}); err != nil || id.Task(listed.GetTasks()[0].GetTaskId()) != child.id {
+	if listed, err := w.state().ListTasks(t.Context(),
+		&mobulav1.ListTasksRequest{NewestFirst: true, Limit: 1}); err != nil ||
+		id.Task(listed.GetTasks()[0].GetTaskId()) != child.id {
 		t.Errorf("the newest task is %v, %v", listed, err)
 	}
 	k.send(&mobulav1.Unblocked{Handle: e.GetHandle()})
@@ -280,11 +307,14 @@ func TestTheFirstTaskOfAGroupOfFailuresOutlivesTheHistory(t *testing.T) {
 			t.Errorf("the task is %v", r)
 		}
 	}
-	if _, err := w.state().Activity().GetTask(t.Context(), &mobulav1.GetTaskRequest{TaskId: calls[1].TaskId}); status.Code(err) != codes.NotFound {
+	if _, err := w.state().Activity().GetTask(t.Context(),
+		&mobulav1.GetTaskRequest{TaskId: calls[1].TaskId}); status.Code(err) != codes.NotFound {
 		t.Errorf("a forgotten task: %v", err)
 	}
-	listed, err := w.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{State: mobulav1.TaskState_TASK_STATE_FAILED, Limit: 1})
-	if err != nil || listed.GetTotal() != historyMax+failedMax+1 || id.Task(listed.GetTasks()[0].GetTaskId()) != calls[0].id {
+	listed, err := w.state().ListTasks(t.Context(),
+		&mobulav1.ListTasksRequest{State: mobulav1.TaskState_TASK_STATE_FAILED, Limit: 1})
+	if err != nil || listed.GetTotal() != historyMax+failedMax+1 ||
+		id.Task(listed.GetTasks()[0].GetTaskId()) != calls[0].id {
 		t.Errorf("the failed tasks are %v, %v", listed, err)
 	}
 }
@@ -300,7 +330,8 @@ func TestUsageIsSampled(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		if u := r.GetNodes()[0]; !slices.Contains(u.GetCpusReserved(), 1) || u.GetGpus() != 1 || len(u.GetWorkers()) != 1 || u.GetStoreCapacityBytes() != 64<<20 {
+		if u := r.GetNodes()[0]; !slices.Contains(u.GetCpusReserved(), 1) || u.GetGpus() != 1 ||
+			len(u.GetWorkers()) != 1 || u.GetStoreCapacityBytes() != 64<<20 {
 			return fmt.Sprint("the use is ", u)
 		}
 		return ""
@@ -312,12 +343,13 @@ func TestInvalidActivityRequestsAreRejected(t *testing.T) {
 	a, ctx, job, short := open(t).state().Activity(), t.Context(), make([]byte, 16), []byte("short")
 	failure := func(_ any, err error) error { return err }
 	for name, err := range map[string]error{
-		"a short job":       failure(a.GetProgress(ctx, &mobulav1.GetProgressRequest{JobId: short})),
-		"a short filter":    failure(a.GetWaiting(ctx, &mobulav1.GetWaitingRequest{JobId: short})),
-		"a short task":      failure(a.GetTask(ctx, &mobulav1.GetTaskRequest{TaskId: short})),
-		"no job":            failure(a.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{})),
-		"too many pixels":   failure(a.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{JobId: job, Pixels: 4001})),
-		"a reversed window": failure(a.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{JobId: job, FromUnixNs: 2, ToUnixNs: 1})),
+		"a short job":     failure(a.GetProgress(ctx, &mobulav1.GetProgressRequest{JobId: short})),
+		"a short filter":  failure(a.GetWaiting(ctx, &mobulav1.GetWaitingRequest{JobId: short})),
+		"a short task":    failure(a.GetTask(ctx, &mobulav1.GetTaskRequest{TaskId: short})),
+		"no job":          failure(a.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{})),
+		"too many pixels": failure(a.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{JobId: job, Pixels: 4001})),
+		"a reversed window": failure(a.GetTaskStream(ctx,
+			&mobulav1.GetTaskStreamRequest{JobId: job, FromUnixNs: 2, ToUnixNs: 1})),
 	} {
 		if status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: %v", name, err)
@@ -331,13 +363,19 @@ func TestATaskWhoseLaterResultIsAnErrorCountsAsFailed(t *testing.T) {
 	d := w.driver()
 	c := d.submit(d.template(aFunction, returns(2)))
 	k := w.worker()
-	late := errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "late", Execution: mobulav1.Execution_EXECUTION_FAILED})
+	late := errorvalue.Encode(&mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
+		Message:   "late",
+		Execution: mobulav1.Execution_EXECUTION_FAILED,
+	})
 	k.send(&mobulav1.Done{Handle: k.executes(c).GetHandle(), Results: [][]byte{value("first"), late}})
 	w.awaitCounts(d, "f: 1 tasks 1 failed")
-	if r := w.describe(c); r.GetTask().GetState() != mobulav1.TaskState_TASK_STATE_FAILED || r.GetError().GetMessage() != "late" {
+	if r := w.describe(c); r.GetTask().GetState() != mobulav1.TaskState_TASK_STATE_FAILED ||
+		r.GetError().GetMessage() != "late" {
 		t.Errorf("the task is %v", r)
 	}
-	stream, err := w.state().Activity().GetTaskStream(t.Context(), &mobulav1.GetTaskStreamRequest{JobId: d.welcome.GetJobId()})
+	stream, err := w.state().Activity().GetTaskStream(t.Context(),
+		&mobulav1.GetTaskStreamRequest{JobId: d.welcome.GetJobId()})
 	if err != nil || stream.GetLanes()[0].GetSpans()[0].GetFailed() != 1 {
 		t.Errorf("the task stream is %v, %v", stream, err)
 	}
@@ -348,7 +386,8 @@ func TestAJobIsListedByItsID(t *testing.T) {
 	w := open(t)
 	older, _ := w.driver(), w.driver()
 	r, err := w.state().ListJobs(t.Context(), &mobulav1.ListJobsRequest{JobId: older.welcome.GetJobId(), Limit: 1})
-	if err != nil || r.GetTotal() != 1 || !bytes.Equal(r.GetJobs()[0].GetRecord().GetJobId(), older.welcome.GetJobId()) {
+	if err != nil || r.GetTotal() != 1 ||
+		!bytes.Equal(r.GetJobs()[0].GetRecord().GetJobId(), older.welcome.GetJobId()) {
 		t.Errorf("the jobs are %v, %v", r, err)
 	}
 }

@@ -17,12 +17,13 @@ import (
 // actor is the node's record of an actor. The embedded lifecycle.Actor holds its state and its queue of calls.
 type actor struct {
 	lifecycle.Actor
-	id          id.Actor
-	name        string
-	namespace   string
-	tmpl        *template
-	job         *job
-	creation    *task             // the first run of the constructor, whose result is handle; nil if another node owns the actor
+	id        id.Actor
+	name      string
+	namespace string
+	tmpl      *template
+	job       *job
+	// The first run of the constructor, whose result is handle; nil if another node owns the actor.
+	creation    *task
 	handle      *ownership.Object // the actor can be called while this object is held
 	lastWorker  *worker           // the latest worker that hosted the actor, for listings
 	traceparent string            // the span of the creation, to which the spans of calls are linked
@@ -45,7 +46,8 @@ type actorSpec struct {
 	raw  []byte
 	refs []*ownership.Object // held; the first args of them are arguments
 	args uint16
-	// stored is set on a draining node once it knows that the control plane has all that another node needs to restart the actor.
+	// stored is set on a draining node once it knows that the control plane has all that another node needs to restart
+	// the actor.
 	stored bool
 
 	code       *mobulav1.StoredCode // set once the control plane has the actor's large code
@@ -55,13 +57,15 @@ type actorSpec struct {
 
 // actorPlacement is the state of an actor whose owner and host are different nodes.
 type actorPlacement struct {
-	host     peerref.Ref // on the owner: the latest host whose link has closed
-	away     id.Node     // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
-	creator  peerref.Ref // on a host that has become the owner: the earlier owner, whose death makes the actor an orphan
-	spared   bool        // on the owner: the host was drained or has not got the constructor, so the next restart does not count
-	kill     bool        // on the owner: a kill that allows a restart waits for the host
-	claiming bool        // on the host: this node has asked to become the owner
-	declined bool        // on the host: the owner will create the actor elsewhere
+	host peerref.Ref // on the owner: the latest host whose link has closed
+	away id.Node     // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
+	// On a host that has become the owner: the earlier owner, whose death makes the actor an orphan.
+	creator peerref.Ref
+	// On the owner: the host was drained or has not got the constructor, so the next restart does not count.
+	spared   bool
+	kill     bool // on the owner: a kill that allows a restart waits for the host
+	claiming bool // on the host: this node has asked to become the owner
+	declined bool // on the host: the owner will create the actor elsewhere
 }
 
 // actorCheckpoint is the state that an actor has saved.
@@ -98,8 +102,9 @@ func actorOf(a *lifecycle.Actor) *actor {
 // caller identifies a session to the lifecycle machine.
 func (s *session) caller() lifecycle.Caller { return lifecycle.Caller{Session: uint32(s.id)} }
 
-// caller returns the caller of a call whose spec is m. The reconstructions of one event have a caller of their own. Calls of the
-// original caller and reconstructions of earlier events may already wait for their results on the actor's node.
+// caller returns the caller of a call whose spec is m. The reconstructions of one event have a caller of their own.
+// Calls of the original caller and reconstructions of earlier events may already wait for their results on the actor's
+// node.
 func (t *task) caller(m *mobulav1.Submit) lifecycle.Caller {
 	c := t.from.caller()
 	if t.from.link != nil {
@@ -111,7 +116,8 @@ func (t *task) caller(m *mobulav1.Submit) lifecycle.Caller {
 	return c
 }
 
-// earlierAttempt returns an attempt of a peer's call that could run at the same time as t, or nil. It has come over a link that has closed.
+// earlierAttempt returns an attempt of a peer's call that could run at the same time as t, or nil. It has come over a
+// link that has closed.
 func (a *actor) earlierAttempt(t *task, m *mobulav1.Submit) *lifecycle.Task {
 	if m.GetCallAttempt() > 1 && a.Capacity() > 1 {
 		for _, call := range a.InFlight() {
@@ -132,7 +138,8 @@ func callerOf(call *lifecycle.Task) lifecycle.Caller {
 	return t.caller(m)
 }
 
-// callerNumber returns the number by which a peer tells a caller from others. If two callers share a number, their calls share one order.
+// callerNumber returns the number by which a peer tells a caller from others. If two callers share a number, their
+// calls share one order.
 func callerNumber(c lifecycle.Caller) uint32 {
 	const oddMultiplier = 0x9e3779b1 // It spreads the small numbers of sessions over all bits.
 	return c.Origin*oddMultiplier + c.Session
@@ -166,7 +173,8 @@ func (a *actor) noteKill(allowRestart bool) {
 // noteHost notes the peer that ran the actor when their link closed.
 func (a *actor) noteHost(host peerref.Ref) { a.placement.host = host }
 
-// noteHostLost notes whether the restart after the loss of the host is not counted. That restart also replaces a kill that has waited.
+// noteHostLost notes whether the restart after the loss of the host is not counted. That restart also replaces a kill
+// that has waited.
 func (a *actor) noteHostLost(spared bool) { a.placement.spared, a.placement.kill = spared, false }
 
 // noteAway notes the other node that has got the actor's latest constructor, or the zero id.
@@ -184,7 +192,8 @@ func (a *actor) takeKill() (waited bool) {
 	return waited
 }
 
-// beginHandover notes that this node asks to become the actor's owner. It returns false if such a claim has no answer yet.
+// beginHandover notes that this node asks to become the actor's owner. It returns false if such a claim has no answer
+// yet.
 func (a *actor) beginHandover() (first bool) {
 	first, a.placement.claiming = !a.placement.claiming, true
 	return first
@@ -220,7 +229,13 @@ func newRemoteActor(aid id.Actor, j *job, handle *ownership.Object, class string
 
 // remoteTemplate returns what stands for the template of a remote actor.
 func remoteTemplate(j *job, name, class string) *template {
-	return &template{job: j, name: name, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options)}
+	return &template{
+		job:     j,
+		name:    name,
+		kind:    mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
+		frame:   &mobulav1.Template{Class: class},
+		options: new(mobulav1.Options),
+	}
 }
 
 // lacksClass reports whether the record of a remote actor was created by a frame that names no class, such as a kill.
@@ -234,14 +249,16 @@ func (a *actor) learnClass(class string) {
 // learnIdentity records the id and the name that a remote actor's own node has reported.
 func (a *actor) learnIdentity(aid id.Actor, name string) { a.id, a.name = aid, name }
 
-// mayRunElsewhere reports whether the actor is dead only as far as this node knows. It has stopped because this node lost its owner or its
-// job, and another node may restart it. Or this node has released it, and it runs until its host has no handle either.
+// mayRunElsewhere reports whether the actor is dead only as far as this node knows. It has stopped because this node
+// lost its owner or its job, and another node may restart it. Or this node has released it, and it runs until its host
+// has no handle either.
 func (a *actor) mayRunElsewhere() bool {
 	if a.Remote() || a.State() != lifecycle.Dead {
 		return false
 	}
 	death := a.Death()
-	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED || death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
+	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
+		death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
 		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
 	return a.LivesRemotely() || cutOff && a.Movable() && !a.killed && a.job.driverLink != nil
 }

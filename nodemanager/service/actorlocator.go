@@ -11,9 +11,11 @@ import (
 const (
 	// recordDelay is how long a round of a search waits for the nodes before it also reads the actor's record.
 	recordDelay = 20 * time.Millisecond
-	// roundTimeout limits the first round of a search. It doubles up to roundTimeoutMax, so that a slow node can answer too.
+	// roundTimeout limits the first round of a search. It doubles up to roundTimeoutMax, so that a slow node can answer
+	// too.
 	roundTimeout, roundTimeoutMax = time.Second, 8 * time.Second
-	// recordGrace is how long the record of a new actor may be missing, because its creator writes it in the background.
+	// recordGrace is how long the record of a new actor may be missing, because its creator writes it in the
+	// background.
 	recordGrace = time.Second
 	// startingLifetime is how long this node remembers a node that was still starting an actor.
 	startingLifetime = time.Second
@@ -21,9 +23,10 @@ const (
 	locationsMax = 4096
 )
 
-// actorLocator finds the node to which the calls of an actor must go, and answers that question for peers. A search starts on this node, and
-// follows the nodes that each answer names. If that takes long or fails, it also asks the nodes that the actor's record names. So no single
-// node can delay a search, and a search needs the control plane only after a failure.
+// actorLocator finds the node to which the calls of an actor must go, and answers that question for peers. A search
+// starts on this node, and follows the nodes that each answer names. If that takes long or fails, it also asks the
+// nodes that the actor's record names. So no single node can delay a search, and a search needs the control plane only
+// after a failure.
 //
 // The methods of actorSearch run without the lock.
 type actorLocator struct {
@@ -108,7 +111,8 @@ func (al *actorLocator) onQuery(question []byte, r *mobulav1.Reply) {
 	aid, err := id.FromBytes[id.Actor](question)
 	if err != nil {
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the query locate_actor is malformed: " + err.Error(),
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message:   "the query locate_actor is malformed: " + err.Error(),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
 		return

@@ -130,7 +130,8 @@ func (s *actorSearch) follow(ctx context.Context, r *searchRound, c clue) (locat
 		}
 		return located{}, false
 	}
-	if aid, err := id.FromBytes[id.Actor](c.location.GetActorId()); err == nil && aid != s.actor { // The id was an alias.
+	// The id was an alias.
+	if aid, err := id.FromBytes[id.Actor](c.location.GetActorId()); err == nil && aid != s.actor {
 		s.actor, r.pending = aid, true
 	}
 	switch c.location.GetState() {
@@ -183,11 +184,12 @@ func (s *actorSearch) readRecord(ctx context.Context, aid id.Actor) clue {
 	return clue{fromRecord: true, record: found.GetActor(), err: err}
 }
 
-// conclude judges a round in which no node has taken the calls. A record that is dead because a node was lost is not final at once:
-// another node may take the actor over.
+// conclude judges a round in which no node has taken the calls. A record that is dead because a node was lost is not
+// final at once: another node may take the actor over.
 func (s *actorSearch) conclude(r *searchRound) located {
 	overdue := time.Since(s.began) > lookupTimeout(s.shared)
-	gone := r.record != nil && (r.record.record == nil || r.record.record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD)
+	gone := r.record != nil &&
+		(r.record.record == nil || r.record.record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD)
 	if !gone {
 		s.deadSince = time.Time{}
 	} else if s.deadSince.IsZero() {
@@ -199,7 +201,8 @@ func (s *actorSearch) conclude(r *searchRound) located {
 		if settled && time.Since(s.deadSince) >= recordGrace {
 			return located{death: cmp.Or(s.stopped, unknownActor(s.actor))}
 		}
-	case r.record.record.GetMaxRestarts() == 0, settled && !r.record.record.GetWaiting(), time.Since(s.deadSince) > restartTimeout+s.cfg.ExtraLease && !r.pending:
+	case r.record.record.GetMaxRestarts() == 0, settled && !r.record.record.GetWaiting(),
+		time.Since(s.deadSince) > restartTimeout+s.cfg.ExtraLease && !r.pending:
 		return located{death: s.recordedDeath(r.record.record)}
 	}
 	if !overdue {
@@ -209,7 +212,8 @@ func (s *actorSearch) conclude(r *searchRound) located {
 	return located{unreachable: cmp.Or(r.err, errors.New("no node has it, although it is not known to be dead"))}
 }
 
-// recordedDeath returns the death of an actor whose record is dead. The error from the actor's own node says more, if there is one.
+// recordedDeath returns the death of an actor whose record is dead. The error from the actor's own node says more, if
+// there is one.
 func (s *actorSearch) recordedDeath(record *mobulav1.ActorRecord) *mobulav1.ErrorValue {
 	who := errorreason.Actor{ID: s.actor, Class: record.GetClass(), Name: record.GetName()}
 	return cmp.Or(s.stopped, who.Recorded(record))

@@ -16,13 +16,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// actorTable holds the actors that this node owns, hosts or can call. It creates actors, routes calls to them, restarts them, and frees what
-// they hold when they die. It also claims their names, keeps their checkpoints, and records their states in the control plane. The lifecycle
-// machine decides when an actor restarts and when it gets which call.
+// actorTable holds the actors that this node owns, hosts or can call. It creates actors, routes calls to them, restarts
+// them, and frees what they hold when they die. It also claims their names, keeps their checkpoints, and records their
+// states in the control plane. The lifecycle machine decides when an actor restarts and when it gets which call.
 //
 // Invariants:
-//   - An actor's handle is held by every unfinished call, and by the node while the actor is detached. When the last hold is dropped, the
-//     actor dies.
+//   - An actor's handle is held by every unfinished call, and by the node while the actor is detached. When the last
+//     hold is dropped, the actor dies.
 //   - An entry whose key differs from its actor's id is an alias: the id of a creation that found its name taken.
 type actorTable struct {
 	*shared
@@ -70,8 +70,8 @@ type recordRevoker interface {
 	revoke(j *job, oid id.Object)
 }
 
-// actorPersister stores the large code of a durable actor before its constructor runs, and its spec once the constructor has returned. It
-// deletes the spec when no node must restart the actor.
+// actorPersister stores the large code of a durable actor before its constructor runs, and its spec once the
+// constructor has returned. It deletes the spec when no node must restart the actor.
 type actorPersister interface {
 	checkSize(a *actor)
 	onCreation(a *actor)
@@ -80,13 +80,15 @@ type actorPersister interface {
 	forget(aid id.Actor)
 }
 
-// actorClaimer records that this node is about to start an actor of another owner, or has declined it. The owner releases an actor whose handle it has dropped.
+// actorClaimer records that this node is about to start an actor of another owner, or has declined it. The owner
+// releases an actor whose handle it has dropped.
 type actorClaimer interface {
 	claim(a *actor)
 	release(a *actor)
 }
 
-// holderFinder deals with the actor that has a name for which a new actor has asked. Both methods call then under the lock.
+// holderFinder deals with the actor that has a name for which a new actor has asked. Both methods call then under the
+// lock.
 type holderFinder interface {
 	// findHolder finds such an actor on another node.
 	findHolder(j *job, q *mobulav1.GetActor, then func())
@@ -124,7 +126,13 @@ func (ab *actorTable) create(t *task) {
 	}
 	o := t.tmpl.options
 	a := &actor{
-		id: t.id(), tmpl: t.tmpl, job: t.tmpl.job, creation: t, handle: t.object(), name: o.GetName(), namespace: o.GetNamespace(),
+		id:        t.id(),
+		tmpl:      t.tmpl,
+		job:       t.tmpl.job,
+		creation:  t,
+		handle:    t.object(),
+		name:      o.GetName(),
+		namespace: o.GetNamespace(),
 	}
 	a.Init(&t.Task, a)
 	select {
@@ -156,7 +164,8 @@ func (ab *actorTable) create(t *task) {
 		ab.tasks.schedule(t)
 	case t.HasRun(): // Its previous owner has recorded it.
 		ab.tasks.schedule(t)
-	case a.name != "", a.detached() && ab.cfg.Network != nil && !a.job.transient(): // The record of a detached actor keeps its job open.
+	case a.name != "", a.detached() && ab.cfg.Network != nil && !a.job.transient():
+		// The record of a detached actor keeps its job open.
 		ab.claimName(a)
 	default:
 		ab.recordCreation(a, nil)
@@ -209,8 +218,8 @@ func (ab *actorTable) callFromPeer(a *actor, t *task, m *mobulav1.Submit) {
 	ab.loop.applyLifecycleEffects()
 }
 
-// callee returns the record at which a client's call must be queued, or else the call's error. The id is enough, because a
-// handle may have travelled as plain bytes.
+// callee returns the record at which a client's call must be queued, or else the call's error. The id is enough,
+// because a handle may have travelled as plain bytes.
 func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *mobulav1.ErrorValue) {
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
 	switch {
@@ -219,7 +228,8 @@ func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *m
 			return nil, notCreated(aid, handle)
 		}
 		return nil, unknownActor(aid)
-	case ab.cfg.Network != nil || a == nil && handle != nil || a != nil && a.Remote(): // A durable actor may await its restart.
+	case ab.cfg.Network != nil || a == nil && handle != nil || a != nil && a.Remote():
+		// A durable actor may await its restart.
 	case a == nil || !a.handle.Live():
 		return nil, unknownActor(aid)
 	default:
@@ -232,8 +242,16 @@ func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *m
 func notCreated(aid id.Actor, handle *ownership.Object) *mobulav1.ErrorValue {
 	cause := errorvalue.Decode(handle.Value().Encoded)
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: "the actor was not created: " + cause.GetMessage(), Cause: cause,
-		Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED, ActorId: aid[:], Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+
+		Message: "the actor was not created: " + cause.GetMessage(),
+
+		Cause:  cause,
+		Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED,
+
+		ActorId: aid[:],
+
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }
 
@@ -291,7 +309,8 @@ func (ab *actorTable) onDead(a *actor, death *mobulav1.ErrorValue) {
 		return // The actor's owner reports its death.
 	}
 	if o := a.creation.object(); o.Value() == nil {
-		ab.objects.resolve(o, failedValue(ab.tasks.encodeError(a.creation, a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
+		ab.objects.resolve(o, failedValue(ab.tasks.encodeError(a.creation,
+			a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}
 	ab.lineageRecords.revoke(a.job, a.handle.ID)
 	ab.reportDeath(a, death)
@@ -332,7 +351,8 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 	}
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
 	if handle == nil && s.link == nil && !m.GetFromHandle() {
-		ab.jobs.warn(s.job, fmt.Sprintf("actor %v was not killed, because this job has no handle of it; get the actor by its name, or upgrade the client", aid))
+		ab.jobs.warn(s.job, fmt.Sprintf("actor %v was not killed, because this job has no handle of it; "+
+			"get the actor by its name, or upgrade the client", aid))
 		return nil
 	}
 	if a != nil { // Only this node knows what an alias stands for.
@@ -348,7 +368,8 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 			a, aid, handle, m.ActorId = callee, callee.id, callee.handle, callee.id[:]
 		}
 	}
-	// A final kill also follows the holds to the owner, which would otherwise restart the actor if the host were lost at once.
+	// A final kill also follows the holds to the owner, which would otherwise restart the actor if the host were lost
+	// at once.
 	if handle == nil || ownerLost(handle) && !m.GetNoRestart() {
 		return nil
 	}
@@ -388,10 +409,11 @@ func (ab *actorTable) killIfRecorded(a *actor) {
 	})
 }
 
-// dropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those calls do not return in
-// time, the worker gets no new work, and exits when its other work has finished.
+// dropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those
+// calls do not return in time, the worker gets no new work, and exits when its other work has finished.
 func (ab *actorTable) dropFromWorker(a *actor, e lifecycle.Effect) {
-	ab.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: a.id[:]})
+	ab.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
+		&mobulav1.ActorGone{ActorId: a.id[:]})
 	if !e.StillRunning {
 		return
 	}
@@ -427,7 +449,8 @@ func (ab *actorTable) ofJob(j *job) []*lifecycle.Actor {
 	return actors
 }
 
-// failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then report that cause.
+// failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then
+// report that cause.
 func (ab *actorTable) failBeforeStart(t *task, e *mobulav1.ErrorValue) {
 	t.Await() // The constructor must not be dispatched.
 	ab.create(t)

@@ -8,9 +8,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// An actor may save its state in an object after a call. The actor's node keeps the latest checkpoint. So does the actor's owner, which
-// restarts the actor if the actor's node is lost. The checkpoint is one more argument of the constructor's next run, so it is pulled to
-// whichever node that runs on.
+// An actor may save its state in an object after a call. The actor's node keeps the latest checkpoint. So does the
+// actor's owner, which restarts the actor if the actor's node is lost. The checkpoint is one more argument of the
+// constructor's next run, so it is pulled to whichever node that runs on.
 
 // onCheckpoint receives an actor's checkpoint from its worker, or from the peer that hosts the actor.
 func (ab *actorTable) onCheckpoint(s *session, m *mobulav1.Checkpoint) error {
@@ -25,7 +25,8 @@ func (ab *actorTable) onCheckpoint(s *session, m *mobulav1.Checkpoint) error {
 	o := ab.objects.find(s, oid, true)
 	if s.link != nil {
 		defer ab.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: m.GetObjectId()})
-		if err := ab.remote.onOwnerResult(s, &mobulav1.Result{ObjectId: m.GetObjectId(), Value: m.GetValue()}); err != nil {
+		if err := ab.remote.onOwnerResult(s,
+			&mobulav1.Result{ObjectId: m.GetObjectId(), Value: m.GetValue()}); err != nil {
 			return err
 		}
 	}
@@ -46,11 +47,12 @@ func (ab *actorTable) sendCheckpoint(a *actor, o *ownership.Object, l *link) {
 	ab.dir.Hold(o, l.session.id)
 	markShared(jobOf(o), l.job, o.Value().Refs)
 	ab.remote.announceOwners(l, o.Value().Refs...)
-	ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &mobulav1.Checkpoint{ActorId: a.id[:], ObjectId: o.ID[:], Value: ab.remote.encodeFor(l, o)})
+	ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CHECKPOINT,
+		&mobulav1.Checkpoint{ActorId: a.id[:], ObjectId: o.ID[:], Value: ab.remote.encodeFor(l, o)})
 }
 
-// pullCheckpoint keeps a checkpoint once its bytes are on this node. It pulls one checkpoint at a time. Of the checkpoints that are saved
-// during a pull, it pulls only the latest.
+// pullCheckpoint keeps a checkpoint once its bytes are on this node. It pulls one checkpoint at a time. Of the
+// checkpoints that are saved during a pull, it pulls only the latest.
 func (ab *actorTable) pullCheckpoint(a *actor, o *ownership.Object) {
 	if a.checkpoint.pulling {
 		ab.dropCheckpoint(&a.checkpoint.next)
@@ -100,7 +102,8 @@ func (a *actor) restartSpec() (spec []byte, refs []*ownership.Object, args uint1
 	if o == nil || o.Value() == nil || o.Value().Failed {
 		return a.spec.raw, append(refs, a.spec.refs...), a.spec.args
 	}
-	spec = appendToSpec(a.spec.raw, &mobulav1.Submit{RefArgs: []*mobulav1.RefArg{{ObjectId: o.ID[:], Checkpoint: true}}})
+	spec = appendToSpec(a.spec.raw,
+		&mobulav1.Submit{RefArgs: []*mobulav1.RefArg{{ObjectId: o.ID[:], Checkpoint: true}}})
 	refs = append(append(append(refs, a.spec.refs[:a.spec.args]...), o), a.spec.refs[a.spec.args:]...)
 	return spec, refs, a.spec.args + 1
 }

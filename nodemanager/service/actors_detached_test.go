@@ -114,7 +114,8 @@ func TestAJobEndsWithItsLastDetachedActor(t *testing.T) {
 	w.quiescent()
 }
 
-// The actors and tasks that a detached actor has created survive the driver, and the actor can still create named actors.
+// The actors and tasks that a detached actor has created survive the driver, and the actor can still create named
+// actors.
 func TestTheDescendantsOfADetachedActorOutliveItsDriver(t *testing.T) {
 	t.Parallel()
 	w := open(t, func(c *Config) { c.Resources.CPUs = 4 * unit })
@@ -129,7 +130,8 @@ func TestTheDescendantsOfADetachedActorOutliveItsDriver(t *testing.T) {
 	childWorker := w.pythonWorker()
 	childWorker.done(childWorker.executes(child), "child")
 	wk.result(child, 0)
-	grandchild := childWorker.submit(childWorker.template(aFunction, inPython)) // A background thread of the actor submits it.
+	// A background thread of the actor submits it.
+	grandchild := childWorker.submit(childWorker.template(aFunction, inPython))
 	runner := w.pythonWorker()
 	running := runner.executes(grandchild)
 	d.goodbye()
@@ -177,12 +179,14 @@ func TestAJobEndsWhileOneOfItsActorsWaitsForTheResourcesOfAnother(t *testing.T) 
 	first := d.submit(holding)
 	wk.done(wk.executes(first), "actor")
 	d.result(first, 0)
-	wk.executes(d.submit(d.template(aMethod, inPython), on(first))) // The call keeps the actor alive after its handle is gone.
+	// The call keeps the actor alive after its handle is gone.
+	wk.executes(d.submit(d.template(aMethod, inPython), on(first)))
 	free := d.submit(d.template(aFunction, inPython, func(m *mobulav1.Template) { m.Options.NumCpus = new(int64(0)) }))
 	idle := w.pythonWorker()
 	idle.done(idle.executes(free), "done")
 	d.result(free, 0)
-	second := d.submit(holding) // When the first actor stops, the second gets the idle worker, in the same event that stops the second.
+	// When the first actor stops, the second gets the idle worker, in the same event that stops the second.
+	second := d.submit(holding)
 	d.submit(d.template(aMethod, inPython), on(second))
 	d.goodbye()
 	idle.order()

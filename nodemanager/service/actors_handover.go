@@ -14,12 +14,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// actorHandover keeps the actors that this node runs for other owners independent of those owners (ADR 18). It claims each such actor in the control
-// plane. If the owner's link closes, the actor keeps running until the owner reattaches it. If the owner dies or releases the handle, this node
-// becomes the owner.
+// actorHandover keeps the actors that this node runs for other owners independent of those owners (ADR 18). It claims
+// each such actor in the control plane. If the owner's link closes, the actor keeps running until the owner reattaches
+// it. If the owner dies or releases the handle, this node becomes the owner.
 //
 // Invariants:
-//   - A named, detached or restartable actor starts only after its claim is granted. So no node takes it over while it runs here.
+//   - A named, detached or restartable actor starts only after its claim is granted. So no node takes it over while it
+//     runs here.
 //   - An actor whose claim is refused stops.
 //
 // watch runs without the lock.
@@ -49,13 +50,18 @@ func (ah *actorHandover) claim(a *actor) {
 		a.creation.Await()
 	}
 	if a.name == "" && !a.detached() {
-		ah.actors.recordCreation(a, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) {}) // The answer to the claim decides.
+		// The answer to the claim decides.
+		ah.actors.recordCreation(a, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) {})
 	}
-	ah.send(a, &mobulav1.ClaimActor{Kind: mobulav1.ClaimActor_KIND_HOST, Incarnation: a.Incarnation()}, func(code mobulav1.ResultCode) {
+	ah.send(a, &mobulav1.ClaimActor{
+		Kind: mobulav1.ClaimActor_KIND_HOST, Incarnation: a.Incarnation(),
+	}, func(code mobulav1.ResultCode) {
 		// Without a record, for example above the limit on actors, no other node can restart the actor.
-		granted := code == mobulav1.ResultCode_RESULT_CODE_OK || code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && a.name == "" && !a.detached()
+		granted := code == mobulav1.ResultCode_RESULT_CODE_OK ||
+			code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && a.name == "" && !a.detached()
 		switch {
-		case code == mobulav1.ResultCode_RESULT_CODE_ENDED, code == mobulav1.ResultCode_RESULT_CODE_STALE, waits && !granted:
+		case code == mobulav1.ResultCode_RESULT_CODE_ENDED,
+			code == mobulav1.ResultCode_RESULT_CODE_STALE, waits && !granted:
 			ah.stop(a)
 		case waits:
 			ah.lifecycle.ArgResolved(&a.creation.Task, false, ah.loop.now())
@@ -74,7 +80,9 @@ func (ah *actorHandover) release(a *actor) {
 // send records a claim. It calls then with the answer, unless the actor has died by then.
 func (ah *actorHandover) send(a *actor, m *mobulav1.ClaimActor, then func(mobulav1.ResultCode)) {
 	m.ActorId, m.Node = a.id[:], ah.nodeRef()
-	ah.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+	ah.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_ClaimActor{ClaimActor: m},
+	}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		if a.State() != lifecycle.Dead && !ah.loop.closing() {
 			then(r.GetCode())
 		}
@@ -127,22 +135,26 @@ func (ah *actorHandover) watch(l *link, hosted []*actor) {
 // onReleased makes this node the owner of an actor that lives on although its owner has released the handle.
 func (ah *actorHandover) onReleased(o *ownership.Object) {
 	a := ah.actors.get(o.ID.Task())
-	if a != nil && a.handle == o && o.Live() && a.creation != nil && a.creation.forwardedHere() && a.State() != lifecycle.Dead && o.HeldBy(a.creation.from.id) == 0 {
+	if a != nil && a.handle == o && o.Live() && a.creation != nil && a.creation.forwardedHere() &&
+		a.State() != lifecycle.Dead && o.HeldBy(a.creation.from.id) == 0 {
 		ah.own(a, ah.peers.hasDied(a.creation.from.link.ref()))
 	}
 }
 
-// own asks the control plane to make this node an actor's owner. That is refused if the constructor has come through a third node, and the real
-// owner is alive. If the owner has died and was not drained, the actor becomes an orphan.
+// own asks the control plane to make this node an actor's owner. That is refused if the constructor has come through a
+// third node, and the real owner is alive. If the owner has died and was not drained, the actor becomes an orphan.
 func (ah *actorHandover) own(a *actor, died bool) {
 	l := a.creation.from.link
 	if ah.loop.closing() || !a.beginHandover() {
 		return
 	}
-	ah.send(a, &mobulav1.ClaimActor{Kind: mobulav1.ClaimActor_KIND_OWN, PreviousOwner: l.ref().Record()}, func(code mobulav1.ResultCode) {
+	ah.send(a, &mobulav1.ClaimActor{
+		Kind: mobulav1.ClaimActor_KIND_OWN, PreviousOwner: l.ref().Record(),
+	}, func(code mobulav1.ResultCode) {
 		switch a.endHandover(); {
 		case !a.isOwnedOver(l):
-		case code == mobulav1.ResultCode_RESULT_CODE_ENDED, code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && died && a.isRecorded():
+		case code == mobulav1.ResultCode_RESULT_CODE_ENDED,
+			code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && died && a.isRecorded():
 			ah.stop(a)
 		case code == mobulav1.ResultCode_RESULT_CODE_OK, code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND:
 			a.creation.moveTo(ah.loop.internalSession(a.job))
@@ -157,14 +169,16 @@ func (ah *actorHandover) own(a *actor, died bool) {
 	})
 }
 
-// onDeath orphans the actors that the dead nodes had left to this node while they were alive. records has the node records that have changed.
+// onDeath orphans the actors that the dead nodes had left to this node while they were alive. records has the node
+// records that have changed.
 func (ah *actorHandover) onDeath(records map[id.Node]*mobulav1.NodeRecord) {
 	for a := range ah.actors.values() {
 		ah.checkCreator(a, records[a.placement.creator.Node])
 	}
 }
 
-// checkCreator orphans an actor whose earlier owner has died, unless that node's record, which may be nil, shows an orderly exit.
+// checkCreator orphans an actor whose earlier owner has died, unless that node's record, which may be nil, shows an
+// orderly exit.
 func (ah *actorHandover) checkCreator(a *actor, record *mobulav1.NodeRecord) {
 	if creator := a.placement.creator; !creator.Known() || !ah.peers.hasDied(creator) {
 		return
@@ -197,7 +211,8 @@ func (ah *actorHandover) onReattach(s *session, question []byte, r *mobulav1.Rep
 	switch {
 	case a == nil:
 		r.Location.State = mobulav1.ActorLocation_STATE_STOPPED
-	case ah.loop.closing(), a.creation.forwardedHere() && a.creation.from.link.session != nil: // This node has not handled the end of that link.
+	case ah.loop.closing(), a.creation.forwardedHere() && a.creation.from.link.session != nil:
+		// This node has not handled the end of that link.
 	case a.State() != lifecycle.Dead && a.creation.Done() && a.job == s.job:
 		r.Location.State, r.Location.Incarnation = mobulav1.ActorLocation_STATE_RUNNING, a.Incarnation()
 		a.creation.moveTo(s)
@@ -207,7 +222,8 @@ func (ah *actorHandover) onReattach(s *session, question []byte, r *mobulav1.Rep
 		}
 	case a.State() != lifecycle.Dead:
 	case !a.mayRunElsewhere() && !a.wasDeclined():
-		r.Location.State, r.Location.Incarnation, r.Error = mobulav1.ActorLocation_STATE_DEAD, a.Incarnation(), a.Death()
+		r.Location.State, r.Location.Incarnation, r.Error = mobulav1.ActorLocation_STATE_DEAD,
+			a.Incarnation(), a.Death()
 	case ah.lingeringWorker(a) != nil:
 		ah.workers.kill(ah.lingeringWorker(a), fmt.Sprintf("actor %s is restarted on another node", a))
 	default:

@@ -26,14 +26,15 @@ func (ab *actorTable) listNames(ctx context.Context, s *session, q *mobulav1.Lis
 	return ab.recorder.List(ctx, prefix, nil, func(records []*mobulav1.Record) {
 		for _, record := range records {
 			if a := record.GetName(); a.GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-				r.NamedActors = append(r.NamedActors, &mobulav1.NamedActor{Name: a.GetName(), Namespace: a.GetNamespace()})
+				r.NamedActors = append(r.NamedActors,
+					&mobulav1.NamedActor{Name: a.GetName(), Namespace: a.GetNamespace()})
 			}
 		}
 	})
 }
 
-// claimName records an actor, and so claims its name if it has one, before the constructor runs. If no answer comes in time, the actor fails. Its death is
-// recorded after its claim, so a late grant of the name is released again.
+// claimName records an actor, and so claims its name if it has one, before the constructor runs. If no answer comes in
+// time, the actor fails. Its death is recorded after its claim, so a late grant of the name is released again.
 func (ab *actorTable) claimName(a *actor) {
 	ab.claim(a, limitClaim(ab.loop, a, ab.limits.claim, ab.recorder.TimeoutError), false)
 }
@@ -53,19 +54,21 @@ func limitClaim(el *eventLoop, a *actor, limit time.Duration, why func() *mobula
 // holderUnreachable returns the error of a creation whose name belongs to an actor that this node cannot reach.
 func (a *actor) holderUnreachable() *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
-		Message:   fmt.Sprintf("an actor with the name %q exists in namespace %q, and its node did not answer in time", a.name, a.namespace),
+		Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message: fmt.Sprintf("an actor with the name %q exists in namespace %q, and its node did not answer in time",
+			a.name, a.namespace),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		Hint:      "check the network between the two nodes, and try again",
 	}
 }
 
-// claim sends one claim for a name. If an orphan of the job has the name, claim kills the orphan and tries again. searched says that an earlier
-// claim has looked for a holder.
+// claim sends one claim for a name. If an orphan of the job has the name, claim kills the orphan and tries again.
+// searched says that an earlier claim has looked for a holder.
 func (ab *actorTable) claim(a *actor, late *time.Timer, searched bool) {
 	ab.recordCreation(a, func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
 		holder, err := id.FromBytes[id.Actor](r.GetActorId())
-		if err != nil || r.GetCode() != mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS || holder == a.id || a.creation.Done() || a.creation.mark() != nil {
+		if err != nil || r.GetCode() != mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS || holder == a.id ||
+			a.creation.Done() || a.creation.mark() != nil {
 			ab.onClaimAnswered(a, r, failed, late, searched)
 			return
 		}
@@ -79,9 +82,11 @@ func (ab *actorTable) claim(a *actor, late *time.Timer, searched bool) {
 	})
 }
 
-// onClaimAnswered handles the answer to a claim. If the name's holder is on another node, this node first gets a handle of it. If the holder
-// is dead or about to die, the name is claimed again after nameRetry.
-func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue, late *time.Timer, searched bool) {
+// onClaimAnswered handles the answer to a claim. If the name's holder is on another node, this node first gets a handle
+// of it. If the holder is dead or about to die, the name is claimed again after nameRetry.
+func (ab *actorTable) onClaimAnswered(
+	a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue, late *time.Timer, searched bool,
+) {
 	decide := func() bool {
 		if !ab.lifecycle.NameDecided(&a.Actor, ab.claimResult(a, r, failed), ab.loop.now()) {
 			return false
@@ -102,11 +107,12 @@ func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, faile
 		late.Stop()
 		late = limitClaim(ab.loop, a, ab.limits.claim+lookupTimeout(ab.shared), a.holderUnreachable)
 	}
-	ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
-		if !decide() {
-			ab.claimAgain(a, late, true)
-		}
-	})
+	ab.resolver.findHolder(a.job,
+		&mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
+			if !decide() {
+				ab.claimAgain(a, late, true)
+			}
+		})
 }
 
 // claimAgain calls claim after nameRetry.
@@ -121,7 +127,9 @@ func (ab *actorTable) claimAgain(a *actor, late *time.Timer, searched bool) {
 }
 
 // claimResult translates the control plane's answer to a claim for the lifecycle machine.
-func (ab *actorTable) claimResult(a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) lifecycle.NameClaim {
+func (ab *actorTable) claimResult(
+	a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue,
+) lifecycle.NameClaim {
 	taken := r.GetCode() == mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS
 	switch {
 	case failed != nil:
@@ -135,8 +143,8 @@ func (ab *actorTable) claimResult(a *actor, r *mobulav1.CommandResult, failed *m
 	}
 }
 
-// nameHolder returns the actor that has a name. It returns nil if that actor is dead or about to die, which the control plane learns soon.
-// It also returns nil if the actor must be looked up first.
+// nameHolder returns the actor that has a name. It returns nil if that actor is dead or about to die, which the control
+// plane learns soon. It also returns nil if the actor must be looked up first.
 func (ab *actorTable) nameHolder(actorID []byte) *lifecycle.Actor {
 	aid, err := id.FromBytes[id.Actor](actorID)
 	if err != nil {
@@ -149,7 +157,8 @@ func (ab *actorTable) nameHolder(actorID []byte) *lifecycle.Actor {
 	return &a.Actor
 }
 
-// ending reports whether an actor is permanently dead or about to be: nobody can reach it, or its node has been told to kill it.
+// ending reports whether an actor is permanently dead or about to be: nobody can reach it, or its node has been told to
+// kill it.
 func (a *actor) ending() bool {
 	f, ok := a.handle.Producer.(*borrowedObject)
 	return a.State() == lifecycle.Dead || !a.handle.Live() || ok && f.state.Stopped()
@@ -169,24 +178,29 @@ func (a *actor) nameTaken() *mobulav1.ErrorValue {
 func (ab *actorTable) aliasTo(a, target *actor) {
 	t := a.creation
 	if target.tmpl.frame.GetClass() != a.tmpl.frame.GetClass() {
-		ab.tasks.fail(t, t.invalid(fmt.Sprintf("the actor %q is a %s, not a %s", a.name, target.tmpl.frame.GetClass(), a.tmpl.frame.GetClass())))
+		ab.tasks.fail(t, t.invalid(fmt.Sprintf("the actor %q is a %s, not a %s", a.name, target.tmpl.frame.GetClass(),
+			a.tmpl.frame.GetClass())))
 		return
 	}
 	warnOfOtherCode(ab.jobs, a.tmpl, target.found())
 	a.becomeAliasOf(target)
 	if t.from.reconnection != nil { // The alias is valid only on this node.
-		ab.loop.send(t.from, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Alias: append(a.id[:], target.id[:]...)})
+		ab.loop.send(t.from, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+			&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Alias: append(a.id[:], target.id[:]...)})
 	}
 	markShared(jobOf(target.handle), a.job, []*ownership.Object{target.handle})
 	ab.dropSpec(a)
 	ab.dir.Retain(target.handle)
 	ab.releaseHandle(a)
 	ab.byID[a.id] = target
-	ab.lifecycle.Routing().RefuseQueued(&a.Actor, func(call *lifecycle.Task) bool { return taskBehind(call).forwardedHere() }, ab.loop.now())
+	ab.lifecycle.Routing().RefuseQueued(&a.Actor, func(call *lifecycle.Task) bool {
+		return taskBehind(call).forwardedHere()
+	}, ab.loop.now())
 	ab.announceToHolders(a.handle)
 	callee := ab.router.callee(a.job, target.id, target.handle, target.tmpl.name)
 	defer ab.router.queued(callee)
-	for range ab.lifecycle.RedirectCalls(&a.Actor, &callee.Actor, &mobulav1.ErrorValue{Message: "another actor of that name is used"}, ab.loop.now()) {
+	for range ab.lifecycle.RedirectCalls(&a.Actor, &callee.Actor,
+		&mobulav1.ErrorValue{Message: "another actor of that name is used"}, ab.loop.now()) {
 		ab.dir.Retain(callee.handle) // Each redirected call now holds the target.
 		ab.dir.Drop(a.handle)
 	}

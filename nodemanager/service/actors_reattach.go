@@ -12,9 +12,10 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
-// hostFinder follows the actors that this node owns after the link to their host has closed (ADR 18). A closed link does not show that the host
-// has stopped, so the actor stays there. This node connects again and reattaches the actor to the new link. It restarts the actor only if the
-// host is declared dead, or says that it does not have the actor. actorHandover is the host's side.
+// hostFinder follows the actors that this node owns after the link to their host has closed (ADR 18). A closed link
+// does not show that the host has stopped, so the actor stays there. This node connects again and reattaches the actor
+// to the new link. It restarts the actor only if the host is declared dead, or says that it does not have the actor.
+// actorHandover is the host's side.
 //
 // Invariants:
 //   - One goroutine follows each actor that awaits its host.
@@ -41,7 +42,8 @@ type hostSearch struct {
 	started bool // the owner has had the outcome of the incarnation's constructor
 	absent  bool // the host does not have the actor
 	over    bool
-	// retained says that the search holds the handle. Values on the host may contain it, and their records outlive the host.
+	// retained says that the search holds the handle. Values on the host may contain it, and their records outlive the
+	// host.
 	retained bool
 }
 
@@ -171,13 +173,15 @@ func (hf *hostFinder) afterLoss(x *hostSearch) error {
 	ctx, cancel := context.WithTimeout(hf.ctx, hf.limits.answer)
 	defer cancel()
 	a := x.actor
-	found, err := readRecord(ctx, hf.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: a.handle.ID[:id.TaskSize]})
+	found, err := readRecord(ctx, hf.shared,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: a.handle.ID[:id.TaskSize]})
 	if err != nil {
 		return err
 	}
 	record := found.GetActor()
 	at, dead := peerref.OfRecord(record.GetNode()), record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
-	if !dead && at.Known() && at.Node != hf.id && at.Node != x.host.Node && !hf.peers.hasDied(at) { // The host had passed the constructor on.
+	// The host had passed the constructor on.
+	if !dead && at.Known() && at.Node != hf.id && at.Node != x.host.Node && !hf.peers.hasDied(at) {
 		if at, err = hf.peers.withAddress(ctx, at); err == nil {
 			x.host, x.absent = at, false
 			hf.loop.locked(func() { a.noteHost(at) })
@@ -192,7 +196,8 @@ func (hf *hostFinder) afterLoss(x *hostSearch) error {
 		if at.Node == hf.id && record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING {
 			incarnation-- // The record already has the next one.
 		}
-		if dead && (record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST || a.MayRestart() || x.lost.Spares(&a.Actor) && a.Movable()) {
+		if dead && (record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST || a.MayRestart() ||
+			x.lost.Spares(&a.Actor) && a.Movable()) {
 			a.leaveDeathToPeer()
 			hf.actors.end(a, a.Identity().Recorded(record), false)
 			return

@@ -10,7 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-var onFarNode = options(func(o *mobulav1.Options) { o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit} })
+var onFarNode = options(func(o *mobulav1.Options) {
+	o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit}
+})
 
 var alwaysRestarts = options(func(o *mobulav1.Options) { o.MaxRestarts = new(int32(-1)) })
 
@@ -126,7 +128,8 @@ func TestANodeThatDeclinesALaterIncarnationDoesNotEndTheActor(t *testing.T) {
 	creation := &task{tmpl: &template{kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR}, from: &session{link: owner}}
 	creation.Init(new(lifecycle.Spec))
 	creation.SetAttempt(2)
-	encoded := bareNode().tasks.encodeError(creation, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, CallSite: "here"})
+	encoded := bareNode().tasks.encodeError(creation,
+		&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, CallSite: "here"})
 	if e := errorvalue.Decode(encoded); !declines(e) {
 		t.Errorf("the owner takes %v for a failure of the constructor", e)
 	}
@@ -136,7 +139,8 @@ func TestAnAliasReachesAnActorOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	here, there := openBoth(t)
 	d := here.driver()
-	class := d.template(anActor, onFarNode, options(func(o *mobulav1.Options) { o.GetIfExists = true }), options(func(o *mobulav1.Options) { o.Name = "one" }))
+	class := d.template(anActor, onFarNode, options(func(o *mobulav1.Options) { o.GetIfExists = true }),
+		options(func(o *mobulav1.Options) { o.Name = "one" }))
 	first := d.submit(class)
 	host := there.worker()
 	host.done(host.executes(first), "made")
@@ -161,7 +165,8 @@ func TestAClosingNodeLeavesTheRestartOfAnActorToItsOwner(t *testing.T) {
 	d.result(created, 0)
 
 	var a *actor
-	there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true }) // Close would stop the recorder before it has sent much.
+	// Close would stop the recorder before it has sent much.
+	there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true })
 	defer there.locked(func(n *Node) { n.loop.closed = false })
 	there.cut()
 	wait.UntilMet(t, func() (why string) {
@@ -175,7 +180,9 @@ func TestAClosingNodeLeavesTheRestartOfAnActorToItsOwner(t *testing.T) {
 	if err := there.n.recorder.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if deaths := there.control.sent(func(c *mobulav1.Command) bool { return c.GetMarkActorDead().GetNoRestart() }); len(deaths) > 0 {
+	if deaths := there.control.sent(func(c *mobulav1.Command) bool {
+		return c.GetMarkActorDead().GetNoRestart()
+	}); len(deaths) > 0 {
 		t.Errorf("the closing node has recorded %v", deaths)
 	}
 }

@@ -17,7 +17,8 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	if a.wasDeclined() {
 		ab.handover.release(a)
 	}
-	if ab.loop.closing() && (a.ownerMayRestart() || a.isAway() && !a.killed) { // In the second case, the host becomes the owner.
+	// In the second case, the host becomes the owner.
+	if ab.loop.closing() && (a.ownerMayRestart() || a.isAway() && !a.killed) {
 		a.leaveDeathToPeer()
 	}
 	if a.deathRecordedByPeer {
@@ -31,30 +32,35 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	}
 	switch {
 	case a.LivesRemotely():
-		if a.Movable() && !ab.endsWithItsJob(a) { // Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
+		// Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
+		if a.Movable() && !ab.endsWithItsJob(a) {
 			ab.handover.release(a)
 		}
-	case a.isAway() && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED): // The kill may not reach the host.
+	case a.isAway() && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED):
+		// The kill may not reach the host.
 		ab.peering.recordKill(ab.kills, a.id)
 	default:
 		ab.recordDeath(a, death, true)
 	}
 }
 
-// endsWithItsJob reports whether the exit of the driver, which this node has seen, ends an actor's record. That exit first drops the driver's
-// handles, and only then ends the job.
+// endsWithItsJob reports whether the exit of the driver, which this node has seen, ends an actor's record. That exit
+// first drops the driver's handles, and only then ends the job.
 func (ab *actorTable) endsWithItsJob(a *actor) bool {
 	j := a.job
-	return !a.OutlivesDriver() && (j.Ended() || j.Driverless() || j.driverLink == nil && j.driver != nil && ab.loop.session(j.driver.id) == nil)
+	return !a.OutlivesDriver() &&
+		(j.Ended() || j.Driverless() || j.driverLink == nil && j.driver != nil && ab.loop.session(j.driver.id) == nil)
 }
 
-// isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then creates it elsewhere.
+// isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then
+// creates it elsewhere.
 func (a *actor) isDeclinedBy(death *mobulav1.ErrorValue) bool {
-	return a.creation.forwardedHere() && a.lastWorker == nil && a.CreationTask() == &a.creation.Task && a.creation.Stopped() == nil && declines(death)
+	return a.creation.forwardedHere() && a.lastWorker == nil && a.CreationTask() == &a.creation.Task &&
+		a.creation.Stopped() == nil && declines(death)
 }
 
-// ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts that this node has
-// left do not tell, because its shutdown uses one of them.
+// ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts
+// that this node has left do not tell, because its shutdown uses one of them.
 func (a *actor) ownerMayRestart() bool {
 	return a.creation.from.link != nil && a.tmpl.options.GetMaxRestarts() != 0 && !a.killed
 }
@@ -66,8 +72,13 @@ func outlivesDriver(r *mobulav1.ActorRecord) bool { return r.GetDetached() || r.
 func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	o := a.tmpl.options
 	m := &mobulav1.CreateActor{
-		ActorId: a.id[:], JobId: a.job.id[:], Class: a.tmpl.frame.GetClass(), MaxRestarts: o.GetMaxRestarts(), Node: ab.nodeRef(),
-		Detached: a.detached(), OutlivesDriver: a.OutlivesDriver(),
+		ActorId:        a.id[:],
+		JobId:          a.job.id[:],
+		Class:          a.tmpl.frame.GetClass(),
+		MaxRestarts:    o.GetMaxRestarts(),
+		Node:           ab.nodeRef(),
+		Detached:       a.detached(),
+		OutlivesDriver: a.OutlivesDriver(),
 	}
 	ab.jobs.recordRemoteStart(a.job)
 	a.keepGroup(ab.shared, ab.recorder)
@@ -89,7 +100,11 @@ func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult
 func (ab *actorTable) recordAlive(a *actor) {
 	a.keepGroup(ab.shared, ab.recorder) // The group may have had no record yet when the actor was created.
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
-		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
+		ActorId:     a.id[:],
+		Incarnation: a.Incarnation(),
+		Node:        ab.nodeRef(),
+		WorkerId:    a.lastWorker.id[:],
+		Pid:         a.lastWorker.pid(),
 	}}}
 	if keepsDetached(ab.shared) && a.detached() || a.creation.forwardedHere() && a.isRecorded() {
 		ab.recorder.Record(c, nil) // The loss of this node counts as a restart only after this record.
@@ -105,9 +120,11 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 	}
 	if ab.loop.closing() {
 		maySurvive := a.lineage.hasRecord || keepsDetached(ab.shared) && a.detached()
-		stopsWithNode := ab.cfg.Network != nil && !a.killed // Its cause only says that the shutdown dropped handles or stopped workers.
+		// Its cause only says that the shutdown dropped handles or stopped workers.
+		stopsWithNode := ab.cfg.Network != nil && !a.killed
 		if maySurvive || stopsWithNode {
-			return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
+			// A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
+			return
 		}
 	}
 	kind := a.takeCauseKind(final)
@@ -119,7 +136,8 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 		ab.note(a, c)
 		return
 	}
-	ab.recorder.Record(c, nil) // This record must not be dropped: it frees a name, or ends an actor that outlives its job.
+	// This record must not be dropped: it frees a name, or ends an actor that outlives its job.
+	ab.recorder.Record(c, nil)
 }
 
 // note sends a record of an actor that only listings need. The control plane would keep it long after a transient job.

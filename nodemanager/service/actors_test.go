@@ -343,7 +343,8 @@ func TestPendingCallsAreLimited(t *testing.T) {
 	_, d, wk, made := actorWorld(t, options(func(o *mobulav1.Options) { o.MaxPendingCalls = &two }))
 	m := d.template(aMethod)
 	a, b := d.submit(m, on(made)), d.submit(m, on(made))
-	if e := d.failure(d.submit(m, on(made)), mobulav1.ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT); e.GetExecution() != notExecuted {
+	if e := d.failure(d.submit(m, on(made)),
+		mobulav1.ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT); e.GetExecution() != notExecuted {
 		t.Errorf("%v", e)
 	}
 	wk.done(wk.executes(a), "a")
@@ -356,7 +357,9 @@ func TestARetriedUsersErrorOfACallComesFirst(t *testing.T) {
 	t.Parallel()
 	one := int32(1)
 	_, d, wk, made := actorWorld(t)
-	m := d.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries, o.RetryExceptionNames = &one, []string{"transient"} }))
+	m := d.template(aMethod, options(func(o *mobulav1.Options) {
+		o.MaxTaskRetries, o.RetryExceptionNames = &one, []string{"transient"}
+	}))
 	a, b := d.submit(m, on(made)), d.submit(m, on(made))
 	d.silence() // both are there before the first fails
 	ea := wk.executes(a)
@@ -436,7 +439,9 @@ func TestANamedActorIsFoundAndHeld(t *testing.T) {
 	other := w.driver()
 	ask := func(name string) *mobulav1.Reply {
 		other.last.query++
-		other.send(&mobulav1.Query{Id: other.last.query, Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: name}}})
+		other.send(&mobulav1.Query{
+			Id: other.last.query, Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: name}},
+		})
 		return expect[*mobulav1.Reply](other)
 	}
 	if r := ask("nobody"); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND {
@@ -474,7 +479,12 @@ func TestASessionThatEndsWhileItAsksForAnActorHoldsNothing(t *testing.T) {
 func TestTheControlPlaneMayEndAnActor(t *testing.T) {
 	t.Parallel()
 	w, d, wk, made := actorWorld(t, restarts(5))
-	w.control.effects <- &mobulav1.Effect{Id: 1, Kind: &mobulav1.Effect_EndActor{EndActor: &mobulav1.EndActorEffect{ActorId: made.TaskId, Incarnation: 1, Reason: "it must go"}}}
+	w.control.effects <- &mobulav1.Effect{
+		Id: 1,
+		Kind: &mobulav1.Effect_EndActor{
+			EndActor: &mobulav1.EndActorEffect{ActorId: made.TaskId, Incarnation: 1, Reason: "it must go"},
+		},
+	}
 	expect[*mobulav1.ActorGone](wk)
 	d.failure(d.submit(d.template(aMethod), on(made)), died)
 }
@@ -501,7 +511,8 @@ func TestANameThatIsBeingReleasedIsWaitedFor(t *testing.T) {
 		release := w.control.hold()
 		again := d.submit(d.template(anActor, named("n", ifExists)))
 		d.silence()
-		d.send(&mobulav1.KillActor{ActorId: made.TaskId, NoRestart: true}) // The control plane learns of the kill after the claim.
+		// The control plane learns of the kill after the claim.
+		d.send(&mobulav1.KillActor{ActorId: made.TaskId, NoRestart: true})
 		expect[*mobulav1.ActorGone](wk)
 		release()
 		wk.done(wk.executes(again), "second")

@@ -15,19 +15,23 @@ import (
 
 // The StateCalls between a caller's node and an actor's creator. Each request is the actor's id.
 const (
-	// keepSpecMethod asks the creator to keep the actor's spec. The answer is the id again, or empty if the creator has no spec.
+	// keepSpecMethod asks the creator to keep the actor's spec. The answer is the id again, or empty if the creator has
+	// no spec.
 	keepSpecMethod = "KeepActorSpec1"
 	// releaseSpecMethod reverses one such request. It has no answer.
 	releaseSpecMethod = "ReleaseActorSpec1"
-	// calleeMethod asks for an actor at which to repeat calls. The answer is its id, and comes with a hold on its handle. It may be empty.
+	// calleeMethod asks for an actor at which to repeat calls. The answer is its id, and comes with a hold on its
+	// handle. It may be empty.
 	calleeMethod = "ActorForReconstruction1"
 )
 
-// specKeeper lets a node repeat the calls that it has made on a route, after the route's handle has been freed. Only the actor's creator has
-// the constructor's spec, so the caller's node asks the creator to keep it (ADR 52). The reconstructor uses what is kept.
+// specKeeper lets a node repeat the calls that it has made on a route, after the route's handle has been freed. Only
+// the actor's creator has the constructor's spec, so the caller's node asks the creator to keep it (ADR 52). The
+// reconstructor uses what is kept.
 //
 // Invariants:
-//   - A route's record is in asked from the first lineage of one of its calls, until it has neither lineage nor a route.
+//   - A route's record is in asked from the first lineage of one of its calls, until it has neither lineage nor a
+//     route.
 //   - The route's handle is held until the creator has answered, so the actor does not stop before that.
 //   - A closed link keeps no spec.
 type specKeeper struct {
@@ -53,7 +57,8 @@ type specKey struct {
 	actor id.Actor
 }
 
-// keep is called when a call on a route retains its lineage. It asks the actor's creator to keep the spec, once for each route.
+// keep is called when a call on a route retains its lineage. It asks the actor's creator to keep the spec, once for
+// each route.
 func (sk *specKeeper) keep(a *actor) {
 	if sk.asked[a] != nil || !a.callable() {
 		return
@@ -74,14 +79,16 @@ func (sk *specKeeper) keep(a *actor) {
 	})
 }
 
-// askCreator returns the link to an actor's creator if that node keeps the spec from now on, or else nil. It runs without the lock.
+// askCreator returns the link to an actor's creator if that node keeps the spec from now on, or else nil. It runs
+// without the lock.
 func (sk *specKeeper) askCreator(j *job, aid id.Actor) *link {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(sk.ctx), sk.limits.answer)
 	defer cancel()
 	var record *mobulav1.ActorRecord
 	for pause, began := backoff.New(nameRetry, lookupPause), time.Now(); record == nil; {
 		found, err := readRecord(ctx, sk.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
-		if record = found.GetActor(); record == nil && (err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx)) {
+		if record = found.GetActor(); record == nil &&
+			(err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx)) {
 			return nil
 		}
 	}
@@ -93,8 +100,10 @@ func (sk *specKeeper) askCreator(j *job, aid id.Actor) *link {
 	if err != nil {
 		return nil
 	}
-	// A request that was sent must get its answer, or nobody would release the spec. The link closes if the creator is lost.
-	if reply, err := sk.peers.ask(sk.ctx, l, stateQuery(keepSpecMethod, aid[:])); err != nil || len(reply.GetState()) == 0 {
+	// A request that was sent must get its answer, or nobody would release the spec. The link closes if the creator is
+	// lost.
+	if reply, err := sk.peers.ask(sk.ctx, l, stateQuery(keepSpecMethod, aid[:])); err != nil ||
+		len(reply.GetState()) == 0 {
 		return nil
 	}
 	return l
@@ -124,7 +133,8 @@ func (sk *specKeeper) giveBack(aid id.Actor, k *keptSpec) {
 	}
 }
 
-// pin keeps the spec of a live actor that this node has created, and returns the actor. It returns nil for any other actor.
+// pin keeps the spec of a live actor that this node has created, and returns the actor. It returns nil for any other
+// actor.
 func (sk *specKeeper) pin(aid id.Actor) *actor {
 	a := sk.actors.get(aid)
 	if a == nil || a.Remote() || a.creation.forwardedHere() || a.spec.raw == nil || a.State() == lifecycle.Dead {

@@ -15,11 +15,12 @@ import (
 // adoptionsMax limits the unanswered adoptions of a session. Further ones fail. One value contains at most 40,000 refs.
 const adoptionsMax = 1 << 16
 
-// adopter gives a driver holds on objects of its earlier sessions: on the handles of detached actors, and on any object of the session that it
-// is moving away from. The driver uses an object without waiting for the reply.
+// adopter gives a driver holds on objects of its earlier sessions: on the handles of detached actors, and on any object
+// of the session that it is moving away from. The driver uses an object without waiting for the reply.
 //
 // Invariants:
-//   - Calls of an actor that is being adopted wait at a placeholder. They reach the actor in their order, after the earlier session's calls.
+//   - Calls of an actor that is being adopted wait at a placeholder. They reach the actor in their order, after the
+//     earlier session's calls.
 //   - Any other frame that names the object pauses the session until the search has finished.
 type adopter struct {
 	*shared
@@ -64,17 +65,20 @@ func newReconnection(h *mobulav1.Hello) *reconnection {
 	if !h.GetReconnects() {
 		return nil
 	}
-	return &reconnection{previous: h.GetPrevious(), adoptions: make(map[id.Object]*adoption), move: driverMove{possible: h.GetMayMove()}}
+	return &reconnection{
+		previous: h.GetPrevious(), adoptions: make(map[id.Object]*adoption), move: driverMove{possible: h.GetMayMove()},
+	}
 }
 
-// pauseFor reports whether a frame names an object that is being searched for, so that the frame must wait. A value that contains the id by
-// chance is only delayed.
+// pauseFor reports whether a frame names an object that is being searched for, so that the frame must wait. A value
+// that contains the id by chance is only delayed.
 func (r *reconnection) pauseFor(f *inbound) bool {
 	if r == nil || len(r.adoptions) == 0 || f.kind == mobulav1.FrameKind_FRAME_KIND_QUERY {
 		return false
 	}
 	for oid, x := range r.adoptions {
-		if prefix := oid[:id.TaskSize]; x.searching != nil && bytes.Count(f.payload, prefix) > bytes.Count(f.submit.GetActorId(), prefix) {
+		if prefix := oid[:id.TaskSize]; x.searching != nil &&
+			bytes.Count(f.payload, prefix) > bytes.Count(f.submit.GetActorId(), prefix) {
 			r.paused = x.searching
 			return true
 		}
@@ -82,7 +86,8 @@ func (r *reconnection) pauseFor(f *inbound) bool {
 	return false
 }
 
-// queueCall notes a call, and returns the placeholder at which it must wait. It returns nil unless the actor is being adopted.
+// queueCall notes a call, and returns the placeholder at which it must wait. It returns nil unless the actor is being
+// adopted.
 func (r *reconnection) queueCall(aid id.Actor, t *task) *actor {
 	if r == nil || len(r.adoptions) == 0 {
 		return nil
@@ -95,8 +100,8 @@ func (r *reconnection) queueCall(aid id.Actor, t *task) *actor {
 	return x.placeholder
 }
 
-// awaitResume waits until the frame for which pauseFor has returned true may be tried again. The search has a time limit, and stops with the
-// node. The caller must not hold the lock.
+// awaitResume waits until the frame for which pauseFor has returned true may be tried again. The search has a time
+// limit, and stops with the node. The caller must not hold the lock.
 func (r *reconnection) awaitResume() {
 	if r != nil && r.paused != nil {
 		<-r.paused
@@ -115,7 +120,8 @@ func (ad *adopter) onAdopt(s *session, q *mobulav1.Query) error {
 	switch {
 	case len(all) >= adoptionsMax || x != nil && len(x.queries) >= adoptionsMax:
 		ad.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, &mobulav1.Reply{Id: q.GetId(), Error: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL, Message: fmt.Sprintf("%d objects are being adopted", adoptionsMax),
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL,
+			Message:   fmt.Sprintf("%d objects are being adopted", adoptionsMax),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}})
 		return nil
@@ -123,7 +129,12 @@ func (ad *adopter) onAdopt(s *session, q *mobulav1.Query) error {
 		x.queries = append(x.queries, q.GetId())
 		return nil
 	}
-	x = &adoption{queries: []uint64{q.GetId()}, searching: make(chan struct{}), holder: ad.loop.internalSession(s.job), placeholder: ad.newPlaceholder(s, oid)}
+	x = &adoption{
+		queries:     []uint64{q.GetId()},
+		searching:   make(chan struct{}),
+		holder:      ad.loop.internalSession(s.job),
+		placeholder: ad.newPlaceholder(s, oid),
+	}
 	ctx, cancel := context.WithCancel(ad.ctx)
 	all[oid], x.cancel = x, cancel
 	if !ad.loop.goBackground(func() { ad.run(ctx, s, oid, x) }) {
@@ -137,7 +148,8 @@ func (ad *adopter) newPlaceholder(s *session, oid id.Object) *actor {
 	return newRemoteActor(oid.Task(), s.job, newPlaceholderHandle(ad.dir, s.job, s), "")
 }
 
-// newPlaceholderHandle returns a pending object with a random id, for calls to hold instead of a handle. The caller must drop it.
+// newPlaceholderHandle returns a pending object with a random id, for calls to hold instead of a handle. The caller
+// must drop it.
 func newPlaceholderHandle(dir *ownership.Directory, j *job, from *session) *ownership.Object {
 	var unused id.Task
 	_, _ = rand.Read(unused[:]) // Read never returns an error.

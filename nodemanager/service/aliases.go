@@ -48,13 +48,14 @@ func (ab *actorTable) targetOf(aid id.Actor) id.Actor {
 	return aid
 }
 
-// announceAliases tells a peer which of the refs that it is about to get are aliases. Its calls through an alias and through the actor's own
-// handle then share one route, and keep their order.
+// announceAliases tells a peer which of the refs that it is about to get are aliases. Its calls through an alias and
+// through the actor's own handle then share one route, and keep their order.
 func (ab *actorTable) announceAliases(l *link, refs []*ownership.Object) {
 	for _, o := range refs {
 		if aid := o.ID.Task(); o.ID.Index() == 0 {
 			if target := ab.targetOf(aid); target != aid {
-				ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Alias: slices.Concat(aid[:], target[:])})
+				ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+					&mobulav1.Notice{Alias: slices.Concat(aid[:], target[:])})
 			}
 		}
 	}

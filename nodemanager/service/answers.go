@@ -8,22 +8,26 @@ import (
 )
 
 const (
-	// backlogMax is how many bytes may wait for a session before the node postpones the inline values that it can send later. It is an
-	// eighth of wire.DefaultOutMax, which leaves room for pushed results (64 MiB) and for the inline arguments of 1,024 calls (100 MiB).
+	// backlogMax is how many bytes may wait for a session before the node postpones the inline values that it can send
+	// later. It is an eighth of wire.DefaultOutMax, which leaves room for pushed results (64 MiB) and for the inline
+	// arguments of 1,024 calls (100 MiB).
 	backlogMax = 32 << 20
-	// postponedMax is how many answers of a session are postponed. Further answers are sent at once, so wire.DefaultOutMax limits them.
+	// postponedMax is how many answers of a session are postponed. Further answers are sent at once, so
+	// wire.DefaultOutMax limits them.
 	postponedMax = 1 << 24
 	// loadCountMax and loadBytesMax limit the answers whose spilled values are read in one step.
 	loadCountMax, loadBytesMax = 1024, 4 << 20
 )
 
-// answerPacer sends the answers to Get, and the results of forwarded tasks, no faster than their session reads them. One Get may ask for
-// more inline values than a connection can buffer, and an actor may return them faster than a network carries them.
+// answerPacer sends the answers to Get, and the results of forwarded tasks, no faster than their session reads them.
+// One Get may ask for more inline values than a connection can buffer, and an actor may return them faster than a
+// network carries them.
 //
 // Invariants:
 //   - The results of an actor's calls, and those of a stream, keep their order.
 //   - The object of a postponed answer is retained until the answer is sent or the session closes.
-//   - While a session has postponed answers, an event is due that calls resume: a write, a read from disk, a commit, or a Credit frame.
+//   - While a session has postponed answers, an event is due that calls resume: a write, a read from disk, a commit, or
+//     a Credit frame.
 type answerPacer struct {
 	*shared
 	loop     *eventLoop
@@ -55,14 +59,16 @@ type postponedAnswer struct {
 	frame    wire.Message
 }
 
-// postpone queues the delivery of an outcome if the session is behind or the value is on disk, and reports whether it did.
+// postpone queues the delivery of an outcome if the session is behind or the value is on disk, and reports whether it
+// did.
 func (ap *answerPacer) postpone(s *session, e ownership.Effect) bool {
 	o, waiting := e.Object, len(s.postponed.queue)
 	v := o.Value()
 	if v == nil || e.ReadyOnly || e.Sequence == 0 && v.Stored || e.Sequence != 0 && s.link == nil {
 		return false
 	}
-	if !o.Live() || waiting >= postponedMax || waiting == 0 && !ap.overflow.onDisk(v) && !ap.mustWait(s) || e.Sequence != 0 && skipsQueue(o) {
+	if !o.Live() || waiting >= postponedMax || waiting == 0 && !ap.overflow.onDisk(v) && !ap.mustWait(s) ||
+		e.Sequence != 0 && skipsQueue(o) {
 		return false
 	}
 	ap.dir.Retain(o)
@@ -73,14 +79,16 @@ func (ap *answerPacer) postpone(s *session, e ownership.Effect) bool {
 	return true
 }
 
-// skipsQueue reports whether the result of a forwarded task is sent at once. That holds for the error of a declined task, which must be
-// freed before a ref finds it. It also holds for the outcome of a constructor, which is small and may decline its actor.
+// skipsQueue reports whether the result of a forwarded task is sent at once. That holds for the error of a declined
+// task, which must be freed before a ref finds it. It also holds for the outcome of a constructor, which is small and
+// may decline its actor.
 func skipsQueue(o *ownership.Object) bool {
 	t, ok := o.Producer.(*task)
 	if !ok || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		return false
 	}
-	return t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || o.Value().Failed && declines(errorvalue.Decode(o.Value().Encoded))
+	return t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR ||
+		o.Value().Failed && declines(errorvalue.Decode(o.Value().Encoded))
 }
 
 // sendInOrder sends a frame after the session's postponed answers. The caller must not reuse the message.
@@ -92,8 +100,9 @@ func (ap *answerPacer) sendInOrder(s *session, kind mobulav1.FrameKind, m wire.M
 	s.postponed.queue = append(s.postponed.queue, postponedAnswer{kind: kind, frame: m})
 }
 
-// queueDecline delays a result of a declined call until the end of the event. The peer forgets the call at its first result, so it must
-// already have the call's items and this node's holds on the other results. Declines keep their order.
+// queueDecline delays a result of a declined call until the end of the event. The peer forgets the call at its first
+// result, so it must already have the call's items and this node's holds on the other results. Declines keep their
+// order.
 func (ap *answerPacer) queueDecline(s *session, m *mobulav1.Result) {
 	ap.declines = append(ap.declines, queuedDecline{s, m})
 }
@@ -120,7 +129,9 @@ func (ap *answerPacer) resume(s *session) {
 			ap.loop.send(s, next.kind, next.frame)
 			continue
 		}
-		ap.send(s, ownership.Effect{Kind: ownership.Deliver, Object: next.object, Session: s.id, Sequence: next.sequence})
+		ap.send(s, ownership.Effect{
+			Kind: ownership.Deliver, Object: next.object, Session: s.id, Sequence: next.sequence,
+		})
 		ap.dir.Drop(next.object)
 	}
 	if len(p.queue) == 0 {

@@ -46,7 +46,8 @@ func (p *peer) answers(objects []id.Object) {
 	}
 }
 
-// awaitPostponed waits until the node has postponed answers, and checks that no session has much more than the backlog waiting.
+// awaitPostponed waits until the node has postponed answers, and checks that no session has much more than the backlog
+// waiting.
 func (w *world) awaitPostponed() {
 	w.t.Helper()
 	wait.UntilMet(w.t, func() string {
@@ -177,7 +178,8 @@ func TestADriverThatDoesNotReadIsToldWhyItsSessionCloses(t *testing.T) {
 	w := open(t)
 	d := w.driver(localDriver)
 	w.locked(func(n *Node) {
-		s, notice := n.loop.session(ownership.Session(d.welcome.GetSessionId())), &mobulav1.Notice{Lines: []string{inlineText}}
+		s, notice := n.loop.session(ownership.Session(d.welcome.GetSessionId())),
+			&mobulav1.Notice{Lines: []string{inlineText}}
 		for range wire.DefaultOutMax/inlineBytes + 100 {
 			n.loop.send(s, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
 		}
@@ -187,7 +189,8 @@ func TestADriverThatDoesNotReadIsToldWhyItsSessionCloses(t *testing.T) {
 		kind, payload, err = d.next()
 	}
 	var goodbye mobulav1.Goodbye
-	if err != nil || goodbye.UnmarshalVT(payload) != nil || !strings.Contains(goodbye.GetError().GetMessage(), "more than 256 MiB") {
+	if err != nil || goodbye.UnmarshalVT(payload) != nil ||
+		!strings.Contains(goodbye.GetError().GetMessage(), "more than 256 MiB") {
 		t.Errorf("the last frame is %v, %v: %v", kind, &goodbye, err)
 	}
 	d.cutOff()
@@ -203,12 +206,14 @@ func TestATaskSaysThatItsWorkerDidNotRead(t *testing.T) {
 	wk.executes(c)
 	w.locked(func(n *Node) { n.workers.get(wk.process.spec.Worker).session.conn.Fail(wire.ErrSlowPeer) })
 	wk.crash()
-	if got := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED).GetMessage(); !strings.Contains(got, "waiting for the worker to read") {
+	if got := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED).GetMessage(); !strings.Contains(got,
+		"waiting for the worker to read") {
 		t.Errorf("the error is %q", got)
 	}
 }
 
-// withSlowLink calls produce while the link from a node to its only peer sends nothing, and waits until results are postponed.
+// withSlowLink calls produce while the link from a node to its only peer sends nothing, and waits until results are
+// postponed.
 func (w *world) withSlowLink(produce func()) {
 	w.t.Helper()
 	var s *session

@@ -10,16 +10,17 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// barrierTimeout is how long frames wait for the control plane. After that they are sent, and no frame is held until the control plane
-// has caught up.
+// barrierTimeout is how long frames wait for the control plane. After that they are sent, and no frame is held until
+// the control plane has caught up.
 const barrierTimeout = time.Second
 
-// commitBarrier holds back the frames of a session until the control plane has committed the commands that were queued before them.
-// That is how a ref leaves this node only after its lineage record is durable.
+// commitBarrier holds back the frames of a session until the control plane has committed the commands that were queued
+// before them. That is how a ref leaves this node only after its lineage record is durable.
 //
 // Invariants:
 //   - Frames keep their order. All later frames wait too, so the peer sees no more than a slow network.
-//   - A session has held frames exactly while one sendCommitted goroutine runs for it. That method runs without the lock.
+//   - A session has held frames exactly while one sendCommitted goroutine runs for it. That method runs without the
+//     lock.
 type commitBarrier struct {
 	*shared
 	loop     *eventLoop
@@ -73,7 +74,8 @@ func (h *heldFrames) take(n int) []heldFrame {
 	return taken
 }
 
-// hold makes the frames that are sent to a session from now on wait until all commands that are queued now have been committed.
+// hold makes the frames that are sent to a session from now on wait until all commands that are queued now have been
+// committed.
 func (cb *commitBarrier) hold(s *session) {
 	switch {
 	case s.held != nil:
@@ -94,7 +96,9 @@ func (cb *commitBarrier) sendCommitted(s *session) {
 			if err != nil {
 				cb.overdue = cb.recorder.Queued()
 			}
-			due := slices.IndexFunc(held.frames, func(f heldFrame) bool { return f.after > max(cb.recorder.Committed(), cb.overdue) })
+			due := slices.IndexFunc(held.frames, func(f heldFrame) bool {
+				return f.after > max(cb.recorder.Committed(), cb.overdue)
+			})
 			if more = due >= 0; !more {
 				due = len(held.frames)
 			}

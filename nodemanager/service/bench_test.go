@@ -2,8 +2,8 @@ package service
 
 import "testing"
 
-// BenchmarkSubmitExecuteDone runs one task at a time through a node, from Submit to Release. The figures include the fake driver and the
-// fake worker, which do the same work for every version of the node.
+// BenchmarkSubmitExecuteDone runs one task at a time through a node, from Submit to Release. The figures include the
+// fake driver and the fake worker, which do the same work for every version of the node.
 func BenchmarkSubmitExecuteDone(b *testing.B) {
 	w := open(b)
 	d := w.driver()

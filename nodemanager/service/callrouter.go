@@ -10,14 +10,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// callRouter sends calls straight to the node of an actor that this node neither owns nor hosts. Each job has its own route to an actor,
-// over its own link. A route does not depend on the link over which the handle is held.
+// callRouter sends calls straight to the node of an actor that this node neither owns nor hosts. Each job has its own
+// route to an actor, over its own link. A route does not depend on the link over which the handle is held.
 //
 // Invariants:
 //   - A route lasts until its handle is freed, its job ends, or its actor is known to be dead.
 //   - A route that has calls or a kill either has a link, or actorLocator is searching for the actor.
-//   - A job's unfinished calls of one actor are all on its route, or all at this node's own record of the actor. Reconstructions are
-//     exempt, because they keep no order with other calls.
+//   - A job's unfinished calls of one actor are all on its route, or all at this node's own record of the actor.
+//     Reconstructions are exempt, because they keep no order with other calls.
 type callRouter struct {
 	*shared
 	loop         *eventLoop
@@ -39,7 +39,8 @@ type routeKey struct {
 	actor id.Actor
 }
 
-// route is the record at which one job's calls of a remote actor wait. Its handle is the first through which the job has called the actor.
+// route is the record at which one job's calls of a remote actor wait. Its handle is the first through which the job
+// has called the actor.
 type route struct {
 	*actor
 	key       routeKey            // keeps its id if the actor turns out to be an alias
@@ -47,13 +48,14 @@ type route struct {
 	searching bool
 }
 
-// callee returns the record at which a job's call must be queued. handle is the object that the job holds, or nil. The caller must then call
-// queued.
+// callee returns the record at which a job's call must be queued. handle is the object that the job holds, or nil. The
+// caller must then call queued.
 func (cr *callRouter) callee(j *job, aid id.Actor, handle *ownership.Object, class string) *actor {
 	if handle != nil && cr.actors.get(aid) == nil {
 		cr.remoteActors.add(aid, handle, class)
 	}
-	if r := cr.find(j, aid); r != nil && r.HasCalls() { // These calls may have been made before the id was known as an alias.
+	// These calls may have been made before the id was known as an alias.
+	if r := cr.find(j, aid); r != nil && r.HasCalls() {
 		return r.actor
 	}
 	aid = cr.actors.targetOf(aid)
@@ -65,7 +67,8 @@ func (cr *callRouter) callee(j *job, aid id.Actor, handle *ownership.Object, cla
 	}
 	r := cr.find(j, aid)
 	if known != nil && !known.Remote() && !known.mayRunElsewhere() {
-		passedOn := r != nil && r.State() == lifecycle.Alive && !known.HasCalls() && known.State() == lifecycle.Alive && !known.TakesPeerCalls()
+		passedOn := r != nil && r.State() == lifecycle.Alive && !known.HasCalls() &&
+			known.State() == lifecycle.Alive && !known.TakesPeerCalls()
 		if r == nil || !r.HasCalls() && !passedOn {
 			return known
 		}
@@ -113,12 +116,13 @@ func (cr *callRouter) routeOf(a *actor) *route {
 	return nil
 }
 
-// add creates a route. It has a link at once if the job has one to the node on which the actor was last found. Without a handle, the route
-// lasts only as long as it has calls.
+// add creates a route. It has a link at once if the job has one to the node on which the actor was last found. Without
+// a handle, the route lasts only as long as it has calls.
 func (cr *callRouter) add(j *job, aid id.Actor, handle *ownership.Object, class string) *route {
 	if handle == nil {
 		handle = newPlaceholderHandle(cr.dir, j, nil)
-		cr.loop.goBackground(func() { cr.loop.locked(func() { cr.dir.Drop(handle) }) }) // The calls of this event hold it by then.
+		// The calls of this event hold it by then.
+		cr.loop.goBackground(func() { cr.loop.locked(func() { cr.dir.Drop(handle) }) })
 	}
 	r := &route{actor: newRemoteActor(aid, j, handle, class), key: routeKey{j, aid}}
 	cr.byActor[r.key], cr.byHandle[handle] = r, append(cr.byHandle[handle], r)
@@ -134,7 +138,8 @@ func (cr *callRouter) remove(r *route) {
 	if cr.byActor[r.key] == r {
 		delete(cr.byActor, r.key)
 	}
-	if left := slices.DeleteFunc(slices.Clone(cr.byHandle[r.handle]), func(other *route) bool { return other == r }); len(left) > 0 {
+	if left := slices.DeleteFunc(slices.Clone(cr.byHandle[r.handle]),
+		func(other *route) bool { return other == r }); len(left) > 0 {
 		cr.byHandle[r.handle] = left
 	} else {
 		delete(cr.byHandle, r.handle)
@@ -207,10 +212,12 @@ func (cr *callRouter) attach(r *route, found located) {
 		cr.sendKill(r, found.link, m)
 	}
 	incarnation := found.location.GetIncarnation()
-	cr.lifecycle.Routing().Routed(&r.Actor, &found.link.Executor, incarnation, found.location.GetCallRetries(), r.interruption(incarnation), cr.loop.now())
+	cr.lifecycle.Routing().Routed(&r.Actor, &found.link.Executor, incarnation, found.location.GetCallRetries(),
+		r.interruption(incarnation), cr.loop.now())
 }
 
-// interruption returns the error of the calls without retries that were interrupted before the actor was found in an incarnation.
+// interruption returns the error of the calls without retries that were interrupted before the actor was found in an
+// incarnation.
 func (r *route) interruption(incarnation uint32) lifecycle.Interruption {
 	if incarnation == r.Incarnation() {
 		return r.Identity().Disconnected
@@ -242,8 +249,8 @@ func (cr *callRouter) fail(r *route, death *mobulav1.ErrorValue) {
 	cr.remove(r)
 }
 
-// onRefused handles an actor whose node has returned all its calls. This node may own the actor, if the peer to which it has sent the
-// constructor has passed that on.
+// onRefused handles an actor whose node has returned all its calls. This node may own the actor, if the peer to which
+// it has sent the constructor has passed that on.
 func (cr *callRouter) onRefused(a *actor) {
 	if !a.NeedsRoute() {
 		return
@@ -289,8 +296,8 @@ func (cr *callRouter) kill(a *actor, m *mobulav1.KillActor) {
 	}
 }
 
-// killUpstream sends a kill to the peer at which the actor's handle is held. It returns false if there is no such peer, or if the kill has come
-// from that peer.
+// killUpstream sends a kill to the peer at which the actor's handle is held. It returns false if there is no such peer,
+// or if the kill has come from that peer.
 func (cr *callRouter) killUpstream(s *session, m *mobulav1.KillActor, aid id.Actor) bool {
 	x := cr.remote.get(aid.Object(0))
 	if x == nil || x.link == s.link {
@@ -304,20 +311,23 @@ func (cr *callRouter) killUpstream(s *session, m *mobulav1.KillActor, aid id.Act
 }
 
 func (cr *callRouter) sendKill(r *route, l *link, m *mobulav1.KillActor) {
-	cr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: r.id[:], NoRestart: m.GetNoRestart()})
+	cr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
+		&mobulav1.KillActor{ActorId: r.id[:], NoRestart: m.GetNoRestart()})
 	cr.confirmKill(r.job, l, r.id, m)
 }
 
-// confirmKill warns a job's driver if a link closes before its peer has answered a query that follows a kill. The kill is not sent again,
-// because it might hit the next incarnation. A final kill needs no warning, because it is recorded.
+// confirmKill warns a job's driver if a link closes before its peer has answered a query that follows a kill. The kill
+// is not sent again, because it might hit the next incarnation. A final kill needs no warning, because it is recorded.
 func (cr *callRouter) confirmKill(j *job, l *link, aid id.Actor, m *mobulav1.KillActor) {
 	if m.GetNoRestart() || j.Ended() {
 		return
 	}
 	cr.loop.goBackground(func() {
-		if _, err := cr.peers.ask(cr.ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_LocateActor{LocateActor: aid[:]}}); err != nil {
+		if _, err := cr.peers.ask(cr.ctx, l,
+			&mobulav1.Query{Kind: &mobulav1.Query_LocateActor{LocateActor: aid[:]}}); err != nil {
 			cr.loop.locked(func() {
-				cr.jobs.warn(j, fmt.Sprintf("actor %v may not have been killed for a restart, because the connection to %s has closed; kill it again if it has not restarted", aid, l.name()))
+				cr.jobs.warn(j, fmt.Sprintf("actor %v may not have been killed for a restart, "+
+					"because the connection to %s has closed; kill it again if it has not restarted", aid, l.name()))
 			})
 		}
 	})
@@ -332,10 +342,13 @@ func (cr *callRouter) takeKill(r *route) *mobulav1.KillActor {
 	return m
 }
 
-// dropKill gives up the kill that has waited for a link, and warns the job's driver. A final kill needs no warning, because it is recorded.
+// dropKill gives up the kill that has waited for a link, and warns the job's driver. A final kill needs no warning,
+// because it is recorded.
 func (cr *callRouter) dropKill(r *route, why string) {
 	if m := cr.takeKill(r); m != nil && !m.GetNoRestart() {
-		cr.jobs.warn(r.job, fmt.Sprintf("actor %s was not killed for a restart, because it cannot be reached: %s; kill it again", r.actor, why))
+		cr.jobs.warn(r.job, fmt.Sprintf(
+			"actor %s was not killed for a restart, because it cannot be reached: %s; kill it again", r.actor, why,
+		))
 	}
 }
 
@@ -351,7 +364,8 @@ func (cr *callRouter) ofJob(j *job) []*route {
 	return routes
 }
 
-// endJob fails the calls of a job that has ended. A kill that has found no link goes to the peer at which the handle is held.
+// endJob fails the calls of a job that has ended. A kill that has found no link goes to the peer at which the handle is
+// held.
 func (cr *callRouter) endJob(j *job) {
 	for _, r := range cr.ofJob(j) {
 		if l := cr.remote.upstreamOf(r.handle); l != nil && r.kill != nil {

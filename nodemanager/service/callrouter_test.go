@@ -41,7 +41,8 @@ func TestAStreamThatWaitedAtTheOwnerGivesItsItemsBeforeItsEnd(t *testing.T) {
 	t.Parallel()
 	c := openLentHandle(t)
 	third := c.worker("third")
-	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })), on(c.actor))
+	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })),
+		on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
 	host, e := c.construct()
 	host.done(e, "made")
@@ -85,7 +86,8 @@ func TestCallsOfADetachedActorOutliveThePeerThatHasThem(t *testing.T) {
 	c := openLentHandle(t, options(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
 	third, actor := c.worker("third"), c.actor
 	fails := third.submit(third.template(aMethod), on(actor))
-	repeats := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })), on(actor))
+	repeats := third.submit(third.template(aMethod,
+		options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })), on(actor))
 	c.nodes["middle"].awaitCalls(actor, 2)
 	host, e := c.construct()
 	c.nodes["middle"].cut()
@@ -94,8 +96,8 @@ func TestCallsOfADetachedActorOutliveThePeerThatHasThem(t *testing.T) {
 	third.expectCallRuns(repeats, host)
 }
 
-// refuseOnly makes a node handle, as one event, some items and then the refusal of the only call that it has sent to an actor.
-// prepare is called first.
+// refuseOnly makes a node handle, as one event, some items and then the refusal of the only call that it has sent to an
+// actor. prepare is called first.
 func (w *world) refuseOnly(actor call, prepare func(*Node, *task), items ...string) {
 	w.locked(func(n *Node) {
 		t := taskBehind(n.router.byHandle[n.actors.get(actor.id).handle][0].InFlight()[0])
@@ -103,11 +105,15 @@ func (w *world) refuseOnly(actor call, prepare func(*Node, *task), items ...stri
 		s.link.forwarded[t.Run].left++ // The peer still has the call, and its own answer must not close the link.
 		prepare(n, t)
 		var results []*mobulav1.Result
-		refusal := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}
+		refusal := &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		}
 		for i, item := range items {
 			results = append(results, &mobulav1.Result{Sequence: t.Run, Index: uint32(i + 1), Value: value(item)})
 		}
-		for _, m := range append(results, &mobulav1.Result{Sequence: t.Run, Value: errorvalue.Encode(refusal), Returned: mobulav1.CallReturn_CALL_RETURN_REFUSED}) {
+		for _, m := range append(results, &mobulav1.Result{
+			Sequence: t.Run, Value: errorvalue.Encode(refusal), Returned: mobulav1.CallReturn_CALL_RETURN_REFUSED,
+		}) {
 			if err := n.spillback.onResult(s, m); err != nil {
 				w.t.Error(err)
 			}
@@ -125,7 +131,8 @@ func TestACancelledCallDoesNotFailWithItsRefusal(t *testing.T) {
 		t.Spec.CooperativeCancel = true // as for a Python method
 		n.tasks.cancel(t, false, false, cancelledByProgram)
 	})
-	if e := third.failure(called, mobulav1.ErrorKind_ERROR_KIND_CANCELLED); e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+	if e := third.failure(called,
+		mobulav1.ErrorKind_ERROR_KIND_CANCELLED); e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		t.Errorf("the error says %v", e.GetExecution())
 	}
 }
@@ -134,7 +141,8 @@ func TestARefusalDoesNotOvertakeTheItemsOfItsStream(t *testing.T) {
 	t.Parallel()
 	c := openPassedHandle(t)
 	third := c.worker("third")
-	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })), on(c.actor))
+	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })),
+		on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
 	c.nodes["third"].refuseOnly(c.actor, func(*Node, *task) {}, "item")
 	if got := third.result(stream, 1); got != "item" {
@@ -165,7 +173,8 @@ func TestAnExceptionOnAnotherNodeIsRetriedByTheCallersNode(t *testing.T) {
 	host.done(host.executes(actor), "made")
 	d.result(actor, 0)
 	method := d.template(aMethod, options(func(o *mobulav1.Options) {
-		o.MaxTaskRetries, o.RetryExceptions, o.RetryExceptionNames, o.RetryDelayNs = new(int32(1)), true, []string{"ValueError"}, new(int64(0))
+		o.MaxTaskRetries, o.RetryExceptions, o.RetryExceptionNames, o.RetryDelayNs = new(int32(1)), true,
+			[]string{"ValueError"}, new(int64(0))
 	}))
 	for name, attempts := range map[string]uint32{"ValueError": 2, "KeyError": 1} {
 		called := d.submit(method, on(actor))

@@ -28,7 +28,8 @@ func appendBounded[T any](list []T, v T) []T {
 	return append(list, v)
 }
 
-// without removes t from list, and keeps the order. Its cost depends only on the number of entries before t, which is usually small.
+// without removes t from list, and keeps the order. Its cost depends only on the number of entries before t, which is
+// usually small.
 func without[T any](list []*T, t *T) []*T {
 	i := slices.Index(list, t)
 	if i < 0 {

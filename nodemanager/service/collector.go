@@ -12,7 +12,8 @@ import (
 const (
 	// collectorTick is how often the collector looks for waiting work while the node knows any actor.
 	collectorTick = 100 * time.Millisecond
-	// collectorPauseMax is the most ticks between two requests. The pause doubles while work keeps waiting, because its cause is then usually not a dropped actor.
+	// collectorPauseMax is the most ticks between two requests. The pause doubles while work keeps waiting, because its
+	// cause is then usually not a dropped actor.
 	collectorPauseMax = 32
 )
 
@@ -69,13 +70,15 @@ func (hc *handleCollector) check() {
 	hc.waited, hc.pause = 0, min(max(2, 2*hc.pause), collectorPauseMax)
 	jobs := make(map[*job]bool)
 	for a := range hc.actors.values() {
-		if a.State() == lifecycle.Alive && !a.retained && dropsHandlesLate(a.job.language) && a.tmpl.reservesResources() {
+		if a.State() == lifecycle.Alive && !a.retained && dropsHandlesLate(a.job.language) &&
+			a.tmpl.reservesResources() {
 			jobs[a.job] = true
 		}
 	}
 	for _, s := range hc.loop.allSessions() {
 		if jobs[s.job] && (s.worker == nil || dropsHandlesLate(s.worker.language)) {
-			hc.loop.send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect)) // A peer passes it on to its clients of the job.
+			// A peer passes it on to its clients of the job.
+			hc.loop.send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
 		}
 	}
 }

@@ -20,7 +20,8 @@ type Config struct {
 	NodeID id.Node
 	// Epoch counts how often the node has started in its directory, from 1.
 	Epoch uint64
-	// PreviousEpoch is the control plane's record of the node from before this start. It is nil if there is none, or if it is not known.
+	// PreviousEpoch is the control plane's record of the node from before this start. It is nil if there is none, or if
+	// it is not known.
 	PreviousEpoch *mobulav1.NodeRecord
 	// Hostname and PID are for state listings.
 	Hostname string
@@ -29,15 +30,17 @@ type Config struct {
 	Build string
 	// Address is how clients reach the node, for state listings.
 	Address string
-	// Network connects to other nodes, and NetworkAddress is where they connect to this node. Network is nil outside a cluster.
+	// Network connects to other nodes, and NetworkAddress is where they connect to this node. Network is nil outside a
+	// cluster.
 	Network        Network
 	NetworkAddress string
 	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. It is 0 if nodes send none.
 	HeartbeatInterval time.Duration
-	// ExtraLease is the time by which the node's lease exceeds the shortest lease. It is added to each timeout that must outlast an outage,
-	// or that waits until a node is declared dead.
+	// ExtraLease is the time by which the node's lease exceeds the shortest lease. It is added to each timeout that
+	// must outlast an outage, or that waits until a node is declared dead.
 	ExtraLease time.Duration
-	// Persistent says that the node's directory, and the control plane's data if this node has it, are used again after a restart.
+	// Persistent says that the node's directory, and the control plane's data if this node has it, are used again after
+	// a restart.
 	Persistent bool
 	// ClusterID is the same on all nodes of a cluster. It is nil outside a cluster.
 	ClusterID []byte
@@ -51,7 +54,8 @@ type Config struct {
 	GPUVariable string
 	// GPUMonitor measures the load of the node's GPUs. If it is nil, that load is not measured.
 	GPUMonitor GPUMonitor
-	// CheckMachine returns the current problems of the machine. It is called every few seconds, without the lock. It may be nil.
+	// CheckMachine returns the current problems of the machine. It is called every few seconds, without the lock. It
+	// may be nil.
 	CheckMachine func() []*mobulav1.NodeProblem
 	// Scheduler holds the scheduler's limits; zero fields have defaults.
 	Scheduler scheduler.Config
@@ -65,7 +69,8 @@ type Config struct {
 	JobTasks int
 	// StoreBytes is the capacity of the object store; 0 is 30 % of the memory.
 	StoreBytes uint64
-	// SpillDir is where values are spilled when the store is full; "" disables spilling. SpillBytes limits the spilled bytes; 0 means no limit.
+	// SpillDir is where values are spilled when the store is full; "" disables spilling. SpillBytes limits the spilled
+	// bytes; 0 means no limit.
 	SpillDir   string
 	SpillBytes uint64
 	// Logger receives the node's log.
@@ -74,9 +79,11 @@ type Config struct {
 	Tracer *telemetry.Tracer
 	// OwnerGone is called when the driver that owns the node has exited.
 	OwnerGone func()
-	// Shutdown is called when a drained node can leave. It starts to stop the process, and returns at once. It may be nil.
+	// Shutdown is called when a drained node can leave. It starts to stop the process, and returns at once. It may be
+	// nil.
 	Shutdown func(reason string)
-	// FinalOutput receives the output of workers that the driver that owns the node had not written when it exited; nil drops that output.
+	// FinalOutput receives the output of workers that the driver that owns the node had not written when it exited; nil
+	// drops that output.
 	FinalOutput io.Writer
 	// ControlPlane is where jobs, actors, names and keys are recorded.
 	ControlPlane mobulav1.ControlPlaneServiceClient
@@ -84,11 +91,14 @@ type Config struct {
 	Memory oom.Config
 	// OwnProcess says that this process starts no children but workers: see workerpool.Config.
 	OwnProcess bool
-	// OfferTools is called once by New, with the only way in which such a process may start other children. It may be nil.
+	// OfferTools is called once by New, with the only way in which such a process may start other children. It may be
+	// nil.
 	OfferTools func(Tools)
-	// MinimalWorkerEnv makes workers inherit only workerpool.MinimalInheritEnv, instead of this process's whole environment.
+	// MinimalWorkerEnv makes workers inherit only workerpool.MinimalInheritEnv, instead of this process's whole
+	// environment.
 	MinimalWorkerEnv bool
-	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they have dropped stop.
+	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they
+	// have dropped stop.
 	CollectHandles bool
 
 	// inMemory is Simulation.InMemory.
@@ -97,13 +107,15 @@ type Config struct {
 	adjustLimits func(*limits)
 }
 
-// defaultWorkers returns the default of Scheduler.MaxWorkers: 16 for each core or one for each 64 MiB of the node's memory resource,
-// whichever is more. The memory monitor, and not this limit, protects a machine from workers that are too large.
+// defaultWorkers returns the default of Scheduler.MaxWorkers: 16 for each core or one for each 64 MiB of the node's
+// memory resource, whichever is more. The memory monitor, and not this limit, protects a machine from workers that are
+// too large.
 func (c *Config) defaultWorkers() int {
 	const least, most = 1024, 1 << 16
 	return min(max(least, 16*c.CPUs, int(c.Resources.Memory/(64<<20))), most)
 }
 
-// processesMax returns the limit of the worker pool, which follows from Scheduler.MaxWorkers. The scheduler does not count blocked workers,
-// so that nested tasks cannot deadlock. The pool has room for those too, but stops a recursion that never ends.
+// processesMax returns the limit of the worker pool, which follows from Scheduler.MaxWorkers. The scheduler does not
+// count blocked workers, so that nested tasks cannot deadlock. The pool has room for those too, but stops a recursion
+// that never ends.
 func (c *Config) processesMax() int { return c.Scheduler.MaxWorkers + c.defaultWorkers() }

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// cyclesMethod is the method of the StateCall between the cycleFinders of two nodes. Its request is a cycleRequest and its response an
-	// ownership.Round, both as JSON. A change of their meaning needs a new name, which older nodes refuse.
+	// cyclesMethod is the method of the StateCall between the cycleFinders of two nodes. Its request is a cycleRequest
+	// and its response an ownership.Round, both as JSON. A change of their meaning needs a new name, which older nodes
+	// refuse.
 	cyclesMethod = "ActorCycles1"
 	// cyclesInterval is the time between two looks for candidates.
 	cyclesInterval = 5 * time.Second
@@ -38,8 +39,9 @@ type jobCycles struct {
 	busy   bool // this node searches, or asks for a search
 }
 
-// cycleFinder stops actors that hold only each other through several nodes (ADR 39). A node with candidates asks the driver's node for a
-// search. That node collects two rounds of summaries along the driver links, and ownership.Unreachable decides.
+// cycleFinder stops actors that hold only each other through several nodes (ADR 39). A node with candidates asks the
+// driver's node for a search. That node collects two rounds of summaries along the driver links, and
+// ownership.Unreachable decides.
 //
 // Invariant: if any node of the job gives no summary in either round, no actor is stopped.
 //
@@ -58,8 +60,8 @@ type cycleFinder struct {
 	serve func(s *session, q *mobulav1.Query, r *mobulav1.Reply) // nil until FindActorCycles is called
 }
 
-// FindActorCycles makes a node take part in the search for cycles of actors across nodes, until the node closes. It is not a method, so that
-// a program without a cluster does not link the search.
+// FindActorCycles makes a node take part in the search for cycles of actors across nodes, until the node closes. It is
+// not a method, so that a program without a cluster does not link the search.
 func FindActorCycles(m Membership) { m.cycles.enable() }
 
 func (cf *cycleFinder) enable() {
@@ -104,7 +106,8 @@ func (cf *cycleFinder) watchJobs() {
 				if j.spillback.cycles.busy || len(j.links) == 0 {
 					continue
 				}
-				if j.spillback.cycles.wanted || len(actors[j]) > 0 && ownership.HasCandidates(cf.dir, cf.viewOf(j, actors[j]), reclaimHoldsMax) {
+				if j.spillback.cycles.wanted ||
+					len(actors[j]) > 0 && ownership.HasCandidates(cf.dir, cf.viewOf(j, actors[j]), reclaimHoldsMax) {
 					toDriver := j.driverLink
 					j.spillback.cycles = jobCycles{busy: cf.loop.goBackground(func() { cf.searchJob(j, toDriver) })}
 				}
@@ -113,7 +116,8 @@ func (cf *cycleFinder) watchJobs() {
 	}
 }
 
-// searchJob searches once, or asks for a search if the driver is on another node. After a failure, the candidates cause another search.
+// searchJob searches once, or asks for a search if the driver is on another node. After a failure, the candidates cause
+// another search.
 func (cf *cycleFinder) searchJob(j *job, toDriver *link) {
 	defer cf.loop.locked(func() { j.spillback.cycles.busy = false })
 	if toDriver != nil {
@@ -130,7 +134,8 @@ func (cf *cycleFinder) searchJob(j *job, toDriver *link) {
 	}
 }
 
-// answerPeer handles an encoded request. A node gets each round over all of its links, and takes part only over its driver link.
+// answerPeer handles an encoded request. A node gets each round over all of its links, and takes part only over its
+// driver link.
 func (cf *cycleFinder) answerPeer(ctx context.Context, l *link, encoded []byte) ([]byte, error) {
 	var request cycleRequest
 	if err := json.Unmarshal(encoded, &request); err != nil {
@@ -160,7 +165,9 @@ func (cf *cycleFinder) spread(ctx context.Context, j *job, request cycleRequest)
 			cf.stopActors(ownership.Confirmed(request.Stop, own))
 			own.Suspects = nil
 		}
-		links = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool { return l == j.driverLink || l.session == nil })
+		links = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool {
+			return l == j.driverLink || l.session == nil
+		})
 	})
 	if !ok {
 		return nil, errors.New("the node cannot summarize its holds")
@@ -217,10 +224,15 @@ func (cf *cycleFinder) liveActors() (live []*actor) {
 }
 
 func (cf *cycleFinder) viewOf(j *job, actors []*actor) *ownership.View {
-	view := &ownership.View{Work: make(map[ownership.Session]uint64), Links: make(map[ownership.Session]ownership.Link), Upstream: cf.heldAt}
+	view := &ownership.View{
+		Work:     make(map[ownership.Session]uint64),
+		Links:    make(map[ownership.Session]ownership.Link),
+		Upstream: cf.heldAt,
+	}
 	for _, l := range j.links {
 		if l.session != nil && len(l.id) == linkIDSize {
-			view.Peers, view.Links[l.session.id] = append(view.Peers, l.session.id), ownership.Link(binary.BigEndian.Uint64(l.id))
+			view.Peers, view.Links[l.session.id] = append(view.Peers, l.session.id),
+				ownership.Link(binary.BigEndian.Uint64(l.id))
 		}
 	}
 	for _, a := range actors {
@@ -237,7 +249,8 @@ func (cf *cycleFinder) viewOf(j *job, actors []*actor) *ownership.View {
 	return view
 }
 
-// heldAt returns the session of the link over which this node holds an object. It returns 0 if the object cannot lead to an actor.
+// heldAt returns the session of the link over which this node holds an object. It returns 0 if the object cannot lead
+// to an actor.
 func (cf *cycleFinder) heldAt(o *ownership.Object) ownership.Session {
 	if v := o.Value(); v != nil && len(v.Refs) == 0 && !mayBeHandle(o) {
 		return 0

@@ -10,12 +10,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// executeOverhead is the most by which an Execute frame exceeds its Submit frame, apart from the values of arguments. It covers resources and
-// ids.
+// executeOverhead is the most by which an Execute frame exceeds its Submit frame, apart from the values of arguments.
+// It covers resources and ids.
 const executeOverhead = 32 << 10
 
-// dispatcher is the node's side of the conversation with a worker about tasks. It sends Execute once a task's arguments are on this node, and
-// handles the frames with which the worker finishes a task, blocks or gives tasks back.
+// dispatcher is the node's side of the conversation with a worker about tasks. It sends Execute once a task's arguments
+// are on this node, and handles the frames with which the worker finishes a task, blocks or gives tasks back.
 //
 // Invariants:
 //   - A task has a handle exactly while a worker has the task. Its stored arguments are pinned for that time.
@@ -56,7 +56,8 @@ type deadlockDetector interface {
 
 // execute sends a task to a worker. If arguments are stored on other nodes, it pulls them first.
 func (dp *dispatcher) execute(t *task, w *worker, lane uint32, gpus []uint32) {
-	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && !a.tmpl.options.GetAllowOutOfOrderExecution() {
+	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
+		!a.tmpl.options.GetAllowOutOfOrderExecution() {
 		if len(a.awaitingPull) > 0 || t.Args > 0 && dp.remote.count() > 0 {
 			dp.queueBehindPulls(a, t)
 			return
@@ -114,8 +115,9 @@ func (dp *dispatcher) sendPulledCalls(a *actor) {
 	a.awaitingPull = nil
 }
 
-// postpone makes a task wait for the arguments that were lost after they had been ready, and reports whether there are any. A constructor
-// is not postponed, because it has been given its actor's resources. Its worker gets those arguments itself.
+// postpone makes a task wait for the arguments that were lost after they had been ready, and reports whether there are
+// any. A constructor is not postponed, because it has been given its actor's resources. Its worker gets those arguments
+// itself.
 func (dp *dispatcher) postpone(t *task) bool {
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		return false
@@ -133,7 +135,8 @@ func (dp *dispatcher) postpone(t *task) bool {
 	if a := t.actor(); a != nil {
 		for i, run := range a.awaitingPull {
 			if !run.valid() {
-				a.awaitingPull[i].attempt = 0 // The entry must stay invalid when its call is assigned to the same worker again.
+				// The entry must stay invalid when its call is assigned to the same worker again.
+				a.awaitingPull[i].attempt = 0
 			}
 		}
 	}
@@ -141,17 +144,20 @@ func (dp *dispatcher) postpone(t *task) bool {
 	return true
 }
 
-// claimIncarnation records that a constructor is about to run, so that the loss of this node uses a restart. Otherwise a constructor that takes
-// its machine down would be tried on every node. actorHandover has already claimed a constructor that a peer has sent.
+// claimIncarnation records that a constructor is about to run, so that the loss of this node uses a restart. Otherwise
+// a constructor that takes its machine down would be tried on every node. actorHandover has already claimed a
+// constructor that a peer has sent.
 func (dp *dispatcher) claimIncarnation(t *task) {
 	if a := t.actor(); a.Movable() && keepsDetached(dp.shared) && !t.isForwardedCreation() {
-		m := &mobulav1.ClaimActor{ActorId: a.id[:], Kind: mobulav1.ClaimActor_KIND_HOST, Node: dp.nodeRef(), Incarnation: a.Incarnation()}
+		m := &mobulav1.ClaimActor{
+			ActorId: a.id[:], Kind: mobulav1.ClaimActor_KIND_HOST, Node: dp.nodeRef(), Incarnation: a.Incarnation(),
+		}
 		dp.actors.note(a, &mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}})
 	}
 }
 
-// sendExecute gives a task a handle and sends it to its worker. If an argument was lost and has failed since the task was queued, the task
-// fails instead.
+// sendExecute gives a task a handle and sends it to its worker. If an argument was lost and has failed since the task
+// was queued, the task fails instead.
 func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32) {
 	if t.Args > 0 && t.failedArg() != nil {
 		dp.lifecycle.Unsendable(&t.Task, nil, dp.loop.now())
@@ -173,7 +179,8 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 		dp.claimIncarnation(t)
 	}
 	dp.oom.Watch()
-	if s == nil || w.Exiting() || dp.lease.isOverAt(dp.loop.now()) { // After the lease, the guard has not killed a worker that is new.
+	// After the lease, the guard has not killed a worker that is new.
+	if s == nil || w.Exiting() || dp.lease.isOverAt(dp.loop.now()) {
 		t.MarkUnsent() // The process is exiting. workerEnded decides what happens to the task.
 		return
 	}
@@ -187,23 +194,52 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	}
 	dp.workers.prestart(w.job, w.language)
 	if w.language != mobulav1.Language_LANGUAGE_GO {
-		w.process.Served() // The worker has started. Later crashes count against the task's retries, because a new process is cheap.
+		// The worker has started. Later crashes count against the task's retries, because a new process is cheap.
+		w.process.Served()
 	}
 	e := &dp.scratchExecute
 	resolved := e.Resolved[:0]
 	dp.running.slot(t.Run).pinArgs()
 	*e = mobulav1.Execute{
-		Handle: t.Run, Lane: lane, Template: t.tmpl.number, TaskId: t.idBytes(), Attempt: t.Attempt(), Args: m.GetArgs(),
-		TimeoutNs: m.GetTimeoutNs(), Traceparent: m.GetTraceparent(), Tracestate: m.GetTracestate(), Baggage: m.GetBaggage(), Keywords: m.GetKeywords(),
-		MayRunAgain: t.tmpl.retries != 0, QueuedNs: max(1, dp.loop.now()-t.Ready), Gpus: gpus, Resources: t.tmpl.assigned,
-		NeedsPermit: w.NeedsPermit(), Name: m.GetName(),
+		Handle: t.Run,
+
+		Lane: lane,
+
+		Template: t.tmpl.number,
+
+		TaskId: t.idBytes(),
+
+		Attempt: t.Attempt(),
+
+		Args:      m.GetArgs(),
+		TimeoutNs: m.GetTimeoutNs(),
+
+		Traceparent: m.GetTraceparent(),
+
+		Tracestate: m.GetTracestate(),
+
+		Baggage: m.GetBaggage(),
+
+		Keywords:    m.GetKeywords(),
+		MayRunAgain: t.tmpl.retries != 0,
+
+		QueuedNs: max(1, dp.loop.now()-t.Ready),
+
+		Gpus: gpus,
+
+		Resources:   t.tmpl.assigned,
+		NeedsPermit: w.NeedsPermit(),
+
+		Name: m.GetName(),
 	}
 	if t.actor() != nil {
 		e.ActorId, e.Incarnation = t.actor().id[:], t.Actor().Incarnation()
 	}
 	markShared(t.tmpl.job, w.job, t.refs)
-	room := wire.MaxPayload - len(t.raw) - executeOverhead - 8*len(m.RefArgs) // for inline values; their ids are in the Submit already
-	behind := len(m.RefArgs) > 0 && s.conn.Backlog() > dp.limits.backlog      // A busy actor gets many calls before it reads any.
+	// For inline values; their ids are in the Submit already.
+	room := wire.MaxPayload - len(t.raw) - executeOverhead - 8*len(m.RefArgs)
+	// A busy actor gets many calls before it reads any.
+	behind := len(m.RefArgs) > 0 && s.conn.Backlog() > dp.limits.backlog
 	for i, r := range m.RefArgs {
 		o := t.refs[i]
 		var value []byte // It stays empty if the object is being reconstructed. The worker then asks for it.
@@ -245,14 +281,16 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	dp.streams.onSent(t)
 }
 
-// executeFailed handles an Execute frame that could not be sent. Unless the connection has failed, the arguments are too large together.
+// executeFailed handles an Execute frame that could not be sent. Unless the connection has failed, the arguments are
+// too large together.
 func (dp *dispatcher) executeFailed(t *task, err error) {
 	if t.worker().session.conn.Err() != nil {
 		t.MarkUnsent() // The process is exiting. workerEnded decides what happens to the task.
 		return
 	}
 	dp.releaseHandle(t, t.Run)
-	dp.lifecycle.Unsendable(&t.Task, t.invalid("the arguments cannot be sent: "+err.Error()+"; put large values and pass their refs"), dp.loop.now())
+	dp.lifecycle.Unsendable(&t.Task,
+		t.invalid("the arguments cannot be sent: "+err.Error()+"; put large values and pass their refs"), dp.loop.now())
 	dp.loop.applyLifecycleEffects()
 }
 
@@ -275,8 +313,8 @@ func (dp *dispatcher) releaseHandle(t *task, number uint64) {
 	t.clearWait()
 }
 
-// retainAbandoned holds the objects of a task that its worker may still be running, until the worker returns the task or exits. So the memory
-// that the task reads is not reused, and the worker can still take holds on refs that it keeps.
+// retainAbandoned holds the objects of a task that its worker may still be running, until the worker returns the task
+// or exits. So the memory that the task reads is not reused, and the worker can still take holds on refs that it keeps.
 func (dp *dispatcher) retainAbandoned(t *task, w *worker, number uint64) {
 	if number == 0 || len(t.refs) == 0 { // Without a handle, the worker never got the task or has given it back.
 		return
@@ -318,8 +356,8 @@ type abandonedRefs struct {
 	lent []*ownership.Object // the arguments among refs, which are also pinned
 }
 
-// mayMakeRoom reports whether memory in the store may become free without help. That is so while a process is starting, or while a task runs
-// that is neither blocked in a get nor waiting for room itself.
+// mayMakeRoom reports whether memory in the store may become free without help. That is so while a process is starting,
+// or while a task runs that is neither blocked in a get nor waiting for room itself.
 func (dp *dispatcher) mayMakeRoom() bool {
 	if dp.envs.building() {
 		return true
@@ -339,7 +377,8 @@ func (dp *dispatcher) mayMakeRoom() bool {
 			continue
 		}
 		if t.Blocked() || t.Sched.State() == scheduler.Blocked {
-			going[t.worker()] = min(0, going[t.worker()]+1) // If the worker waits for room, this may be the task that asked.
+			// If the worker waits for room, this may be the task that asked.
+			going[t.worker()] = min(0, going[t.worker()]+1)
 		}
 	}
 	for _, slot := range dp.running.slots() {

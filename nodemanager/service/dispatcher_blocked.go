@@ -80,7 +80,8 @@ func (dp *dispatcher) onBlocked(w *worker, m *mobulav1.Blocked) error {
 	return nil
 }
 
-// taskAt returns the task to which a worker's handle refers, even if it was abandoned. Handle 0 means the task that has run longest.
+// taskAt returns the task to which a worker's handle refers, even if it was abandoned. Handle 0 means the task that has
+// run longest.
 func (dp *dispatcher) taskAt(w *worker, number uint64) *task {
 	if number == 0 {
 		if oldest := w.sched.OldestRunning(); oldest != nil {

@@ -34,7 +34,9 @@ func blocked(e *mobulav1.Execute, returned ...*mobulav1.Execute) *mobulav1.Block
 }
 
 // pipedWorld is a world in which a lane has head running and behind waiting in it.
-func pipedWorld(t *testing.T, change ...func(*mobulav1.Template)) (w *world, d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
+func pipedWorld(
+	t *testing.T, change ...func(*mobulav1.Template),
+) (w *world, d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
 	t.Helper()
 	w = open(t, piped)
 	d, wk, head, behind, runs, waits = w.fillLane(change...)
@@ -42,7 +44,9 @@ func pipedWorld(t *testing.T, change ...func(*mobulav1.Template)) (w *world, d, 
 }
 
 // fillLane makes a lane of a piped world have head running and behind waiting in it.
-func (w *world) fillLane(change ...func(*mobulav1.Template)) (d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
+func (w *world) fillLane(
+	change ...func(*mobulav1.Template),
+) (d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
 	w.t.Helper()
 	d = w.driver()
 	f := d.template(aFunction, change...)
@@ -241,7 +245,9 @@ func TestActorsReleaseTheirCPUWhileAllTheirCallsAreBlocked(t *testing.T) {
 func TestInvalidLaneReportsStopTheWorker(t *testing.T) {
 	t.Parallel()
 	for name, lie := range map[string]func(wk *peer, runs, waits *mobulav1.Execute){
-		"blocked is not there": func(wk *peer, _, waits *mobulav1.Execute) { wk.send(blocked(&mobulav1.Execute{Handle: 99}, waits)) },
+		"blocked is not there": func(wk *peer, _, waits *mobulav1.Execute) {
+			wk.send(blocked(&mobulav1.Execute{Handle: 99}, waits))
+		},
 		"nothing was asked back": func(wk *peer, runs, waits *mobulav1.Execute) {
 			wk.send(&mobulav1.Revoked{Lane: runs.GetLane(), Returned: []uint64{waits.GetHandle()}})
 		},
@@ -296,8 +302,9 @@ func TestDriversMayNotSendWorkersFrames(t *testing.T) {
 	t.Parallel()
 	for _, m := range []message{
 		&mobulav1.Done{Handle: 1}, &mobulav1.Blocked{Handle: 1}, &mobulav1.Unblocked{Handle: 1}, &mobulav1.Revoked{},
-		&mobulav1.Execute{}, &mobulav1.Revoke{}, &mobulav1.Welcome{}, &mobulav1.Hello{}, &mobulav1.Result{}, &mobulav1.Reply{},
-		&mobulav1.Notice{}, &mobulav1.Exit{}, &mobulav1.ActorGone{}, &mobulav1.CancelTask{}, &mobulav1.Refused{},
+		&mobulav1.Execute{}, &mobulav1.Revoke{}, &mobulav1.Welcome{}, &mobulav1.Hello{},
+		&mobulav1.Result{}, &mobulav1.Reply{}, &mobulav1.Notice{}, &mobulav1.Exit{}, &mobulav1.ActorGone{},
+		&mobulav1.CancelTask{}, &mobulav1.Refused{},
 	} {
 		w := open(t)
 		d := w.driver()

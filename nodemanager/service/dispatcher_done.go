@@ -34,7 +34,8 @@ func (dp *dispatcher) onDone(s *session, m *mobulav1.Done, results []parsedValue
 	}
 	w := t.worker()
 	w.process.Served()
-	dp.activity.onReturned(t, w, m.GetRunNs(), m.GetFailed() || len(m.Results) > 1 && slices.ContainsFunc(m.Results, isError))
+	dp.activity.onReturned(t, w, m.GetRunNs(),
+		m.GetFailed() || len(m.Results) > 1 && slices.ContainsFunc(m.Results, isError))
 	dp.tracing.onDone(t, m)
 	dp.takeBack(t)
 	if m.GetExitWorker() {
@@ -51,17 +52,20 @@ func (dp *dispatcher) onDone(s *session, m *mobulav1.Done, results []parsedValue
 	return err
 }
 
-// malformed fails a task whose outcome violates the protocol. The task has no handle any more, so nothing else would fail it.
+// malformed fails a task whose outcome violates the protocol. The task has no handle any more, so nothing else would
+// fail it.
 func (dp *dispatcher) malformed(t *task, err error) {
 	if !t.Done() {
 		dp.tasks.fail(t, &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Message: fmt.Sprintf("the outcome of %s cannot be read: %v", t.tmpl.name, err),
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INTERNAL,
+			Message:   fmt.Sprintf("the outcome of %s cannot be read: %v", t.tmpl.name, err),
 			Execution: mobulav1.Execution_EXECUTION_FAILED,
 		})
 	}
 }
 
-// outcome resolves the results of a task that succeeded. For a task that failed, the lifecycle machine decides on a retry.
+// outcome resolves the results of a task that succeeded. For a task that failed, the lifecycle machine decides on a
+// retry.
 func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done, results []parsedValue) error {
 	if m.GetFailed() {
 		var e *mobulav1.ErrorValue
@@ -82,7 +86,8 @@ func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done, results []pa
 
 // actorExited stops an actor that has asked to exit.
 func (dp *dispatcher) actorExited(a *actor) {
-	if a.tmpl.language != mobulav1.Language_LANGUAGE_GO && a.tmpl.capacity() > 1 { // The actor has waited for its running calls, and starts no others.
+	// The actor has waited for its running calls, and starts no others.
+	if a.tmpl.language != mobulav1.Language_LANGUAGE_GO && a.tmpl.capacity() > 1 {
 		for _, call := range a.InFlight() {
 			call.MarkUnsent()
 		}
@@ -93,9 +98,12 @@ func (dp *dispatcher) actorExited(a *actor) {
 // succeeded resolves the results of a task and finishes the task.
 func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done, results []parsedValue) error {
 	if len(m.Results) != int(t.tmpl.returns) {
-		return &wire.ProtocolError{Reason: fmt.Sprintf("%s has %d results, got %d", t.tmpl.name, t.tmpl.returns, len(m.Results))}
+		return &wire.ProtocolError{
+			Reason: fmt.Sprintf("%s has %d results, got %d", t.tmpl.name, t.tmpl.returns, len(m.Results)),
+		}
 	}
-	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hasRefs(m.Results[0]) { // The result is the actor's handle. A ref in it could form a cycle through an alias.
+	// The result is the actor's handle. A ref in it could form a cycle through an alias.
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hasRefs(m.Results[0]) {
 		return &wire.ProtocolError{Reason: "the result of a constructor has refs"}
 	}
 	dp.workers.preload(w.job)

@@ -141,7 +141,8 @@ func TestAForcedCancellationOfAQueuedTaskSparesTheRunningTask(t *testing.T) {
 	if valid := l.permit(); valid != 0 {
 		t.Errorf("the worker may reach the cancelled task for %d ns", valid)
 	}
-	l.wk.send(&mobulav1.Done{Handle: l.runs[1].GetHandle(), Results: [][]byte{value("also spared")}}, startPermit()) // it has ignored the cancellation
+	// It has ignored the cancellation.
+	l.wk.send(&mobulav1.Done{Handle: l.runs[1].GetHandle(), Results: [][]byte{value("also spared")}}, startPermit())
 	l.wk.order()
 	got := l.d.results(l.calls[:]...)
 	for i, want := range []string{"spared", "also spared", cancelled.String()} {

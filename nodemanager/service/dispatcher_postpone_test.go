@@ -45,7 +45,8 @@ func TestACallWithALostArgumentDoesNotKeepItsActorFromTheReconstruction(t *testi
 			c.nodes["origin"].awaitPending(producer.object(0))
 			host.done(constructor, "created")
 			c.d.result(actor, 0)
-			other := c.worker("origin") // It stands for the reconstruction, whose calls reach the actor through the same node.
+			// It stands for the reconstruction, whose calls reach the actor through the same node.
+			other := c.worker("origin")
 			needed := other.submit(other.template(aMethod), on(actor))
 			host.done(host.executes(needed), "called")
 			other.result(needed, 0)

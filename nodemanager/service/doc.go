@@ -1,5 +1,6 @@
-// Package service is the node manager. It connects the state machines that decide (scheduler, resource, lifecycle, ownership, objectstore,
-// reconstruction, ownertransfer, location) to the parts that act: sessions, worker processes, shared memory, other nodes and the control plane.
+// Package service is the node manager. It connects the state machines that decide (scheduler, resource, lifecycle,
+// ownership, objectstore, reconstruction, ownertransfer, location) to the parts that act: sessions, worker processes,
+// shared memory, other nodes and the control plane.
 //
 // # Components
 //
@@ -16,8 +17,9 @@
 //
 // # Locking
 //
-// One lock, in eventLoop, guards all state. Methods need that lock unless their comments say otherwise. A session's goroutine reads from
-// its socket, takes the lock, handles every frame, applies the resulting effects, releases the lock, and flushes the new frames without
-// blocking. Timers and process events do the same through eventLoop.locked. Nothing that can block is called with the lock held: sending
-// a frame only appends it to a buffer. The lock order is the node's lock first, then a connection's locks.
+// One lock, in eventLoop, guards all state. Methods need that lock unless their comments say otherwise. A session's
+// goroutine reads from its socket, takes the lock, handles every frame, applies the resulting effects, releases the
+// lock, and flushes the new frames without blocking. Timers and process events do the same through eventLoop.locked.
+// Nothing that can block is called with the lock held: sending a frame only appends it to a buffer. The lock order is
+// the node's lock first, then a connection's locks.
 package service

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// drainCheckInterval is how often a draining node checks its blockers. drainAnnounceInterval is how often it repeats its notice to its
-	// peers.
+	// drainCheckInterval is how often a draining node checks its blockers. drainAnnounceInterval is how often it
+	// repeats its notice to its peers.
 	drainCheckInterval, drainAnnounceInterval = 100 * time.Millisecond, time.Second
-	// drainCallPause is how long new actor calls are held back while the running calls finish. If they do not finish, new calls are allowed
-	// for drainCallWindow.
+	// drainCallPause is how long new actor calls are held back while the running calls finish. If they do not finish,
+	// new calls are allowed for drainCallWindow.
 	drainCallPause, drainCallWindow = 3 * time.Second, 10 * time.Second
 	// drainPullsMax is how many values a node pulls from a draining peer at a time.
 	drainPullsMax = 64
@@ -31,9 +31,9 @@ const (
 
 // drainer takes this node out of its cluster gracefully, and cooperates when a peer is draining.
 //
-// A draining node accepts no new work, and its tasks run to completion. Its peers pull the values that they need from it. When only
-// restartable actors are left, the peers pause their calls to these actors. The node then shuts down, and the peers restart the actors
-// elsewhere.
+// A draining node accepts no new work, and its tasks run to completion. Its peers pull the values that they need from
+// it. When only restartable actors are left, the peers pause their calls to these actors. The node then shuts down, and
+// the peers restart the actors elsewhere.
 //
 // Invariants:
 //   - A drain begins at most once, and is never cancelled.
@@ -62,11 +62,13 @@ type drainProgress struct {
 	announced   int64         // when the peers were last notified
 	callsPaused bool          // only restartable actors are left, and the peers are asked not to call them
 	round       uint32        // how often the peers were asked to confirm that
-	lastRound   bool          // the current round has begun after all calls had ended, so its confirmations follow their results
-	nextToggle  int64         // when callsPaused changes next, as long as calls are unfinished
+	// The current round has begun after all calls had ended, so its confirmations follow their results.
+	lastRound  bool
+	nextToggle int64 // when callsPaused changes next, as long as calls are unfinished
 }
 
-// drain starts to drain the node, unless it is draining already, and returns the current blockers. It is called without the node's lock.
+// drain starts to drain the node, unless it is draining already, and returns the current blockers. It is called without
+// the node's lock.
 func (dn *drainer) drain(ctx context.Context, reason string) (*mobulav1.DrainResponse, error) {
 	recorded := make(chan error, 1)
 	dn.loop.locked(func() {
@@ -74,10 +76,13 @@ func (dn *drainer) drain(ctx context.Context, reason string) (*mobulav1.DrainRes
 			recorded <- nil
 			return
 		}
-		dn.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: dn.nodeRef(), Reason: reason}}},
+		dn.recorder.Record(&mobulav1.Command{
+			Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: dn.nodeRef(), Reason: reason}},
+		},
 			func(result *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
 				switch {
-				case dn.reason != "": // the Drain effect has arrived before this answer, and an idle node may be shutting down already
+				case dn.reason != "":
+					// the Drain effect has arrived before this answer, and an idle node may be shutting down already
 					recorded <- nil
 				case failed != nil:
 					recorded <- status.Error(codes.Unavailable, failed.GetMessage())
@@ -114,12 +119,14 @@ func (dn *drainer) begin(reason string) {
 	}
 	dn.reason = cmp.Or(reason, "it is drained")
 	dn.progress.checked = make(chan struct{})
-	dn.log.Info("draining the node: it accepts no new work, and shuts down when nothing depends on it", "reason", dn.reason)
+	dn.log.Info("draining the node: it accepts no new work, and shuts down when nothing depends on it",
+		"reason", dn.reason)
 	dn.events.addNodeWarning(mobulav1.EventKind_EVENT_KIND_DRAINING, "node is draining: "+dn.reason)
 	dn.loop.goBackground(dn.leaveWhenIdle)
 }
 
-// leaveWhenIdle calls mayLeave periodically, and shuts the node down when that returns true. It runs without the node's lock.
+// leaveWhenIdle calls mayLeave periodically, and shuts the node down when that returns true. It runs without the node's
+// lock.
 func (dn *drainer) leaveWhenIdle() {
 	tick := time.NewTicker(drainCheckInterval)
 	defer tick.Stop()
@@ -150,7 +157,8 @@ func (dn *drainer) leaveWhenIdle() {
 	}
 }
 
-// neededByPeers counts the large values that peers hold, and that this node stores or owns. It is called without the node's lock.
+// neededByPeers counts the large values that peers hold, and that this node stores or owns. It is called without the
+// node's lock.
 func (dn *drainer) neededByPeers() (count int, size uint64, err error) {
 	err = scan(dn.ctx, dn.loop, dn.dir.All(), scanPiece, func(o *ownership.Object) {
 		v, remote := o.Value(), dn.remote.get(o.ID)
@@ -168,7 +176,8 @@ func (dn *drainer) neededByPeers() (count int, size uint64, err error) {
 	return count, size, err
 }
 
-// mayLeave reports whether the node can shut down. It also records the blockers, and notifies the peers of the drain's progress.
+// mayLeave reports whether the node can shut down. It also records the blockers, and notifies the peers of the drain's
+// progress.
 func (dn *drainer) mayLeave(values int, size uint64) bool {
 	blockers, calls := dn.blockers(values, size)
 	was := dn.progress.callsPaused
@@ -189,7 +198,8 @@ func (dn *drainer) mayLeave(values int, size uint64) bool {
 		dn.progress.round++
 		dn.progress.lastRound = idle
 	}
-	if newRound || was != dn.progress.callsPaused || dn.progress.announced == 0 || dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
+	if newRound || was != dn.progress.callsPaused || dn.progress.announced == 0 ||
+		dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
 		dn.progress.announced = dn.loop.now()
 		dn.announce(newRound)
 	}
@@ -197,7 +207,8 @@ func (dn *drainer) mayLeave(values int, size uint64) bool {
 		blockers = append(blockers, plural(calls, "actor call", "actor calls"))
 	}
 	dn.progress.blockers = blockers
-	return dn.progress.callsPaused && dn.peersAreQuiet() && len(blockers) == 0 && (dn.progress.lastRound || !hasPeers(dn.loop))
+	return dn.progress.callsPaused && dn.peersAreQuiet() && len(blockers) == 0 &&
+		(dn.progress.lastRound || !hasPeers(dn.loop))
 }
 
 // peersAreQuiet reports whether all peers have confirmed the current round, and no frame waits behind a commit barrier.
@@ -219,7 +230,8 @@ func hasPeers(loop *eventLoop) bool {
 	return false
 }
 
-// blockers describes what keeps the node from leaving. Unfinished calls of restartable actors are not included, but are counted in calls.
+// blockers describes what keeps the node from leaving. Unfinished calls of restartable actors are not included, but are
+// counted in calls.
 func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls int) {
 	tasks, drivers := 0, countDrivers(dn.loop)
 	for _, j := range dn.jobs.all() {
@@ -229,8 +241,10 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 	for _, a := range dn.actors.all() {
 		switch {
 		case a.Remote() || a.State() == lifecycle.Dead || a.alias.target != nil:
-		case a.State() == lifecycle.Alive && !a.TakesPeerCalls() && !a.creation.forwardedHere() && !a.detached(): // Its host becomes its owner.
-		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable(), a.spec.stored && a.checkpoint.saved == nil:
+		case a.State() == lifecycle.Alive && !a.TakesPeerCalls() && !a.creation.forwardedHere() && !a.detached():
+			// Its host becomes its owner.
+		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable(),
+			a.spec.stored && a.checkpoint.saved == nil:
 			calls += a.Waiting() + len(a.InFlight())
 		default:
 			actors = append(actors, "actor "+a.String()+", which cannot be restarted on another node")
@@ -240,13 +254,15 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 		blockers = append(blockers, plural(tasks-calls, "task", "tasks"))
 	}
 	if unsent := countUnsent(dn.loop); unsent > 0 {
-		blockers = append(blockers, plural(unsent, "result that another node has not read", "results that other nodes have not read"))
+		blockers = append(blockers,
+			plural(unsent, "result that another node has not read", "results that other nodes have not read"))
 	}
 	if drivers > 0 {
 		blockers = append(blockers, plural(drivers, "connected driver", "connected drivers"))
 	}
 	if values > 0 {
-		blockers = append(blockers, fmt.Sprintf("%s, %d bytes", plural(values, "value that another node needs", "values that other nodes need"), size))
+		blockers = append(blockers, fmt.Sprintf("%s, %d bytes",
+			plural(values, "value that another node needs", "values that other nodes need"), size))
 	}
 	slices.Sort(actors)
 	if more := len(actors) - blockingActorsMax; more > 0 {
@@ -302,7 +318,8 @@ func (dn *drainer) announce(newRound bool) {
 	}
 }
 
-// onPeerDraining handles the notice of a draining peer, or a peer's confirmation that it sends no more work to this node.
+// onPeerDraining handles the notice of a draining peer, or a peer's confirmation that it sends no more work to this
+// node.
 func (dn *drainer) onPeerDraining(l *link, m *mobulav1.Vacancy) {
 	how, round := m.GetDraining(), m.GetDrainRound()
 	if how == mobulav1.Draining_DRAINING_QUIET { // After an earlier round, the peer was allowed to call again.
@@ -314,7 +331,8 @@ func (dn *drainer) onPeerDraining(l *link, m *mobulav1.Vacancy) {
 	dn.lifecycle.Draining(&l.Executor, last, dn.loop.now())
 	dn.loop.applyLifecycleEffects()
 	if last && len(l.backlog) == 0 { // otherwise the confirmation follows a later notice
-		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
+		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY,
+			&mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
 	}
 	dn.remote.pullAll(l, drainPullsMax)
 	dn.peering.leaveDraining(dn.renewer, l)

@@ -38,7 +38,8 @@ func TestADrainSucceedsIfTheNodeClosesBeforeTheControlPlaneAnswers(t *testing.T)
 	}
 }
 
-// checkDrain runs one check of a drain during which peers need that many values, and reports whether the node may leave.
+// checkDrain runs one check of a drain during which peers need that many values, and reports whether the node may
+// leave.
 func (w *world) checkDrain(values int) (may bool) {
 	w.locked(func(n *Node) {
 		n.drainer.reason = "a test"
@@ -60,7 +61,8 @@ func TestAConfirmationOfAnEarlierPauseDoesNotCompleteADrain(t *testing.T) {
 	leavesAfter := func(round uint32) bool {
 		p.send(&mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
 		p.silence()
-		w.locked(func(n *Node) { n.drainer.progress.announced = math.MaxInt64 }) // No repeated notice may break the silence.
+		// No repeated notice may break the silence.
+		w.locked(func(n *Node) { n.drainer.progress.announced = math.MaxInt64 })
 		return w.checkDrain(0)
 	}
 	if leavesAfter(rounds[0]) {

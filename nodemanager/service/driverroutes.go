@@ -16,10 +16,12 @@ const driverDialPauseMax = 4 * time.Second
 
 // driverRoutes keeps a route from a remote job to its driver, for output, warnings and code.
 //
-// That route is the driver link. At first it is the link that has brought the job to this node, which may lead to an intermediate node. When
-// it closes, this node connects to the driver's node, for as long as the driver runs. The job does not depend on the route: jobFollower ends it.
+// That route is the driver link. At first it is the link that has brought the job to this node, which may lead to an
+// intermediate node. When it closes, this node connects to the driver's node, for as long as the driver runs. The job
+// does not depend on the route: jobFollower ends it.
 //
-// Invariant: driver links never form a cycle, because a replacement always leads to a node that has confirmed that it has the driver.
+// Invariant: driver links never form a cycle, because a replacement always leads to a node that has confirmed that it
+// has the driver.
 type driverRoutes struct {
 	*shared
 	loop     *eventLoop
@@ -43,8 +45,8 @@ func (dr *driverRoutes) onLinkClosed(j *job, cause *mobulav1.ErrorValue) {
 	}
 }
 
-// reconnect waits for a link to the driver's node, and dials again until the job needs no route. That is so at the latest when the node is
-// declared dead. It runs without the lock.
+// reconnect waits for a link to the driver's node, and dials again until the job needs no route. That is so at the
+// latest when the node is declared dead. It runs without the lock.
 func (dr *driverRoutes) reconnect(j *job, l *link) {
 	for retry := backoff.New(recordRetry, driverDialPauseMax); l != nil; {
 		<-l.opened
@@ -64,7 +66,8 @@ func (dr *driverRoutes) dial(j *job) *link {
 	return dr.peers.connect(j, j.driverNode.node, j.driverNode.address, 0)
 }
 
-// needsRoute reports whether this node must connect to a job's driver. If it has an open link to the driver's node, that becomes the driver link.
+// needsRoute reports whether this node must connect to a job's driver. If it has an open link to the driver's node,
+// that becomes the driver link.
 func (dr *driverRoutes) needsRoute(j *job) bool {
 	if j.Ended() || j.Driverless() || j.driverLink.session != nil {
 		return false
@@ -84,7 +87,8 @@ func (dr *driverRoutes) needsRoute(j *job) bool {
 // stopWorkOf stops the function tasks that the peer of a closed link owned on this node.
 func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValue) {
 	var tasks []*lifecycle.Task
-	for _, t := range slices.SortedFunc(slices.Values(j.unfinished(func(*scheduler.Class) bool { return true })), byID) {
+	for _, t := range slices.SortedFunc(slices.Values(j.unfinished(func(*scheduler.Class) bool { return true })),
+		byID) {
 		if t.from.link == lost {
 			tasks = append(tasks, &t.Task)
 		}
@@ -93,7 +97,8 @@ func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValu
 	dr.loop.applyLifecycleEffects()
 }
 
-// driverNode is the node of a job's driver. The zero value means that the job has no such node any more, or has never had a driver.
+// driverNode is the node of a job's driver. The zero value means that the job has no such node any more, or has never
+// had a driver.
 type driverNode struct {
 	node     id.Node
 	address  string
@@ -110,7 +115,9 @@ func driverNodeOf(h *mobulav1.Hello) driverNode {
 	if err != nil {
 		return driverNode{}
 	}
-	return driverNode{node: node, address: h.GetDriverNodeAddress(), epoch: h.GetDriverNodeEpoch(), pid: h.GetDriverPid()}
+	return driverNode{
+		node: node, address: h.GetDriverNodeAddress(), epoch: h.GetDriverNodeEpoch(), pid: h.GetDriverPid(),
+	}
 }
 
 // describeDriverNode names the driver's node in the Hello of a link that the node self opens.
@@ -133,8 +140,8 @@ func (l *link) describeDriverNode(h *mobulav1.Hello, self driverNode) {
 	}
 }
 
-// acceptsLink reports whether a job that is already on this node accepts a link that a peer opens with a Hello. driverHere says that the
-// peer regards this node as the driver's node.
+// acceptsLink reports whether a job that is already on this node accepts a link that a peer opens with a Hello.
+// driverHere says that the peer regards this node as the driver's node.
 func (j *job) acceptsLink(h *mobulav1.Hello, driverHere bool) bool {
 	switch {
 	case j.Ended():

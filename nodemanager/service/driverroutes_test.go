@@ -14,12 +14,14 @@ type relay struct {
 	origin, middle, third *world
 	unreached             *world // The job has not reached this node.
 	driver, outer, inner  *peer
-	nested                *mobulav1.Execute // The task that the intermediate node has sent to the third node. It is still running.
+	// The task that the intermediate node has sent to the third node. It is still running.
+	nested *mobulav1.Execute
 }
 
 var relayNodes = map[string]id.Node{"origin": {1}, "middle": {2}, "third": {3}, "unreached": {4}}
 
-// openRelay starts the nodes. Each has a resource of its own name. beforeNesting may change the job at the intermediate node.
+// openRelay starts the nodes. Each has a resource of its own name. beforeNesting may change the job at the intermediate
+// node.
 func openRelay(t *testing.T, beforeNesting func(*job)) *relay {
 	t.Helper()
 	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
@@ -143,8 +145,11 @@ func TestWorkOfTheLostNodeStopsThoughTheJobGoesOn(t *testing.T) {
 func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
 	t.Parallel()
 	for ending, end := range map[string]func(*relay){
-		"the driver exits":          func(r *relay) { r.driver.goodbye() },
-		"the driver's node is lost": func(r *relay) { r.origin.close(); r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false) },
+		"the driver exits": func(r *relay) { r.driver.goodbye() },
+		"the driver's node is lost": func(r *relay) {
+			r.origin.close()
+			r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false)
+		},
 	} {
 		for state, prepare := range map[string]func(*relay){
 			"through the intermediate node": func(*relay) {},
@@ -206,7 +211,8 @@ func TestJobStaysOnANodeForAsLongAsItsRecordIsOpen(t *testing.T) {
 	r.third.quiescent()
 }
 
-// Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a remote job there too.
+// Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a
+// remote job there too.
 func TestJobEndsOnAllNodesIfItComesBackToTheNodeOfItsDriver(t *testing.T) {
 	t.Parallel()
 	former := relayNodes["unreached"]

@@ -25,18 +25,21 @@ const (
 	durableVersion = 3
 	// durableRecordMax is the size of the largest value that a key can have.
 	durableRecordMax = 1 << 20
-	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and detached groups.
+	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and
+	// detached groups.
 	durableFlushTimeout = 5 * time.Second
 )
 
-// durableActors lets a durable actor, which is a detached actor with restarts, survive its owner node. The owner stores the actor's spec as
-// a key in the control plane. If the actor is lost together with its owner, the control plane offers it to another node, whose
-// actorRestorer restarts it.
+// durableActors lets a durable actor, which is a detached actor with restarts, survive its owner node. The owner stores
+// the actor's spec as a key in the control plane. If the actor is lost together with its owner, the control plane
+// offers it to another node, whose actorRestorer restarts it.
 //
 // Invariants:
-//   - An owner stores a complete spec only if it has the actor's code and all of its arguments. It does so at the creation if it can, and
-//     otherwise when the constructor has returned. A ref inside an argument may be stored as an id only. Such a spec is written both times.
-//   - If the code is too large for the spec, the first constructor waits until durableCode has stored the code, or has failed to.
+//   - An owner stores a complete spec only if it has the actor's code and all of its arguments. It does so at the
+//     creation if it can, and otherwise when the constructor has returned. A ref inside an argument may be stored as an
+//     id only. Such a spec is written both times.
+//   - If the code is too large for the spec, the first constructor waits until durableCode has stored the code, or has
+//     failed to.
 //   - The owner warns the driver if a durable actor cannot survive it.
 //
 // flush, and the methods that take a context, run without the lock.
@@ -59,8 +62,8 @@ type durableActors struct {
 	saving sync.WaitGroup // the goroutines that store specs and files
 }
 
-// persist stores the spec and the files of a durable actor whose constructor has returned. If another node owns the actor, this node only
-// keeps the program, because it may be the first node to return after a restart of the cluster.
+// persist stores the spec and the files of a durable actor whose constructor has returned. If another node owns the
+// actor, this node only keeps the program, because it may be the first node to return after a restart of the cluster.
 func (da *durableActors) persist(a *actor) {
 	if !da.actors.isDurable(a) || a.persisted || a.spec.raw == nil || da.loop.closing() {
 		return
@@ -68,7 +71,8 @@ func (da *durableActors) persist(a *actor) {
 	da.peering.persistActor(da, a)
 }
 
-// persistAtOnce stores the spec of a new actor whose inputs are ready, because its node may be lost before the constructor returns.
+// persistAtOnce stores the spec of a new actor whose inputs are ready, because its node may be lost before the
+// constructor returns.
 func (da *durableActors) persistAtOnce(a *actor) {
 	if a.persisted || a.spec.raw == nil {
 		return
@@ -79,7 +83,8 @@ func (da *durableActors) persistAtOnce(a *actor) {
 	}
 	if !slices.ContainsFunc(inputs, func(o *ownership.Object) bool { return !da.isInline(o) }) {
 		da.persist(a)
-		a.persisted = len(a.spec.refs) == int(a.spec.args) && !slices.ContainsFunc(inputs, func(o *ownership.Object) bool { return len(o.Value().Refs) > 0 })
+		a.persisted = len(a.spec.refs) == int(a.spec.args) &&
+			!slices.ContainsFunc(inputs, func(o *ownership.Object) bool { return len(o.Value().Refs) > 0 })
 	}
 }
 
@@ -101,9 +106,11 @@ func (da *durableActors) persistNow(a *actor) {
 			da.warnTooLarge(a)
 			da.forgetIncomplete(a)
 		case (a.State() != lifecycle.Dead || da.loop.closing() && !a.killed) && a.checkpoint.saved == nil:
-			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m),
+				0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 				if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
-					da.warnNotDurable(a, "the cluster's key-value table is full", "Delete some keys, and create the actor again.")
+					da.warnNotDurable(a, "the cluster's key-value table is full",
+						"Delete some keys, and create the actor again.")
 					da.forgetIncomplete(a)
 				}
 			})
@@ -126,16 +133,17 @@ func (da *durableActors) persistNow(a *actor) {
 		if err := da.files.storeSnapshots(da.ctx, environment); err != nil && da.ctx.Err() == nil {
 			da.loop.locked(func() {
 				da.jobs.warnOnce(j,
-					fmt.Sprintf("Detached actors of class %s can restart only on nodes that already have their directories: %v.", a.tmpl.name, err),
+					fmt.Sprintf("Detached actors of class %s can restart only on nodes that already have their "+
+						"directories: %v.", a.tmpl.name, err),
 					"Leave large files out of working_dir and py_modules.")
 			})
 		}
 	})
 }
 
-// checkSize warns at the creation of a durable actor if its code or an argument is known to be too large. The driver may exit before the
-// constructor returns, and would then miss the warning of persist. If the code must be stored in parts, checkSize makes the constructor wait
-// for store.
+// checkSize warns at the creation of a durable actor if its code or an argument is known to be too large. The driver
+// may exit before the constructor returns, and would then miss the warning of persist. If the code must be stored in
+// parts, checkSize makes the constructor wait for store.
 func (da *durableActors) checkSize(a *actor) {
 	if !da.actors.isDurable(a) || a.creation.forwardedHere() {
 		return
@@ -158,15 +166,16 @@ func (da *durableActors) checkSize(a *actor) {
 // isStored reports whether an object, which may be nil, has a value that is too large to be inline.
 func isStored(o *ownership.Object) bool { return o != nil && o.Value() != nil && o.Value().Stored }
 
-// onCreation stores what an actor needs to survive this node. It is called once the actor's record is queued and its name is granted, so that
-// nothing is stored if get_if_exists finds another actor.
+// onCreation stores what an actor needs to survive this node. It is called once the actor's record is queued and its
+// name is granted, so that nothing is stored if get_if_exists finds another actor.
 func (da *durableActors) onCreation(a *actor) {
 	if da.actors.isDurable(a) && !a.creation.Done() {
 		da.peering.storeDurable(da, a)
 	}
 }
 
-// store is onCreation for a durable actor. If the constructor waits for its code to be stored, store then lets the constructor run.
+// store is onCreation for a durable actor. If the constructor waits for its code to be stored, store then lets the
+// constructor run.
 func (da *durableActors) store(a *actor) {
 	if !a.spec.awaitsCode {
 		da.persistAtOnce(a)
@@ -221,12 +230,13 @@ func (da *durableActors) forgetIncomplete(a *actor) {
 	}
 }
 
-// onFirstCheckpoint deletes the spec of a durable actor. Checkpoints are not stored in the control plane, and a restart from the spec alone
-// would silently reset the actor's state.
+// onFirstCheckpoint deletes the spec of a durable actor. Checkpoints are not stored in the control plane, and a restart
+// from the spec alone would silently reset the actor's state.
 func (da *durableActors) onFirstCheckpoint(a *actor) {
 	da.forget(a.id)
 	if !a.creation.forwardedHere() {
-		da.warnNotDurable(a, "their checkpoints are kept only there", "To outlive those nodes, save the state in a file or in a key, and load it in the constructor.")
+		da.warnNotDurable(a, "their checkpoints are kept only there",
+			"To outlive those nodes, save the state in a file or in a key, and load it in the constructor.")
 	}
 }
 
@@ -234,13 +244,17 @@ func (da *durableActors) onFirstCheckpoint(a *actor) {
 const smallerActorHint = "Define the class in a module that the workers import, and load large data in the constructor."
 
 func (da *durableActors) warnTooLarge(a *actor) {
-	da.warnNotDurable(a, "their constructor's inputs cannot be stored: the limits are 100 KiB for an argument, and 1 MiB in total", smallerActorHint)
+	da.warnNotDurable(
+		a, "their constructor's inputs cannot be stored: the limits are 100 KiB for an argument, and 1 MiB in total",
+		smallerActorHint,
+	)
 }
 
 // warnNotDurable warns the driver, once for each class and reason, that no other node can take an actor over.
 func (da *durableActors) warnNotDurable(a *actor, why, hint string) {
 	da.jobs.warnOnce(a.job,
-		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, despite max_restarts, because %s.", a.tmpl.name, why), hint)
+		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, "+
+			"despite max_restarts, because %s.", a.tmpl.name, why), hint)
 }
 
 // save runs f in the background, and makes flush wait for it. The node must not be closing.
@@ -286,7 +300,8 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 			add(target.handle)
 			return
 		}
-		if !da.isInline(o) || borrowState(o) != nil && o.ID.Index() == 0 { // A borrowed object with a value may be a handle too.
+		// A borrowed object with a value may be a handle too.
+		if !da.isInline(o) || borrowState(o) != nil && o.ID.Index() == 0 {
 			m.Borrowed = append(m.Borrowed, o.ID[:]...)
 			owners.add(cmp.Or(da.remote.ownerElsewhere(o), self), o.ID)
 			da.lineageRecords.write(o) // The spec keeps the ref, as another node would.
@@ -302,20 +317,23 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 		add(o)
 	}
 	m.Owners = owners.messages
-	for _, pair := range aliases { // Only this node knows an alias. Its id is unique, and is encoded as plain bytes in every format.
+	// Only this node knows an alias. Its id is unique, and is encoded as plain bytes in every format.
+	for _, pair := range aliases {
 		alias, target := pair[0][:id.TaskSize], pair[1][:id.TaskSize]
 		m.Submit = bytes.ReplaceAll(m.GetSubmit(), alias, target)
 		for i, put := range m.GetPuts() {
 			m.Puts[i] = bytes.ReplaceAll(put, alias, target)
 		}
 		if code := m.GetCode(); code != nil {
-			code.Value, code.Aliases = bytes.ReplaceAll(code.GetValue(), alias, target), slices.Concat(code.GetAliases(), alias, target)
+			code.Value, code.Aliases = bytes.ReplaceAll(code.GetValue(), alias, target),
+				slices.Concat(code.GetAliases(), alias, target)
 		}
 	}
 	return m
 }
 
-// isInline reports whether an object has a value that is not in the object store, and is not known to be the handle of an actor.
+// isInline reports whether an object has a value that is not in the object store, and is not known to be the handle of
+// an actor.
 func (da *durableActors) isInline(o *ownership.Object) bool {
 	v := o.Value()
 	return v != nil && !v.Stored && da.actors.get(o.ID.Task()) == nil
@@ -328,7 +346,8 @@ func (da *durableActors) forget(aid id.Actor) {
 	da.files.collectLater()
 }
 
-// prepareDrain finds the durable actors on this node that another node can restart, so that they do not keep this node from leaving.
+// prepareDrain finds the durable actors on this node that another node can restart, so that they do not keep this node
+// from leaving.
 func (da *durableActors) prepareDrain(ctx context.Context) {
 	var unconfirmed []*actor
 	da.loop.locked(func() {
@@ -359,8 +378,8 @@ func (da *durableActors) prepareDrain(ctx context.Context) {
 	}
 }
 
-// flush waits until the control plane has what it needs to restart this node's durable actors and placement groups, and knows which ones
-// were removed. It is called while the node closes.
+// flush waits until the control plane has what it needs to restart this node's durable actors and placement groups, and
+// knows which ones were removed. It is called while the node closes.
 func (da *durableActors) flush() {
 	needed := false
 	da.loop.locked(func() { needed = (da.used || da.groups.wasUsed()) && da.recorder.Available() })

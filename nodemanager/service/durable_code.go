@@ -27,17 +27,21 @@ import (
 const (
 	// storeCodeTimeout is how long a constructor waits for its code to be stored.
 	storeCodeTimeout = 2 * time.Minute
-	// loadCodeTimeout is how long a restart tries to load its code. It is long, because the actor is permanently dead afterwards.
+	// loadCodeTimeout is how long a restart tries to load its code. It is long, because the actor is permanently dead
+	// afterwards.
 	loadCodeTimeout = 10 * time.Minute
 )
 
-// durableCode stores the code of durable actors that is too large for their specs, and loads it for a restart. Such code is a value in the
-// object store. The control plane has its bytes once for each digest, in the parts and within the budget of durableFiles.
+// durableCode stores the code of durable actors that is too large for their specs, and loads it for a restart. Such
+// code is a value in the object store. The control plane has its bytes once for each digest, in the parts and within
+// the budget of durableFiles.
 //
 // Invariants:
-//   - A spec names the code before its first part is written, so durableFiles never deletes code that is being stored. Until the constructor
-//     has returned, that spec is incomplete. It is deleted like any spec when its actor is dead, and the code goes with it.
-//   - Only the node that has won the claim of an actor loads its code. The object of the code is pending meanwhile, and always resolves.
+//   - A spec names the code before its first part is written, so durableFiles never deletes code that is being stored.
+//     Until the constructor has returned, that spec is incomplete. It is deleted like any spec when its actor is dead,
+//     and the code goes with it.
+//   - Only the node that has won the claim of an actor loads its code. The object of the code is pending meanwhile, and
+//     always resolves.
 //
 // restore needs the lock. All other methods run without it, and may block.
 type durableCode struct {
@@ -48,9 +52,11 @@ type durableCode struct {
 	locations *locationTracker
 	files     *durableFiles
 
-	restored map[string]*ownership.Object // the loaded code that actors may share, by its name; an object may have been freed since
+	// The loaded code that actors may share, by its name; an object may have been freed since.
+	restored map[string]*ownership.Object
 
-	// The most recently hashed value and its digest, so that many actors of one class hash it once. The turn of durableFiles guards them.
+	// The most recently hashed value and its digest, so that many actors of one class hash it once. The turn of
+	// durableFiles guards them.
 	hashed *ownership.Value
 	digest []byte
 }
@@ -58,10 +64,11 @@ type durableCode struct {
 // codeName returns the name of the key that lists the parts of stored code.
 func codeName(code *mobulav1.StoredCode) string { return fmt.Sprintf("code-%x", code.GetDigest()) }
 
-// save writes the incomplete spec of an actor, and then its code, unless the control plane has that code. The caller holds the object oid,
-// whose value is v.
+// save writes the incomplete spec of an actor, and then its code, unless the control plane has that code. The caller
+// holds the object oid, whose value is v.
 func (dc *durableCode) save(aid id.Actor, oid id.Object, v *ownership.Value) (*mobulav1.StoredCode, error) {
-	ctx, cancel := context.WithTimeoutCause(dc.ctx, storeCodeTimeout, fmt.Errorf("it took longer than %v", storeCodeTimeout))
+	ctx, cancel := context.WithTimeoutCause(dc.ctx, storeCodeTimeout,
+		fmt.Errorf("it took longer than %v", storeCodeTimeout))
 	defer cancel()
 	if dc.recorder.Flush(ctx) != nil { // Other nodes delete a spec whose actor has no record.
 		return nil, errors.New("the control plane did not answer in time")
@@ -81,7 +88,8 @@ func (dc *durableCode) save(aid id.Actor, oid id.Object, v *ownership.Value) (*m
 	}
 	code := &mobulav1.StoredCode{Digest: dc.digest, Size: v.Size}
 	spec := mustEncode(&mobulav1.DetachedActor{Version: durableVersion, Code: code})
-	if err := applyKeyCommand(ctx, dc.recorder, putKeyCommand(keyspace.DurableActors, aid.String(), spec, 0)); err != nil {
+	if err := applyKeyCommand(ctx, dc.recorder,
+		putKeyCommand(keyspace.DurableActors, aid.String(), spec, 0)); err != nil {
 		return nil, err
 	}
 	return code, dc.files.storeParts(ctx, codeName(code), read)
@@ -101,14 +109,15 @@ func (dc *durableCode) read(ctx context.Context, oid id.Object) ([]byte, error) 
 	return data, nil
 }
 
-// check returns an error if this node could not load code, which may be nil. The error wraps errLacksFile unless it comes from the control
-// plane.
+// check returns an error if this node could not load code, which may be nil. The error wraps errLacksFile unless it
+// comes from the control plane.
 func (dc *durableCode) check(ctx context.Context, code *mobulav1.StoredCode) error {
 	if code == nil {
 		return nil
 	}
 	if code.GetSize() > dc.cfg.StoreBytes {
-		return fmt.Errorf("%w: the actor's code has %d bytes, and does not fit into this node's object store", errLacksFile, code.GetSize())
+		return fmt.Errorf("%w: the actor's code has %d bytes, and does not fit into this node's object store",
+			errLacksFile, code.GetSize())
 	}
 	index, err := readKey(ctx, dc.shared, keyspace.Snapshots, codeName(code))
 	if err == nil && index == nil {
@@ -117,10 +126,12 @@ func (dc *durableCode) check(ctx context.Context, code *mobulav1.StoredCode) err
 	return err
 }
 
-// restore returns the id of an object for stored code, on which it gives a session a hold. It loads the object's value in the background.
-// The id is new, because this node may still know the old id as an object of the lost node.
+// restore returns the id of an object for stored code, on which it gives a session a hold. It loads the object's value
+// in the background. The id is new, because this node may still know the old id as an object of the lost node.
 func (dc *durableCode) restore(s *session, code *mobulav1.StoredCode) (oid id.Object) {
-	maps.DeleteFunc(dc.restored, func(_ string, o *ownership.Object) bool { return !o.Live() || o.Value() != nil && o.Value().Failed })
+	maps.DeleteFunc(dc.restored, func(_ string, o *ownership.Object) bool {
+		return !o.Live() || o.Value() != nil && o.Value().Failed
+	})
 	if o := dc.restored[codeName(code)]; o != nil {
 		o.SharedAcrossJobs = true
 		dc.dir.Hold(o, s.id)
@@ -157,7 +168,8 @@ func (dc *durableCode) fill(o *ownership.Object, v *ownership.Value, code *mobul
 	ctx, cancel := context.WithTimeout(dc.ctx, loadCodeTimeout)
 	defer cancel()
 	err := dc.load(ctx, o.ID, code)
-	for retry := backoff.New(recordRetry, recordRetryMax); err != nil && !errors.Is(err, errLacksFile) && retry.Wait(ctx); {
+	for retry := backoff.New(recordRetry, recordRetryMax); err != nil &&
+		!errors.Is(err, errLacksFile) && retry.Wait(ctx); {
 		err = dc.load(ctx, o.ID, code)
 	}
 	dc.loop.locked(func() {
@@ -175,7 +187,8 @@ func (dc *durableCode) fill(o *ownership.Object, v *ownership.Value, code *mobul
 	})
 }
 
-// load copies code from the control plane into the object store. If the error wraps errLacksFile, another attempt would fail too.
+// load copies code from the control plane into the object store. If the error wraps errLacksFile, another attempt would
+// fail too.
 func (dc *durableCode) load(ctx context.Context, oid id.Object, code *mobulav1.StoredCode) error {
 	data, err := dc.files.loadParts(ctx, codeName(code))
 	if err != nil {
@@ -192,7 +205,8 @@ func (dc *durableCode) load(ctx context.Context, oid id.Object, code *mobulav1.S
 
 // lostCodeValue returns the value of code that cannot be loaded.
 func lostCodeValue(oid id.Object, err error) *ownership.Value {
-	e := errorreason.ObjectLost(oid, "has the code of a detached actor, and could not be loaded from the control plane: %v", err)
+	e := errorreason.ObjectLost(oid,
+		"has the code of a detached actor, and could not be loaded from the control plane: %v", err)
 	e.Hint = "create the actor again"
 	return failedValue(errorvalue.Encode(e))
 }

@@ -28,15 +28,19 @@ var largeCode = bytes.Repeat([]byte("the code of a class "), 30_000)
 // waitingJob is the job of the waiting actors.
 var waitingJob = id.Job{7}
 
-// restartedControl is the control plane of a cluster that has started again: every actor that it has not created is waiting, and its job is open.
-// It also deletes keys.
+// restartedControl is the control plane of a cluster that has started again: every actor that it has not created is
+// waiting, and its job is open. It also deletes keys.
 type restartedControl struct{ *control }
 
 // GetRecords implements mobulav1.ControlPlaneServiceClient.
-func (c restartedControl) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
+func (c restartedControl) GetRecords(
+	ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.GetRecordsResponse, error) {
 	resp, err := c.control.GetRecords(ctx, r)
 	if key := r.GetKeys()[0]; err == nil && key.GetTable() == mobulav1.Table_TABLE_ACTORS {
-		record := &mobulav1.ActorRecord{ActorId: key.GetId(), JobId: waitingJob[:], Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD, Waiting: true}
+		record := &mobulav1.ActorRecord{
+			ActorId: key.GetId(), JobId: waitingJob[:], Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD, Waiting: true,
+		}
 		c.locked(func() {
 			if created := c.actors[string(key.GetId())]; created != nil {
 				record.Status, record.Waiting = created.GetStatus(), false
@@ -44,13 +48,17 @@ func (c restartedControl) GetRecords(ctx context.Context, r *mobulav1.GetRecords
 		})
 		resp.Records[0].Kind = &mobulav1.Record_Actor{Actor: record}
 	} else if err == nil && key.GetTable() == mobulav1.Table_TABLE_JOBS && id.Job(key.GetId()) == waitingJob {
-		resp.Records[0].Kind = &mobulav1.Record_Job{Job: &mobulav1.JobRecord{JobId: key.GetId(), Status: mobulav1.JobStatus_JOB_STATUS_FAILED, Open: true}}
+		resp.Records[0].Kind = &mobulav1.Record_Job{
+			Job: &mobulav1.JobRecord{JobId: key.GetId(), Status: mobulav1.JobStatus_JOB_STATUS_FAILED, Open: true},
+		}
 	}
 	return resp, err
 }
 
 // ApplyCommands implements mobulav1.ControlPlaneServiceClient.
-func (c restartedControl) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+func (c restartedControl) ApplyCommands(
+	ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ApplyCommandsResponse, error) {
 	resp, err := c.control.ApplyCommands(ctx, r)
 	c.locked(func() {
 		for _, command := range r.GetBatch().GetCommands() {
@@ -67,7 +75,8 @@ func openWithKeys(t *testing.T, keys ...*mobulav1.KeyRecord) *world {
 		c, _ := cfg.ControlPlane.(*control)
 		for _, key := range keys {
 			c.keys[key.GetNamespace()+"\x00"+key.GetKey()] = key
-			if aid, err := id.Parse[id.Actor](key.GetKey()); err == nil && key.GetNamespace() == keyspace.DurableActors {
+			if aid, err := id.Parse[id.Actor](key.GetKey()); err == nil &&
+				key.GetNamespace() == keyspace.DurableActors {
 				c.effects <- &mobulav1.Effect{Kind: &mobulav1.Effect_PlaceActor{PlaceActor: aid[:]}}
 			}
 		}
@@ -77,7 +86,8 @@ func openWithKeys(t *testing.T, keys ...*mobulav1.KeyRecord) *world {
 
 // classWith starts a driver, and registers a durable class whose code is stored.
 func (w *world) classWith(code []byte) (d *peer, class uint32) {
-	d = w.driver(inPythonHello, func(h *mobulav1.Hello) { h.WorkerArgs = []string{"/bin/sh"} }) // A restart needs an interpreter that exists.
+	// A restart needs an interpreter that exists.
+	d = w.driver(inPythonHello, func(h *mobulav1.Hello) { h.WorkerArgs = []string{"/bin/sh"} })
 	oid := d.put(d.write(code))
 	class = d.template(anActor, durableActor, func(m *mobulav1.Template) { m.Definition = oid[:] })
 	return d, class
@@ -113,7 +123,8 @@ func (w *world) awaitCodeKeys(want int) {
 	})
 }
 
-// restarts completes the constructor of a restarted actor. It returns the id of the actor's code, and the value that the worker gets for it.
+// restarts completes the constructor of a restarted actor. It returns the id of the actor's code, and the value that
+// the worker gets for it.
 func (w *world) restarts() (id.Object, *mobulav1.Value) {
 	w.t.Helper()
 	wk := w.pythonWorker()
@@ -162,7 +173,9 @@ func storedActors(t *testing.T, count int) (*world, *peer, []call) {
 func TestActorsOfOneClassShareTheirLargeCodeUntilTheLastIsDead(t *testing.T) {
 	t.Parallel()
 	w, d, actors := storedActors(t, 2)
-	if parts := w.control.sent(func(c *mobulav1.Command) bool { return strings.Contains(c.GetPutKey().GetKey(), "/") }); len(parts) != 3 {
+	if parts := w.control.sent(func(c *mobulav1.Command) bool {
+		return strings.Contains(c.GetPutKey().GetKey(), "/")
+	}); len(parts) != 3 {
 		t.Errorf("%d parts were written, want 3", len(parts))
 	}
 
@@ -210,8 +223,14 @@ func TestCodeIsDeletedAfterACrashInTheMiddleOfStoringIt(t *testing.T) {
 	t.Parallel()
 	w, _, _ := storedActors(t, 1)
 	var written []*mobulav1.KeyRecord
-	for _, c := range w.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey() != nil })[:5] { // The incomplete spec, the parts and the index.
-		written = append(written, &mobulav1.KeyRecord{Namespace: c.GetPutKey().GetNamespace(), Key: c.GetPutKey().GetKey(), Value: c.GetPutKey().GetValue(), Version: 1})
+	// The incomplete spec, the parts and the index.
+	for _, c := range w.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey() != nil })[:5] {
+		written = append(written, &mobulav1.KeyRecord{
+			Namespace: c.GetPutKey().GetNamespace(),
+			Key:       c.GetPutKey().GetKey(),
+			Value:     c.GetPutKey().GetValue(),
+			Version:   1,
+		})
 		next := openWithKeys(t, written...)
 		wait.UntilMet(t, func() (unmet string) {
 			if len(next.keysIn(keyspace.DurableActors)) > 0 {
@@ -279,7 +298,9 @@ func TestLargeCodeIsNotStoredForAnActorWithALargeArgument(t *testing.T) {
 func TestCorruptCodeIsNeverRun(t *testing.T) {
 	t.Parallel()
 	keys := sampleKeys(t, 2)
-	part := keys[slices.IndexFunc(keys, func(k *mobulav1.KeyRecord) bool { return strings.HasSuffix(k.GetKey(), "/1") })]
+	part := keys[slices.IndexFunc(keys, func(k *mobulav1.KeyRecord) bool {
+		return strings.HasSuffix(k.GetKey(), "/1")
+	})]
 	part.Value[0] ^= 1
 	_, v := openWithKeys(t, keys...).restarts()
 	if e := errorvalue.Decode(must(v)); !strings.Contains(e.GetMessage(), "do not match their digest") {

@@ -20,26 +20,30 @@ import (
 )
 
 const (
-	// storedSnapshotMax is the size of the largest archive or code that is stored in the control plane: an eighth of the room that it has for keys.
+	// storedSnapshotMax is the size of the largest archive or code that is stored in the control plane: an eighth of
+	// the room that it has for keys.
 	storedSnapshotMax = 32 << 20
 	// snapshotPartBytes is the size of one part of an archive. Small parts do not delay other commands for long.
 	snapshotPartBytes = 256 << 10
-	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs and specs need the other half.
+	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs and specs need
+	// the other half.
 	storedPartsMax = (128 << 20) / snapshotPartBytes
-	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new version may use them again.
+	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new
+	// version may use them again.
 	collectDelay = 10 * time.Second
 )
 
 // errLacksFile means that this node cannot restart a durable actor, because it lacks one of the actor's files.
 var errLacksFile = errors.New("a file is missing")
 
-// durableFiles keeps the files that durable actors need. A Go program is kept in the directories of the nodes that have owned or run the
-// actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is split over keys that are named
-// SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those parts. Large code is stored and deleted in
-// the same way (see durableCode).
+// durableFiles keeps the files that durable actors need. A Go program is kept in the directories of the nodes that have
+// owned or run the actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is split over
+// keys that are named SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those
+// parts. Large code is stored and deleted in the same way (see durableCode).
 //
-// A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot, because that node writes
-// the spec first and then changes the version of the index. The deletion requires the versions that were read before the specs.
+// A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot,
+// because that node writes the spec first and then changes the version of the index. The deletion requires the versions
+// that were read before the specs.
 //
 // Its methods run without the lock, except collectLater.
 type durableFiles struct {
@@ -50,8 +54,9 @@ type durableFiles struct {
 	jobs      *jobTable
 	workers   *workerTable
 
-	collecting bool          // a collection is scheduled
-	turn       chan struct{} // is full while a goroutine stores parts, so that actors with the same snapshot or code upload it once
+	collecting bool // a collection is scheduled
+	// is full while a goroutine stores parts, so that actors with the same snapshot or code upload it once
+	turn chan struct{}
 }
 
 // takeTurn waits until no other goroutine stores parts. If it succeeds, the caller must call endTurn.
@@ -76,13 +81,15 @@ func (df *durableFiles) keepProgram(j *job, hello *mobulav1.Hello) {
 		return // The job has ended, so its actors are dead.
 	}
 	defer src.Close()
-	if err := df.artifacts.KeepProgram(j.code.digest(), io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
-		df.log.Warn("cannot keep the program of a detached actor for the next start of this node", "program", j.program, "error", err)
+	if err := df.artifacts.KeepProgram(j.code.digest(),
+		io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
+		df.log.Warn("cannot keep the program of a detached actor for the next start of this node", "program",
+			j.program, "error", err)
 	}
 }
 
-// storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have been queued.
-// It tries all of them, and returns the first error.
+// storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have
+// been queued. It tries all of them, and returns the first error.
 func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) error {
 	var first error
 	for _, name := range artifact.SnapshotsOf(environment) {
@@ -99,10 +106,12 @@ func (df *durableFiles) storeSnapshot(ctx context.Context, name string) error {
 	return df.storeParts(ctx, name, func() ([]byte, error) { return df.artifacts.Archive(name, storedSnapshotMax) })
 }
 
-// storeParts stores the bytes that read returns under a name, unless the control plane has that name. The caller has the turn.
+// storeParts stores the bytes that read returns under a name, unless the control plane has that name. The caller has
+// the turn.
 func (df *durableFiles) storeParts(ctx context.Context, name string, read func() ([]byte, error)) error {
 	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
-	if err == nil && index != nil && applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, index.GetValue(), index.GetVersion())) == nil {
+	if err == nil && index != nil && applyKeyCommand(ctx, df.recorder,
+		putKeyCommand(keyspace.Snapshots, name, index.GetValue(), index.GetVersion())) == nil {
 		return nil
 	}
 	archive, err := read()
@@ -122,11 +131,13 @@ func (df *durableFiles) storeParts(ctx context.Context, name string, read func()
 		}
 		parts = append(parts, key)
 	}
-	return applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, []byte(strings.Join(parts, " ")), 0))
+	return applyKeyCommand(ctx, df.recorder,
+		putKeyCommand(keyspace.Snapshots, name, []byte(strings.Join(parts, " ")), 0))
 }
 
-// checkRoom returns an error if an archive of that size would exceed storedPartsMax. It replaces the parts that have the prefix, which
-// an interrupted attempt has left. Nodes that store archives at the same time may exceed the limit together.
+// checkRoom returns an error if an archive of that size would exceed storedPartsMax. It replaces the parts that have
+// the prefix, which an interrupted attempt has left. Nodes that store archives at the same time may exceed the limit
+// together.
 func (df *durableFiles) checkRoom(ctx context.Context, prefix string, size int) error {
 	keys, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
 	if err != nil {
@@ -136,7 +147,8 @@ func (df *durableFiles) checkRoom(ctx context.Context, prefix string, size int) 
 		return !strings.Contains(key.GetKey(), "/") || strings.HasPrefix(key.GetKey(), prefix)
 	})
 	if size > (storedPartsMax-len(parts))*snapshotPartBytes {
-		return fmt.Errorf("the directories and the code of all detached actors would take more than %d MiB", storedPartsMax*snapshotPartBytes>>20)
+		return fmt.Errorf("the directories and the code of all detached actors would take more than %d MiB",
+			storedPartsMax*snapshotPartBytes>>20)
 	}
 	return nil
 }
@@ -149,7 +161,8 @@ func (df *durableFiles) hasSnapshots(ctx context.Context, environment string) bo
 	})
 }
 
-// provide loads the snapshots of an actor, and opens its program if this node has a copy. An error wraps errLacksFile unless it comes from the control plane.
+// provide loads the snapshots of an actor, and opens its program if this node has a copy. An error wraps errLacksFile
+// unless it comes from the control plane.
 func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 	if err := o.checkInterpreter(ctx, df.workers.startTool); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("%w: %w", errLacksFile, err))
@@ -162,7 +175,8 @@ func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 	if !o.hello.GetSendsExecutable() {
 		return nil
 	}
-	if o.executable, _ = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil { // The caller reports a missing program.
+	// The caller reports a missing program.
+	if o.executable, _ = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil {
 		o.executable, _ = df.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
 	}
 	return nil
@@ -172,7 +186,10 @@ func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 func (df *durableFiles) loadSnapshot(ctx context.Context, name string) error {
 	archive, err := df.loadParts(ctx, name)
 	if errors.Is(err, errLacksFile) {
-		return fmt.Errorf("%w: neither this node nor the control plane has the directory %s of the actor's runtime environment", errLacksFile, name)
+		return fmt.Errorf(
+			"%w: neither this node nor the control plane has the directory %s of the actor's runtime environment",
+			errLacksFile, name,
+		)
 	} else if err != nil {
 		return err
 	}
@@ -182,7 +199,8 @@ func (df *durableFiles) loadSnapshot(ctx context.Context, name string) error {
 	return nil
 }
 
-// loadParts returns the bytes that are stored under a name. An error wraps errLacksFile unless it comes from the control plane.
+// loadParts returns the bytes that are stored under a name. An error wraps errLacksFile unless it comes from the
+// control plane.
 func (df *durableFiles) loadParts(ctx context.Context, name string) (data []byte, err error) {
 	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
 	if err != nil {
@@ -222,8 +240,8 @@ func (df *durableFiles) collectLater() {
 	})
 }
 
-// collect deletes the stored snapshots and code that no spec needs. It also deletes such programs of this node if they were kept before a
-// time.
+// collect deletes the stored snapshots and code that no spec needs. It also deletes such programs of this node if they
+// were kept before a time.
 func (df *durableFiles) collect(ctx context.Context, before time.Time) error {
 	stored, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
 	if err != nil {
@@ -244,7 +262,8 @@ func (df *durableFiles) collect(ctx context.Context, before time.Time) error {
 	}
 	for _, key := range stored { // An index comes before its parts.
 		if name, _, _ := strings.Cut(key.GetKey(), "/"); !needed[name] {
-			needed[name] = applyKeyCommand(ctx, df.recorder, deleteKeyCommand(keyspace.Snapshots, key.GetKey(), key.GetVersion())) != nil
+			needed[name] = applyKeyCommand(ctx, df.recorder,
+				deleteKeyCommand(keyspace.Snapshots, key.GetKey(), key.GetVersion())) != nil
 		}
 	}
 	if !df.cfg.Persistent {

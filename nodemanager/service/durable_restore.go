@@ -13,8 +13,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// actorRestorer restarts the waiting actors that the control plane offers to this node, or declines them. A waiting actor is a durable actor
-// that was lost together with its owner. It restarts from its stored spec, in its own job, and this node becomes its owner.
+// actorRestorer restarts the waiting actors that the control plane offers to this node, or declines them. A waiting
+// actor is a durable actor that was lost together with its owner. It restarts from its stored spec, in its own job, and
+// this node becomes its owner.
 //
 // Invariants:
 //   - An offer is answered, unless the control plane has withdrawn it or the node closes.
@@ -80,7 +81,9 @@ func (ar *actorRestorer) answer(ctx context.Context, aid id.Actor) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout+ar.cfg.ExtraLease)
 	defer cancel()
 	found, err := ar.cfg.ControlPlane.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{
-		{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]}, {Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: aid.String()},
+		{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]}, {
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: aid.String(),
+		},
 	}})
 	if err != nil {
 		return err
@@ -106,7 +109,8 @@ func (ar *actorRestorer) answer(ctx context.Context, aid id.Actor) error {
 	return nil
 }
 
-// prepare reads all that the restart of an actor needs. It returns false without an error if no node can restart the actor.
+// prepare reads all that the restart of an actor needs. It returns false without an error if no node can restart the
+// actor.
 func (ar *actorRestorer) prepare(ctx context.Context, o *offeredActor, spec []byte) (possible bool, err error) {
 	if o.ownerlessActor, err = decodeOwnerless(spec); err != nil {
 		return false, fmt.Errorf("%w: %w", errCannotRestart, err)
@@ -133,19 +137,22 @@ func (ar *actorRestorer) prepare(ctx context.Context, o *offeredActor, spec []by
 
 // readJob reads the record of an actor's job, and the address of its driver's node.
 func (ar *actorRestorer) readJob(ctx context.Context, o *offeredActor) error {
-	found, err := readRecord(ctx, ar.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: o.record.GetJobId()})
+	found, err := readRecord(ctx, ar.shared,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: o.record.GetJobId()})
 	o.job = found.GetJob()
 	at := peerref.OfRecord(o.job.GetNode())
 	if err != nil || o.job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING || at.Node == ar.id {
 		return err
 	}
-	o.driver, err = ar.peers.withAddress(ctx, at) // If that node has died, the next attempt finds that the job has ended.
+	// If that node has died, the next attempt finds that the job has ended.
+	o.driver, err = ar.peers.withAddress(ctx, at)
 	return err
 }
 
 // decline asks the control plane to offer an actor to another node.
 func (ar *actorRestorer) decline(record *mobulav1.ActorRecord, why error) {
-	ar.log.Warn("a detached actor was lost with its node, and this node cannot restart it", "name", record.GetName(), "reason", why)
+	ar.log.Warn("a detached actor was lost with its node, and this node cannot restart it", "name",
+		record.GetName(), "reason", why)
 	m := &mobulav1.ClaimActor{ActorId: record.GetActorId(), Kind: mobulav1.ClaimActor_KIND_DECLINE, Node: ar.nodeRef()}
 	ar.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}}, nil)
 }
@@ -162,8 +169,12 @@ func (ar *actorRestorer) claim(o *offeredActor) {
 		ar.decline(o.record, err)
 		return
 	}
-	c := &mobulav1.InheritActor{ActorId: o.record.GetActorId(), From: o.record.GetNode().GetNodeId(), Node: ar.nodeRef(), SpareShutdown: true}
-	ar.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+	c := &mobulav1.InheritActor{
+		ActorId: o.record.GetActorId(), From: o.record.GetNode().GetNodeId(), Node: ar.nodeRef(), SpareShutdown: true,
+	}
+	ar.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_InheritActor{InheritActor: c},
+	}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK || ar.loop.closing() {
 			_ = o.executable.Close() // The file is read-only, and may be nil.
 			return
@@ -188,7 +199,8 @@ func (ar *actorRestorer) restartInPresent(o *offeredActor, j *job, incarnation u
 	}
 }
 
-// restartInNew brings an actor's job to this node, and restarts the actor in it. The job's record then decides when the job ends.
+// restartInNew brings an actor's job to this node, and restarts the actor in it. The job's record then decides when the
+// job ends.
 func (ar *actorRestorer) restartInNew(o *offeredActor, j *job, incarnation uint32) {
 	j.rejoin(id.Job(o.record.GetJobId()), o.driver, o.job.GetPid())
 	ar.jobs.add(j)
@@ -208,7 +220,9 @@ func (ar *actorRestorer) restartInNew(o *offeredActor, j *job, incarnation uint3
 // restart submits the incarnation of an actor that this node was granted.
 func (ar *actorRestorer) restart(o *offeredActor, j *job, incarnation uint32) {
 	aid, cause := id.Actor(o.record.GetActorId()), &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: o.record.GetCause().GetMessage(), Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message:   o.record.GetCause().GetMessage(),
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 	provide := func(s *session) {
 		for _, oid := range o.borrowed {

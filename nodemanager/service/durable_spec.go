@@ -45,7 +45,8 @@ func (o *ownerlessActor) decode(encoded []byte) error {
 	m := new(mobulav1.DetachedActor)
 	err := m.UnmarshalVT(encoded)
 	if m.GetVersion() > durableVersion {
-		return fmt.Errorf("its spec has format %d, and this node reads formats up to %d", m.GetVersion(), durableVersion)
+		return fmt.Errorf("its spec has format %d, and this node reads formats up to %d",
+			m.GetVersion(), durableVersion)
 	}
 	o.code, o.incomplete = m.GetCode(), m.GetCode() != nil && len(m.GetTemplate()) == 0
 	if len(o.code.GetAliases())%(2*id.TaskSize) != 0 {
@@ -70,7 +71,9 @@ func (o *ownerlessActor) decode(encoded []byte) error {
 func (o *ownerlessActor) separate(handles map[id.Object]*mobulav1.ActorRecord) {
 	o.puts = slices.DeleteFunc(o.puts, func(p *mobulav1.Put) bool { return handles[id.Object(p.GetObjectId())] != nil })
 	for _, p := range o.puts {
-		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool { return oid == id.Object(p.GetObjectId()) })
+		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool {
+			return oid == id.Object(p.GetObjectId())
+		})
 	}
 }
 

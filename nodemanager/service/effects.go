@@ -119,7 +119,8 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 	case scheduler.WakeAt:
 		n.wakeAt(e.Time)
 	case scheduler.Warn:
-		n.log.Warn("many workers are running, because many tasks are blocked waiting for other tasks", "workers", e.Count)
+		n.log.Warn("many workers are running, because many tasks are blocked waiting for other tasks", "workers",
+			e.Count)
 	default:
 		panic(fmt.Sprintf("invariant: scheduler effect %v", e.Kind))
 	}
@@ -152,7 +153,8 @@ func (n *Node) runControlEffects() {
 	}
 }
 
-// watchControlEffects applies and acknowledges the effects of one stream, until the stream fails. It calls progress after each message.
+// watchControlEffects applies and acknowledges the effects of one stream, until the stream fails. It calls progress
+// after each message.
 func (n *Node) watchControlEffects(progress func()) error {
 	stream, err := n.cfg.ControlPlane.WatchEffects(n.ctx, &mobulav1.WatchEffectsRequest{Node: n.nodeRef()})
 	if err != nil {
@@ -170,7 +172,9 @@ func (n *Node) watchControlEffects(progress func()) error {
 				n.controlEffect(e)
 				last = e.GetId()
 			}
-			n.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: n.nodeRef(), Through: last}}}, nil)
+			n.recorder.Record(&mobulav1.Command{
+				Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: n.nodeRef(), Through: last}},
+			}, nil)
 		})
 	}
 }

@@ -66,7 +66,8 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 	case lifecycle.Progress:
 		n.streams.reportProgress(workerBehind(e.Executor), e.Task.Run, e.Count)
 	case lifecycle.Grant:
-		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{ItemBytes: e.Count})
+		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CREDIT,
+			&mobulav1.Credit{ItemBytes: e.Count})
 	case lifecycle.Reroute:
 		n.cluster.reroute(actorOf(e.Actor))
 	case lifecycle.AnnounceRetry:
@@ -80,7 +81,8 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 	}
 }
 
-// linkEffect routes an effect whose executor is a peer. It returns false if the effect is applied in the same way for peers and workers.
+// linkEffect routes an effect whose executor is a peer. It returns false if the effect is applied in the same way for
+// peers and workers.
 func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 	switch e.Kind {
 	case lifecycle.Unassign:
@@ -97,7 +99,8 @@ func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 	case lifecycle.ActorStarted: // The peer records where the actor runs.
 		n.durable.persist(actorOf(e.Actor))
 	case lifecycle.RestartRemotely:
-		n.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: actorOf(e.Actor).id[:]})
+		n.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
+			&mobulav1.KillActor{ActorId: actorOf(e.Actor).id[:]})
 	case lifecycle.ForgetActor:
 		n.remoteActors.killAt(l, actorOf(e.Actor).id)
 	default:

@@ -18,11 +18,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// envBuilder sets up runtime environments that need work, such as installing packages. Each one is set up once per job, by a separate process,
-// before any of its workers starts. The result is cached outside the job, so a second job finds it ready.
+// envBuilder sets up runtime environments that need work, such as installing packages. Each one is set up once per job,
+// by a separate process, before any of its workers starts. The result is cached outside the job, so a second job finds
+// it ready.
 //
-// Tasks wait for an environment as they wait for an argument: they take no place in the scheduler's queues, and fail at once if the setup
-// fails. At most buildersMax setups run at a time.
+// Tasks wait for an environment as they wait for an argument: they take no place in the scheduler's queues, and fail at
+// once if the setup fails. At most buildersMax setups run at a time.
 //
 //	idle ──first task, or eager──► building ──exit code 0──► ready
 //	                                 ▲  └──────otherwise──► failed
@@ -44,7 +45,8 @@ type taskFailer interface {
 	fail(t *task, e *mobulav1.ErrorValue)
 }
 
-// codeFetcher copies the code of a remote job from the driver's node. Its methods are called without the lock, and may block.
+// codeFetcher copies the code of a remote job from the driver's node. Its methods are called without the lock, and may
+// block.
 type codeFetcher interface {
 	fetchSnapshots(j *job, environment string) error
 	fetchProgram(j *job, path string) error
@@ -96,9 +98,11 @@ func (eb *envBuilder) get(j *job, key string) *environment {
 		return e
 	}
 	r, language := j.runtimeOf(key), workerLanguage(j, key)
-	python, npm := language == mobulav1.Language_LANGUAGE_PYTHON, language == mobulav1.Language_LANGUAGE_TYPESCRIPT && r.NPM
+	python, npm := language == mobulav1.Language_LANGUAGE_PYTHON,
+		language == mobulav1.Language_LANGUAGE_TYPESCRIPT && r.NPM
 	vars := j.workers.envs[key]
-	fetches := j.driverLink != nil && (vars[envExecutable] != "" || vars[envSource] != "" || len(eb.artifacts.MissingSnapshots(j.runtimeText(key))) > 0)
+	fetches := j.driverLink != nil && (vars[envExecutable] != "" || vars[envSource] != "" ||
+		len(eb.artifacts.MissingSnapshots(j.runtimeText(key))) > 0)
 	if builds := npm || python && r.builds(); !builds && !fetches {
 		return nil
 	}
@@ -175,8 +179,8 @@ func (eb *envBuilder) startBuilder(e *environment) {
 	})
 }
 
-// fetch copies what the workers of a remote job need from the driver's node. text is their runtime environment, and vars are the variables that
-// their template adds. The caller must not hold the lock.
+// fetch copies what the workers of a remote job need from the driver's node. text is their runtime environment, and
+// vars are the variables that their template adds. The caller must not hold the lock.
 func (eb *envBuilder) fetch(j *job, text string, vars map[string]string) error {
 	if err := eb.shipper.fetchSnapshots(j, text); err != nil {
 		return err
@@ -229,8 +233,11 @@ func (eb *envBuilder) onBuilt(e *environment, why string) {
 	} else {
 		e.state = environmentFailed
 		e.failure = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, Message: why, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-			Hint: fmt.Sprintf("the setup is tried again for tasks that are submitted at least %v after this failure", environmentRetry),
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+			Message:   why,
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			Hint: fmt.Sprintf("the setup is tried again for tasks that are submitted at least %v after this failure",
+				environmentRetry),
 		}
 		if !e.job.Ended() && !eb.loop.closing() {
 			eb.log.Warn("a runtime environment could not be set up", "job", e.job.id, "error", why)
@@ -291,7 +298,8 @@ func (eb *envBuilder) explain(t *task) string {
 	if e == nil || e.state != environmentBuilding || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		return ""
 	}
-	return fmt.Sprintf("waits for its runtime environment, whose setup has been running for %v", time.Duration(eb.loop.now()-e.since).Round(time.Second))
+	return fmt.Sprintf("waits for its runtime environment, whose setup has been running for %v",
+		time.Duration(eb.loop.now()-e.since).Round(time.Second))
 }
 
 // building reports whether any environment is being set up.
@@ -303,7 +311,8 @@ func (eb *envBuilder) builtBy(process id.Worker) *environment { return eb.builde
 // buildersMax returns how many environments the node sets up at the same time.
 func (eb *envBuilder) buildersMax() int { return max(buildersMin, eb.cfg.CPUs) }
 
-// queuedSince returns the jobs whose tasks wait for a setup that has not started, each with the time at which its oldest one was queued.
+// queuedSince returns the jobs whose tasks wait for a setup that has not started, each with the time at which its
+// oldest one was queued.
 func (eb *envBuilder) queuedSince() map[*job]int64 {
 	since := make(map[*job]int64)
 	for _, e := range slices.Backward(eb.builders.queue) {

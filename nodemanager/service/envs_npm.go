@@ -9,8 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// A TypeScript driver may send its project as a snapshot. Each node installs the project's packages from its lock file into a copy of the
-// snapshot, and the job's Node.js workers start in that copy. The snapshot itself stays unchanged, because other nodes fetch it.
+// A TypeScript driver may send its project as a snapshot. Each node installs the project's packages from its lock file
+// into a copy of the snapshot, and the job's Node.js workers start in that copy. The snapshot itself stays unchanged,
+// because other nodes fetch it.
 
 // installPackages is the Node.js program that creates the copy.
 //
@@ -20,13 +21,14 @@ var installPackages string
 // snapshot returns the directory of the environment's working_dir.
 func (r *runtimeEnv) snapshot() string { return strings.TrimPrefix(r.WorkingDir, "file://") }
 
-// installedProject returns the directory of the project with its packages. It lies among the snapshots, which a node keeps on
-// disk and deletes when it restarts. The dot keeps Python drivers from evicting it.
+// installedProject returns the directory of the project with its packages. It lies among the snapshots, which a node
+// keeps on disk and deletes when it restarts. The dot keeps Python drivers from evicting it.
 func (r *runtimeEnv) installedProject() string {
 	return filepath.Join(filepath.Dir(r.snapshot()), artifact.InstalledDir, filepath.Base(r.snapshot()))
 }
 
-// installWithNPM changes the spec of a Node.js worker into that of the process that installs the project's packages. It runs in dir.
+// installWithNPM changes the spec of a Node.js worker into that of the process that installs the project's packages. It
+// runs in dir.
 func (r *runtimeEnv) installWithNPM(spec *workerpool.Spec, dir string) {
 	spec.Args = []string{spec.Path, "--input-type=commonjs", "-e", installPackages, r.snapshot(), r.installedProject()}
 	spec.Dir, spec.TakeoverTimeout = dir, r.timeout()

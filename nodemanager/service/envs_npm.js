@@ -1,5 +1,6 @@
-// Installs the packages of a project, and then confirms the process's role, as internal/takeover requires of a process that succeeds.
-// The arguments are the project's snapshot and the directory in which workers start. That directory appears complete or not at all.
+// Installs the packages of a project, and then confirms the process's role, as internal/takeover requires of a process
+// that succeeds. The arguments are the project's snapshot and the directory in which workers start. That directory
+// appears complete or not at all.
 const { spawnSync } = require("node:child_process");
 const fs = require("node:fs");
 const { Socket } = require("node:net");
@@ -14,8 +15,16 @@ function install() {
   try {
     fs.cpSync(snapshot, copy, { recursive: true });
     // The npm next to this Node.js builds native packages for it.
-    const options = { cwd: copy, stdio: "inherit", env: { ...env, PATH: `${path.dirname(process.execPath)}:${env.PATH ?? ""}` } };
-    const { error, status, signal } = spawnSync("npm", ["ci", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"], options);
+    const options = {
+      cwd: copy,
+      stdio: "inherit",
+      env: { ...env, PATH: `${path.dirname(process.execPath)}:${env.PATH ?? ""}` },
+    };
+    const { error, status, signal } = spawnSync(
+      "npm",
+      ["ci", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"],
+      options,
+    );
     if (error) throw new Error(`run npm: ${error.message}`);
     if (status !== 0) throw new Error(`npm ci failed with ${signal ?? `exit code ${status}`}`);
     try {

@@ -31,8 +31,9 @@ const (
 // setupTimeout is the default limit on the setup of a runtime environment. setupForever stands for no limit.
 const setupTimeout, setupForever = 10 * time.Minute, 365 * 24 * time.Hour
 
-// runtimeEnv is the part of a Python runtime environment that the node reads. The client has validated the environment, and has merged a
-// task's environment with its submitter's. The module mobula._runtime_env, which runs first in such a worker, applies the rest.
+// runtimeEnv is the part of a Python runtime environment that the node reads. The client has validated the environment,
+// and has merged a task's environment with its submitter's. The module mobula._runtime_env, which runs first in such a
+// worker, applies the rest.
 type runtimeEnv struct {
 	EnvVars      map[string]string `json:"env_vars"`
 	WorkingDir   string            `json:"working_dir"`
@@ -42,11 +43,13 @@ type runtimeEnv struct {
 	UV           json.RawMessage   `json:"uv"`
 	Conda        json.RawMessage   `json:"conda"`
 	UVProject    json.RawMessage   `json:"_uv_project"` // the project of a driver under `uv run`
-	NPM          bool              `json:"npm"`         // WorkingDir is a snapshot whose packages are installed for Node.js workers
-	Config       struct {
+	// WorkingDir is a snapshot whose packages are installed for Node.js workers.
+	NPM    bool `json:"npm"`
+	Config struct {
 		SetupTimeoutSeconds float64 `json:"setup_timeout_seconds"`
 		EagerInstall        *bool   `json:"eager_install"`
-		// Start is "fork", the default, to fork workers from a zygote, or "spawn" to start each one as a new interpreter.
+		// Start is "fork", the default, to fork workers from a zygote, or "spawn" to start each one as a new
+		// interpreter.
 		Start string `json:"start"`
 	} `json:"config"`
 }
@@ -67,7 +70,8 @@ func parseRuntimeEnv(text string) (runtimeEnv, error) {
 		return r, fmt.Errorf("config.start of a runtime environment is %q; it can be fork or spawn", s)
 	}
 	if r.NPM && !artifact.IsSnapshot(r.WorkingDir) {
-		return r, fmt.Errorf("npm needs a working_dir that the driver has sent to its node, not %q", redact.URLs(r.WorkingDir))
+		return r, fmt.Errorf("npm needs a working_dir that the driver has sent to its node, not %q",
+			redact.URLs(r.WorkingDir))
 	}
 	if reason := invalidEnv(r.EnvVars); reason != "" {
 		return r, fmt.Errorf("env_vars of a runtime environment: %s", reason)
@@ -87,13 +91,16 @@ func (r *runtimeEnv) changes() bool {
 
 // builds reports whether the setup may take long or fail. It then runs once, before all workers.
 func (r *runtimeEnv) builds() bool {
-	return r.hasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0 || slices.ContainsFunc(append(r.PyModules, r.WorkingDir), fetched)
+	return r.hasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0 ||
+		slices.ContainsFunc(append(r.PyModules, r.WorkingDir), fetched)
 }
 
 // fetched reports whether a URI names anything other than a directory on this machine.
 func fetched(uri string) bool {
 	path, local := strings.CutPrefix(uri, "file://")
-	archive := slices.ContainsFunc([]string{".zip", ".whl", ".tar.gz", ".tgz", ".tar.xz"}, func(s string) bool { return strings.HasSuffix(path, s) })
+	archive := slices.ContainsFunc([]string{".zip", ".whl", ".tar.gz", ".tgz", ".tar.xz"}, func(s string) bool {
+		return strings.HasSuffix(path, s)
+	})
 	return uri != "" && (!local || archive)
 }
 
@@ -144,12 +151,15 @@ func expand(value string, vars map[string]string) string {
 // refusedRuntimeEnv returns the error for calls whose runtime environment is invalid.
 func refusedRuntimeEnv(t *template, err error) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, Message: err.Error(), Function: t.name, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+		Message:   err.Error(),
+		Function:  t.name,
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }
 
-// environment returns what distinguishes a template's workers from the job's default workers: the template's variables, its runtime
-// environment, its language if that is not the driver's, and the directory that must be copied for it.
+// environment returns what distinguishes a template's workers from the job's default workers: the template's variables,
+// its runtime environment, its language if that is not the driver's, and the directory that must be copied for it.
 // The result is empty if the default workers can run the template.
 func (t *template) environment() map[string]string {
 	more := make(map[string]string)

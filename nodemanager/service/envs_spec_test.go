@@ -36,12 +36,16 @@ func TestARuntimeEnvironmentChangesHowWorkersStart(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d := w.driver(inPythonHello, func(h *mobulav1.Hello) {
-		h.WorkerEnv = map[string]string{envRuntime: `{"config":{"start":"spawn"},"env_vars":{"A":"${B}/a","B":"${B}"}}`, "B": "b"}
+		h.WorkerEnv = map[string]string{
+			envRuntime: `{"config":{"start":"spawn"},"env_vars":{"A":"${B}/a","B":"${B}"}}`, "B": "b",
+		}
 	})
-	if s := w.process().spec; s.Fork || s.Env["A"] != "b/a" || s.Env["B"] != "b" || s.Args[len(s.Args)-1] != "mobula._zygote" {
+	if s := w.process().spec; s.Fork || s.Env["A"] != "b/a" || s.Env["B"] != "b" ||
+		s.Args[len(s.Args)-1] != "mobula._zygote" {
 		t.Errorf("started as %+v", s)
 	}
-	d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.RuntimeEnv = `{"env_vars":{"A":"other"}}` })))
+	d.submit(d.template(aFunction, inPython,
+		options(func(o *mobulav1.Options) { o.RuntimeEnv = `{"env_vars":{"A":"other"}}` })))
 	for {
 		if s := w.process().spec; s.Env["A"] == "other" {
 			if !s.Fork || s.Env["B"] != "b" || s.Env[envRuntime] != `{"env_vars":{"A":"other"}}` {
@@ -54,12 +58,23 @@ func TestARuntimeEnvironmentChangesHowWorkersStart(t *testing.T) {
 
 func TestTheJobsOwnRuntimeEnvironmentIsItsDefault(t *testing.T) {
 	t.Parallel()
-	j := &job{language: mobulav1.Language_LANGUAGE_PYTHON, workers: jobWorkers{env: map[string]string{envRuntime: `{"env_vars":{"A":"1"}}`}}}
-	own := &template{job: j, language: j.language, options: &mobulav1.Options{RuntimeEnv: j.workers.env[envRuntime], Env: map[string]string{"A": "1"}}}
+	j := &job{
+		language: mobulav1.Language_LANGUAGE_PYTHON,
+		workers:  jobWorkers{env: map[string]string{envRuntime: `{"env_vars":{"A":"1"}}`}},
+	}
+	own := &template{
+		job:      j,
+		language: j.language,
+		options:  &mobulav1.Options{RuntimeEnv: j.workers.env[envRuntime], Env: map[string]string{"A": "1"}},
+	}
 	if len(own.environment()) > 0 {
 		t.Error("a task that names the job's environment is not in it")
 	}
-	other := &template{job: j, language: j.language, options: &mobulav1.Options{RuntimeEnv: `{"env_vars":{"A":"2"}}`, Env: map[string]string{"A": "2"}}}
+	other := &template{
+		job:      j,
+		language: j.language,
+		options:  &mobulav1.Options{RuntimeEnv: `{"env_vars":{"A":"2"}}`, Env: map[string]string{"A": "2"}},
+	}
 	if len(other.environment()) == 0 {
 		t.Error("a task with another environment is in the job's")
 	}
@@ -69,7 +84,9 @@ func TestARuntimeEnvironmentThatCannotBeReadIsRefused(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d, _ := w.pythonDriver()
-	for _, text := range []string{"[]", "{", "null", `{"working_dir":7}`, `{"config":{"start":"sideways"}}`, `{"env_vars":{"A=B":"x"}}`} {
+	for _, text := range []string{
+		"[]", "{", "null", `{"working_dir":7}`, `{"config":{"start":"sideways"}}`, `{"env_vars":{"A=B":"x"}}`,
+	} {
 		c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.RuntimeEnv = text })))
 		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
 	}

@@ -37,7 +37,8 @@ func TestAnEnvironmentIsSetUpOnceAndBeforeItsWorkers(t *testing.T) {
 	b.takeOver()
 	b.exit(clean())
 	worker := w.pythonWorker()
-	if s := worker.process.spec; !s.Fork || s.Args[len(s.Args)-1] != "mobula._runtime_env" || s.Env[envRuntimeOnly] != "" {
+	if s := worker.process.spec; !s.Fork || s.Args[len(s.Args)-1] != "mobula._runtime_env" ||
+		s.Env[envRuntimeOnly] != "" {
 		t.Errorf("its worker is started as %+v", s)
 	}
 	for range 2 {
@@ -52,7 +53,8 @@ func TestTasksFailWithWhatTheirEnvironmentFailedWith(t *testing.T) {
 	d, _ := w.pythonDriver()
 	c := d.submit(d.template(aFunction, inPython, inEnvironment))
 	w.builder().exit(refused("there is no x"))
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV); !strings.Contains(e.GetMessage(), "there is no x") {
+	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV); !strings.Contains(e.GetMessage(),
+		"there is no x") {
 		t.Errorf("it failed with %q", e.GetMessage())
 	}
 	again := d.submit(d.template(aFunction, inPython, inEnvironment))
@@ -61,7 +63,8 @@ func TestTasksFailWithWhatTheirEnvironmentFailedWith(t *testing.T) {
 	a := d.submit(d.template(anActor, inPython, inEnvironment)) // at once, without another try
 	d.failure(a, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
 	call := d.submit(d.template(aMethod, inPython), on(a))
-	if e := d.failure(call, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV {
+	if e := d.failure(call,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV {
 		t.Errorf("the actor's death has the cause %v", e.GetCause())
 	}
 }
@@ -72,9 +75,14 @@ func TestAnActorDiesWithItsEnvironment(t *testing.T) {
 	d, _ := w.pythonDriver()
 	a := d.submit(d.template(anActor, inPython, inEnvironment))
 	call := d.submit(d.template(aMethod, inPython), on(a))
-	w.builder().exit(workerpool.ExitReason{Kind: workerpool.TakeoverFailed, Err: &takeover.TimeoutError{After: time.Minute}})
+	w.builder().exit(workerpool.ExitReason{
+		Kind: workerpool.TakeoverFailed, Err: &takeover.TimeoutError{After: time.Minute},
+	})
 	d.failure(a, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
-	if e := d.failure(call, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV || !strings.Contains(e.GetMessage(), "setup_timeout_seconds") {
+	if e := d.failure(
+		call,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+	); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV || !strings.Contains(e.GetMessage(), "setup_timeout_seconds") {
 		t.Errorf("the call failed with %v", e)
 	}
 }
@@ -150,7 +158,9 @@ func TestFewEnvironmentsAreSetUpAtATime(t *testing.T) {
 func TestTheJobsEnvironmentIsSetUpAheadOfNeed(t *testing.T) {
 	t.Parallel()
 	w := open(t)
-	w.driver(inPythonHello, func(h *mobulav1.Hello) { h.WorkerEnv = map[string]string{envRuntime: `{"uv":{"packages":["x"]}}`} })
+	w.driver(inPythonHello, func(h *mobulav1.Hello) {
+		h.WorkerEnv = map[string]string{envRuntime: `{"uv":{"packages":["x"]}}`}
+	})
 	b := w.process()
 	if !isBuilder(b) {
 		t.Fatalf("%+v is started", b.spec)

@@ -12,7 +12,9 @@ import (
 // invalid returns the error of a task whose spec cannot be run.
 func (t *task) invalid(reason string) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: reason, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+		Message:   reason,
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }
 
@@ -29,7 +31,9 @@ func (t *task) argFailedError() *mobulav1.ErrorValue {
 	o := t.failedArg()
 	if o == nil { // The argument was lost, and a peer has named it again since.
 		return errorreason.ArgumentFailed(t.tmpl.name, &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, Message: "the object was lost with a node", Hint: "submit the task again",
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST,
+			Message:   "the object was lost with a node",
+			Hint:      "submit the task again",
 			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 		})
 	}

@@ -12,8 +12,8 @@ import (
 // eventsMax is how many warnings the node remembers.
 const eventsMax = 500
 
-// eventLog remembers the node's recent warnings for the state API. When it is full, it overwrites the oldest. An event never changes after it
-// was added. All of its methods need the node's lock.
+// eventLog remembers the node's recent warnings for the state API. When it is full, it overwrites the oldest. An event
+// never changes after it was added. All of its methods need the node's lock.
 type eventLog struct {
 	*shared
 	loop *eventLoop
@@ -24,21 +24,31 @@ type eventLog struct {
 // addDriverWarning records a warning that a job's driver is sent.
 func (ev *eventLog) addDriverWarning(j *job, lines []string) {
 	ev.add(&mobulav1.EventInfo{
-		Source: mobulav1.EventSource_EVENT_SOURCE_JOB, Kind: mobulav1.EventKind_EVENT_KIND_DRIVER_WARNING, Id: bytes.Clone(j.id[:]), JobId: bytes.Clone(j.id[:]),
+		Source:  mobulav1.EventSource_EVENT_SOURCE_JOB,
+		Kind:    mobulav1.EventKind_EVENT_KIND_DRIVER_WARNING,
+		Id:      bytes.Clone(j.id[:]),
+		JobId:   bytes.Clone(j.id[:]),
 		Message: strings.Join(lines, "\n"),
 	})
 }
 
 // addNodeWarning records a warning about this node.
 func (ev *eventLog) addNodeWarning(kind mobulav1.EventKind, message string) {
-	ev.add(&mobulav1.EventInfo{Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Kind: kind, Id: ev.id[:], Pid: int32(ev.cfg.PID), Message: message})
+	ev.add(&mobulav1.EventInfo{
+		Source:  mobulav1.EventSource_EVENT_SOURCE_NODE,
+		Kind:    kind,
+		Id:      ev.id[:],
+		Pid:     int32(ev.cfg.PID),
+		Message: message,
+	})
 }
 
-// addRestart records that the node's previous epoch was lost, unless that epoch was shut down or drained. The control plane keeps only the
-// record of a node's newest epoch, so the loss would otherwise leave no event.
+// addRestart records that the node's previous epoch was lost, unless that epoch was shut down or drained. The control
+// plane keeps only the record of a node's newest epoch, so the loss would otherwise leave no event.
 func (ev *eventLog) addRestart(previous *mobulav1.NodeRecord) {
 	cause := previous.GetCause()
-	if previous == nil || cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED || cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_DRAINED {
+	if previous == nil || cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED ||
+		cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_DRAINED {
 		return
 	}
 	how := "was killed, crashed or lost its cluster"
@@ -46,14 +56,23 @@ func (ev *eventLog) addRestart(previous *mobulav1.NodeRecord) {
 		how = "was declared dead (" + cause.GetMessage() + ")"
 	}
 	ev.add(&mobulav1.EventInfo{
-		Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Kind: mobulav1.EventKind_EVENT_KIND_NODE_RESTARTED, Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
-		Id: ev.id[:], Pid: previous.GetPid(), Message: "node started again after it " + how + "; the work and the objects that it had are lost",
+		Source: mobulav1.EventSource_EVENT_SOURCE_NODE,
+
+		Kind: mobulav1.EventKind_EVENT_KIND_NODE_RESTARTED,
+
+		Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
+		Id:       ev.id[:],
+
+		Pid: previous.GetPid(),
+
+		Message: "node started again after it " + how + "; the work and the objects that it had are lost",
 	})
 }
 
 // add records an event. Its severity is WARNING unless it has another.
 func (ev *eventLog) add(e *mobulav1.EventInfo) {
-	e.UnixNs, e.Severity, e.NodeId = ev.wall(ev.loop.now()), cmp.Or(e.Severity, mobulav1.EventSeverity_EVENT_SEVERITY_WARNING), ev.id[:]
+	e.UnixNs, e.Severity, e.NodeId = ev.wall(ev.loop.now()),
+		cmp.Or(e.Severity, mobulav1.EventSeverity_EVENT_SEVERITY_WARNING), ev.id[:]
 	e.Message = activity.Shorten(e.Message, activityTextMax)
 	ev.recent.Add(e)
 }

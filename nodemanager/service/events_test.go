@@ -30,7 +30,8 @@ func TestKillsSpillingAndDrainsAreEvents(t *testing.T) {
 		}
 		slices.Sort(kinds)
 		want := []mobulav1.EventKind{ // The first is that of the failed task.
-			mobulav1.EventKind_EVENT_KIND_UNSPECIFIED, mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY, mobulav1.EventKind_EVENT_KIND_SPILLING, mobulav1.EventKind_EVENT_KIND_DRAINING,
+			mobulav1.EventKind_EVENT_KIND_UNSPECIFIED, mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY,
+			mobulav1.EventKind_EVENT_KIND_SPILLING, mobulav1.EventKind_EVENT_KIND_DRAINING,
 		}
 		if err != nil || !slices.Equal(kinds, want) {
 			return fmt.Sprintf("the events are %v, %v", r, err)

@@ -14,8 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// explainer says why a task, an actor or an object is not ready (this file and explainer_tree.go), and warns the driver about deadlocks
-// on this node (explainer_deadlock.go) and through several nodes (explainer_cluster.go).
+// explainer says why a task, an actor or an object is not ready (this file and explainer_tree.go), and warns the driver
+// about deadlocks on this node (explainer_deadlock.go) and through several nodes (explainer_cluster.go).
 // It never changes how a task is scheduled, and it reports each deadlock only once.
 //
 // explain, onQuery, waitGraph and runSearch take the node's lock. All other methods need it.
@@ -60,17 +60,23 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 	case t.forwardedTo() != nil:
 		return fmt.Sprintf("%s: attempt %d is at %s", where, t.Attempt(), t.forwardedTo().name())
 	case t.Run != 0 && !t.begun():
-		return fmt.Sprintf("%s: waits in process %d for its turn at actor %s, which is %v, with %d calls at its process", where, t.worker().pid(), t.actor(), t.actor().State(), len(t.actor().InFlight()))
+		return fmt.Sprintf(
+			"%s: waits in process %d for its turn at actor %s, which is %v, with %d calls at its process", where,
+			t.worker().pid(), t.actor(), t.actor().State(), len(t.actor().InFlight()),
+		)
 	case t.Run != 0 && t.blocks():
 		return fmt.Sprintf("%s: attempt %d waits in a get, in process %d", where, t.Attempt(), t.worker().pid())
 	case t.AwaitsEarlierAttempt():
-		return fmt.Sprintf("%s: attempt %d waits until an earlier attempt has ended at actor %s", where, t.Attempt(), t.actor())
+		return fmt.Sprintf("%s: attempt %d waits until an earlier attempt has ended at actor %s", where,
+			t.Attempt(), t.actor())
 	case t.PausedUntil() != 0 && t.PausedUntil() <= ex.loop.now() && t.forwardedHere():
 		return fmt.Sprintf("%s: attempt %d waits until %s has counted it", where, t.Attempt(), t.from.link.name())
 	case t.PausedUntil() != 0:
-		return fmt.Sprintf("%s: attempt %d has failed, and the retry is due in %.1f s", where, t.Attempt()-1, float64(max(0, t.PausedUntil()-ex.loop.now()))/1e9)
+		return fmt.Sprintf("%s: attempt %d has failed, and the retry is due in %.1f s", where, t.Attempt()-1,
+			float64(max(0, t.PausedUntil()-ex.loop.now()))/1e9)
 	case t.Run != 0 && t.tmpl.options.GetTimeLimitNs() > 0:
-		return fmt.Sprintf("%s: attempt %d runs in process %d, with a time limit of %g s", where, t.Attempt(), t.worker().pid(), float64(t.tmpl.options.GetTimeLimitNs())/1e9)
+		return fmt.Sprintf("%s: attempt %d runs in process %d, with a time limit of %g s", where, t.Attempt(),
+			t.worker().pid(), float64(t.tmpl.options.GetTimeLimitNs())/1e9)
 	case t.Run != 0:
 		return fmt.Sprintf("%s: attempt %d runs in process %d", where, t.Attempt(), t.worker().pid())
 	case t.Missing() > 0 && ex.waitsForEnv(t):
@@ -80,7 +86,8 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 	case t.actor() != nil && t.actor().Remote() && t.actor().State() == lifecycle.Restarting:
 		return fmt.Sprintf("%s: waits for actor %s, which %s", where, t.actor(), beingLookedFor)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
-		return fmt.Sprintf("%s: waits for actor %s, which is %v, with %d calls waiting and %d at its process", where, t.actor(), t.actor().State(), t.actor().Waiting(), len(t.actor().InFlight()))
+		return fmt.Sprintf("%s: waits for actor %s, which is %v, with %d calls waiting and %d at its process", where,
+			t.actor(), t.actor().State(), t.actor().Waiting(), len(t.actor().InFlight()))
 	default:
 		if unreachable, _ := ex.problems.unreachableFor(t.tmpl); unreachable != "" {
 			return fmt.Sprintf("%s: %v; %s", where, ex.explainQueued(t), unreachable)
@@ -121,7 +128,8 @@ func (t *task) blocks() bool {
 	return w != nil && w.session != nil && (t.Blocked() || t.Sched.State() == scheduler.Blocked)
 }
 
-// begun reports whether a task that was sent to a worker may have started. Actor calls queue in the actor's process, in order.
+// begun reports whether a task that was sent to a worker may have started. Actor calls queue in the actor's process, in
+// order.
 func (t *task) begun() bool {
 	a := t.Actor()
 	if a == nil || t.forwardedTo() != nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
@@ -157,7 +165,8 @@ func (ex *explainer) explainArgs(t *task) string {
 	return text
 }
 
-// onQuery answers a session's question why a task has not finished. If a peer runs the task, it adds that peer's explanation.
+// onQuery answers a session's question why a task has not finished. If a peer runs the task, it adds that peer's
+// explanation.
 func (ex *explainer) onQuery(ctx context.Context, s *session, q *mobulav1.ExplainTask, r *mobulav1.Reply) {
 	oid, err := id.ObjectFromBytes(q.GetObjectId())
 	if err != nil {

@@ -10,20 +10,21 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// A deadlock may pass through several nodes, none of which sees a cycle. So if a long wait leads to another node, this node collects the
-// graph of waits from the nodes that it leads to, and searches that graph.
+// A deadlock may pass through several nodes, none of which sees a cycle. So if a long wait leads to another node, this
+// node collects the graph of waits from the nodes that it leads to, and searches that graph.
 //
-// The nodes answer at different times, so their parts could form a cycle that never existed. Two rules prevent that. A node reports a get
-// only if it has lasted for a whole tick, and a collection counts only if it takes less than a tick. All gets of a collected graph were
-// therefore waiting when the collection began.
+// The nodes answer at different times, so their parts could form a cycle that never existed. Two rules prevent that. A
+// node reports a get only if it has lasted for a whole tick, and a collection counts only if it takes less than a tick.
+// All gets of a collected graph were therefore waiting when the collection began.
 //
-// Each node of a cycle may find it. The node with the blocked task that has the lowest id reports it, and confirms it at every tick.
+// Each node of a cycle may find it. The node with the blocked task that has the lowest id reports it, and confirms it
+// at every tick.
 
 // waitGraphIDsMax bounds the ids in the conditions of one answer, which then has about 400 kB of them.
 const waitGraphIDsMax = 20_000
 
-// searchCluster starts a search from the tasks that are due, and from those that are known to be in a deadlock through several nodes. If a
-// search is still running, it does nothing.
+// searchCluster starts a search from the tasks that are due, and from those that are known to be in a deadlock through
+// several nodes. If a search is still running, it does nothing.
 func (ex *explainer) searchCluster(due []*task) {
 	if ex.cfg.Network == nil || ex.searching {
 		return
@@ -40,7 +41,8 @@ func (ex *explainer) searchCluster(due []*task) {
 	ex.searching = len(due) > 0 && ex.loop.goBackground(func() { ex.runSearch(due, roots) })
 }
 
-// runSearch searches from some blocked tasks, whose ids are roots, and reports what it finds. The caller must not hold the lock.
+// runSearch searches from some blocked tasks, whose ids are roots, and reports what it finds. The caller must not hold
+// the lock.
 func (ex *explainer) runSearch(blocked []*task, roots []id.Task) {
 	graph, inTime := ex.fanout.CollectWaits(ex.ctx, roots, ex.waitGraph)
 	cycles := graph.Cycles(roots)
@@ -107,7 +109,8 @@ func (ex *explainer) waitGraph(roots []id.Task) []*mobulav1.WaitingTask {
 // appendWaitingTask appends the row of a task, and a referral for each borrowed object that the task waits for.
 func (ex *explainer) appendWaitingTask(rows []*mobulav1.WaitingTask, t *task, needs []need) []*mobulav1.WaitingTask {
 	row := &mobulav1.WaitingTask{TaskId: bytes.Clone(t.idBytes()), Step: ex.stepOf(t)}
-	row.Step.Text, row.Step.NodeId = stateapi.Shorten(ex.explainObject(t.object()))+" (on node "+ex.id.String()+")", bytes.Clone(ex.id[:])
+	row.Step.Text, row.Step.NodeId = stateapi.Shorten(ex.explainObject(t.object()))+" (on node "+ex.id.String()+")",
+		bytes.Clone(ex.id[:])
 	for _, x := range needs {
 		condition := &mobulav1.WaitCondition{Count: uint32(x.count)}
 		for _, other := range x.tasks {

@@ -48,7 +48,8 @@ func TestADeadlockThroughTwoNodesIsReportedWhileItLasts(t *testing.T) {
 	far.send(awaiting(farRun, 0, first.object(0)))
 
 	cycle := awaitDeadlocks(1, here, there)[0].GetCycle()
-	if len(cycle) != 2 || string(cycle[0].GetTaskId()) != string(first.TaskId) || string(cycle[1].GetNodeId()) != string(there.n.id[:]) {
+	if len(cycle) != 2 || string(cycle[0].GetTaskId()) != string(first.TaskId) ||
+		string(cycle[1].GetNodeId()) != string(there.n.id[:]) {
 		t.Errorf("the cycle is %v", cycle)
 	}
 	if text := d.warning(); !strings.Contains(text, "deadlock: 2 calls wait for each other") {
@@ -58,13 +59,15 @@ func TestADeadlockThroughTwoNodesIsReportedWhileItLasts(t *testing.T) {
 		wait.UntilMet(t, func() string {
 			awaitDeadlocks(1, here, there) // This makes the waits long on both nodes.
 			r, err := w.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: second.TaskId, Scope: wholeCluster})
-			if text := r.GetText(); !strings.HasPrefix(text, fmt.Sprintf("task %x: ", second.TaskId)) || strings.Count(text, "deadlock: 2 calls wait for each other") != 1 {
+			if text := r.GetText(); !strings.HasPrefix(text, fmt.Sprintf("task %x: ", second.TaskId)) ||
+				strings.Count(text, "deadlock: 2 calls wait for each other") != 1 {
 				return fmt.Sprintf("the explanation is %q, %v", text, err)
 			}
 			return ""
 		})
 	}
-	far.send(&mobulav1.Unblocked{Handle: farRun.GetHandle()}) // The first task, whose node reports the deadlock, still waits.
+	// The first task, whose node reports the deadlock, still waits.
+	far.send(&mobulav1.Unblocked{Handle: farRun.GetHandle()})
 	awaitDeadlocks(0, here, there)
 }
 
@@ -79,7 +82,8 @@ func TestATaskIsInfeasibleInEveryViewOnlyIfNoNodeCanRunIt(t *testing.T) {
 		t.Errorf("the warning is %q", text)
 	}
 	explained, err := here.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: task.TaskId, Scope: wholeCluster})
-	if err != nil || !strings.Contains(explained.GetText(), "infeasible") || explained.GetSteps()[0].GetReason() != mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
+	if err != nil || !strings.Contains(explained.GetText(), "infeasible") ||
+		explained.GetSteps()[0].GetReason() != mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
 		t.Errorf("the explanation is %v, %v", explained, err)
 	}
 	d.submit(d.template(aFunction, only("far")))

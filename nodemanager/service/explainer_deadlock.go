@@ -13,21 +13,22 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// Deadlocked tasks would wait forever without a message. The node therefore searches for deadlocks from each get that has waited for some
-// seconds, and warns the driver.
+// Deadlocked tasks would wait forever without a message. The node therefore searches for deadlocks from each get that
+// has waited for some seconds, and warns the driver.
 //
-// The search builds the graph of which task waits for which. It marks the tasks that can proceed on their own as live, and then every task that
-// the live tasks will unblock. The tasks that remain are on a cycle, or wait for one.
+// The search builds the graph of which task waits for which. It marks the tasks that can proceed on their own as live,
+// and then every task that the live tasks will unblock. The tasks that remain are on a cycle, or wait for one.
 
 const (
-	// longWaitTick is the interval between two checks of the blocked tasks. A search starts from a task after 2, 4, 8, … ticks.
+	// longWaitTick is the interval between two checks of the blocked tasks. A search starts from a task after 2, 4, 8,
+	// … ticks.
 	longWaitTick = stateapi.WaitTick
 	// longWaitTicks is the count from which a wait is long. Such a wait has lasted for at least one whole tick.
 	longWaitTicks = 2
 	// deadlockTasksMax is how many tasks one search visits. It assumes that all further tasks can proceed.
 	deadlockTasksMax = 2000
-	// awaitedScanMax bounds the scan for the objects that a session waits for, if its client does not report them. A node with more objects
-	// skips that scan.
+	// awaitedScanMax bounds the scan for the objects that a session waits for, if its client does not report them. A
+	// node with more objects skips that scan.
 	awaitedScanMax = 100_000
 )
 
@@ -39,7 +40,8 @@ func (ex *explainer) watchLongWaits() {
 	}
 }
 
-// checkLongWaits counts a tick for each blocked task, and searches for a deadlock from those whose count is a power of two.
+// checkLongWaits counts a tick for each blocked task, and searches for a deadlock from those whose count is a power of
+// two.
 func (ex *explainer) checkLongWaits() {
 	ex.checkScheduled = false
 	if ex.loop.closing() {
@@ -55,7 +57,8 @@ func (ex *explainer) checkLongWaits() {
 		x := t.extend()
 		k := x.countWaitTick()
 		// A Go client reports what a task waits for once the wait is long. Until then, the task is skipped.
-		if k >= longWaitTicks && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
+		if k >= longWaitTicks && k&(k-1) == 0 &&
+			(x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
 			ex.reportDeadlock(t)
 			due = append(due, t)
 		}
@@ -91,7 +94,8 @@ func (x *extras) enterClusterDeadlock(d *mobulav1.Deadlock) bool {
 // clearClusterDeadlock notes that the task is in no deadlock through several nodes.
 func (x *extras) clearClusterDeadlock() { x.clusterDeadlock = nil }
 
-// reportDeadlock warns the driver if the task is in a deadlock or waits for one, unless that deadlock was reported before.
+// reportDeadlock warns the driver if the task is in a deadlock or waits for one, unless that deadlock was reported
+// before.
 func (ex *explainer) reportDeadlock(t *task) {
 	cycle := ex.findDeadlock(t, true)
 	if len(cycle) == 0 || !slices.ContainsFunc(cycle, func(t *task) bool { return !t.extras().deadlockReported }) {
@@ -135,8 +139,9 @@ func (ex *explainer) describeDeadlock(cycle []*task) []string {
 	return activity.DescribeCycle(texts)
 }
 
-// findDeadlock returns the cycle of tasks that t is on or waits for, in order. If t is on the cycle, it comes first. The result is nil if t can
-// proceed. If a client does not report what its tasks wait for, the search approximates that, and may miss a deadlock.
+// findDeadlock returns the cycle of tasks that t is on or waits for, in order. If t is on the cycle, it comes first.
+// The result is nil if t can proceed. If a client does not report what its tasks wait for, the search approximates
+// that, and may miss a deadlock.
 func (ex *explainer) findDeadlock(t *task, exact bool) []*task {
 	s := ex.newSearch(exact)
 	s.build(t)
@@ -160,7 +165,8 @@ type waiting struct {
 	needs []need
 }
 
-// need is met when count of its tasks are live. A search on one node assumes that the tasks of borrowed objects are live.
+// need is met when count of its tasks are live. A search on one node assumes that the tasks of borrowed objects are
+// live.
 type need struct {
 	tasks    []*task
 	borrowed []*remoteObject
@@ -197,14 +203,20 @@ type deadlockSearch struct {
 	exact     bool // do not approximate what the tasks of Go clients wait for
 	found     map[*task]*waiting
 	order     []*task
-	awaited   map[ownership.Session][]*ownership.Object // the results of scans, for sessions whose clients report nothing
+	// The results of scans, for sessions whose clients report nothing.
+	awaited map[ownership.Session][]*ownership.Object
 }
 
 // borrowed returns the record of a pending object that a peer owns, or nil.
 func (ex *explainer) borrowed(o *ownership.Object) *remoteObject { return ex.remote.get(o.ID) }
 
 func (ex *explainer) newSearch(exact bool) *deadlockSearch {
-	return &deadlockSearch{explainer: ex, exact: exact, found: make(map[*task]*waiting), awaited: make(map[ownership.Session][]*ownership.Object)}
+	return &deadlockSearch{
+		explainer: ex,
+		exact:     exact,
+		found:     make(map[*task]*waiting),
+		awaited:   make(map[ownership.Session][]*ownership.Object),
+	}
 }
 
 // markLive marks all tasks of the graph that can proceed.
@@ -297,7 +309,8 @@ func (s *deadlockSearch) gets(t *task) (live bool, needs []need) {
 		}
 		return len(needs) == 0, needs
 	}
-	if w := t.worker(); s.exact && w.language == mobulav1.Language_LANGUAGE_GO || s.explainer.dir.Len() > awaitedScanMax {
+	if w := t.worker(); s.exact && w.language == mobulav1.Language_LANGUAGE_GO ||
+		s.explainer.dir.Len() > awaitedScanMax {
 		return true, nil
 	}
 	session := t.worker().session.id

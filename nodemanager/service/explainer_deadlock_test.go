@@ -10,7 +10,9 @@ import (
 
 // awaiting returns the frame that reports that a call waits for need of the objects; 0 means all.
 func awaiting(e *mobulav1.Execute, need uint32, objects ...id.Object) *mobulav1.Blocked {
-	return &mobulav1.Blocked{Handle: e.GetHandle(), Awaited: []*mobulav1.Awaited{{ObjectIds: packed(objects...), Need: need}}}
+	return &mobulav1.Blocked{
+		Handle: e.GetHandle(), Awaited: []*mobulav1.Awaited{{ObjectIds: packed(objects...), Need: need}},
+	}
 }
 
 func TestADeadlockIsReportedToTheDriverOnce(t *testing.T) {

@@ -15,7 +15,9 @@ import (
 
 // stepOf returns a step of an explanation that is about a task. It has no depth, text or node.
 func (ex *explainer) stepOf(t *task) *mobulav1.ExplanationStep {
-	step := &mobulav1.ExplanationStep{TaskId: bytes.Clone(t.idBytes()), Function: t.tmpl.name, Reason: ex.reasonOf(t.latest())}
+	step := &mobulav1.ExplanationStep{
+		TaskId: bytes.Clone(t.idBytes()), Function: t.tmpl.name, Reason: ex.reasonOf(t.latest()),
+	}
 	if a := t.actor(); a != nil {
 		step.ActorId = bytes.Clone(a.id[:])
 	}
@@ -25,14 +27,17 @@ func (ex *explainer) stepOf(t *task) *mobulav1.ExplanationStep {
 	return step
 }
 
-// mayRunElsewhere reports whether another node may be able to run the template's tasks, as far as this node has learned.
+// mayRunElsewhere reports whether another node may be able to run the template's tasks, as far as this node has
+// learned.
 func (t *template) mayRunElsewhere(sh *shared) bool {
 	return sh.cfg.Network != nil && !t.routing.localOnly && !t.routing.selection.noneCan
 }
 
-// infeasible reports whether a task is queued, and no live node can run it. A task that waits for its placement group is not infeasible.
+// infeasible reports whether a task is queued, and no live node can run it. A task that waits for its placement group
+// is not infeasible.
 func (t *task) infeasible(sh *shared) bool {
-	return !t.Done() && t.Sched.State() == scheduler.Queued && t.Sched.Class.Infeasible() && !t.tmpl.routing.undecided &&
+	return !t.Done() && t.Sched.State() == scheduler.Queued && t.Sched.Class.Infeasible() &&
+		!t.tmpl.routing.undecided &&
 		t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && !t.tmpl.mayRunElsewhere(sh)
 }
 
@@ -61,8 +66,8 @@ func (ex *explainer) reasonOf(t *task) mobulav1.WaitReason {
 	}
 }
 
-// whyQueued returns why a task is in the scheduler's queue, and that reason in words. INFEASIBLE means only that this node can never run the
-// task.
+// whyQueued returns why a task is in the scheduler's queue, and that reason in words. INFEASIBLE means only that this
+// node can never run the task.
 func (ex *explainer) whyQueued(t *task) (mobulav1.WaitReason, string) {
 	e := ex.sched.Explain(&t.Sched, ex.loop.now())
 	switch unreachable, all := ex.problems.unreachableFor(t.tmpl); {
@@ -75,7 +80,8 @@ func (ex *explainer) whyQueued(t *task) (mobulav1.WaitReason, string) {
 	case e.Unplaceable && t.tmpl.routing.undecided:
 		return mobulav1.WaitReason_WAIT_REASON_RESOURCES, e.UnmetConstraint
 	case e.Unplaceable:
-		return mobulav1.WaitReason_WAIT_REASON_INFEASIBLE, cmp.Or(e.UnmetConstraint, "it needs "+t.Sched.Class.Spec().Shape.String())
+		return mobulav1.WaitReason_WAIT_REASON_INFEASIBLE, cmp.Or(e.UnmetConstraint,
+			"it needs "+t.Sched.Class.Spec().Shape.String())
 	case len(e.Short) > 0:
 		return mobulav1.WaitReason_WAIT_REASON_RESOURCES, describeShort(e.Short)
 	case e.NoWorker != "":
@@ -106,7 +112,8 @@ func describeShort(shortages []scheduler.Short) string {
 	return strings.Join(parts, "; ")
 }
 
-// lastingDeadlocks returns at most limit deadlocks of which a driver was warned, and in which one of the blocked tasks still is.
+// lastingDeadlocks returns at most limit deadlocks of which a driver was warned, and in which one of the blocked tasks
+// still is.
 func (ex *explainer) lastingDeadlocks(blocked []*task, limit int) []*mobulav1.Deadlock {
 	var deadlocks []*mobulav1.Deadlock
 	seen := make(map[*task]bool)

@@ -22,11 +22,17 @@ const (
 	explainReferrals = 4
 )
 
-// explain explains the task, actor or object with an id, as far as this node knows. If ownedOnly is set, it ignores objects that a peer owns.
+// explain explains the task, actor or object with an id, as far as this node knows. If ownedOnly is set, it ignores
+// objects that a peer owns.
 func (ex *explainer) explain(subject []byte, ownedOnly bool) stateapi.Explanation {
 	ex.loop.beginEvent()
 	defer ex.loop.unlock()
-	e := &explanation{explainer: ex, now: ex.loop.now(), seen: make(map[*ownership.Object]bool), ancestors: make(map[*ownership.Object]bool)}
+	e := &explanation{
+		explainer: ex,
+		now:       ex.loop.now(),
+		seen:      make(map[*ownership.Object]bool),
+		ancestors: make(map[*ownership.Object]bool),
+	}
 	var oid id.Object
 	if len(subject) == id.ObjectSize {
 		oid = id.Object(subject)
@@ -61,7 +67,9 @@ type explanation struct {
 // referTo notes that a peer knows more about the subject of the last line.
 func (e *explanation) referTo(depth int, node id.Node, subject []byte) {
 	if node != e.explainer.id && len(e.Lines) <= explainLines && len(e.Referrals) < explainReferrals {
-		e.Referrals = append(e.Referrals, stateapi.Referral{Line: len(e.Lines), Depth: depth, Node: node, ID: bytes.Clone(subject)})
+		e.Referrals = append(e.Referrals, stateapi.Referral{
+			Line: len(e.Lines), Depth: depth, Node: node, ID: bytes.Clone(subject),
+		})
 	}
 }
 
@@ -87,7 +95,8 @@ func (e *explanation) about(step *mobulav1.ExplanationStep) {
 
 // actor explains an actor and, while it is being created, its constructor.
 func (e *explanation) actor(a *actor) {
-	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(), a.Waiting(), len(a.InFlight()))
+	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(),
+		a.Waiting(), len(a.InFlight()))
 	e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
 	if x := a.Executor(); x != nil && linkBehind(x) != nil && a.State() != lifecycle.Dead {
 		e.Lines[0] += ", at " + linkBehind(x).name()
@@ -104,8 +113,8 @@ func (e *explanation) actor(a *actor) {
 	}
 }
 
-// routes explains an actor of another node from this node's routes to it, and reports whether there was anything to say. known is the entry of
-// a borrowed handle, or nil.
+// routes explains an actor of another node from this node's routes to it, and reports whether there was anything to
+// say. known is the entry of a borrowed handle, or nil.
 func (e *explanation) routes(aid id.Actor, known *actor) bool {
 	a, peer, text := e.explainer.explainRoutes(aid, known)
 	if a == nil {
@@ -119,8 +128,8 @@ func (e *explanation) routes(aid id.Actor, known *actor) bool {
 	return true
 }
 
-// explainRoutes returns a record of another node's actor, the link to a peer that knows more, and the state of the routes in words. The record
-// and the link may be nil.
+// explainRoutes returns a record of another node's actor, the link to a peer that knows more, and the state of the
+// routes in words. The record and the link may be nil.
 func (ex *explainer) explainRoutes(aid id.Actor, known *actor) (_ *actor, peer *link, text string) {
 	waiting, where := 0, "is on another node"
 	if known != nil {
@@ -139,8 +148,8 @@ func (ex *explainer) explainRoutes(aid id.Actor, known *actor) (_ *actor, peer *
 	return known, peer, fmt.Sprintf("%s, with %d calls waiting on this node", where, waiting)
 }
 
-// root explains the object that was asked about, and adds the deadlock that it waits for, if there is one. ofTask means that the question
-// was about the task that returns the object.
+// root explains the object that was asked about, and adds the deadlock that it waits for, if there is one. ofTask means
+// that the question was about the task that returns the object.
 func (e *explanation) root(o *ownership.Object, ofTask bool) {
 	if ofTask {
 		e.task = o
@@ -163,7 +172,9 @@ func (e *explanation) subject(o *ownership.Object) (name string, key []byte) {
 func (e *explanation) object(o *ownership.Object, depth int) {
 	name, key := e.subject(o)
 	if e.ancestors[o] {
-		e.line(depth, "%s: see above; this is a deadlock, unless one of the gets in this cycle can return for another reason", name)
+		e.line(depth,
+			"%s: see above; this is a deadlock, unless one of the gets in this cycle can return for another reason",
+			name)
 		return
 	}
 	if e.seen[o] {
@@ -203,7 +214,8 @@ func (e *explanation) object(o *ownership.Object, depth int) {
 	}
 }
 
-// producingPeer returns the link to the peer that produces a pending object. It returns nil if the object is resolved or is produced here.
+// producingPeer returns the link to the peer that produces a pending object. It returns nil if the object is resolved
+// or is produced here.
 func (ex *explainer) producingPeer(o *ownership.Object) *link {
 	t, ok := latestProducer(o)
 	switch x := ex.remote.get(o.ID); {
@@ -218,8 +230,8 @@ func (ex *explainer) producingPeer(o *ownership.Object) *link {
 	}
 }
 
-// gets explains the pending objects that a blocked task's process waits for. It scans all objects, which is acceptable because explanations
-// are rare.
+// gets explains the pending objects that a blocked task's process waits for. It scans all objects, which is acceptable
+// because explanations are rare.
 func (e *explanation) gets(t *task, depth int) {
 	var missing []*ownership.Object
 	for o := range e.explainer.dir.All() {
@@ -256,7 +268,8 @@ func (e *explanation) holders(t *task, depth int) {
 			if h.Actors > 0 {
 				what = fmt.Sprintf("%d actors", h.Actors)
 			}
-			e.line(depth, "%s of %s is held by %s: %s", resource.Format(short.Column, h.Amount), short.Resource, className(h.Class), what)
+			e.line(depth, "%s of %s is held by %s: %s", resource.Format(short.Column, h.Amount), short.Resource,
+				className(h.Class), what)
 		}
 	}
 }

@@ -23,8 +23,8 @@ func (n *Node) frames(s *session, in *inbox) error {
 	return nil
 }
 
-// frame routes one frame to its component. An error means that the peer has violated the protocol, and closes the session.
-// Every other failure is reported to the client in a result or a reply.
+// frame routes one frame to its component. An error means that the peer has violated the protocol, and closes the
+// session. Every other failure is reported to the client in a result or a reply.
 func (n *Node) frame(s *session, f *inbound) error {
 	if f.err != nil {
 		return f.err
@@ -75,10 +75,11 @@ func (n *Node) frame(s *session, f *inbound) error {
 		return handle(s, payload, n.actors.onKillActor)
 	case mobulav1.FrameKind_FRAME_KIND_QUERY:
 		return handle(s, payload, n.onQuery)
-	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, mobulav1.FrameKind_FRAME_KIND_UNPIN,
-		mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
+	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST,
+		mobulav1.FrameKind_FRAME_KIND_UNPIN, mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
 		return n.storage.onFrame(s, kind, payload)
-	case mobulav1.FrameKind_FRAME_KIND_BLOCKED, mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, mobulav1.FrameKind_FRAME_KIND_REVOKED:
+	case mobulav1.FrameKind_FRAME_KIND_BLOCKED, mobulav1.FrameKind_FRAME_KIND_UNBLOCKED,
+		mobulav1.FrameKind_FRAME_KIND_REVOKED:
 		return n.dispatcher.onWorkerFrame(s, kind, payload)
 	case mobulav1.FrameKind_FRAME_KIND_GOODBYE:
 		return handle(s, payload, (*session).onGoodbye)
@@ -89,7 +90,8 @@ func (n *Node) frame(s *session, f *inbound) error {
 
 // linkFrame routes the frames that only nodes send to each other, and reports whether the frame was one of them.
 func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (bool, error) {
-	if s.job.isNodeJob() && (kind == mobulav1.FrameKind_FRAME_KIND_TEMPLATE || kind == mobulav1.FrameKind_FRAME_KIND_PUT) {
+	if s.job.isNodeJob() &&
+		(kind == mobulav1.FrameKind_FRAME_KIND_TEMPLATE || kind == mobulav1.FrameKind_FRAME_KIND_PUT) {
 		return true, &wire.ProtocolError{Reason: "work on a link that belongs to no job"}
 	}
 	switch kind {
@@ -170,7 +172,8 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		n.queries.answerLater(s, q, r, func(context.Context) error {
 			err := n.adopter.getActor(s, k.GetActor, r)
 			warnAfterLookup(n.loop, n.jobs, s, k.GetActor, r.GetActor())
-			if aid, none := id.FromBytes[id.Actor](r.GetActor().GetActorId()); none == nil && s.link == nil && n.cluster.prepareCalls != nil {
+			if aid, none := id.FromBytes[id.Actor](r.GetActor().GetActorId()); none == nil && s.link == nil &&
+				n.cluster.prepareCalls != nil {
 				n.cluster.prepareCalls(s.job, aid) // A program may call the actor and exit at once.
 			}
 			return err
@@ -189,14 +192,19 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	case *mobulav1.Query_Leave:
 		n.mover.onLeave(s)
 	case *mobulav1.Query_KeyValue:
-		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.queries.keyValue(ctx, s, k.KeyValue, r) })
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error {
+			return n.queries.keyValue(ctx, s, k.KeyValue, r)
+		})
 		return nil
 	case *mobulav1.Query_Resources:
 		r.Total, r.Available = n.status.quantities()
 	case *mobulav1.Query_StartPermit:
 		return n.dispatcher.onStartPermit(s, r)
 	case *mobulav1.Query_Explain:
-		n.queries.answerLater(s, q, r, func(ctx context.Context) error { n.explainer.onQuery(ctx, s, k.Explain, r); return nil })
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error {
+			n.explainer.onQuery(ctx, s, k.Explain, r)
+			return nil
+		})
 		return nil
 	case *mobulav1.Query_State:
 		if k.State.GetMethod() == publishStatus { // It is handled at once, so that documents keep their order.
@@ -206,15 +214,20 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		if k.State.GetMethod() == replaceMethod && s.link == nil {
 			n.names.onClientQuery(s, q, r)
 		} else if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.peerQuery(s, q, r)) {
-			n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
+			n.queries.answerLater(s, q, r, func(ctx context.Context) error {
+				return n.lister.stateCall(ctx, k.State, r)
+			})
 		}
 		return nil
-	case *mobulav1.Query_CreatePlacementGroup, *mobulav1.Query_RemovePlacementGroup, *mobulav1.Query_ListPlacementGroups:
+	case *mobulav1.Query_CreatePlacementGroup, *mobulav1.Query_RemovePlacementGroup,
+		*mobulav1.Query_ListPlacementGroups:
 		if n.groups.onQuery(s, q, r) {
 			return nil
 		}
 	case *mobulav1.Query_ListNamedActors:
-		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.actors.listNames(ctx, s, k.ListNamedActors, r) })
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error {
+			return n.actors.listNames(ctx, s, k.ListNamedActors, r)
+		})
 		return nil
 	case *mobulav1.Query_CopyBlock:
 		n.queries.answerLater(s, q, r, blockCopy(n.store, s, q, r))
@@ -232,19 +245,23 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			n.peering.answerHolds(n.renewer, s, q, r)
 		}
 	case *mobulav1.Query_ServedModule:
-		n.queries.answerLater(s, q, r, func(context.Context) error { r.Error = n.jobs.putSchema(s.job, k.ServedModule); return nil })
+		n.queries.answerLater(s, q, r, func(context.Context) error {
+			r.Error = n.jobs.putSchema(s.job, k.ServedModule)
+			return nil
+		})
 		return nil
 	default:
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("this node does not know the query %T", q.GetKind()),
+			Kind:    mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message: fmt.Sprintf("this node does not know the query %T", q.GetKind()),
 		}
 	}
 	n.queries.reply(s, r)
 	return nil
 }
 
-// transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits for that.
-// The caller must not hold the lock.
+// transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits
+// for that. The caller must not hold the lock.
 func (n *Node) transferSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
 	switch key.Kind {
 	case transfer.KindExecutable:

@@ -15,7 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// These tests cover clients that send any frames in any order. The node must keep serving other clients, and must keep no state after they leave.
+// These tests cover clients that send any frames in any order. The node must keep serving other clients, and must keep
+// no state after they leave.
 
 // script reads choices from a fuzzer's bytes; when they are used up every choice is 0.
 type script struct{ data []byte }
@@ -60,7 +61,8 @@ func (s *script) objects(st *state) []byte {
 	return b
 }
 
-// value makes the value of a task. It contains refs to tasks with lower numbers only: values that contain each other are never freed.
+// value makes the value of a task. It contains refs to tasks with lower numbers only: values that contain each other
+// are never freed.
 func (s *script) value(st *state, of id.Task) []byte {
 	v := &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: []byte("v")}
 	for o := range slices.Chunk(s.objects(st), id.ObjectSize) {
@@ -70,7 +72,9 @@ func (s *script) value(st *state, of id.Task) []byte {
 	}
 	switch s.choose(100) {
 	case 1:
-		v.Block = &mobulav1.Block{Segment: uint32(s.choose(3)), Offset: uint64(s.choose(3)) * 64, Size: uint64(s.choose(300))}
+		v.Block = &mobulav1.Block{
+			Segment: uint32(s.choose(3)), Offset: uint64(s.choose(3)) * 64, Size: uint64(s.choose(300)),
+		}
 	case 2:
 		return []byte{0xff}
 	}
@@ -82,8 +86,13 @@ func templates() []*mobulav1.Template {
 	of := func(kind mobulav1.TemplateKind, change func(m *mobulav1.Template, o *mobulav1.Options)) *mobulav1.Template {
 		f := functions[kind-1]
 		m := &mobulav1.Template{
-			Kind: kind, Name: f.GetName(), Fingerprint: f.GetFingerprint(), Class: "A", Language: mobulav1.Language_LANGUAGE_GO,
-			NumReturns: 1, Options: new(mobulav1.Options),
+			Kind:        kind,
+			Name:        f.GetName(),
+			Fingerprint: f.GetFingerprint(),
+			Class:       "A",
+			Language:    mobulav1.Language_LANGUAGE_GO,
+			NumReturns:  1,
+			Options:     new(mobulav1.Options),
 		}
 		change(m, m.Options)
 		return m
@@ -96,7 +105,9 @@ func templates() []*mobulav1.Template {
 		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
 			o.RetryExceptions, o.MaxRetries, o.RetryDelayNs = true, &one, new(int64)
 		}),
-		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }),
+		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
+			o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS
+		}),
 		of(anActor, func(*mobulav1.Template, *mobulav1.Options) {}),
 		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.MaxRestarts, o.MaxConcurrency = &one, 2 }),
 		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Name, o.GetIfExists = "n", true }),
@@ -148,7 +159,13 @@ func (s *script) submit(st *state) message {
 	if tmpl.GetKind() == aMethod && len(st.actors) > 0 {
 		a = st.actors[s.choose(len(st.actors))]
 	}
-	m := &mobulav1.Submit{Sequence: st.sequence, TaskId: t[:], Template: tmpl.GetId(), Args: s.value(st, id.Task{1}), CallSite: uint32(s.choose(2))}
+	m := &mobulav1.Submit{
+		Sequence: st.sequence,
+		TaskId:   t[:],
+		Template: tmpl.GetId(),
+		Args:     s.value(st, id.Task{1}),
+		CallSite: uint32(s.choose(2)),
+	}
 	for range s.choose(3) {
 		o := s.known(st)
 		m.RefArgs = append(m.RefArgs, &mobulav1.RefArg{ObjectId: o[:]})
@@ -229,7 +246,9 @@ func (s *script) done(st *state) message {
 	m := &mobulav1.Done{Handle: c.GetHandle(), RunNs: int64(s.choose(4)) * 1000, ExitActor: s.choose(8) == 1}
 	if s.choose(3) == 1 {
 		m.Failed, m.ErrorNames = true, []string{"x"}
-		m.Results = [][]byte{errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "no"})}
+		m.Results = [][]byte{
+			errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "no"}),
+		}
 		return m
 	}
 	for range c.returns {
@@ -271,7 +290,8 @@ func (s *script) worker(st *state) message {
 	}
 }
 
-// fuzzed is one client of the fuzzer. Its end of the connection is read until it ends, so that the node is never blocked.
+// fuzzed is one client of the fuzzer. Its end of the connection is read until it ends, so that the node is never
+// blocked.
 type fuzzed struct {
 	*peer
 	state
@@ -285,7 +305,15 @@ type fuzzed struct {
 
 // newFuzzed starts to read what the node sends.
 func newFuzzed(p *peer, name string) *fuzzed {
-	f := &fuzzed{peer: p, name: name, calls: make(chan running, 1<<12), lanes: make(chan uint32, 1<<12), acks: make(chan struct{}, 1), ended: make(chan struct{}), log: p.t.Logf}
+	f := &fuzzed{
+		peer:  p,
+		name:  name,
+		calls: make(chan running, 1<<12),
+		lanes: make(chan uint32, 1<<12),
+		acks:  make(chan struct{}, 1),
+		ended: make(chan struct{}),
+		log:   p.t.Logf,
+	}
 	go f.listen()
 	f.say(groupCreation(groupRequest(1, 1))) // Some of the templates name this group.
 	for _, m := range templates() {
@@ -342,7 +370,8 @@ const fence = 99
 // say sends a frame and waits until the node has handled it, or has ended the session.
 func (f *fuzzed) say(m message) {
 	f.log("%s: %T %v", f.name, m, m)
-	if f.conn.Send(frameKind(m), m) != nil || f.conn.Send(mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Id: fence}) != nil || f.conn.Flush() != nil {
+	if f.conn.Send(frameKind(m), m) != nil ||
+		f.conn.Send(mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Id: fence}) != nil || f.conn.Flush() != nil {
 		return // the node has ended the session
 	}
 	select {
@@ -522,7 +551,8 @@ func FuzzHello(f *testing.F) {
 			t.Fatal(err)
 		}
 		kind, _, err := p.next()
-		if err == nil && kind != mobulav1.FrameKind_FRAME_KIND_WELCOME && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
+		if err == nil && kind != mobulav1.FrameKind_FRAME_KIND_WELCOME &&
+			kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
 			t.Fatalf("the node answers hello with %v", kind)
 		}
 		p.hungUp()

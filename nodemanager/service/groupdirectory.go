@@ -14,14 +14,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// unrecordedWait is how long a node waits for the record of a group that it does not know. The creator records a group in the background, so
-// the group's id may travel faster. A creator that cannot reach the control plane for a lease is declared dead.
-// A query waits for unrecordedQueryWait, which is within its time limit.
+// unrecordedWait is how long a node waits for the record of a group that it does not know. The creator records a group
+// in the background, so the group's id may travel faster. A creator that cannot reach the control plane for a lease is
+// declared dead. A query waits for unrecordedQueryWait, which is within its time limit.
 const unrecordedWait, unrecordedQueryWait = 15 * time.Second, 5 * time.Second
 
-// groupDirectory keeps a copy of the control plane's records of placement groups, and makes this node do what they say (ADR 55). The node
-// manages the groups that name it as their manager, reserves the bundles for which they list it as a host, and stops the groups that are
-// removed. A persistent node without peers records only its detached groups.
+// groupDirectory keeps a copy of the control plane's records of placement groups, and makes this node do what they say
+// (ADR 55). The node manages the groups that name it as their manager, reserves the bundles for which they list it as a
+// host, and stops the groups that are removed. A persistent node without peers records only its detached groups.
 //
 // Invariants:
 //   - A copy is never replaced by an earlier one. Once it says that the group is removed, it keeps saying so.
@@ -45,7 +45,8 @@ type groupDirectory struct {
 	used       bool                          // this node has recorded or removed a group
 }
 
-// The next four methods implement groupRecords. They go through peeringMethods, which keeps their code out of users' programs.
+// The next four methods implement groupRecords. They go through peeringMethods, which keeps their code out of users'
+// programs.
 
 func (gd *groupDirectory) onGroupQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
 	return gd.peering.queryGroups(gd, s, q, r)
@@ -89,7 +90,8 @@ func (gd *groupDirectory) watch(progress func()) {
 			return
 		}
 		progress()
-		for _, e := range m.GetEvents() { // Each one is an event of its own, so that the scheduler's effects for a reservation come before its release.
+		// Each one is an event of its own, so that the scheduler's effects for a reservation come before its release.
+		for _, e := range m.GetEvents() {
 			group := [16]byte(e.GetKey().GetId())
 			if delete(unconfirmed, group); e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
 				gd.loop.locked(func() { gd.forget(group) })
@@ -121,7 +123,8 @@ func (gd *groupDirectory) learn(record *mobulav1.GroupRecord) {
 	}
 	group := [16]byte(record.GetGroupId())
 	old := gd.records[group]
-	if record.GetRevision() < old.GetRevision() || old.GetRemoved() && !record.GetRemoved() { // One command may change a record twice.
+	// One command may change a record twice.
+	if record.GetRevision() < old.GetRevision() || old.GetRemoved() && !record.GetRemoved() {
 		return
 	}
 	gd.records[group] = record
@@ -135,7 +138,8 @@ func (gd *groupDirectory) learn(record *mobulav1.GroupRecord) {
 	}
 }
 
-// open returns this node's state of a group, and creates it from the record if there is none. It returns nil if neither exists.
+// open returns this node's state of a group, and creates it from the record if there is none. It returns nil if neither
+// exists.
 func (gd *groupDirectory) open(group [16]byte) *placementGroup {
 	p, record := gd.groups.get(group), gd.records[group]
 	if p != nil || record == nil {
@@ -154,7 +158,11 @@ func groupOfRecord(record *mobulav1.GroupRecord) *placementGroup {
 	jid, _ := id.FromBytes[id.Job](record.GetJobId()) // It is zero for a group of version 0.2.0.
 	creator := &job{id: jid, namespace: record.GetNamespace(), budget: jobBudget{priority: record.GetPriority()}}
 	return &placementGroup{
-		id: [16]byte(record.GetGroupId()), job: creator, info: infoOfRecord(record), removed: record.GetRemoved(), detached: record.GetDetached(),
+		id:               [16]byte(record.GetGroupId()),
+		job:              creator,
+		info:             infoOfRecord(record),
+		removed:          record.GetRemoved(),
+		detached:         record.GetDetached(),
 		managedElsewhere: true,
 	}
 }
@@ -164,8 +172,11 @@ func infoOfRecord(record *mobulav1.GroupRecord) *mobulav1.PlacementGroupInfo {
 	q := new(mobulav1.CreatePlacementGroup)
 	_ = q.UnmarshalVT(record.GetRequest()) // A node has encoded it.
 	info := &mobulav1.PlacementGroupInfo{
-		PlacementGroupId: record.GetGroupId(), Name: record.GetName(), Strategy: q.GetStrategy(), Bundles: q.GetBundles(),
-		State: mobulav1.PlacementGroupInfo_STATE_REMOVED,
+		PlacementGroupId: record.GetGroupId(),
+		Name:             record.GetName(),
+		Strategy:         q.GetStrategy(),
+		Bundles:          q.GetBundles(),
+		State:            mobulav1.PlacementGroupInfo_STATE_REMOVED,
 	}
 	if !record.GetRemoved() {
 		info.Reason = record.GetReason()
@@ -236,7 +247,8 @@ func (gd *groupDirectory) host(p *placementGroup, record *mobulav1.GroupRecord) 
 
 // adopt makes this node the manager of a group.
 func (gd *groupDirectory) adopt(p *placementGroup, record *mobulav1.GroupRecord) {
-	gd.log.Info("taking over a placement group because the node that managed it was lost", "group", fmt.Sprintf("%x", p.id))
+	gd.log.Info("taking over a placement group because the node that managed it was lost", "group",
+		fmt.Sprintf("%x", p.id))
 	if gd.cfg.Network == nil {
 		p.manage(nil)
 		gd.groups.reserveAll(p)
@@ -248,16 +260,36 @@ func (gd *groupDirectory) adopt(p *placementGroup, record *mobulav1.GroupRecord)
 	}
 }
 
-// record records a group that this node has created. If the control plane refuses it, the group is removed. done then gets the reason, and
-// otherwise nil.
-func (gd *groupDirectory) record(p *placementGroup, q *mobulav1.CreatePlacementGroup, done func(refused *mobulav1.ErrorValue)) {
+// record records a group that this node has created. If the control plane refuses it, the group is removed. done then
+// gets the reason, and otherwise nil.
+func (gd *groupDirectory) record(
+	p *placementGroup, q *mobulav1.CreatePlacementGroup, done func(refused *mobulav1.ErrorValue),
+) {
 	gd.used = true
 	gd.jobs.recordRemoteStart(p.job)
 	m := &mobulav1.GroupRecord{
-		GroupId: p.id[:], JobId: p.job.id[:], Namespace: p.job.namespace, Name: q.GetName(), Detached: p.detached, OutlivesDriver: p.outlivesDriver,
-		Request: mustEncode(q), Priority: p.job.budget.priority, Creator: gd.nodeRef(), CreatedByActor: p.createdByActor,
+		GroupId: p.id[:],
+
+		JobId: p.job.id[:],
+
+		Namespace: p.job.namespace,
+
+		Name: q.GetName(),
+
+		Detached: p.detached,
+
+		OutlivesDriver: p.outlivesDriver,
+		Request:        mustEncode(q),
+
+		Priority: p.job.budget.priority,
+
+		Creator: gd.nodeRef(),
+
+		CreatedByActor: p.createdByActor,
 	}
-	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_CreateGroup{CreateGroup: m}}, func(r *mobulav1.CommandResult, refused *mobulav1.ErrorValue) {
+	gd.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_CreateGroup{CreateGroup: m},
+	}, func(r *mobulav1.CommandResult, refused *mobulav1.ErrorValue) {
 		switch code := r.GetCode(); {
 		case refused != nil:
 			gd.groups.discard(p)
@@ -278,8 +310,14 @@ func (gd *groupDirectory) recordRemoval(group [16]byte) {
 	}
 	old := gd.records[group]
 	gd.records[group] = &mobulav1.GroupRecord{
-		GroupId: group[:], JobId: old.GetJobId(), Namespace: old.GetNamespace(), Name: old.GetName(), Detached: old.GetDetached(), Request: old.GetRequest(),
-		Removed: true, Revision: old.GetRevision(),
+		GroupId:   group[:],
+		JobId:     old.GetJobId(),
+		Namespace: old.GetNamespace(),
+		Name:      old.GetName(),
+		Detached:  old.GetDetached(),
+		Request:   old.GetRequest(),
+		Removed:   true,
+		Revision:  old.GetRevision(),
 	}
 	gd.used = true
 	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: group[:]}}, nil)
@@ -296,8 +334,8 @@ func groupKey(group []byte) *mobulav1.RecordKey {
 	return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: group}
 }
 
-// await reads the record of a group until it exists, or until the control plane has answered for the time limit that it does not. One answer
-// is enough for a job without links, because no other node can have given it the id.
+// await reads the record of a group until it exists, or until the control plane has answered for the time limit that it
+// does not. One answer is enough for a job without links, because no other node can have given it the id.
 func (gd *groupDirectory) await(ctx context.Context, j *job, group [16]byte, limit time.Duration) error {
 	pause := 5 * time.Millisecond
 	for waited := time.Duration(0); ; waited, pause = waited+pause, min(2*pause, time.Second) {
@@ -318,12 +356,14 @@ func (gd *groupDirectory) await(ctx context.Context, j *job, group [16]byte, lim
 // isAlone reports whether a job has its driver on this node, and no link to another.
 func (j *job) isAlone() bool { return j.driverLink == nil && len(j.links) == 0 }
 
-// isGone reports whether a durable actor's placement group has been removed, or has no record. group is nil if the actor has none.
+// isGone reports whether a durable actor's placement group has been removed, or has no record. group is nil if the
+// actor has none.
 func (gd *groupDirectory) isGone(ctx context.Context, group []byte) (bool, error) {
 	if len(group) == 0 {
 		return false, nil
 	}
-	record, err := gd.read(ctx, groupKey(group)) // The watch may be behind, and the actor's restart must find the group.
+	// The watch may be behind, and the actor's restart must find the group.
+	record, err := gd.read(ctx, groupKey(group))
 	return err == nil && (record == nil || record.GetRemoved()), err
 }
 

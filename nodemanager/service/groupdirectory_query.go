@@ -11,10 +11,12 @@ import (
 // groupRecordWait is how long a query waits for the control plane if it can also be answered without it.
 const groupRecordWait = time.Second
 
-// handleQuery handles a query about groups that involves their records, and then sends the reply. It returns false for any other query.
+// handleQuery handles a query about groups that involves their records, and then sends the reply. It returns false for
+// any other query.
 func (gd *groupDirectory) handleQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
 	var answer func(context.Context) error
-	switch create, remove, list := q.GetCreatePlacementGroup(), q.GetRemovePlacementGroup(), q.GetListPlacementGroups(); {
+	switch create, remove, list := q.GetCreatePlacementGroup(), q.GetRemovePlacementGroup(),
+		q.GetListPlacementGroups(); {
 	case create != nil && (gd.cfg.Network != nil || create.GetDetached()):
 		answer = gd.create(s, create, r)
 	case gd.cfg.Network == nil:
@@ -40,9 +42,12 @@ func (gd *groupDirectory) handleQuery(s *session, q *mobulav1.Query, r *mobulav1
 
 // create creates a group. It returns what the reply must wait for, or nil.
 //
-// A named group waits for its record, which claims the name. A group that must survive this node waits too, but only briefly, so that it also
-// works without a majority. Any other group would end with this node anyway, because the node has its driver.
-func (gd *groupDirectory) create(s *session, q *mobulav1.CreatePlacementGroup, r *mobulav1.Reply) func(context.Context) error {
+// A named group waits for its record, which claims the name. A group that must survive this node waits too, but only
+// briefly, so that it also works without a majority. Any other group would end with this node anyway, because the node
+// has its driver.
+func (gd *groupDirectory) create(
+	s *session, q *mobulav1.CreatePlacementGroup, r *mobulav1.Reply,
+) func(context.Context) error {
 	if group := q.GetPlacementGroupId(); len(group) == 16 && gd.records[[16]byte(group)] != nil {
 		r.Error = badRequest("the placement group already exists")
 		return nil
@@ -52,12 +57,14 @@ func (gd *groupDirectory) create(s *session, q *mobulav1.CreatePlacementGroup, r
 		return nil
 	}
 	j, inCluster := s.job, gd.cfg.Network != nil
-	waiting := inCluster && (q.GetName() != "" || gd.recorder.Available() && (j.driverLink != nil || !p.stopsWithDriver()))
+	waiting := inCluster &&
+		(q.GetName() != "" || gd.recorder.Available() && (j.driverLink != nil || !p.stopsWithDriver()))
 	gd.record(p, q, func(refused *mobulav1.ErrorValue) {
 		if waiting {
 			waiting, r.Error = false, refused
 		} else if refused != nil && !gd.loop.closing() && !j.Ended() {
-			gd.jobs.warnOnce(j, fmt.Sprintf("The placement group %x was removed, because it cannot be recorded: %s.", p.id, refused.GetMessage()))
+			gd.jobs.warnOnce(j, fmt.Sprintf("The placement group %x was removed, because it cannot be recorded: %s.",
+				p.id, refused.GetMessage()))
 		}
 	})
 	if inCluster {
@@ -81,7 +88,8 @@ func (gd *groupDirectory) create(s *session, q *mobulav1.CreatePlacementGroup, r
 	}
 }
 
-// flush waits until this node's commands are committed. Unless that is needed, it gives up after groupRecordWait without an error.
+// flush waits until this node's commands are committed. Unless that is needed, it gives up after groupRecordWait
+// without an error.
 func (gd *groupDirectory) flush(ctx context.Context, needed bool) error {
 	if needed {
 		return gd.recorder.Flush(ctx)
@@ -92,8 +100,8 @@ func (gd *groupDirectory) flush(ctx context.Context, needed bool) error {
 	return nil
 }
 
-// remove removes a group. It returns what the reply must wait for, or nil. Only the record frees a name, and only the record ever removes a
-// detached group on other nodes.
+// remove removes a group. It returns what the reply must wait for, or nil. Only the record frees a name, and only the
+// record ever removes a detached group on other nodes.
 func (gd *groupDirectory) remove(group [16]byte) func(context.Context) error {
 	p := gd.open(group)
 	needed := p == nil || p.info.GetName() != "" || p.detached && !p.isOnlyAt(gd.id)
@@ -110,9 +118,11 @@ func (gd *groupDirectory) remove(group [16]byte) func(context.Context) error {
 	return func(ctx context.Context) error { return gd.flush(ctx, needed) }
 }
 
-// describeOne answers a query about the group with an id. It returns what the reply must wait for, or nil. The record is read again, because
-// another node may just have changed it. Without a majority, the answer is what this node knows.
-func (gd *groupDirectory) describeOne(j *job, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) func(context.Context) error {
+// describeOne answers a query about the group with an id. It returns what the reply must wait for, or nil. The record
+// is read again, because another node may just have changed it. Without a majority, the answer is what this node knows.
+func (gd *groupDirectory) describeOne(
+	j *job, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply,
+) func(context.Context) error {
 	group := [16]byte(q.GetPlacementGroupId())
 	answer := func() {
 		if info := gd.describe(group); info != nil && (q.GetName() == "" || q.GetName() == info.GetName()) {
@@ -121,7 +131,8 @@ func (gd *groupDirectory) describeOne(j *job, q *mobulav1.ListPlacementGroups, r
 	}
 	p := gd.groups.get(group)
 	known := p != nil || gd.records[group] != nil
-	if known && !gd.recorder.Available() || p != nil && p.job == j && j.isAlone() && p.info.GetName() == "" && !p.detached {
+	if known && !gd.recorder.Available() ||
+		p != nil && p.job == j && j.isAlone() && p.info.GetName() == "" && !p.detached {
 		answer()
 		return nil
 	}
@@ -151,7 +162,8 @@ func (gd *groupDirectory) describe(group [16]byte) *mobulav1.PlacementGroupInfo 
 
 // describeNamed answers a query about the group with a name.
 func (gd *groupDirectory) describeNamed(ctx context.Context, j *job, name string, r *mobulav1.Reply) error {
-	record, err := gd.read(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Namespace: j.namespace, Name: name})
+	record, err := gd.read(ctx,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Namespace: j.namespace, Name: name})
 	if record == nil {
 		return err
 	}
@@ -168,14 +180,15 @@ func (gd *groupDirectory) describeNamed(ctx context.Context, j *job, name string
 // describeAll lists the groups that are visible to a job, in the order of their ids.
 func (gd *groupDirectory) describeAll(ctx context.Context, j *job, r *mobulav1.Reply) error {
 	visible := make(map[[16]byte]bool)
-	err := gd.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS}, nil, func(records []*mobulav1.Record) {
-		for _, record := range records {
-			if g := record.GetGroup(); j.sees(g) {
-				visible[[16]byte(g.GetGroupId())] = true
-				gd.loop.locked(func() { gd.learn(g) })
+	err := gd.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS},
+		nil, func(records []*mobulav1.Record) {
+			for _, record := range records {
+				if g := record.GetGroup(); j.sees(g) {
+					visible[[16]byte(g.GetGroupId())] = true
+					gd.loop.locked(func() { gd.learn(g) })
+				}
 			}
-		}
-	})
+		})
 	if err != nil {
 		return err
 	}
@@ -196,5 +209,6 @@ func (gd *groupDirectory) describeAll(ctx context.Context, j *job, r *mobulav1.R
 
 // sees is placementGroup.visible for a record. A group that has lost its name is no longer visible to other jobs.
 func (j *job) sees(g *mobulav1.GroupRecord) bool {
-	return string(g.GetJobId()) == string(j.id[:]) || g.GetNamespace() == j.namespace && (g.GetDetached() || g.GetName() != "" && !g.GetRemoved())
+	return string(g.GetJobId()) == string(j.id[:]) ||
+		g.GetNamespace() == j.namespace && (g.GetDetached() || g.GetName() != "" && !g.GetRemoved())
 }

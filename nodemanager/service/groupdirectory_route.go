@@ -11,11 +11,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// Any job that has the id of a group may submit work to it, on any node. That node sends the work straight to the node of a bundle, which never
-// forwards it again. Until that node has seen in the record that its bundles are ready, it reports no capacity for the work.
+// Any job that has the id of a group may submit work to it, on any node. That node sends the work straight to the node
+// of a bundle, which never forwards it again. Until that node has seen in the record that its bundles are ready, it
+// reports no capacity for the work.
 
-// lookUp returns the group of a template. If this node does not know the group, lookUp looks for it in the background, and the template's tasks
-// must wait. If the search has found nothing, lookUp returns nil and false.
+// lookUp returns the group of a template. If this node does not know the group, lookUp looks for it in the background,
+// and the template's tasks must wait. If the search has found nothing, lookUp returns nil and false.
 func (gd *groupDirectory) lookUp(t *template, group [16]byte) (p *placementGroup, searching bool) {
 	if p = gd.open(group); p != nil || t.routing.groupSearched || gd.cfg.Network == nil {
 		return p, false
@@ -32,8 +33,8 @@ func (gd *groupDirectory) lookUp(t *template, group [16]byte) (p *placementGroup
 	return nil, true
 }
 
-// search waits for the record of a template's group, and then routes the template's tasks again. It reports whether it must be repeated,
-// because the control plane has not answered. It runs without the lock.
+// search waits for the record of a template's group, and then routes the template's tasks again. It reports whether it
+// must be repeated, because the control plane has not answered. It runs without the lock.
 func (gd *groupDirectory) search(t *template, group [16]byte) (again bool) {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(gd.ctx), queryTimeout+unrecordedWait+gd.cfg.ExtraLease)
 	defer cancel()
@@ -61,8 +62,11 @@ func (gd *groupDirectory) endSearches(group [16]byte) {
 	}
 }
 
-// chooseNodes sets where the tasks of a template run in a group of a cluster. It returns an error if they can never run.
-func (gd *groupDirectory) chooseNodes(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) *mobulav1.ErrorValue {
+// chooseNodes sets where the tasks of a template run in a group of a cluster. It returns an error if they can never
+// run.
+func (gd *groupDirectory) chooseNodes(
+	t *template, spec *scheduler.Spec, p *placementGroup, bundle int,
+) *mobulav1.ErrorValue {
 	first, bundles := max(bundle, 0), p.info.GetBundles()
 	if bundle != -1 {
 		bundles = bundles[bundle : bundle+1]
@@ -98,12 +102,14 @@ func (gd *groupDirectory) chooseNodes(t *template, spec *scheduler.Spec, p *plac
 		return t.fitsNoBundle(shortage.String())
 	case here:
 		spec.Pool, spec.Bundle, spec.SparesBundles = p.pool, bundle, spec.Actor && betterElsewhere
-		spec.Forwarded = t.routing.fromPeer && elsewhere // If other work takes the room first, the task may use a bundle on another node.
+		// If other work takes the room first, the task may use a bundle on another node.
+		spec.Forwarded = t.routing.fromPeer && elsewhere
 	case len(t.routing.targets) > 0:
 		spec.UnmetConstraint = "its placement group bundle is on another node"
 	case unplaced:
 		t.routing.postpone(spec, "its placement group waits for resources")
-	case t.routing.fromPeer && !slices.Contains(p.nodes[first:first+len(bundles)], gd.id): // The peer's copy of the record is out of date.
+	case t.routing.fromPeer && !slices.Contains(p.nodes[first:first+len(bundles)], gd.id):
+		// The peer's copy of the record is out of date.
 		t.routing.postpone(spec, "its placement group bundle is on another node")
 	default:
 		return t.selectsNoBundle()

@@ -45,7 +45,8 @@ func TestADetachedGroupIsListedUsedAndRemovedFromAnotherNode(t *testing.T) {
 	if all := there.driver().groups(&mobulav1.ListPlacementGroups{}); len(all) != 0 {
 		t.Errorf("a job of another namespace sees %v", all)
 	}
-	if all := there.driver(inShop).groups(&mobulav1.ListPlacementGroups{}); len(all) != 1 || all[0].GetName() != "left" {
+	if all := there.driver(inShop).groups(&mobulav1.ListPlacementGroups{}); len(all) != 1 ||
+		all[0].GetName() != "left" {
 		t.Errorf("the listing is %v", all)
 	}
 
@@ -58,7 +59,8 @@ func TestADetachedGroupIsListedUsedAndRemovedFromAnotherNode(t *testing.T) {
 	}
 
 	there.driver(inShop).ungroup(gid)
-	if g := creator.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 || g[0].GetState() != groupRemoved {
+	if g := creator.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 ||
+		g[0].GetState() != groupRemoved {
 		t.Errorf("after its removal the group is %v", g)
 	}
 }
@@ -66,7 +68,9 @@ func TestADetachedGroupIsListedUsedAndRemovedFromAnotherNode(t *testing.T) {
 func TestAListingHasTheGroupsOfASilentNode(t *testing.T) {
 	t.Parallel()
 	here, there := openTwo(t)
-	if _, e := there.driver(inShop).group(1, func(q *mobulav1.CreatePlacementGroup) { q.Name, q.Detached = "left", true }, 1); e != nil {
+	if _, e := there.driver(inShop).group(1, func(q *mobulav1.CreatePlacementGroup) {
+		q.Name, q.Detached = "left", true
+	}, 1); e != nil {
 		t.Fatal(e)
 	}
 	there.close() // The control plane still lists it as alive.
@@ -88,7 +92,8 @@ func TestAGroupOnOneNodeNeedsNoControlPlane(t *testing.T) {
 	w := here.worker()
 	w.done(w.executes(c), "in the group")
 	d.result(c, 0)
-	if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 || g[0].GetState() != groupCreated {
+	if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 ||
+		g[0].GetState() != groupCreated {
 		t.Errorf("the group is %v", g)
 	}
 	if d.ungroup(gid); d.freeCPUs() != unit {
@@ -159,7 +164,8 @@ func TestACallFromAnotherNodeThatCannotRunInItsGroupFails(t *testing.T) {
 	w.executes(outer)
 	twoCPUs := options(func(o *mobulav1.Options) { o.NumCpus = new(2 * int64(unit)) })
 	for _, bundle := range []int32{-1, 0, 1} {
-		w.failure(w.submit(w.template(aFunction, inGroup(gid, bundle), twoCPUs)), mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
+		w.failure(w.submit(w.template(aFunction, inGroup(gid, bundle), twoCPUs)),
+			mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
 	}
 }
 

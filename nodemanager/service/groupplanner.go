@@ -21,9 +21,9 @@ const reserveTimeout = 3 * time.Second
 // notReserved is the answer of a node whose bundles have waited for too long.
 const notReserved = "the resources did not become free in time"
 
-// groupPlanner finds nodes for the bundles of the groups that this node manages in a cluster (ADR 55). Package bundleplan decides, and the
-// planner performs its effects. It asks another node to reserve or to free bundles by changing the hosts in the group's record. The node
-// answers through the control plane, so no link is involved.
+// groupPlanner finds nodes for the bundles of the groups that this node manages in a cluster (ADR 55). Package
+// bundleplan decides, and the planner performs its effects. It asks another node to reserve or to free bundles by
+// changing the hosts in the group's record. The node answers through the control plane, so no link is involved.
 //
 // Invariants:
 //   - A group has at most one update on its way. The next one has all changes since then.
@@ -39,10 +39,11 @@ type groupPlanner struct {
 // groupPlan is the manager's state of a group.
 type groupPlan struct {
 	*bundleplan.Plan
-	ready      []*mobulav1.GroupHost           // the bundles in which work may run
-	asked      map[id.Node]*mobulav1.GroupHost // the requests of the current attempt
-	reason     string                          // why the group is pending
-	infeasible bool                            // the control plane has answered that no set of the live nodes could hold the bundles
+	ready  []*mobulav1.GroupHost           // the bundles in which work may run
+	asked  map[id.Node]*mobulav1.GroupHost // the requests of the current attempt
+	reason string                          // why the group is pending
+	// The control plane has answered that no set of the live nodes could hold the bundles.
+	infeasible bool
 	orphaned   bool
 	sent       *mobulav1.GroupRecord // the latest update
 	sending    bool                  // that update has no answer yet
@@ -65,14 +66,24 @@ func (gp *groupPlanner) start(p *placementGroup) {
 	if gp.groups.fitsHere(p) {
 		plan, effects = bundleplan.NewAt(gp.id, len(p.info.GetBundles()))
 	}
-	p.manage(&groupPlan{Plan: plan, asked: make(map[id.Node]*mobulav1.GroupHost), sent: &mobulav1.GroupRecord{GroupId: p.id[:], Manager: gp.nodeRef()}})
+	p.manage(&groupPlan{
+		Plan:  plan,
+		asked: make(map[id.Node]*mobulav1.GroupHost),
+		sent:  &mobulav1.GroupRecord{GroupId: p.id[:], Manager: gp.nodeRef()},
+	})
 	gp.apply(p, effects, nil)
 }
 
 // adopt continues to place a group whose manager has died. The hosts keep their bundles.
 func (gp *groupPlanner) adopt(p *placementGroup, record *mobulav1.GroupRecord) {
 	plan, effects := bundleplan.Adopt(readyNodes(record.GetHosts(), len(p.info.GetBundles())))
-	p.manage(&groupPlan{Plan: plan, ready: slices.Clone(record.GetHosts()), asked: make(map[id.Node]*mobulav1.GroupHost), reason: record.GetReason(), sent: record})
+	p.manage(&groupPlan{
+		Plan:   plan,
+		ready:  slices.Clone(record.GetHosts()),
+		asked:  make(map[id.Node]*mobulav1.GroupHost),
+		reason: record.GetReason(),
+		sent:   record,
+	})
 	gp.apply(p, effects, nil)
 }
 
@@ -84,13 +95,16 @@ func (gp *groupPlanner) apply(p *placementGroup, effects []bundleplan.Effect, ch
 		changed = changed || e.Kind != bundleplan.Ask
 		switch e.Kind {
 		case bundleplan.Ask:
-			pause := backoff.Delay(time.Duration(e.Ns), time.Duration(e.Ns), 1) // The jitter separates groups that have failed together.
+			// The jitter separates groups that have failed together.
+			pause := backoff.Delay(time.Duration(e.Ns), time.Duration(e.Ns), 1)
 			time.AfterFunc(pause, func() { gp.loop.locked(func() { gp.ask(p, e.Ticket) }) })
 		case bundleplan.Reserve:
 			if bundles == nil {
 				bundles = s.unready()
 			}
-			h := &mobulav1.GroupHost{Node: chosen[e.Node], Bundles: bundles[e.Node], Since: s.sent.GetUpdate() + 1, WaitNs: e.Ns}
+			h := &mobulav1.GroupHost{
+				Node: chosen[e.Node], Bundles: bundles[e.Node], Since: s.sent.GetUpdate() + 1, WaitNs: e.Ns,
+			}
 			if e.Node == gp.id {
 				h.Node = gp.nodeRef()
 				gp.groups.reserveFor(p, h.GetBundles(), e.Ns, func(refusal string) { gp.onReserved(p, gp.id, refusal) })
@@ -127,7 +141,8 @@ func (gp *groupPlanner) onNodesChanged(p *placementGroup) {
 	s := p.plan
 	for _, node := range sortedIDs(s.asked) {
 		if h := s.asked[node]; !s.Tentative(node) {
-			s.ready = append(s.ready, &mobulav1.GroupHost{Node: h.GetNode(), Bundles: h.GetBundles(), Since: h.GetSince(), Ready: true})
+			s.ready = append(s.ready,
+				&mobulav1.GroupHost{Node: h.GetNode(), Bundles: h.GetBundles(), Since: h.GetSince(), Ready: true})
 			if delete(s.asked, node); node == gp.id {
 				gp.groups.keepReservation(p)
 			}
@@ -145,14 +160,18 @@ func (gp *groupPlanner) publish(p *placementGroup) {
 	if s.sending || p.removed || gp.loop.closing() {
 		return
 	}
-	update := &mobulav1.GroupRecord{GroupId: p.id[:], Manager: gp.nodeRef(), Update: s.sent.GetUpdate(), Reason: s.reason, Orphaned: s.orphaned}
+	update := &mobulav1.GroupRecord{
+		GroupId: p.id[:], Manager: gp.nodeRef(), Update: s.sent.GetUpdate(), Reason: s.reason, Orphaned: s.orphaned,
+	}
 	update.Hosts = slices.DeleteFunc(s.hosts(), func(h *mobulav1.GroupHost) bool { return h == s.asked[gp.id] })
 	if proto.Equal(update, s.sent) {
 		return
 	}
 	update.Update++
 	s.sent, s.sending = update, true
-	gp.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_UpdateGroup{UpdateGroup: proto.CloneOf(update)}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) {
+	gp.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_UpdateGroup{UpdateGroup: proto.CloneOf(update)},
+	}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) {
 		s.sending = false // The command is refused only if the group is removed or this node is dead.
 		gp.publish(p)
 	})
@@ -182,7 +201,9 @@ func (gp *groupPlanner) ask(p *placementGroup, ticket int) {
 		defer cancel()
 		resp, err := gp.cfg.ControlPlane.PlaceBundles(ctx, r)
 		if err != nil {
-			resp = &mobulav1.PlaceBundlesResponse{Reason: fmt.Sprintf("the control plane could not place the bundles: %v", err)}
+			resp = &mobulav1.PlaceBundlesResponse{
+				Reason: fmt.Sprintf("the control plane could not place the bundles: %v", err),
+			}
 		}
 		gp.loop.locked(func() { gp.onPlanned(p, ticket, resp) })
 	})
@@ -238,7 +259,8 @@ func (gp *groupPlanner) onReserved(p *placementGroup, node id.Node, refusal stri
 	gp.apply(p, s.Reserved(node, s.Ticket(node), refusal == "", gp.loop.now()), nil)
 }
 
-// onRecord places again the bundles of the hosts that the control plane has taken out of a group's record, because they have died.
+// onRecord places again the bundles of the hosts that the control plane has taken out of a group's record, because they
+// have died.
 func (gp *groupPlanner) onRecord(p *placementGroup, record *mobulav1.GroupRecord) {
 	type key struct {
 		node  id.Node

@@ -17,12 +17,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// placementGroups keeps the placement groups that this node manages, hosts or submits work to. A placement group is a set of resource bundles
-// that are reserved together. On a node without peers, this is all there is to a group. In a cluster, groupDirectory follows the group's
-// record, and groupPlanner finds nodes for the bundles.
+// placementGroups keeps the placement groups that this node manages, hosts or submits work to. A placement group is a
+// set of resource bundles that are reserved together. On a node without peers, this is all there is to a group. In a
+// cluster, groupDirectory follows the group's record, and groupPlanner finds nodes for the bundles.
 //
-// To the scheduler, a pending group is a task that creates an actor, so the group is served in turn and does not starve. A reserved group
-// is that actor. Its worker has no process.
+// To the scheduler, a pending group is a task that creates an actor, so the group is served in turn and does not
+// starve. A reserved group is that actor. Its worker has no process.
 //
 // Invariants:
 //   - Work runs in a group only after all of its bundles have been reserved.
@@ -43,9 +43,11 @@ type placementGroups struct {
 	removedDetached []*placementGroup // the removed detached groups that are still listed, the oldest first
 }
 
-// groupRecords is what a node that has peers or is persistent does in addition for its groups. groupDirectory implements it.
+// groupRecords is what a node that has peers or is persistent does in addition for its groups. groupDirectory
+// implements it.
 type groupRecords interface {
-	onGroupQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool) // Under the name onQuery, the linker would keep that method of every component.
+	// Under the name onQuery, the linker would keep that method of every component.
+	onGroupQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool)
 	onRemoved(group [16]byte)
 	find(t *template, group [16]byte) (p *placementGroup, searching bool)
 	route(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) *mobulav1.ErrorValue
@@ -57,14 +59,15 @@ const placementEnv = "\x00placement"
 // placementsMax limits the groups of a job that have not been removed. bundlesMax limits the bundles of a group.
 const placementsMax, bundlesMax = 10_000, 1 << 14
 
-// groupBytesMax limits the request for a group. The group's description must fit into a frame together with the node of each bundle, which
-// takes 18 bytes.
+// groupBytesMax limits the request for a group. The group's description must fit into a frame together with the node of
+// each bundle, which takes 18 bytes.
 const groupBytesMax = 720 << 10
 
 // placementGroup is this node's state of a placement group.
 type placementGroup struct {
-	id       [16]byte
-	job      *job // the job that created the group, which the group may outlast; a stand-in if the group was created on another node
+	id [16]byte
+	// The job that created the group, which the group may outlast; a stand-in if the group was created on another node.
+	job      *job
 	info     *mobulav1.PlacementGroupInfo
 	created  int64 // when this node created the group, on its clock; 0 if another node did
 	removed  bool
@@ -76,7 +79,8 @@ type placementGroup struct {
 	reservation *reservation   // the latest request for bundles on this node, until they are freed or kept
 	kept        []*reservation // the requests whose bundles are ready
 	pool        *resource.Pool // the bundles in which work runs on this node; nil if there are none
-	sched       *scheduler.Job // that of job if the group ends with the job on this node, and otherwise that of a groupShare
+	// That of job if the group ends with the job on this node, and otherwise that of a groupShare.
+	sched *scheduler.Job
 
 	// The fields below are used only for a group with a record.
 	plan             *groupPlan // nil unless this node manages the group in a cluster
@@ -159,7 +163,8 @@ func (pg *placementGroups) addRecorded(p *placementGroup) { pg.byID[p.id] = p }
 // get returns this node's state of a group, or nil.
 func (pg *placementGroups) get(group [16]byte) *placementGroup { return pg.byID[group] }
 
-// endsWith reports whether the end of a job on this node removes a group. A remote job may leave this node and continue on others.
+// endsWith reports whether the end of a job on this node removes a group. A remote job may leave this node and continue
+// on others.
 func (p *placementGroup) endsWith(j *job) bool {
 	return p.job == j && !p.detached && j.driverLink == nil
 }
@@ -174,7 +179,8 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 		if p.job == s.job {
 			own++
 		}
-		if pg.cfg.Network == nil && q.GetName() != "" && p.info.GetName() == q.GetName() && p.job.namespace == s.job.namespace {
+		if pg.cfg.Network == nil && q.GetName() != "" && p.info.GetName() == q.GetName() &&
+			p.job.namespace == s.job.namespace {
 			return groupNameTaken(q.GetName(), s.job.namespace)
 		}
 	}
@@ -188,12 +194,16 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 	case len(q.GetBundles()) == 0 || len(q.GetBundles()) > bundlesMax:
 		return fmt.Sprintf("a placement group has 1 to %d bundles, not %d", bundlesMax, len(q.GetBundles()))
 	case q.SizeVT() > groupBytesMax:
-		return fmt.Sprintf("the bundles of a placement group take %d bytes, but the limit is %d: use fewer bundles or shorter names", q.SizeVT(), groupBytesMax)
+		return fmt.Sprintf(
+			"the bundles of a placement group take %d bytes, but the limit is %d: use fewer bundles or shorter names",
+			q.SizeVT(), groupBytesMax,
+		)
 	case own >= placementsMax:
 		return fmt.Sprintf("the job already has %d placement groups, which is the limit", own)
 	case len(q.GetName()) > pg.limits.name:
 		return fmt.Sprintf("name is longer than %d bytes", pg.limits.name)
-	case q.GetStrategy() < 1 || q.GetStrategy() > mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
+	case q.GetStrategy() < 1 ||
+		q.GetStrategy() > mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
 		return fmt.Sprintf("placement strategy %d is not known", q.GetStrategy())
 	}
 	return validateSelectors(q.GetBundles())
@@ -234,7 +244,8 @@ func (pg *placementGroups) stop(p *placementGroup) {
 		if a := pg.actors.get(aid); a.tmpl.group == p {
 			death := gone
 			if a.State() != lifecycle.Creating {
-				death = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: gone.GetMessage()} // The actor had already started.
+				// The actor had already started.
+				death = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: gone.GetMessage()}
 			}
 			pg.actors.end(a, death, true)
 		}
@@ -252,7 +263,8 @@ func (pg *placementGroups) stop(p *placementGroup) {
 	}
 }
 
-// keepRemoved keeps a removed detached group for listings. No job's end deletes such a group, so only the last exitsMax are kept.
+// keepRemoved keeps a removed detached group for listings. No job's end deletes such a group, so only the last exitsMax
+// are kept.
 func (pg *placementGroups) keepRemoved(p *placementGroup) {
 	if pg.removedDetached = append(pg.removedDetached, p); len(pg.removedDetached) > exitsMax {
 		oldest := pg.removedDetached[0]
@@ -291,8 +303,9 @@ func (pg *placementGroups) removeAllOf(j *job) {
 // stopsWithDriver reports whether neither the group nor its creator would outlive the driver.
 func (p *placementGroup) stopsWithDriver() bool { return !p.detached && !p.outlivesDriver }
 
-// removeWithDriver removes the groups of a job whose driver has exited, while detached actors may keep the job open. A group stays if an
-// actor that outlives the driver runs in it. The control plane decides about the groups that other nodes have a part in.
+// removeWithDriver removes the groups of a job whose driver has exited, while detached actors may keep the job open. A
+// group stays if an actor that outlives the driver runs in it. The control plane decides about the groups that other
+// nodes have a part in.
 func (pg *placementGroups) removeWithDriver(j *job) {
 	used := make(map[*placementGroup]bool)
 	for a := range pg.actors.values() {
@@ -317,7 +330,8 @@ func (pg *placementGroups) needDriver(j *job) bool {
 	return false
 }
 
-// visible reports whether a job can find a group without its id. A job finds its own groups, and the detached or named groups of its namespace.
+// visible reports whether a job can find a group without its id. A job finds its own groups, and the detached or named
+// groups of its namespace.
 func (p *placementGroup) visible(j *job) bool {
 	return p.job == j || (p.detached || p.info.GetName() != "") && p.job.namespace == j.namespace
 }
@@ -328,7 +342,8 @@ func (pg *placementGroups) values() iter.Seq[*placementGroup] { return maps.Valu
 // list adds the matching groups to the reply, and sorts the reply by id.
 func (pg *placementGroups) list(s *session, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) {
 	for _, p := range pg.byID {
-		found := len(q.GetPlacementGroupId()) == 0 && p.visible(s.job) || string(q.GetPlacementGroupId()) == string(p.id[:])
+		found := len(q.GetPlacementGroupId()) == 0 && p.visible(s.job) ||
+			string(q.GetPlacementGroupId()) == string(p.id[:])
 		if !found || q.GetName() != "" && p.info.GetName() != q.GetName() {
 			continue
 		}

@@ -11,7 +11,9 @@ import (
 )
 
 // locate sets where the tasks of a template run in their placement group. It returns an error if they cannot run.
-func (pg *placementGroups) locate(t *template, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue {
+func (pg *placementGroups) locate(
+	t *template, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup,
+) *mobulav1.ErrorValue {
 	group, bundle := g.GetPlacementGroupId(), int(g.GetBundleIndex())
 	if len(group) != 16 {
 		return badRequest("the id of a placement group has 16 bytes")
@@ -32,7 +34,8 @@ func (pg *placementGroups) locate(t *template, spec *scheduler.Spec, g *mobulav1
 		e.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
 		return e
 	case bundle < -1 || bundle >= len(p.info.GetBundles()):
-		return badRequest(fmt.Sprintf("%s: the placement group %x has %d bundles, so there is no bundle %d", t.name, p.id, len(p.info.GetBundles()), bundle))
+		return badRequest(fmt.Sprintf("%s: the placement group %x has %d bundles, so there is no bundle %d", t.name,
+			p.id, len(p.info.GetBundles()), bundle))
 	case p.plan != nil || p.managedElsewhere:
 		return pg.directory.route(t, spec, p, bundle)
 	case !t.selects(pg.labels):
@@ -43,7 +46,8 @@ func (pg *placementGroups) locate(t *template, spec *scheduler.Spec, g *mobulav1
 	return nil
 }
 
-// setNodes sets the node of each bundle in which work may run, and routes the group's work to these nodes. Other bundles have the zero node.
+// setNodes sets the node of each bundle in which work may run, and routes the group's work to these nodes. Other
+// bundles have the zero node.
 func (pg *placementGroups) setNodes(p *placementGroup, nodes []id.Node) {
 	if describeNodes(p.info, nodes); !slices.Equal(p.nodes, nodes) {
 		p.nodes = nodes
@@ -80,7 +84,8 @@ func (p *placementGroup) nodeOf(bundle int) id.Node {
 
 // isOnlyAt reports whether this node, which is self, manages a group and no other node has its bundles.
 func (p *placementGroup) isOnlyAt(self id.Node) bool {
-	return !p.managedElsewhere && !slices.ContainsFunc(p.nodes, func(node id.Node) bool { return node != self && node != id.Node{} })
+	return !p.managedElsewhere &&
+		!slices.ContainsFunc(p.nodes, func(node id.Node) bool { return node != self && node != id.Node{} })
 }
 
 // groupID returns the id of the placement group in which a template's tasks run, or nil.

@@ -23,8 +23,8 @@ type reservation struct {
 	answer  func(refusal string) // gets the outcome, in a cluster; nil once it has been called
 }
 
-// groupShare is the scheduler's job for those groups of a job that may outlast the job on this node. They share it, so that a job with many
-// groups gets no more turns than a job with one.
+// groupShare is the scheduler's job for those groups of a job that may outlast the job on this node. They share it, so
+// that a job with many groups gets no more turns than a job with one.
 type groupShare struct {
 	sched  *scheduler.Job
 	groups int
@@ -47,22 +47,28 @@ func (pg *placementGroups) poolOf(bundles []*mobulav1.Bundle) (*resource.Pool, e
 	return pg.resources.NewPool(requests)
 }
 
-// fitsHere reports whether the strategy allows all bundles of a group on one node, and this node matches their selectors and has room for them now.
+// fitsHere reports whether the strategy allows all bundles of a group on one node, and this node matches their
+// selectors and has room for them now.
 func (pg *placementGroups) fitsHere(p *placementGroup) bool {
 	strategy, bundles := p.info.GetStrategy(), p.info.GetBundles()
-	apart := strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD || strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
+	apart := strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD ||
+		strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
 	total, err := pg.totalShape(bundles)
-	return err == nil && (len(bundles) == 1 || !apart) && unmetSelector(pg.labels, bundles) == "" && pg.sched.Ledger().Fits(total)
+	return err == nil && (len(bundles) == 1 || !apart) && unmetSelector(pg.labels, bundles) == "" &&
+		pg.sched.Ledger().Fits(total)
 }
 
-// reserveAll asks the scheduler for all bundles of a group, on a node without peers. The request waits for as long as it takes.
+// reserveAll asks the scheduler for all bundles of a group, on a node without peers. The request waits for as long as
+// it takes.
 func (pg *placementGroups) reserveAll(p *placementGroup) {
 	unmet, bundles := "", p.info.GetBundles()
-	if p.info.GetStrategy() == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && len(bundles) > 1 {
+	if p.info.GetStrategy() == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD &&
+		len(bundles) > 1 {
 		unmet = fmt.Sprintf("each of its %d bundles needs a node of its own, and there is one node", len(bundles))
 	}
 	p.reservation = &reservation{group: p}
-	if err := pg.reserve(p.reservation, bundles, unmet); err != nil { // Only a recorded group can fail, because add has checked the bundles of a new one.
+	// Only a recorded group can fail, because add has checked the bundles of a new one.
+	if err := pg.reserve(p.reservation, bundles, unmet); err != nil {
 		pg.log.Warn("cannot reserve a detached placement group again", "error", err)
 		pg.remove(p)
 		return
@@ -70,15 +76,17 @@ func (pg *placementGroups) reserveAll(p *placementGroup) {
 	p.pool = p.reservation.pool
 }
 
-// reserveFor asks the scheduler for the bundles with these indexes. In a later event, answer gets "" or the reason why they are not reserved.
-// It is not called after unreserve. The bundles wait for reserveTimeout, and up to waitNs while running tasks will make room for them.
+// reserveFor asks the scheduler for the bundles with these indexes. In a later event, answer gets "" or the reason why
+// they are not reserved. It is not called after unreserve. The bundles wait for reserveTimeout, and up to waitNs while
+// running tasks will make room for them.
 func (pg *placementGroups) reserveFor(p *placementGroup, indexes []uint32, waitNs int64, answer func(refusal string)) {
 	bundles := slices.Repeat([]*mobulav1.Bundle{{}}, len(p.info.GetBundles())) // The bundles of other nodes are empty.
 	for _, i := range indexes {
 		bundles[i] = p.info.GetBundles()[i]
 	}
 	sweepResources(pg.shared)
-	x, deadline := &reservation{group: p, bundles: indexes, answer: answer}, pg.loop.now()+min(waitNs, bundleplan.WaitMaxNs)
+	x, deadline := &reservation{group: p, bundles: indexes, answer: answer},
+		pg.loop.now()+min(waitNs, bundleplan.WaitMaxNs)
 	p.reservation = x
 	err := pg.reserve(x, bundles, "")
 	var check func()
@@ -98,7 +106,8 @@ func (pg *placementGroups) reserveFor(p *placementGroup, indexes []uint32, waitN
 	time.AfterFunc(pg.limits.reserve, func() { pg.loop.locked(check) })
 }
 
-// reserve asks the scheduler to reserve bundles on this node. onPlaced is called when it has done so. unmet may say why it never will.
+// reserve asks the scheduler to reserve bundles on this node. onPlaced is called when it has done so. unmet may say why
+// it never will.
 func (pg *placementGroups) reserve(x *reservation, bundles []*mobulav1.Bundle, unmet string) error {
 	pool, err := pg.poolOf(bundles)
 	if err != nil {
@@ -177,7 +186,8 @@ func (pg *placementGroups) freeBundles(p *placementGroup) {
 	pg.leaveShare(p)
 }
 
-// free gives the resources of a reservation back. It also frees the scheduler's class, unless another reservation has the same demand.
+// free gives the resources of a reservation back. It also frees the scheduler's class, unless another reservation has
+// the same demand.
 func (pg *placementGroups) free(x *reservation) {
 	if x.freed = true; x.pool == nil {
 		return
@@ -188,7 +198,9 @@ func (pg *placementGroups) free(x *reservation) {
 	} else {
 		pg.sched.Cancel(&x.task, pg.loop.now())
 	}
-	sameClass := func(other *reservation) bool { return other != nil && !other.freed && other.task.Class == x.task.Class }
+	sameClass := func(other *reservation) bool {
+		return other != nil && !other.freed && other.task.Class == x.task.Class
+	}
 	for _, p := range pg.byID {
 		if sameClass(p.reservation) || slices.ContainsFunc(p.kept, sameClass) {
 			return

@@ -9,10 +9,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// A bundle chooses its nodes with a label selector. The group's manager applies the selectors to itself, and the control plane applies them to
-// all nodes. The work in a bundle may have a selector too, which chooses among the nodes of the bundles.
+// A bundle chooses its nodes with a label selector. The group's manager applies the selectors to itself, and the
+// control plane applies them to all nodes. The work in a bundle may have a selector too, which chooses among the nodes
+// of the bundles.
 
-// conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control plane has the same limits.
+// conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control
+// plane has the same limits.
 const conditionsMax, selectorsMax = 64, 1024
 
 // validateSelectors returns the reason why the selectors of a group's bundles are invalid, or "".
@@ -24,22 +26,26 @@ func validateSelectors(bundles []*mobulav1.Bundle) string {
 		case unnamed:
 			return fmt.Sprintf("the label selector of bundle %d has an empty label", i)
 		case len(selector) > conditionsMax:
-			return fmt.Sprintf("the label selector of bundle %d has %d conditions, but the limit is %d", i, len(selector), conditionsMax)
+			return fmt.Sprintf("the label selector of bundle %d has %d conditions, but the limit is %d", i,
+				len(selector), conditionsMax)
 		case len(selector) > 0:
 			different[labels.Format(selector)] = true
 		}
 	}
 	if len(different) > selectorsMax {
-		return fmt.Sprintf("the bundles have %d different label selectors, but the limit is %d", len(different), selectorsMax)
+		return fmt.Sprintf("the bundles have %d different label selectors, but the limit is %d",
+			len(different), selectorsMax)
 	}
 	return ""
 }
 
-// unmetSelector describes the first bundle whose selector a node with these labels does not match. It returns "" if there is none.
+// unmetSelector describes the first bundle whose selector a node with these labels does not match. It returns "" if
+// there is none.
 func unmetSelector(has map[string]string, bundles []*mobulav1.Bundle) string {
 	for i, b := range bundles {
 		if label, _ := labels.Unmet(has, b.GetLabelSelector()); label != "" {
-			return fmt.Sprintf("bundle %d needs a node that matches %s, and there is none", i, labels.Format(b.GetLabelSelector()))
+			return fmt.Sprintf("bundle %d needs a node that matches %s, and there is none", i,
+				labels.Format(b.GetLabelSelector()))
 		}
 	}
 	return ""
@@ -57,8 +63,8 @@ func bundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
 	return d
 }
 
-// selects reports whether a template's tasks may run on a node with these labels. A peer whose labels are not known yet passes, and
-// applies the selector itself.
+// selects reports whether a template's tasks may run on a node with these labels. A peer whose labels are not known yet
+// passes, and applies the selector itself.
 func (t *template) selects(has map[string]string) bool {
 	label, _ := labels.Unmet(has, t.options.GetLabelSelector())
 	return label == "" || len(has) == 0 || labels.MeetsAny(has, t.options.GetFallbackStrategy())
@@ -66,7 +72,8 @@ func (t *template) selects(has map[string]string) bool {
 
 // selectsNoBundle returns the error for tasks whose selector excludes the nodes of all bundles that they may use.
 func (t *template) selectsNoBundle() *mobulav1.ErrorValue {
-	e := t.fitsNoBundle("no bundle that it may use is on a node that matches " + labels.Format(t.options.GetLabelSelector()))
+	e := t.fitsNoBundle("no bundle that it may use is on a node that matches " +
+		labels.Format(t.options.GetLabelSelector()))
 	e.Hint = "choose another bundle, or give the bundle the same label selector"
 	return e
 }

@@ -14,7 +14,9 @@ func groupID(number byte) []byte { return append(make([]byte, 15), number) }
 
 // groupRequest describes a placement group with one bundle for each number of CPUs.
 func groupRequest(number byte, cpus ...int64) *mobulav1.CreatePlacementGroup {
-	q := &mobulav1.CreatePlacementGroup{PlacementGroupId: groupID(number), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK}
+	q := &mobulav1.CreatePlacementGroup{
+		PlacementGroupId: groupID(number), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+	}
 	for _, c := range cpus {
 		q.Bundles = append(q.Bundles, &mobulav1.Bundle{Resources: map[string]int64{"CPU": c * unit}})
 	}
@@ -26,11 +28,17 @@ func groupCreation(q *mobulav1.CreatePlacementGroup) *mobulav1.Query {
 }
 
 func groupRemoval(gid []byte) *mobulav1.Query {
-	return &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid}}}
+	return &mobulav1.Query{
+		Kind: &mobulav1.Query_RemovePlacementGroup{
+			RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid},
+		},
+	}
 }
 
 // group creates the placement group of groupRequest. It returns the id and the error.
-func (p *peer) group(number byte, change func(*mobulav1.CreatePlacementGroup), cpus ...int64) ([]byte, *mobulav1.ErrorValue) {
+func (p *peer) group(
+	number byte, change func(*mobulav1.CreatePlacementGroup), cpus ...int64,
+) ([]byte, *mobulav1.ErrorValue) {
 	p.t.Helper()
 	q := groupRequest(number, cpus...)
 	if change != nil {
@@ -41,7 +49,9 @@ func (p *peer) group(number byte, change func(*mobulav1.CreatePlacementGroup), c
 
 func (p *peer) groups(q *mobulav1.ListPlacementGroups) []*mobulav1.PlacementGroupInfo {
 	p.t.Helper()
-	return p.ask(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: q}}).GetPlacementGroups()
+	return p.ask(&mobulav1.Query{
+		Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: q},
+	}).GetPlacementGroups()
 }
 
 func (p *peer) ungroup(gid []byte) {
@@ -54,7 +64,9 @@ func (p *peer) ungroup(gid []byte) {
 
 // freeCPUs returns how many CPUs the node has free, in units.
 func (p *peer) freeCPUs() int64 {
-	return p.ask(&mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}}).GetAvailable()["CPU"]
+	return p.ask(&mobulav1.Query{
+		Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}},
+	}).GetAvailable()["CPU"]
 }
 
 // fourCPUs gives the node four CPUs.
@@ -80,7 +92,8 @@ func TestPlacementGroupReservesAllOrNothing(t *testing.T) {
 		t.Fatal(e)
 	}
 	all := d.groups(&mobulav1.ListPlacementGroups{})
-	if len(all) != 2 || all[0].GetState() != groupCreated || all[1].GetState() != groupPending || all[1].GetReason() == "" || d.freeCPUs() != 0 {
+	if len(all) != 2 || all[0].GetState() != groupCreated || all[1].GetState() != groupPending ||
+		all[1].GetReason() == "" || d.freeCPUs() != 0 {
 		t.Fatalf("%v, %d free", all, d.freeCPUs())
 	}
 	if got := all[0].GetBundleNodes(); len(got) != 2 {
@@ -129,7 +142,8 @@ func TestInvalidPlacementGroupsAreRefusedAndInfeasibleOnesWait(t *testing.T) {
 			t.Fatal(e)
 		}
 		d.warning()
-		if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 || g[0].GetState() != groupPending || g[0].GetReason() == "" {
+		if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 ||
+			g[0].GetState() != groupPending || g[0].GetReason() == "" {
 			t.Errorf("%v", g)
 		}
 		d.ungroup(gid)
@@ -161,7 +175,8 @@ func TestTasksOfAGroupRunInItsBundles(t *testing.T) {
 	if got := d.result(waits, 0); got != "inside" {
 		t.Error(got)
 	}
-	never := d.submit(d.template(aFunction, inGroup(second, -1), options(func(o *mobulav1.Options) { o.NumCpus = proto.Int64(2 * unit) })))
+	never := d.submit(d.template(aFunction, inGroup(second, -1),
+		options(func(o *mobulav1.Options) { o.NumCpus = proto.Int64(2 * unit) })))
 	d.failure(never, mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE) // No bundle has two CPUs.
 	d.failure(d.submit(d.template(aFunction, inGroup(second, 2))), mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
 }
@@ -171,7 +186,8 @@ func TestRemovingAGroupStopsItsTasks(t *testing.T) {
 	w := open(t, fourCPUs)
 	d := w.driver()
 	gid, _ := d.group(1, nil, 1)
-	f := d.template(aFunction, inGroup(gid, 0), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+	f := d.template(aFunction, inGroup(gid, 0),
+		options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
 	runs, waits := d.submit(f), d.submit(f)
 	wk := w.worker()
 	wk.executes(runs)
@@ -182,9 +198,13 @@ func TestRemovingAGroupStopsItsTasks(t *testing.T) {
 	}
 	wk.crash()
 	d.failure(runs, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED)
-	d.failure(d.submit(f), mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED) // The template is older than the removal.
+	// The template is older than the removal.
+	d.failure(d.submit(f), mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED)
 	late := d.submit(d.template(aFunction, inGroup(gid, 0)))
-	if e := d.failure(late, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED); e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+	if e := d.failure(
+		late,
+		mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+	); e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		t.Error(e)
 	}
 }
@@ -255,9 +275,11 @@ func TestNodesAreChosenByIDAndLabels(t *testing.T) {
 		return options(func(o *mobulav1.Options) { o.LabelSelector = map[string]string{label: expression} })
 	}
 	elsewhere := make([]byte, 16)
-	d.failure(d.submit(d.template(aFunction, strategy(affinity(elsewhere, false)))), mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
+	d.failure(d.submit(d.template(aFunction, strategy(affinity(elsewhere, false)))),
+		mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
 	for _, change := range []func(*mobulav1.Template){
-		selector("zone", "b"), selector("zone", "!a"), selector("zone", "in(b, c)"), selector("zone", "!exists()"), selector("rack", "1"),
+		selector("zone", "b"), selector("zone", "!a"), selector("zone", "in(b, c)"), selector("zone", "!exists()"),
+		selector("rack", "1"),
 	} {
 		d.submit(d.template(aFunction, change)) // The task waits, because a node with the label may join.
 		if text := d.warning(); !strings.Contains(text, "no node has a label") {
@@ -266,8 +288,8 @@ func TestNodesAreChosenByIDAndLabels(t *testing.T) {
 	}
 	var wk *peer
 	for _, change := range []func(*mobulav1.Template){
-		strategy(affinity(w.n.id[:], false)), strategy(affinity(elsewhere, true)), selector("zone", "a"), selector("zone", "!b"), selector("zone", "in(b, a)"),
-		selector("zone", "exists()"), selector("rack", "!in(1)"),
+		strategy(affinity(w.n.id[:], false)), strategy(affinity(elsewhere, true)), selector("zone", "a"),
+		selector("zone", "!b"), selector("zone", "in(b, a)"), selector("zone", "exists()"), selector("rack", "!in(1)"),
 		options(func(o *mobulav1.Options) {
 			o.LabelSelector, o.FallbackStrategy = map[string]string{"zone": "b"}, []string{"zone=c", "zone=a"}
 		}),

@@ -50,7 +50,9 @@ func frameKind(m message) mobulav1.FrameKind {
 }
 
 // functions are what every driver's stubs call and every worker serves.
-var functions = []*mobulav1.FunctionInfo{{Name: "f", Fingerprint: 7}, {Name: "A", Fingerprint: 8}, {Name: "A.m", Fingerprint: 9}}
+var functions = []*mobulav1.FunctionInfo{
+	{Name: "f", Fingerprint: 7}, {Name: "A", Fingerprint: 8}, {Name: "A.m", Fingerprint: 9},
+}
 
 // connect begins a connection that the node serves in the given role.
 func (w *world) connect(serve func(net.Conn) error) *peer {
@@ -80,8 +82,14 @@ func (w *world) over(nc net.Conn) *peer {
 // hello is that of a driver.
 func hello() *mobulav1.Hello {
 	return &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Role: mobulav1.Role_ROLE_DRIVER, Secret: secret, Language: mobulav1.Language_LANGUAGE_GO,
-		Program: "/bin/prog", Functions: functions, ResultCreditBytes: 64 << 20, Namespace: "tests",
+		ProtocolVersion:   wire.ProtocolVersion,
+		Role:              mobulav1.Role_ROLE_DRIVER,
+		Secret:            secret,
+		Language:          mobulav1.Language_LANGUAGE_GO,
+		Program:           "/bin/prog",
+		Functions:         functions,
+		ResultCreditBytes: 64 << 20,
+		Namespace:         "tests",
 	}
 }
 
@@ -130,8 +138,13 @@ func (x *proc) peer(w *world) *peer {
 
 func (x *proc) hello() *mobulav1.Hello {
 	return &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Role: mobulav1.Role_ROLE_WORKER, Secret: x.secret[:], Language: mobulav1.Language_LANGUAGE_GO,
-		Functions: functions, ResultCreditBytes: 64 << 20, WorkerId: x.spec.Worker[:],
+		ProtocolVersion:   wire.ProtocolVersion,
+		Role:              mobulav1.Role_ROLE_WORKER,
+		Secret:            x.secret[:],
+		Language:          mobulav1.Language_LANGUAGE_GO,
+		Functions:         functions,
+		ResultCreditBytes: 64 << 20,
+		WorkerId:          x.spec.Worker[:],
 	}
 }
 

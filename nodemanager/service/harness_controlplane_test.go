@@ -42,9 +42,19 @@ type control struct {
 
 func newControl() *control {
 	return &control{
-		effects: make(chan *mobulav1.Effect, 16), deaths: make(chan id.Node, 1), names: make(map[string]*mobulav1.ActorRecord),
-		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool), lineage: new(sync.Map),
-		groups: newGroupTable(),
+		effects: make(chan *mobulav1.Effect, 16),
+
+		deaths: make(chan id.Node, 1),
+
+		names:  make(map[string]*mobulav1.ActorRecord),
+		actors: make(map[string]*mobulav1.ActorRecord),
+
+		keys: make(map[string]*mobulav1.KeyRecord),
+
+		ended: make(map[string]bool),
+
+		lineage: new(sync.Map),
+		groups:  newGroupTable(),
 	}
 }
 
@@ -89,7 +99,9 @@ func passGate(ctx context.Context, gate chan struct{}) error {
 }
 
 // ApplyCommands implements mobulav1.ControlPlaneServiceClient.
-func (c *control) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+func (c *control) ApplyCommands(
+	ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ApplyCommandsResponse, error) {
 	var gate chan struct{}
 	c.locked(func() { gate = c.commandGate })
 	if err := passGate(ctx, gate); err != nil {
@@ -114,7 +126,8 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 		return result
 	}
 	ok := &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK}
-	if c.dead && (command.GetPutLineage() != nil || command.GetDeleteLineage() != nil || command.GetInheritActor() != nil) {
+	if c.dead && (command.GetPutLineage() != nil || command.GetDeleteLineage() != nil ||
+		command.GetInheritActor() != nil) {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ENDED}
 	}
 	switch k := command.GetKind().(type) {
@@ -152,14 +165,21 @@ func (c *control) createActor(m *mobulav1.CreateActor, ok *mobulav1.CommandResul
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ENDED}
 	}
 	a := &mobulav1.ActorRecord{
-		ActorId: m.GetActorId(), JobId: m.GetJobId(), Name: m.GetName(), Namespace: m.GetNamespace(), Class: m.GetClass(), Detached: m.GetDetached(),
+		ActorId:        m.GetActorId(),
+		JobId:          m.GetJobId(),
+		Name:           m.GetName(),
+		Namespace:      m.GetNamespace(),
+		Class:          m.GetClass(),
+		Detached:       m.GetDetached(),
 		OutlivesDriver: m.GetOutlivesDriver(),
 	}
 	if m.GetName() != "" {
 		name := m.GetNamespace() + "\x00" + m.GetName()
 		if there := c.names[name]; there != nil && there.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			if !m.GetGetIfExists() {
-				return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, ActorId: there.GetActorId()}
+				return &mobulav1.CommandResult{
+					Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, ActorId: there.GetActorId(),
+				}
 			}
 			ok.Existed, ok.ActorId = true, there.GetActorId()
 			return ok
@@ -170,14 +190,19 @@ func (c *control) createActor(m *mobulav1.CreateActor, ok *mobulav1.CommandResul
 	return ok
 }
 
-// lostActors has the records of the actors that a test has lost with their nodes. All nodes share it, and ids are unique.
+// lostActors has the records of the actors that a test has lost with their nodes. All nodes share it, and ids are
+// unique.
 var lostActors sync.Map
 
 // loseActor records that a restartable actor has died with a node.
 func loseActor(aid id.Actor, with *world) {
 	lostActors.Store(aid, &mobulav1.ActorRecord{
-		ActorId: aid[:], Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD, MaxRestarts: 1, Node: with.n.nodeRef(), Home: with.n.nodeRef(),
-		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST},
+		ActorId:     aid[:],
+		Status:      mobulav1.ActorStatus_ACTOR_STATUS_DEAD,
+		MaxRestarts: 1,
+		Node:        with.n.nodeRef(),
+		Home:        with.n.nodeRef(),
+		Cause:       &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST},
 	})
 }
 
@@ -189,8 +214,15 @@ func lostActor(aid []byte) *mobulav1.ActorRecord {
 
 func (*control) inheritActor(m *mobulav1.InheritActor, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
 	ok.Incarnation = 2
-	next := &mobulav1.ActorRecord{ActorId: m.GetActorId(), Status: mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING, Node: m.GetNode(), Home: m.GetNode(), Incarnation: 2}
-	if r := lostActor(m.GetActorId()); r != nil && (!isLost(r) || !lostActors.CompareAndSwap(id.Actor(m.GetActorId()), r, next)) {
+	next := &mobulav1.ActorRecord{
+		ActorId:     m.GetActorId(),
+		Status:      mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING,
+		Node:        m.GetNode(),
+		Home:        m.GetNode(),
+		Incarnation: 2,
+	}
+	if r := lostActor(m.GetActorId()); r != nil &&
+		(!isLost(r) || !lostActors.CompareAndSwap(id.Actor(m.GetActorId()), r, next)) {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_CONFLICT}
 	}
 	return ok
@@ -205,7 +237,9 @@ func (c *control) endActor(aid string) {
 func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
 	key := m.GetNamespace() + "\x00" + m.GetKey()
 	if c.full && (c.reserveFull || !m.GetUseReserve()) {
-		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, Message: "there is no room"}
+		return &mobulav1.CommandResult{
+			Code: mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, Message: "there is no room",
+		}
 	}
 	if c.keys[key] != nil && m.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS}
@@ -214,12 +248,16 @@ func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobula
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_CONFLICT}
 	}
 	ok.Version = c.keys[key].GetVersion() + 1
-	c.keys[key] = &mobulav1.KeyRecord{Namespace: m.GetNamespace(), Key: m.GetKey(), Value: m.GetValue(), Version: ok.GetVersion()}
+	c.keys[key] = &mobulav1.KeyRecord{
+		Namespace: m.GetNamespace(), Key: m.GetKey(), Value: m.GetValue(), Version: ok.GetVersion(),
+	}
 	return ok
 }
 
 // GetRecords implements mobulav1.ControlPlaneServiceClient.
-func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
+func (c *control) GetRecords(
+	ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.GetRecordsResponse, error) {
 	if err := c.pass(ctx); err != nil {
 		return nil, err
 	}
@@ -231,7 +269,11 @@ func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest,
 		name := k.GetNamespace() + "\x00" + k.GetName()
 		if k.GetTable() == mobulav1.Table_TABLE_NAMES && c.names[name] != nil {
 			a := c.names[name]
-			record.Kind = &mobulav1.Record_Name{Name: &mobulav1.NameRecord{Name: k.GetName(), Namespace: k.GetNamespace(), ActorId: a.GetActorId(), Actor: proto.CloneOf(a)}}
+			record.Kind = &mobulav1.Record_Name{
+				Name: &mobulav1.NameRecord{
+					Name: k.GetName(), Namespace: k.GetNamespace(), ActorId: a.GetActorId(), Actor: proto.CloneOf(a),
+				},
+			}
 		}
 		if k.GetTable() == mobulav1.Table_TABLE_NODES && slices.Contains(c.others, id.Node(k.GetId())) {
 			record = nodeRecord(id.Node(k.GetId()))
@@ -264,7 +306,9 @@ func nodeRecord(node id.Node) *mobulav1.Record {
 }
 
 // ListRecords implements mobulav1.ControlPlaneServiceClient.
-func (c *control) ListRecords(ctx context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
+func (c *control) ListRecords(
+	ctx context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ListRecordsResponse, error) {
 	if err := c.pass(ctx); err != nil {
 		return nil, err
 	}
@@ -295,7 +339,9 @@ func (c *control) ListRecords(ctx context.Context, r *mobulav1.ListRecordsReques
 			resp.Records = append(resp.Records, &mobulav1.Record{Kind: &mobulav1.Record_Key{Key: k}})
 		}
 	}
-	slices.SortFunc(resp.Records, func(a, b *mobulav1.Record) int { return strings.Compare(a.GetKey().GetKey(), b.GetKey().GetKey()) })
+	slices.SortFunc(resp.Records, func(a, b *mobulav1.Record) int {
+		return strings.Compare(a.GetKey().GetKey(), b.GetKey().GetKey())
+	})
 	return resp, nil
 }
 
@@ -317,7 +363,9 @@ func (s *effectStream) Recv() (*mobulav1.WatchEffectsResponse, error) {
 }
 
 // WatchEffects implements mobulav1.ControlPlaneServiceClient.
-func (c *control) WatchEffects(ctx context.Context, _ *mobulav1.WatchEffectsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchEffectsResponse], error) {
+func (c *control) WatchEffects(
+	ctx context.Context, _ *mobulav1.WatchEffectsRequest, _ ...grpc.CallOption,
+) (grpc.ServerStreamingClient[mobulav1.WatchEffectsResponse], error) {
 	return &effectStream{ctx: ctx, c: c}, nil
 }
 
@@ -332,16 +380,25 @@ type deathStream struct {
 func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	select {
 	case node := <-s.c.deaths:
-		record := &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Status: mobulav1.NodeStatus_NODE_STATUS_DEAD, Cause: &mobulav1.Cause{Message: "silence"}}
-		event := &mobulav1.RecordEvent{Key: &mobulav1.RecordKey{Id: node[:]}, Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}}}
+		record := &mobulav1.NodeRecord{
+			Ref:    &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
+			Status: mobulav1.NodeStatus_NODE_STATUS_DEAD,
+			Cause:  &mobulav1.Cause{Message: "silence"},
+		}
+		event := &mobulav1.RecordEvent{
+			Key: &mobulav1.RecordKey{Id: node[:]}, Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}},
+		}
 		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}, Synced: true}, nil
 	case <-s.ctx.Done():
 		return nil, errors.New("the stream has ended")
 	}
 }
 
-// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only the watches of the nodes, of groups and of shared jobs get events.
-func (c *control) WatchRecords(ctx context.Context, r *mobulav1.WatchRecordsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchRecordsResponse], error) {
+// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only the watches of the nodes, of groups and of shared
+// jobs get events.
+func (c *control) WatchRecords(
+	ctx context.Context, r *mobulav1.WatchRecordsRequest, _ ...grpc.CallOption,
+) (grpc.ServerStreamingClient[mobulav1.WatchRecordsResponse], error) {
 	var jobs *jobRecords
 	if c.locked(func() { jobs = c.jobs }); r.GetPrefix().GetTable() == mobulav1.Table_TABLE_JOBS && jobs != nil {
 		return &jobStream{ctx: ctx, records: jobs}, nil
@@ -356,6 +413,8 @@ func (c *control) WatchRecords(ctx context.Context, r *mobulav1.WatchRecordsRequ
 }
 
 // GetLoads implements mobulav1.ControlPlaneServiceClient. No node has sent a heartbeat.
-func (*control) GetLoads(context.Context, *mobulav1.GetLoadsRequest, ...grpc.CallOption) (*mobulav1.GetLoadsResponse, error) {
+func (*control) GetLoads(
+	context.Context, *mobulav1.GetLoadsRequest, ...grpc.CallOption,
+) (*mobulav1.GetLoadsResponse, error) {
 	return new(mobulav1.GetLoadsResponse), nil
 }

@@ -46,8 +46,13 @@ func (p *peer) template(kind mobulav1.TemplateKind, change ...func(*mobulav1.Tem
 	f := functions[kind-1]
 	p.last.sites++
 	m := &mobulav1.Template{
-		Id: uint32(p.last.sites), Kind: kind, Name: f.GetName(), Fingerprint: f.GetFingerprint(), Language: mobulav1.Language_LANGUAGE_GO,
-		NumReturns: 1, Options: new(mobulav1.Options),
+		Id:          uint32(p.last.sites),
+		Kind:        kind,
+		Name:        f.GetName(),
+		Fingerprint: f.GetFingerprint(),
+		Language:    mobulav1.Language_LANGUAGE_GO,
+		NumReturns:  1,
+		Options:     new(mobulav1.Options),
 	}
 	if kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
 		m.Class = "A"
@@ -163,7 +168,8 @@ func (p *peer) result(c call, i uint32) string {
 	p.t.Helper()
 	r := expect[*mobulav1.Result](p)
 	if r.GetSequence() != c.GetSequence() || r.GetIndex() != i {
-		p.t.Fatalf("result %d of submission %d (%s), want %d of %d", r.GetIndex(), r.GetSequence(), text(r.GetValue()), i, c.GetSequence())
+		p.t.Fatalf("result %d of submission %d (%s), want %d of %d", r.GetIndex(), r.GetSequence(),
+			text(r.GetValue()), i, c.GetSequence())
 	}
 	if r.GetValue() == nil {
 		return "ready"
@@ -243,7 +249,9 @@ func (p *peer) done(e *mobulav1.Execute, values ...string) {
 func (p *peer) failed(e *mobulav1.Execute, names ...string) {
 	p.t.Helper()
 	v := errorvalue.Encode(&mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "the user's error", Execution: mobulav1.Execution_EXECUTION_FAILED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
+		Message:   "the user's error",
+		Execution: mobulav1.Execution_EXECUTION_FAILED,
 	})
 	p.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1000, Failed: true, ErrorNames: names, Results: [][]byte{v}})
 }
@@ -251,7 +259,9 @@ func (p *peer) failed(e *mobulav1.Execute, names ...string) {
 // crash ends the worker's process as a crash of the program does.
 func (p *peer) crash() {
 	p.hangUp()
-	p.process.exit(workerpool.ExitReason{Kind: workerpool.Signaled, Signal: syscall.SIGSEGV, Code: -1, LastLines: []string{"its last line"}})
+	p.process.exit(workerpool.ExitReason{
+		Kind: workerpool.Signaled, Signal: syscall.SIGSEGV, Code: -1, LastLines: []string{"its last line"},
+	})
 	wait.UntilMet(p.t, func() string { // what the test sends next must not come before
 		p.w.n.loop.mu.Lock()
 		defer p.w.n.loop.mu.Unlock()

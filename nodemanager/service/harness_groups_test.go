@@ -11,7 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// groupTable is the table of placement groups of a fake control plane. Several may share it. No node dies in it, and no job stays open.
+// groupTable is the table of placement groups of a fake control plane. Several may share it. No node dies in it, and no
+// job stays open.
 type groupTable struct {
 	mu       sync.Mutex
 	byID     map[[16]byte]*mobulav1.GroupRecord
@@ -21,7 +22,11 @@ type groupTable struct {
 }
 
 func newGroupTable() *groupTable {
-	return &groupTable{byID: make(map[[16]byte]*mobulav1.GroupRecord), effects: make(map[id.Node]chan *mobulav1.Effect), changed: make(chan struct{})}
+	return &groupTable{
+		byID:    make(map[[16]byte]*mobulav1.GroupRecord),
+		effects: make(map[id.Node]chan *mobulav1.Effect),
+		changed: make(chan struct{}),
+	}
 }
 
 // sharedBy makes the control plane of a node that has not started yet use the table.
@@ -52,7 +57,9 @@ func (g *groupTable) apply(c *mobulav1.Command) *mobulav1.CommandResult {
 		})
 	case *mobulav1.Command_AnswerGroup:
 		if manager := g.byID[[16]byte(k.AnswerGroup.GetGroupId())].GetManager(); manager != nil {
-			g.effects[id.Node(manager.GetNodeId())] <- &mobulav1.Effect{Kind: &mobulav1.Effect_GroupAnswer{GroupAnswer: k.AnswerGroup}}
+			g.effects[id.Node(manager.GetNodeId())] <- &mobulav1.Effect{
+				Kind: &mobulav1.Effect_GroupAnswer{GroupAnswer: k.AnswerGroup},
+			}
 		}
 	case *mobulav1.Command_RemoveGroup:
 		g.change(k.RemoveGroup, remove)

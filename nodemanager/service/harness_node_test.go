@@ -27,7 +27,8 @@ func (w *world) playNode(node id.Node, epoch uint64) *playedNode {
 		Node: node, Epoch: epoch, Fenced: func() error { return nil },
 		Dial: func(context.Context, id.Node, string) (net.Conn, error) {
 			near, far := socketpair(w.t)
-			go func() { _ = w.n.ServeNode(far, node, ProtocolSession) }() // The tests check what arrives at the near end.
+			// The tests check what arrives at the near end.
+			go func() { _ = w.n.ServeNode(far, node, ProtocolSession) }()
 			return near, nil
 		},
 		Serve: func(ch *channel.Channel) {

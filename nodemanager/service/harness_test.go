@@ -47,8 +47,12 @@ func open(t testing.TB, change ...func(*Config)) *world {
 	w := &world{t: t, control: newControl(), procs: newProcs(t)}
 	cfg := Config{
 		NodeID: id.Node{1}, Epoch: 1, Hostname: "here", Build: "test", Secret: secret, CPUs: 1,
-		Resources:  resource.Request{CPUs: unit, GPUs: unit, Memory: 1 << 30, Custom: map[string]int64{"pump": 2 * unit}},
-		Scheduler:  scheduler.Config{RevokeAfterNs: int64(time.Hour), OverdueCheckNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1},
+		Resources: resource.Request{
+			CPUs: unit, GPUs: unit, Memory: 1 << 30, Custom: map[string]int64{"pump": 2 * unit},
+		},
+		Scheduler: scheduler.Config{
+			RevokeAfterNs: int64(time.Hour), OverdueCheckNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1,
+		},
 		StoreBytes: 64 << 20, ControlPlane: w.control, Logger: slog.New(slog.DiscardHandler),
 		Memory: oom.Config{Source: new(fakeMemory)}, adjustLimits: patient,
 	}
@@ -68,7 +72,8 @@ func open(t testing.TB, change ...func(*Config)) *world {
 	return w
 }
 
-// patient keeps the node's timers from firing, because a test may be stalled at any point. A test of a timer shortens that timer.
+// patient keeps the node's timers from firing, because a test may be stalled at any point. A test of a timer shortens
+// that timer.
 func patient(l *limits) {
 	const never = time.Hour
 	l.waitCheck = never
@@ -149,7 +154,8 @@ func leftovers(n *Node) string {
 	return unsettledCounts(n)
 }
 
-// unsettledCounts names a function of which the node counts tasks as unfinished, or returns "". It needs the node's lock.
+// unsettledCounts names a function of which the node counts tasks as unfinished, or returns "". It needs the node's
+// lock.
 func unsettledCounts(n *Node) string {
 	for record := range n.activity.records().Jobs() {
 		for _, f := range record.Share(nil, false, 0).GetFunctions() {
@@ -233,7 +239,13 @@ type proc struct {
 }
 
 func newProcs(t testing.TB) *procs {
-	return &procs{t: t, events: make(chan func(), 1024), started: make(chan *proc, 1024), all: make(map[id.Worker]*proc), pid: 1000}
+	return &procs{
+		t:       t,
+		events:  make(chan func(), 1024),
+		started: make(chan *proc, 1024),
+		all:     make(map[id.Worker]*proc),
+		pid:     1000,
+	}
 }
 
 // serve delivers events one at a time, as a pool does.
@@ -260,7 +272,15 @@ func (p *procs) Start(ctx context.Context, spec workerpool.Spec) (process, error
 		return nil, p.refuse
 	}
 	p.pid++
-	x := &proc{p: p, spec: spec, pid: p.pid, secret: takeover.NewSecret(), stubborn: p.stubborn, orders: make(chan workerpool.ExitReason, 16), signals: make(chan struct{}, 1)}
+	x := &proc{
+		p:        p,
+		spec:     spec,
+		pid:      p.pid,
+		secret:   takeover.NewSecret(),
+		stubborn: p.stubborn,
+		orders:   make(chan workerpool.ExitReason, 16),
+		signals:  make(chan struct{}, 1),
+	}
 	x.near, x.far = socketpair(p.t)
 	p.all[spec.Worker] = x
 	gate := p.gate

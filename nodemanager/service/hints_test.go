@@ -30,9 +30,13 @@ func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
 		"it runs once, and so does its actor": {nil, nil, "; set max_task_retries and the actor's max_restarts"},
 		"its actor has no restarts":           {templateChanges{always}, nil, "; set max_restarts to restart"},
 		"its dropped actor has no restarts":   {templateChanges{always}, drop, "; set max_restarts to restart"},
-		"its dropped actor has a name":        {templateChanges{always, named, restarts(1)}, drop, "has no handle to its actor; keep a handle"},
-		"its named actor lacks both":          {templateChanges{always, named}, drop, "; set max_restarts, and keep a handle"},
-		"its actor was killed":                {templateChanges{always, restarts(1)}, kill, "was killed or has exited"},
+		"its dropped actor has a name": {
+			templateChanges{always, named, restarts(1)}, drop, "has no handle to its actor; keep a handle",
+		},
+		"its named actor lacks both": {
+			templateChanges{always, named}, drop, "; set max_restarts, and keep a handle",
+		},
+		"its actor was killed": {templateChanges{always, restarts(1)}, kill, "was killed or has exited"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -47,7 +51,8 @@ func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
 			here.alone()
 			d.get(calls[0].object(0))
 			r := expect[*mobulav1.Result](d)
-			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || !strings.Contains(e.GetHint(), c.hint) {
+			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST ||
+				!strings.Contains(e.GetHint(), c.hint) {
 				t.Errorf("%v", e)
 			}
 			d.goodbye()
@@ -65,10 +70,19 @@ func TestTheHintsOfACrashedActorFollowItsOptions(t *testing.T) {
 		kind              mobulav1.ErrorKind
 		hint              string
 	}{
-		"no restarts":       {0, 0, 1, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, "set max_restarts to restart an actor after such a death"},
-		"restarts are used": {1, -1, 2, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, "it has no restarts left, because its max_restarts is 1"},
-		"no retries":        {5, 0, 1, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, errorreason.SetCallRetries},
-		"retries are used":  {5, 1, 2, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, "the call has no retries left, because its max_task_retries is 1"},
+		"no restarts": {
+			0, 0, 1, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+			"set max_restarts to restart an actor after such a death",
+		},
+		"restarts are used": {
+			1, -1, 2, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+			"it has no restarts left, because its max_restarts is 1",
+		},
+		"no retries": {5, 0, 1, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, errorreason.SetCallRetries},
+		"retries are used": {
+			5, 1, 2, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
+			"the call has no retries left, because its max_task_retries is 1",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -98,13 +112,16 @@ func TestWorkThatIsLostDuringADrainSaysSo(t *testing.T) {
 	actor, calls := keeping(t, d, there, nil, nil)
 	called := d.submit(d.template(aMethod), on(actor))
 	d.silence()
-	here.locked(func(n *Node) { linkBehind(n.actors.get(actor.id).Executor()).draining = true }) // A real notice would start to pull the results.
+	// A real notice would start to pull the results.
+	here.locked(func(n *Node) { linkBehind(n.actors.get(actor.id).Executor()).draining = true })
 	there.lose()
-	if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); !strings.HasPrefix(e.GetHint(), errorreason.FinishDrain+"; set max_restarts") {
+	if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); !strings.HasPrefix(e.GetHint(),
+		errorreason.FinishDrain+"; set max_restarts") {
 		t.Errorf("the call fails with %v", e)
 	}
 	d.get(calls[0].object(0))
-	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); !strings.HasPrefix(e.GetHint(), errorreason.FinishDrain+"; ") {
+	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); !strings.HasPrefix(e.GetHint(),
+		errorreason.FinishDrain+"; ") {
 		t.Errorf("the result fails with %v", e)
 	}
 }
@@ -127,7 +144,8 @@ func TestAMissingDirectoryIsNoticedBeforeTheRestartFails(t *testing.T) {
 			t.Error("the directory has not been checked")
 		}
 		restart := taskBehind(n.actors.get(actor.id).CreationTask())
-		if e := withMissingDirectory(restart, unknownActor(actor.id)); !strings.HasPrefix(e.GetHint(), missingDirectoryHint+dir) {
+		if e := withMissingDirectory(restart, unknownActor(actor.id)); !strings.HasPrefix(e.GetHint(),
+			missingDirectoryHint+dir) {
 			t.Errorf("the error is %v", e)
 		}
 	})

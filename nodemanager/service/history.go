@@ -14,8 +14,8 @@ import (
 // historyMax is how many finished tasks the node remembers, over all jobs. They take about 2 MB.
 const historyMax = 10_000
 
-// historyJobsMax is of how many finished jobs the node remembers tasks. It is also how many the control plane lists. A task keeps the records of
-// its job and its worker, which take about 15 kB.
+// historyJobsMax is of how many finished jobs the node remembers tasks. It is also how many the control plane lists. A
+// task keeps the records of its job and its worker, which take about 15 kB.
 const historyJobsMax = 1000
 
 const (
@@ -29,12 +29,13 @@ const (
 	notableErrorMax = 8 << 10
 )
 
-// taskHistory remembers the most recently finished tasks for the state API, whether or not their results are still held. It has at most
-// historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events, and forgets those of the oldest finished
-// jobs. All of its methods need the node's lock.
+// taskHistory remembers the most recently finished tasks for the state API, whether or not their results are still
+// held. It has at most historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events,
+// and forgets those of the oldest finished jobs. All of its methods need the node's lock.
 //
-// It keeps notable tasks for longer: failed tasks, slow tasks and constructors. It keeps the first failure of each function and of each
-// group of failures for as long as the ledger counts them, so that a count of failed tasks always has a task to show.
+// It keeps notable tasks for longer: failed tasks, slow tasks and constructors. It keeps the first failure of each
+// function and of each group of failures for as long as the ledger counts them, so that a count of failed tasks always
+// has a task to show.
 type taskHistory struct {
 	loop    *eventLoop
 	running *runningTasks
@@ -49,11 +50,13 @@ type taskHistory struct {
 
 func newTaskHistory(loop *eventLoop, running *runningTasks) *taskHistory {
 	ring := activity.NewRing[finishedTask](notableMax)
-	return &taskHistory{loop: loop, running: running, failed: activity.NewRing[finishedTask](failedMax), slow: ring, constructors: ring}
+	return &taskHistory{
+		loop: loop, running: running, failed: activity.NewRing[finishedTask](failedMax), slow: ring, constructors: ring,
+	}
 }
 
-// finishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session, which
-// would keep the connection's memory.
+// finishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session,
+// which would keep the connection's memory.
 type finishedTask struct {
 	id         id.Task
 	tmpl       *template
@@ -74,8 +77,8 @@ type finishedTask struct {
 	err        []byte // the encoded error, if the task failed
 }
 
-// add records a task whose results are resolved. last is the executor of its last attempt, or nil. ran is that attempt's duration in
-// nanoseconds, or 0 if it did not run to completion.
+// add records a task whose results are resolved. last is the executor of its last attempt, or nil. ran is that
+// attempt's duration in nanoseconds, or 0 if it did not run to completion.
 func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 	if !t.tmpl.hasHistory() || t.Extra != nil && t.extend().returned {
 		return
@@ -96,8 +99,15 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 		th.slow.Add(*e)
 	}
 	*e = finishedTask{
-		id: t.id(), tmpl: t.tmpl, forwarded: t.forwardedHere(), attempt: t.Attempt(), callSite: t.from.callSite(t.first.CallSite),
-		name: t.displayName(), submitted: t.submitted, argsReady: t.Ready, finished: th.loop.now(),
+		id:        t.id(),
+		tmpl:      t.tmpl,
+		forwarded: t.forwardedHere(),
+		attempt:   t.Attempt(),
+		callSite:  t.from.callSite(t.first.CallSite),
+		name:      t.displayName(),
+		submitted: t.submitted,
+		argsReady: t.Ready,
+		finished:  th.loop.now(),
 	}
 	switch {
 	case last == nil:
@@ -137,11 +147,13 @@ func (th *taskHistory) onJobEnded(j *job) {
 	}
 	th.ended = slices.Delete(th.ended, 0, historyJobsMax/10)
 	oldest := min(th.newest+1, len(th.ring))
-	th.ring = slices.DeleteFunc(slices.Concat(th.ring[oldest:], th.ring[:oldest]), func(e finishedTask) bool { return old[e.tmpl.job] })
+	th.ring = slices.DeleteFunc(slices.Concat(th.ring[oldest:], th.ring[:oldest]),
+		func(e finishedTask) bool { return old[e.tmpl.job] })
 	th.newest = len(th.ring) - 1
 }
 
-// keepAsExample keeps a task that add has just been given, because it is the first failure of its group or its function.
+// keepAsExample keeps a task that add has just been given, because it is the first failure of its group or its
+// function.
 func (th *taskHistory) keepAsExample(t *task) {
 	if t.tmpl.hasHistory() {
 		th.examples = append(th.examples, th.ring[th.newest].shortened())
@@ -153,7 +165,8 @@ func (th *taskHistory) forgetExamples(ledger *activity.Ledger) {
 	th.examples = slices.DeleteFunc(th.examples, func(e finishedTask) bool { return ledger.Job(e.tmpl.job.id) == nil })
 }
 
-// appendFailures appends the failed tasks that are kept for longer. A task may occur twice, and may be among the recent entries too.
+// appendFailures appends the failed tasks that are kept for longer. A task may occur twice, and may be among the recent
+// entries too.
 func (th *taskHistory) appendFailures(to []finishedTask) []finishedTask {
 	for e := range th.failed.All() {
 		to = append(to, *e)
@@ -175,7 +188,8 @@ func (th *taskHistory) all() []finishedTask {
 	return append(make([]finishedTask, 0, len(th.ring)+failedMax+len(th.examples)), th.ring...)
 }
 
-// find returns the latest entry of a finished task, or nil. A task has several entries if it was reconstructed, or is a restarted constructor.
+// find returns the latest entry of a finished task, or nil. A task has several entries if it was reconstructed, or is a
+// restarted constructor.
 func (th *taskHistory) find(tid id.Task) *finishedTask {
 	var found *finishedTask
 	consider := func(e *finishedTask) {

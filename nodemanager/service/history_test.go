@@ -31,12 +31,17 @@ func TestAFinishedSupervisorLeavesNoHistory(t *testing.T) {
 			var finished, recorded bool
 			var got string
 			w.control.locked(func() {
-				finished = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool { return c.GetFinishJob() != nil })
-				recorded = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool { return c.GetCreateActor() != nil })
+				finished = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
+					return c.GetFinishJob() != nil
+				})
+				recorded = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
+					return c.GetCreateActor() != nil
+				})
 			})
 			w.locked(func(n *Node) {
 				running = n.jobs.count() + len(slices.Collect(n.workers.values()))
-				got = fmt.Sprintf("%d tasks, %d actors, %d workers, %d jobs; recorded actors: %t", len(n.history.all()), len(n.actors.recentlyDead()),
+				got = fmt.Sprintf("%d tasks, %d actors, %d workers, %d jobs; recorded actors: %t",
+					len(n.history.all()), len(n.actors.recentlyDead()),
 					len(n.workers.recentExits()), len(slices.Collect(n.activity.records().Jobs())), recorded)
 			})
 			if !finished || running > 0 || got != want {
@@ -52,7 +57,8 @@ func TestTheHistoryForgetsTheTasksOfTheOldestJobs(t *testing.T) {
 	running, th := &template{job: new(job)}, newTaskHistory(nil, nil)
 	th.onJobEnded(new(job)) // It has had no task.
 	for i := range historyMax {
-		e := finishedTask{tmpl: running, finished: int64((i + historyMax - 50) % historyMax)} // The ring has wrapped around.
+		// The ring has wrapped around.
+		e := finishedTask{tmpl: running, finished: int64((i + historyMax - 50) % historyMax)}
 		if i < historyJobsMax {
 			e.tmpl = &template{job: new(job)}
 		}
@@ -62,8 +68,10 @@ func TestTheHistoryForgetsTheTasksOfTheOldestJobs(t *testing.T) {
 	for _, e := range th.all()[:historyJobsMax] {
 		th.onJobEnded(e.tmpl.job)
 	}
-	if want := historyMax - (historyJobsMax/10 - 1); len(th.ring) != want || len(th.ended) > historyJobsMax || th.newest != want-1 {
-		t.Fatalf("%d tasks and %d jobs are left, and the newest task is number %d", len(th.ring), len(th.ended), th.newest)
+	if want := historyMax - (historyJobsMax/10 - 1); len(th.ring) != want || len(th.ended) > historyJobsMax ||
+		th.newest != want-1 {
+		t.Fatalf("%d tasks and %d jobs are left, and the newest task is number %d", len(th.ring),
+			len(th.ended), th.newest)
 	}
 	for i, e := range th.ring[1:] {
 		if e.finished <= th.ring[i].finished {

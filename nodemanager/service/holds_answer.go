@@ -40,7 +40,8 @@ func (hr *holdRenewer) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 	r.Elsewhere = elsewhere.messages
 }
 
-// mayLend reports whether the holds on an object end on this node. Otherwise it adds to the reply what the peer should do.
+// mayLend reports whether the holds on an object end on this node. Otherwise it adds to the reply what the peer should
+// do.
 func (hr *holdRenewer) mayLend(o *ownership.Object, r *mobulav1.Reply, elsewhere *objectGroups) bool {
 	if !isBorrowed(o) {
 		a := hr.actors.get(o.ID.Task())

@@ -12,7 +12,8 @@ import (
 
 // The methods in this file start renewals.
 
-// linkEnded renews the holds that this node had over a closed link. remoteObjects.nodeLost handles the objects that remain.
+// linkEnded renews the holds that this node had over a closed link. remoteObjects.nodeLost handles the objects that
+// remain.
 func (hr *holdRenewer) linkEnded(l *link, cause *mobulav1.ErrorValue) {
 	for _, oid := range hr.remote.objectsAt(l) {
 		x := hr.remote.get(oid)
@@ -35,8 +36,8 @@ func (hr *holdRenewer) linkEnded(l *link, cause *mobulav1.ErrorValue) {
 
 // mayOutlast reports whether an object may be needed after the end of a link.
 func (hr *holdRenewer) mayOutlast(o *ownership.Object) bool {
-	// Another job may have got a ref to a value on another node, so the end of the job does not show that the value is unused. The job's actors
-	// have ended with it.
+	// Another job may have got a ref to a value on another node, so the end of the job does not show that the value is
+	// unused. The job's actors have ended with it.
 	useless := jobOf(o).Ended() && !o.SharedAcrossJobs && hr.remoteActors.ofHandle(o) != nil
 	return hr.isNeeded(o) && !useless && hr.cfg.Network != nil && !hr.loop.closing()
 }
@@ -76,21 +77,24 @@ func (hr *holdRenewer) onLostNamed(l *link, o *ownership.Object, owner peerref.R
 			x.others = append(x.others, l.ref())
 		}
 		hr.suspend(x)
-	case ownerLost(o), lent && mayBeHandle(o), owner.Node == hr.id && o.Value() != nil: // In the last case, the peer holds the object here.
+	case ownerLost(o), lent && mayBeHandle(o), owner.Node == hr.id && o.Value() != nil:
+		// In the last case, the peer holds the object here.
 	default:
 		hr.remote.release(o.ID)
-		hr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]}) // The peer's own hold ends with this frame.
+		// The peer's own hold ends with this frame.
+		hr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
 		b.setOwner(owner)
 		hr.start(&renewal{object: o, owner: owner, from: l, cause: holdLost(), lasting: true})
 	}
 }
 
-// askOwnerInstead implements holdMover. If the task has failed only because of that link, its owner may run it again. The readers on this
-// node then wait for the owner.
+// askOwnerInstead implements holdMover. If the task has failed only because of that link, its owner may run it again.
+// The readers on this node then wait for the owner.
 func (hr *holdRenewer) askOwnerInstead(l *link, t *task, o *ownership.Object, failure []byte) bool {
 	x, lent := hr.byObject[o], hr.lenders.entry(o)
 	cause := errorvalue.Decode(failure)
-	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
+	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED ||
+		t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
 	if !interrupted || x == nil && lent.link == nil || !hr.mayOutlast(o) {
 		return false
 	}
@@ -107,7 +111,8 @@ func (hr *holdRenewer) askOwnerInstead(l *link, t *task, o *ownership.Object, fa
 	return true
 }
 
-// onPeerDraining gives up the lasting holds at a draining peer on the values that this node has a copy of. The peer cannot leave before that.
+// onPeerDraining gives up the lasting holds at a draining peer on the values that this node has a copy of. The peer
+// cannot leave before that.
 func (hr *holdRenewer) onPeerDraining(l *link) {
 	for _, o := range hr.lenders.lentOver(l) {
 		if v := o.Value(); v == nil || !v.Stored || hr.remote.upstreamOf(o) != nil || hr.byObject[o] != nil {

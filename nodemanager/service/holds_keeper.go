@@ -9,8 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// holdKeeper keeps the holds of a peer after its link has closed. The peer may still need the objects, and so may the nodes to which it has
-// passed their refs. The holds are dropped once the peer has confirmed that it has renewed what it needs, or once its death is settled.
+// holdKeeper keeps the holds of a peer after its link has closed. The peer may still need the objects, and so may the
+// nodes to which it has passed their refs. The holds are dropped once the peer has confirmed that it has renewed what
+// it needs, or once its death is settled.
 //
 // Invariant: the holds of a closed link are dropped exactly once, unless the node closes first.
 //
@@ -71,8 +72,8 @@ func (hk *holdKeeper) linkEnded(s *session) {
 	})
 }
 
-// isUseless reports whether an object is the result of a task that a closed session has submitted, and no node can ask for it again. The
-// submitter retries an unfinished task, and has an inline value or never gets it.
+// isUseless reports whether an object is the result of a task that a closed session has submitted, and no node can ask
+// for it again. The submitter retries an unfinished task, and has an inline value or never gets it.
 func isUseless(o *ownership.Object, s *session) bool {
 	t, v := taskOfObject(o), o.Value()
 	return t != nil && t.from == s && !isHandleOfLocal(o) && (v == nil || !v.Stored && len(v.Refs) == 0)
@@ -83,8 +84,8 @@ func (hk *holdKeeper) drop(s *session) {
 	hk.dir.SessionGone(s.id)
 }
 
-// await returns when the holds of a closed link are no longer needed, or when the node closes. If the peer is alive and cannot be reached,
-// they stay for as long as that lasts.
+// await returns when the holds of a closed link are no longer needed, or when the node closes. If the peer is alive and
+// cannot be reached, they stay for as long as that lasts.
 func (hk *holdKeeper) await(l *link) {
 	peer := l.ref()
 	hk.settler.repeat(backoff.New(recordRetry, recordRetryMax), func(change context.Context) bool {

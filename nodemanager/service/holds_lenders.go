@@ -11,13 +11,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
-// A node that keeps a ref has a lasting hold at the peer that has first named the object, its lender. That peer has a lasting hold too, unless
-// it is the owner. So the holds on an object form a tree, and the owner keeps the object for as long as any node keeps the ref. Every ref
-// travels with the name of its owner, at which holdRenewer renews a hold whose link has closed.
+// A node that keeps a ref has a lasting hold at the peer that has first named the object, its lender. That peer has a
+// lasting hold too, unless it is the owner. So the holds on an object form a tree, and the owner keeps the object for
+// as long as any node keeps the ref. Every ref travels with the name of its owner, at which holdRenewer renews a hold
+// whose link has closed.
 //
-// Usually the lasting hold is remoteObject.held. It is in lenderTable if the bytes are local, if another peer has lent the value as an
-// argument, or if this node runs the object's task for the owner. The owner may then hold this node's bytes in turn. To avoid that cycle, the
-// lasting hold is released once only the owner holds the object here.
+// Usually the lasting hold is remoteObject.held. It is in lenderTable if the bytes are local, if another peer has lent
+// the value as an argument, or if this node runs the object's task for the owner. The owner may then hold this node's
+// bytes in turn. To avoid that cycle, the lasting hold is released once only the owner holds the object here.
 
 // lender is a lasting hold that is not part of a remoteObject.
 type lender struct {
@@ -56,8 +57,9 @@ func (ln *lenderTable) release(o *ownership.Object) {
 	}
 }
 
-// releaseIfUnused releases the lender of an actor's handle, unless a peer owns the actor and the constructor has not finished. That peer
-// holds the handle on the actor's node, so the holds would otherwise form a cycle, and the actor would never stop.
+// releaseIfUnused releases the lender of an actor's handle, unless a peer owns the actor and the constructor has not
+// finished. That peer holds the handle on the actor's node, so the holds would otherwise form a cycle, and the actor
+// would never stop.
 func (ln *lenderTable) releaseIfUnused(o *ownership.Object) {
 	if t, ok := o.Producer.(*task); !ok || t.from.link == nil || o.Value() != nil {
 		ln.release(o)
@@ -75,8 +77,8 @@ func (ln *lenderTable) lentOver(l *link) (objects []*ownership.Object) {
 	return objects
 }
 
-// onReleased releases the hold at a lender once only the owner and the submitter of its task hold an object. The hold on an actor's handle
-// stays at most until the owner has the outcome of the constructor.
+// onReleased releases the hold at a lender once only the owner and the submitter of its task hold an object. The hold
+// on an actor's handle stays at most until the owner has the outcome of the constructor.
 func (ln *lenderTable) onReleased(o *ownership.Object) {
 	x, ok := ln.byObject[o]
 	if !ok {
@@ -87,8 +89,8 @@ func (ln *lenderTable) onReleased(o *ownership.Object) {
 	}
 }
 
-// heldByOthers reports whether any peer holds an object, except for its owner and the submitter of its task. The holds of closed links count, and
-// so do those of clients if clients is set.
+// heldByOthers reports whether any peer holds an object, except for its owner and the submitter of its task. The holds
+// of closed links count, and so do those of clients if clients is set.
 func (ln *lenderTable) heldByOthers(o *ownership.Object, owner peerref.Ref, clients bool) bool {
 	submitter := submitterOf(o)
 	holders, _ := o.Holders()

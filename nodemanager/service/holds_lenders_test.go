@@ -8,8 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// passedHandle is an actor that the middle node owns, and that will run on the third node. Only the worker of the third node holds the
-// handle, which it has borrowed through the driver's node. The constructor waits for its argument.
+// passedHandle is an actor that the middle node owns, and that will run on the third node. Only the worker of the third
+// node holds the handle, which it has borrowed through the driver's node. The constructor waits for its argument.
 type passedHandle struct {
 	*threeNodes
 	actor    call

@@ -10,8 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
-// A hold must be able to outlast the job over whose link it was taken. So two nodes can have a node link, which belongs to no job. It carries
-// renewed holds, and the outcomes and locations of their objects. It is opened when it is first needed, and closes with its connection.
+// A hold must be able to outlast the job over whose link it was taken. So two nodes can have a node link, which belongs
+// to no job. It carries renewed holds, and the outcomes and locations of their objects. It is opened when it is first
+// needed, and closes with its connection.
 
 // withAddress adds the address from a node's record, unless the node is dead. The caller must not hold the lock.
 func (pl *peerLinks) withAddress(ctx context.Context, p peerref.Ref) (peerref.Ref, error) {
@@ -28,14 +29,17 @@ func (l *link) ref() peerref.Ref {
 	return p
 }
 
-// isNodeJob reports whether a job is the record to which the node links belong. That record is not in the table of jobs, and never ends.
+// isNodeJob reports whether a job is the record to which the node links belong. That record is not in the table of
+// jobs, and never ends.
 func (j *job) isNodeJob() bool { return j.spillback.nodeLinks }
 
 // newNodeJob returns the record to which the node links belong.
 func newNodeJob(sh *shared) *job {
 	j := &job{
-		Job: lifecycle.Job{MaxBytes: sh.cfg.JobBytes}, spillback: jobSpillback{nodeLinks: true}, budget: jobBudget{maxTasks: sh.cfg.JobTasks},
-		code: jobCode{digest: func() []byte { return nil }},
+		Job:       lifecycle.Job{MaxBytes: sh.cfg.JobBytes},
+		spillback: jobSpillback{nodeLinks: true},
+		budget:    jobBudget{maxTasks: sh.cfg.JobTasks},
+		code:      jobCode{digest: func() []byte { return nil }},
 	}
 	j.Init(nil, j)
 	return j
@@ -53,9 +57,12 @@ func (pl *peerLinks) attachNodeLink(s *session, l *link) {
 // hasDied reports whether an epoch of a node is known to be dead.
 func (pl *peerLinks) hasDied(p peerref.Ref) bool { return pl.channels.IsDead(p.Node, p.Epoch) }
 
-// askNode sends a query over the node link to a peer, and returns that link with the reply. It stops waiting for a new link when opening ends,
-// but it always waits for the reply, which may come with holds. The caller must not hold the lock.
-func (pl *peerLinks) askNode(opening context.Context, p peerref.Ref, q *mobulav1.Query) (*link, *mobulav1.Reply, error) {
+// askNode sends a query over the node link to a peer, and returns that link with the reply. It stops waiting for a new
+// link when opening ends, but it always waits for the reply, which may come with holds. The caller must not hold the
+// lock.
+func (pl *peerLinks) askNode(
+	opening context.Context, p peerref.Ref, q *mobulav1.Query,
+) (*link, *mobulav1.Reply, error) {
 	l, err := pl.linkForCalls(opening, pl.nodeJob, p.Node, &p.Address)
 	if err != nil {
 		return nil, nil, err

@@ -13,15 +13,16 @@ import (
 // redirectsMax is how often one renewal follows a node's advice to ask its upstream.
 const redirectsMax = 64
 
-// holdRenewer gets new holds for those that were on a link that has closed (ADR 54). The peer keeps the old holds meanwhile, and so does its
-// own upstream if the peer is dead. See holdKeeper.
+// holdRenewer gets new holds for those that were on a link that has closed (ADR 54). The peer keeps the old holds
+// meanwhile, and so does its own upstream if the peer is dead. See holdKeeper.
 //
-// A renewal asks the owner. If the owner is gone, objectClaimer looks for a new one. If there is none, it asks the peers that have named the object.
-// holds_causes.go starts renewals, and holds_answer.go answers those of other nodes.
+// A renewal asks the owner. If the owner is gone, objectClaimer looks for a new one. If there is none, it asks the
+// peers that have named the object. holds_causes.go starts renewals, and holds_answer.go answers those of other nodes.
 //
 // Invariants:
 //   - An object has at most one renewal. A renewal is in one queue, in one query, or in one ownership transfer.
-//   - Readers wait for a renewal for at most limits.answer in each phase. They then get an error, but the renewal continues while the owner lives.
+//   - Readers wait for a renewal for at most limits.answer in each phase. They then get an error, but the renewal
+//     continues while the owner lives.
 //   - Holds form no cycle, because a node lends an object only if it holds that object nowhere else.
 //
 // run and ask run without the lock.
@@ -178,7 +179,8 @@ func (hr *holdRenewer) ask(ctx context.Context, peer peerref.Ref, batch []*renew
 	for _, x := range batch {
 		m.ObjectIds = append(m.ObjectIds, x.object.ID[:]...)
 	}
-	opening, cancel := context.WithTimeout(ctx, recordRetryMax) // The dial continues, but deadlines are checked meanwhile.
+	// The dial continues, but deadlines are checked meanwhile.
+	opening, cancel := context.WithTimeout(ctx, recordRetryMax)
 	defer cancel()
 	l, reply, err := hr.peers.askNode(opening, peer, &mobulav1.Query{Kind: &mobulav1.Query_RenewHolds{RenewHolds: m}})
 	hr.loop.locked(func() {
@@ -191,7 +193,8 @@ func (hr *holdRenewer) ask(ctx context.Context, peer peerref.Ref, batch []*renew
 	return again
 }
 
-// take removes the renewals for the next query from a peer's queue. If it returns none, the goroutine of the queue must return.
+// take removes the renewals for the next query from a peer's queue. If it returns none, the goroutine of the queue must
+// return.
 func (hr *holdRenewer) take(peer peerref.Ref) (batch []*renewal) {
 	for len(batch) == 0 && len(hr.queues[peer]) > 0 && !hr.loop.closing() {
 		all := hr.queues[peer]
@@ -220,11 +223,13 @@ func (hr *holdRenewer) take(peer peerref.Ref) (batch []*renewal) {
 
 // onReply handles a peer's answer. It reports whether some renewals must ask again after a pause.
 func (hr *holdRenewer) onReply(peer peerref.Ref, l *link, batch []*renewal, reply *mobulav1.Reply) (again bool) {
-	lent, pending, elsewhere := idSet(reply.GetObjectIds()), idSet(reply.GetPendingObjectIds()), peersByObject(reply.GetElsewhere())
+	lent, pending, elsewhere := idSet(reply.GetObjectIds()), idSet(reply.GetPendingObjectIds()),
+		peersByObject(reply.GetElsewhere())
 	var unknown []*renewal
 	for _, x := range batch {
 		next := elsewhere[x.object.ID]
-		outdated := next.Known() && (hr.peers.hasDied(next) || x.phase == askingOthers && next == x.owner) // The peer will notice that.
+		// The peer will notice that.
+		outdated := next.Known() && (hr.peers.hasDied(next) || x.phase == askingOthers && next == x.owner)
 		switch waits := pending[x.object.ID] || outdated; {
 		case lent[x.object.ID]:
 			hr.attach(x, l)
@@ -276,9 +281,11 @@ func (hr *holdRenewer) attach(x *renewal, l *link) {
 		action := b.upstreamFound(l.ref())
 		hr.remote.trackLent(l, o, x.lasting)
 		hr.remote.requestFromOwner(o)
-		if action == ownertransfer.KillActor { // A client has stopped the task or the actor. The peer ignores the frame that does not apply.
+		// A client has stopped the task or the actor. The peer ignores the frame that does not apply.
+		if action == ownertransfer.KillActor {
 			hr.remoteActors.killAt(l, o.ID.Task())
-			hr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: o.ID[:], Recursive: true})
+			hr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL,
+				&mobulav1.Cancel{ObjectId: o.ID[:], Recursive: true})
 		}
 	case x.lasting && !hr.remote.hasLastingHold(o):
 		hr.lenders.add(o, l, l.ref())

@@ -74,7 +74,9 @@ func (c *threeNodes) end() {
 
 func TestAThirdNodeFollowsAnObjectToItsNewOwner(t *testing.T) {
 	t.Parallel()
-	for name, direct := range map[string]bool{"the driver has brought the job": true, "the lost node has brought the job": false} {
+	for name, direct := range map[string]bool{
+		"the driver has brought the job": true, "the lost node has brought the job": false,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := openThreeNodes(t)
@@ -82,10 +84,13 @@ func TestAThirdNodeFollowsAnObjectToItsNewOwner(t *testing.T) {
 				c.start("third")
 			}
 			parent, e := c.start("middle")
-			short, long := c.worker("middle").put(value("short")), c.worker("middle").put(value(strings.Repeat("x", lineageValueMax)))
+			short, long := c.worker("middle").put(value("short")),
+				c.worker("middle").put(value(strings.Repeat("x", lineageValueMax)))
 			c.lendToThird(short)
 			c.lendToThird(long)
-			c.worker("middle").send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", short, long)}})
+			c.worker("middle").send(&mobulav1.Done{
+				Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", short, long)},
+			})
 			c.d.result(parent, 0)
 
 			c.nodes["middle"].lose()
@@ -102,7 +107,8 @@ func (c *threeNodes) lostOnThird() id.Object {
 	parent, e := c.start("middle")
 	put := c.worker("middle").put(value("kept"))
 	c.lendToThird(put)
-	c.nodes["third"].control.locked(func() { c.nodes["third"].control.lineage = new(sync.Map) }) // It reads before the record is committed.
+	// It reads before the record is committed.
+	c.nodes["third"].control.locked(func() { c.nodes["third"].control.lineage = new(sync.Map) })
 	learnOfDeath(c.nodes["third"].n, c.nodes["middle"].n)
 	c.worker("third").expectValue(put, objectLost)
 	c.returnRef("middle", parent, e, put)
@@ -202,7 +208,8 @@ func TestCallsOnAThirdNodeFollowAnActorToItsNewOwner(t *testing.T) {
 	}
 }
 
-// passedOn returns a put of the driver that the third node holds through the middle node. The driver no longer holds it.
+// passedOn returns a put of the driver that the third node holds through the middle node. The driver no longer holds
+// it.
 func (c *threeNodes) passedOn() id.Object {
 	c.start("third")
 	put := c.d.put(value("passed on"))
@@ -279,8 +286,11 @@ func TestOnlyANodeMayAskToBorrowObjects(t *testing.T) {
 	t.Parallel()
 	d := open(t).driver()
 	put := d.put(value("mine"))
-	d.send(&mobulav1.Query{Id: 1, Kind: &mobulav1.Query_RenewHolds{RenewHolds: &mobulav1.RenewHolds{ObjectIds: put[:]}}})
-	if r := expect[*mobulav1.Reply](d); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT || len(r.GetObjectIds()) > 0 {
+	d.send(&mobulav1.Query{
+		Id: 1, Kind: &mobulav1.Query_RenewHolds{RenewHolds: &mobulav1.RenewHolds{ObjectIds: put[:]}},
+	})
+	if r := expect[*mobulav1.Reply](d); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT ||
+		len(r.GetObjectIds()) > 0 {
 		t.Errorf("the reply is %v", r)
 	}
 }

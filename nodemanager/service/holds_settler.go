@@ -13,11 +13,12 @@ import (
 // settlePauseMax is the longest pause between two heartbeats of a node that waits for a settlement.
 const settlePauseMax = time.Second
 
-// deathSettler decides when the holds of a dead node may be dropped. That node may have passed refs on, and their receivers need time to renew
-// their holds. Each node reports in its heartbeats after which deaths it has done so. A death is settled once all live nodes have reported it.
+// deathSettler decides when the holds of a dead node may be dropped. That node may have passed refs on, and their
+// receivers need time to renew their holds. Each node reports in its heartbeats after which deaths it has done so. A
+// death is settled once all live nodes have reported it.
 //
-// Invariant: this node reports a death only after it has handled the end of its links to the dead node, and has finished its renewals
-// and claims. A renewal that takes longer than limits.settle no longer counts.
+// Invariant: this node reports a death only after it has handled the end of its links to the dead node, and has
+// finished its renewals and claims. A renewal that takes longer than limits.settle no longer counts.
 type deathSettler struct {
 	*shared
 	loop   *eventLoop
@@ -47,7 +48,8 @@ type unfinishedRenewals struct {
 	since int64
 }
 
-// onNodeRecords applies changes of the table of nodes. A nil record is deleted. If complete is set, there are no other records.
+// onNodeRecords applies changes of the table of nodes. A nil record is deleted. If complete is set, there are no other
+// records.
 func (ds *deathSettler) onNodeRecords(changed map[id.Node]*mobulav1.NodeRecord, complete bool) {
 	before := ds.known
 	if complete {
@@ -82,7 +84,8 @@ func (ds *deathSettler) end(l *link) {
 	}
 }
 
-// hasRenewed reports whether the link with some id has closed on this node too, and all holds that were on it have been renewed.
+// hasRenewed reports whether the link with some id has closed on this node too, and all holds that were on it have been
+// renewed.
 func (ds *deathSettler) hasRenewed(linkID []byte) bool {
 	for _, s := range ds.loop.allSessions() {
 		if s.link != nil && string(s.link.id) == string(linkID) {
@@ -137,8 +140,8 @@ func (ds *deathSettler) announceChange() {
 	}
 }
 
-// repeat calls attempt until it reports that it is done, or until the node closes. A death or a settlement ends the context of the attempt, and
-// the pause after it. The caller must not hold the lock.
+// repeat calls attempt until it reports that it is done, or until the node closes. A death or a settlement ends the
+// context of the attempt, and the pause after it. The caller must not hold the lock.
 func (ds *deathSettler) repeat(pauses *backoff.Backoff, attempt func(change context.Context) (done bool)) {
 	for ds.ctx.Err() == nil {
 		change := ds.untilChange()
@@ -149,7 +152,8 @@ func (ds *deathSettler) repeat(pauses *backoff.Backoff, attempt func(change cont
 	}
 }
 
-// untilChange returns a context that ends at the next death or settlement, or when the node closes. The caller must not hold the lock.
+// untilChange returns a context that ends at the next death or settlement, or when the node closes. The caller must not
+// hold the lock.
 func (ds *deathSettler) untilChange() context.Context {
 	ds.loop.lock()
 	defer ds.loop.unlock()
@@ -160,8 +164,9 @@ func (ds *deathSettler) untilChange() context.Context {
 	return ds.change.ctx
 }
 
-// await waits until the death of a link's peer is settled, but at most for limits.settle. It waits longer while this node may be taking over
-// that peer's objects, whose lineage may need the peer's holds. The caller must not hold the lock.
+// await waits until the death of a link's peer is settled, but at most for limits.settle. It waits longer while this
+// node may be taking over that peer's objects, whose lineage may need the peer's holds. The caller must not hold the
+// lock.
 func (ds *deathSettler) await(l *link) {
 	ds.loop.locked(func() { ds.waiters++ })
 	defer ds.loop.locked(func() { ds.waiters-- })

@@ -15,7 +15,8 @@ import (
 // ownersMax is how many owners in a row one renewal may lose.
 const ownersMax = 8
 
-// onDeath renews the lasting holds on the objects of dead owners that this node has at other nodes. Those nodes may not have this node's copies.
+// onDeath renews the lasting holds on the objects of dead owners that this node has at other nodes. Those nodes may not
+// have this node's copies.
 func (hr *holdRenewer) onDeath() {
 	for _, x := range hr.remote.lastingHolds() {
 		if b, ok := x.object.Producer.(*borrowedObject); ok && hr.isStranded(x.object, x.link, b.owner) {
@@ -36,7 +37,8 @@ func (hr *holdRenewer) isStranded(o *ownership.Object, l *link, owner peerref.Re
 	return owner.Known() && hr.peers.hasDied(owner) && !hr.peers.isDead(l) && hr.byObject[o] == nil && hr.mayOutlast(o)
 }
 
-// lastingHolds returns the records with a lasting hold on an object that another node than the upstream owns, in the order of their ids.
+// lastingHolds returns the records with a lasting hold on an object that another node than the upstream owns, in the
+// order of their ids.
 func (ro *remoteObjects) lastingHolds() []*remoteObject {
 	held := slices.DeleteFunc(slices.Collect(maps.Values(ro.byID)), func(x *remoteObject) bool {
 		b, ok := x.object.Producer.(*borrowedObject)
@@ -48,7 +50,9 @@ func (ro *remoteObjects) lastingHolds() []*remoteObject {
 
 func ownerDied(owner peerref.Ref) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: fmt.Sprintf("node %v was declared dead", owner.Node), Node: owner.Node.String(),
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message:   fmt.Sprintf("node %v was declared dead", owner.Node),
+		Node:      owner.Node.String(),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 }
@@ -67,9 +71,12 @@ func (hr *holdRenewer) onOwnerGone(all []*renewal) {
 			continue
 		}
 		j := jobOf(x.object)
-		i := slices.IndexFunc(takeovers, func(t *ownerSearch) bool { return t.job == j && slices.Equal(t.lost, x.lost) })
+		i := slices.IndexFunc(takeovers, func(t *ownerSearch) bool {
+			return t.job == j && slices.Equal(t.lost, x.lost)
+		})
 		if i < 0 {
-			i, takeovers = len(takeovers), append(takeovers, &ownerSearch{job: j, lost: slices.Clone(x.lost), cause: x.cause, holder: hr})
+			i, takeovers = len(takeovers),
+				append(takeovers, &ownerSearch{job: j, lost: slices.Clone(x.lost), cause: x.cause, holder: hr})
 		}
 		takeovers[i].add(x.object)
 	}
@@ -82,7 +89,9 @@ func (hr *holdRenewer) onOwnerGone(all []*renewal) {
 func (hr *holdRenewer) borrow(o *ownership.Object, cause *mobulav1.ErrorValue, owners ...peerref.Ref) {
 	if last := len(owners) - 1; hr.byObject[o] == nil {
 		owner, lost := owners[last], slices.Clone(owners[:last])
-		hr.start(&renewal{object: o, owner: owner, lost: lost, from: newLink(owner.Node, jobOf(o)), cause: cause, lasting: true})
+		hr.start(&renewal{
+			object: o, owner: owner, lost: lost, from: newLink(owner.Node, jobOf(o)), cause: cause, lasting: true,
+		})
 	}
 }
 

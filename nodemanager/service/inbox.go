@@ -8,11 +8,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// inboxMax is the most frames that one event handles. Their records then stay in the processor's cache, and other sessions get the lock soon.
+// inboxMax is the most frames that one event handles. Their records then stay in the processor's cache, and other
+// sessions get the lock soon.
 const inboxMax = 256
 
-// inbox has the frames of a session that are decoded but not yet handled. Decoding needs no state of the node, so the session's reader does it
-// before it takes the lock. That includes allocating the records of tasks and results, for which the reader may have to assist the collector.
+// inbox has the frames of a session that are decoded but not yet handled. Decoding needs no state of the node, so the
+// session's reader does it before it takes the lock. That includes allocating the records of tasks and results, for
+// which the reader may have to assist the collector.
 type inbox struct {
 	frames           []*inbound // those after the decoded frames are kept for reuse
 	decoded, handled int
@@ -21,7 +23,8 @@ type inbox struct {
 // inboxes lets sessions share their inboxes, because most sessions are idle.
 var inboxes = sync.Pool{New: func() any { return new(inbox) }}
 
-// inbound is a received frame. The frames on the path of every task are decoded, and the handlers of the others decode their payloads.
+// inbound is a received frame. The frames on the path of every task are decoded, and the handlers of the others decode
+// their payloads.
 type inbound struct {
 	kind    mobulav1.FrameKind
 	payload []byte // valid until the connection is read again
@@ -119,5 +122,9 @@ type parsedValue struct {
 func (p *parsedValue) parse(encoded []byte) {
 	resetValue(&p.message)
 	p.err = p.message.UnmarshalVTUnsafe(encoded)
-	p.value = &ownership.Value{Encoded: encoded, Size: uint64(len(encoded)), Failed: p.message.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR}
+	p.value = &ownership.Value{
+		Encoded: encoded,
+		Size:    uint64(len(encoded)),
+		Failed:  p.message.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR,
+	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// inspector implements stateapi.InspectSource: it sums the node's objects, and finds the workers whose logs or stacks a request wants. Like
-// lister, it changes nothing, and its exported methods take the node's lock themselves.
+// inspector implements stateapi.InspectSource: it sums the node's objects, and finds the workers whose logs or stacks a
+// request wants. Like lister, it changes nothing, and its exported methods take the node's lock themselves.
 type inspector struct {
 	*shared
 	loop    *eventLoop
@@ -50,18 +50,23 @@ type holderKey struct {
 
 // Memory implements stateapi.InspectSource.
 func (in *inspector) Memory(ctx context.Context, jobID []byte) (*mobulav1.SummarizeMemoryResponse, error) {
-	sums := &memorySums{sites: make(map[siteKey]*mobulav1.MemoryGroup), holders: make(map[holderKey]*mobulav1.MemoryGroup)}
+	sums := &memorySums{
+		sites: make(map[siteKey]*mobulav1.MemoryGroup), holders: make(map[holderKey]*mobulav1.MemoryGroup),
+	}
 	err := scan(ctx, in.loop, in.dir.All(), scanPiece, func(o *ownership.Object) {
 		if j := jobOf(o); j != nil && o.Value() != nil && (len(jobID) == 0 || bytes.Equal(jobID, j.id[:])) {
 			in.addObject(sums, j, o)
 		}
 	}, nil)
 	return &mobulav1.SummarizeMemoryResponse{
-		Total: &sums.total, CallSites: slices.Collect(maps.Values(sums.sites)), Holders: slices.Collect(maps.Values(sums.holders)),
+		Total:     &sums.total,
+		CallSites: slices.Collect(maps.Values(sums.sites)),
+		Holders:   slices.Collect(maps.Values(sums.holders)),
 	}, err
 }
 
-// addObject adds an object that has a value. Its owner counts its size, and the node with its primary copy counts what is spilled and pinned.
+// addObject adds an object that has a value. Its owner counts its size, and the node with its primary copy counts what
+// is spilled and pinned.
 func (in *inspector) addObject(sums *memorySums, j *job, o *ownership.Object) {
 	v, key := o.Value(), siteKey{job: j, borrowed: ownedByPeer(o)}
 	var disk, pinned uint64
@@ -169,7 +174,8 @@ type hostedActor struct {
 	since int64 // Unix time in nanoseconds; 0 if the worker is shared, so that all its output may be the actor's
 }
 
-// hosting describes the actor whose constructor is the worker's latest task. The worker may have run other tasks before it.
+// hosting describes the actor whose constructor is the worker's latest task. The worker may have run other tasks before
+// it.
 func (w *worker) hosting(sh *shared, aid id.Actor) hostedActor {
 	if !w.isolated {
 		return hostedActor{actor: aid}
@@ -184,18 +190,21 @@ const (
 	fitRunning // It has a task that passes the filters.
 )
 
-// SampleTargets implements stateapi.InspectSource. A profile also gets the idle workers of the selected jobs, because they may get tasks.
+// SampleTargets implements stateapi.InspectSource. A profile also gets the idle workers of the selected jobs, because
+// they may get tasks.
 func (in *inspector) SampleTargets(r *mobulav1.SampleStacksRequest) []stateapi.SampleTarget {
 	in.loop.lock()
 	defer in.loop.unlock()
 	fit := make(map[*worker]int)
 	for _, slot := range in.running.slots() {
-		if t := slot.task; t != nil && t.worker() != nil && passes(r.GetTaskId(), t.idBytes()) && strings.Contains(t.tmpl.name, r.GetFunction()) {
+		if t := slot.task; t != nil && t.worker() != nil && passes(r.GetTaskId(), t.idBytes()) &&
+			strings.Contains(t.tmpl.name, r.GetFunction()) {
 			fit[t.worker()] = fitRunning
 		}
 	}
 	var host *worker
-	if aid, err := id.FromBytes[id.Actor](r.GetActorId()); err == nil && in.actors.get(aid) != nil && in.actors.get(aid).State() != lifecycle.Dead {
+	if aid, err := id.FromBytes[id.Actor](r.GetActorId()); err == nil && in.actors.get(aid) != nil &&
+		in.actors.get(aid).State() != lifecycle.Dead {
 		host, _ = in.lister.workerOfActor(aid) // The error says that the actor is not on this node.
 	}
 	var found []*worker
@@ -203,7 +212,8 @@ func (in *inspector) SampleTargets(r *mobulav1.SampleStacksRequest) []stateapi.S
 		if len(w.Actors()) > 0 {
 			fit[w] = max(fit[w], fitBusy)
 		}
-		if w.session != nil && passes(r.GetWorkerId(), w.id[:]) && passes(r.GetJobId(), w.job.id[:]) && (len(r.GetActorId()) == 0 || w == host) &&
+		if w.session != nil && passes(r.GetWorkerId(), w.id[:]) && passes(r.GetJobId(), w.job.id[:]) &&
+			(len(r.GetActorId()) == 0 || w == host) &&
 			fit[w] >= neededFit(r, w.job) {
 			found = append(found, w)
 		}

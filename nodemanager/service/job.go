@@ -22,7 +22,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// job is the work of one driver, as far as this node takes part in it. Each component that keeps data for a job has its own field.
+// job is the work of one driver, as far as this node takes part in it. Each component that keeps data for a job has its
+// own field.
 type job struct {
 	lifecycle.Job
 	id        id.Job
@@ -59,7 +60,8 @@ type jobCode struct {
 	shipped    shippedCode
 }
 
-// jobBudget counts what a job has queued on this node. While the budget is used up, only its workers get credit, from a reserve.
+// jobBudget counts what a job has queued on this node. While the budget is used up, only its workers get credit, from a
+// reserve.
 type jobBudget struct {
 	bytes         uint64 // the size of task specs and inline values
 	values        uint64 // the part of bytes that is inline values
@@ -93,7 +95,8 @@ type jobWorkers struct {
 	prestarted   bool                         // the job's first task has caused more workers to start
 	preloaded    bool                         // a task has succeeded, so preloading no longer delays the first result
 	plainStarts  int                          // how many workers were started without waiting for imports
-	peerWaits    bool                         // since limitWarner's last look, a peer has asked for capacity at the limit on workers
+	// Since limitWarner's last look, a peer has asked for capacity at the limit on workers.
+	peerWaits bool
 
 	driverDirMissing atomic.Bool // the result of checkDriverDir, which is written without the node's lock
 }
@@ -118,15 +121,17 @@ type jobSpillback struct {
 type jobLineage struct {
 	reconstruction.Job
 	records ownertransfer.Records
-	// postponed has the objects that are held by peers and have no record yet, by the pending object that their specs name.
+	// postponed has the objects that are held by peers and have no record yet, by the pending object that their specs
+	// name.
 	postponed map[*ownership.Object]map[*ownership.Object]bool
 }
 
 // String names the job for people.
 func (j *job) String() string { return j.id.String() }
 
-// transient reports whether the node remembers nothing of the job after its end. That is so for the supervisor of a submission, because the
-// submission has a record of its own, and a burst of supervisors would displace the history of the users' jobs.
+// transient reports whether the node remembers nothing of the job after its end. That is so for the supervisor of a
+// submission, because the submission has a record of its own, and a burst of supervisors would displace the history of
+// the users' jobs.
 func (j *job) transient() bool { return strings.HasPrefix(j.namespace, keyspace.Supervisors) }
 
 // charge adds the size of a spec to the job's budget.
@@ -158,9 +163,9 @@ func (j *job) count(t *task, by int) {
 // full reports whether the job's budget is used up.
 func (j *job) full() bool { return j.budget.bytes >= j.MaxBytes || j.budget.tasks >= j.budget.maxTasks }
 
-// reserveFull reports whether the reserve for the job's workers is used up too. Queued tasks may wait for a running task, which must
-// therefore be able to put and to submit. The reserve is a second budget, so that values move to the store before they fill it. It begins
-// above the credit with which the driver can exceed the first budget.
+// reserveFull reports whether the reserve for the job's workers is used up too. Queued tasks may wait for a running
+// task, which must therefore be able to put and to submit. The reserve is a second budget, so that values move to the
+// store before they fill it. It begins above the credit with which the driver can exceed the first budget.
 func (j *job) reserveFull() bool {
 	return j.budget.bytes >= 2*j.MaxBytes+creditWindow || j.budget.tasks >= j.budget.maxTasksWithReserve()
 }
@@ -188,13 +193,16 @@ func (j *job) notServed(t *template) string {
 	fingerprint, ok := j.code.functions[t.name]
 	switch {
 	case !ok:
-		why := fmt.Sprintf("function %s is not known: no generated code registers it in this program; run go generate and import its package", t.name)
+		why := fmt.Sprintf("function %s is not known: no generated code registers it in this program; "+
+			"run go generate and import its package", t.name)
 		if near := spelling.NearestFunction(t.name, slices.Sorted(maps.Keys(j.code.functions))); near != "" {
 			why += ", or did you mean " + near + "?"
 		}
 		return why
 	case t.frame.GetFingerprint() != 0 && fingerprint != t.frame.GetFingerprint():
-		return fmt.Sprintf("the stub of %s does not match the function that is served: run go generate and build again", t.name)
+		return fmt.Sprintf(
+			"the stub of %s does not match the function that is served: run go generate and build again", t.name,
+		)
 	default:
 		return ""
 	}
@@ -202,7 +210,9 @@ func (j *job) notServed(t *template) string {
 
 // sortedTemplates returns the templates of a job in the order of their registration.
 func (j *job) sortedTemplates() []*template {
-	return slices.SortedFunc(maps.Values(j.templates.byKey), func(a, b *template) int { return cmp.Compare(a.number, b.number) })
+	return slices.SortedFunc(maps.Values(j.templates.byKey), func(a, b *template) int {
+		return cmp.Compare(a.number, b.number)
+	})
 }
 
 // chooseID gives a random id to a job that begins on this node.
@@ -217,11 +227,13 @@ func (j *job) joinOver(jid id.Job, l *link, s *session) {
 	j.reachDriverOver(l, s)
 }
 
-// rejoin makes a new record stand for the job jid, which no link has brought to this node. If the driver runs, the job is as it would be after
-// the end of its driver link.
+// rejoin makes a new record stand for the job jid, which no link has brought to this node. If the driver runs, the job
+// is as it would be after the end of its driver link.
 func (j *job) rejoin(jid id.Job, driver peerref.Ref, pid int32) {
 	if j.id = jid; driver.Known() {
-		j.driverNode = driverNode{node: driver.Node, address: driver.Address, epoch: driver.Epoch, pid: pid, recorded: true}
+		j.driverNode = driverNode{
+			node: driver.Node, address: driver.Address, epoch: driver.Epoch, pid: pid, recorded: true,
+		}
 		j.driverLink = newLink(driver.Node, j)
 	}
 }

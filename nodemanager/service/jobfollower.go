@@ -14,8 +14,8 @@ const jobReadsMax = 256
 
 // jobFollower ends the jobs that this node shares with other nodes, as their records in the control plane say (ADR 53).
 //
-// While a driver runs and the driver link is open, the node needs no record, because it hears of the driver's exit over that link. The node
-// follows a job from the moment at which the driver has exited or the driver link has closed.
+// While a driver runs and the driver link is open, the node needs no record, because it hears of the driver's exit over
+// that link. The node follows a job from the moment at which the driver has exited or the driver link has closed.
 //
 // Invariants:
 //   - The watch is open only while some job is followed.
@@ -55,7 +55,8 @@ func (jf *jobFollower) onDriverExited(j *job) {
 	}
 }
 
-// follow makes the record of a job decide about the job. A job that has only calls on this node has nothing to lose here, so it needs no record.
+// follow makes the record of a job decide about the job. A job that has only calls on this node has nothing to lose
+// here, so it needs no record.
 func (jf *jobFollower) follow(j *job) {
 	if j.Ended() || j.spillback.onlyCalls || jf.followed[j.id] == j {
 		return
@@ -92,11 +93,13 @@ func (jf *jobFollower) markUnread(jid id.Job) {
 	}
 }
 
-// watch marks the jobs whose records change, until ctx ends. One stream serves all jobs, because a server allows only a few for each node.
+// watch marks the jobs whose records change, until ctx ends. One stream serves all jobs, because a server allows only a
+// few for each node.
 func (jf *jobFollower) watch(ctx context.Context) {
 	for retry := backoff.New(recordRetry, recordRetryMax); ; {
 		attempt, cancel := context.WithCancel(ctx)
-		stream, err := jf.cfg.ControlPlane.WatchRecords(attempt, &mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}})
+		stream, err := jf.cfg.ControlPlane.WatchRecords(attempt,
+			&mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}})
 		for err == nil {
 			var m *mobulav1.WatchRecordsResponse
 			if m, err = stream.Recv(); err != nil || m.GetCut() {
@@ -176,7 +179,8 @@ func (jf *jobFollower) fetch(jobs []*job) ([]*mobulav1.Record, error) {
 	return response.GetRecords(), err
 }
 
-// apply acts on the record of a job. It is nil if the job was closed long ago, or if the driver's node has died before it could record the job.
+// apply acts on the record of a job. It is nil if the job was closed long ago, or if the driver's node has died before
+// it could record the job.
 func (jf *jobFollower) apply(j *job, record *mobulav1.JobRecord) {
 	if record.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING {
 		return

@@ -24,8 +24,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// jobTable holds the jobs that have a driver or work on this node. It creates jobs, records them in the control plane, enforces their budgets
-// through the credit of their sessions, and sends warnings to their drivers.
+// jobTable holds the jobs that have a driver or work on this node. It creates jobs, records them in the control plane,
+// enforces their budgets through the credit of their sessions, and sends warnings to their drivers.
 //
 // Invariants:
 //   - A job is in the table from add until Node.endJob. Only the driver's node records the job's end.
@@ -40,9 +40,11 @@ type jobTable struct {
 
 	drainer drainStatus
 
-	byID     map[id.Job]*job
-	ownerEnd *mobulav1.JobRecord // the status, cause and end of the job that owns the node; nil until its driver has exited
-	lastEnd  uint64              // the number of the last command that records the end of a job, before the node began to close
+	byID map[id.Job]*job
+	// The status, cause and end of the job that owns the node; nil until its driver has exited.
+	ownerEnd *mobulav1.JobRecord
+	// The number of the last command that records the end of a job, before the node began to close.
+	lastEnd uint64
 }
 
 // drainStatus says whether the node is draining. A draining node accepts no new jobs.
@@ -65,9 +67,9 @@ func (jt *jobTable) get(key id.Job) *job { return jt.byID[key] }
 // values yields the jobs in no particular order.
 func (jt *jobTable) values() iter.Seq[*job] { return maps.Values(jt.byID) }
 
-// unfinished returns the unfinished tasks of a job whose class satisfies of. It must look in every place that keeps a job's tasks: the
-// scheduler, the list of paused tasks, and the links to peers. It leaves out the calls of actors and the constructors that restart actors,
-// because those stop with their actors.
+// unfinished returns the unfinished tasks of a job whose class satisfies of. It must look in every place that keeps a
+// job's tasks: the scheduler, the list of paused tasks, and the links to peers. It leaves out the calls of actors and
+// the constructors that restart actors, because those stop with their actors.
 func (j *job) unfinished(of func(*scheduler.Class) bool) []*task {
 	var tasks []*task
 	add := func(t *task) {
@@ -116,32 +118,43 @@ func (jt *jobTable) remove(j *job) {
 // create returns a job as a Hello describes it, or an error that refuses the session.
 func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 	if reason := invalidEnv(h.GetWorkerEnv()); reason != "" {
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the environment of the job's workers: %s", reason)
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"the environment of the job's workers: %s", reason)
 	}
 	if !jt.acceptsJobs() && (h.GetRole() != mobulav1.Role_ROLE_NODE || !h.GetReconnects() && !h.GetForCalls()) {
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "use another node", "the node takes no new work: %s", jt.drainer.currentReason())
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "use another node",
+			"the node takes no new work: %s", jt.drainer.currentReason())
 	}
 	if reason := invalidPriority(h.GetPriority()); reason != "" {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
 	}
 	if size := len(h.GetPrevious()); size != 0 && size != previousBytes {
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the previous session is named by %d bytes, not %d", size, previousBytes)
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"the previous session is named by %d bytes, not %d", size, previousBytes)
 	}
 	if len(h.GetNamespace()) > jt.limits.name {
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "namespace is longer than %d bytes", jt.limits.name)
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"namespace is longer than %d bytes", jt.limits.name)
 	}
 	if _, err := parseRuntimeEnv(h.GetWorkerEnv()[envRuntime]); err != nil {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, "", "%v", err)
 	}
 	if h.GetLanguage() == mobulav1.Language_LANGUAGE_PYTHON && len(h.GetWorkerArgs()) == 0 {
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "a Python driver must name the interpreter of its workers in worker_args")
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"a Python driver must name the interpreter of its workers in worker_args")
 	}
 	j := &job{
 		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(),
 		spillback: jobSpillback{reconnects: h.GetReconnects()},
 		code:      jobCode{functions: make(map[string]uint64, len(h.GetFunctions())), shipped: newShippedCode()},
 		budget:    jobBudget{maxTasks: jt.cfg.JobTasks, priority: h.GetPriority()},
-		workers:   jobWorkers{args: h.GetWorkerArgs(), dir: h.GetWorkingDir(), driverDir: h.GetWorkingDir(), env: h.GetWorkerEnv(), envs: make(map[string]map[string]string)},
+		workers: jobWorkers{
+			args:      h.GetWorkerArgs(),
+			dir:       h.GetWorkingDir(),
+			driverDir: h.GetWorkingDir(),
+			env:       h.GetWorkerEnv(),
+			envs:      make(map[string]map[string]string),
+		},
 		templates: jobTemplates{byKey: make(map[string]*template), byNumber: make(map[uint32]*template)},
 	}
 	j.workers.host.version = h.GetLanguageVersion()
@@ -179,8 +192,8 @@ func (jt *jobTable) createRemote(h *mobulav1.Hello, executable *os.File) (*job, 
 	return j, nil
 }
 
-// hashProgram returns the hash by which peers look for a job's program in their caches. If it returns nil, they fetch the program. The caller
-// must not hold the lock.
+// hashProgram returns the hash by which peers look for a job's program in their caches. If it returns nil, they fetch
+// the program. The caller must not hold the lock.
 func (jt *jobTable) hashProgram(jid id.Job) []byte {
 	src, err := jt.executableSource(jid, artifact.ProgramKey{})
 	if err != nil {
@@ -194,7 +207,8 @@ func (jt *jobTable) hashProgram(jid id.Job) []byte {
 	return h.Sum(nil)
 }
 
-// executableSource opens a program of a job for a transfer. The zero key stands for the driver's program. The caller must not hold the lock.
+// executableSource opens a program of a job for a transfer. The zero key stands for the driver's program. The caller
+// must not hold the lock.
 func (jt *jobTable) executableSource(jid id.Job, key artifact.ProgramKey) (transfer.Source, error) {
 	jt.loop.lock()
 	j := jt.byID[jid]
@@ -225,13 +239,19 @@ func (jt *jobTable) executableSource(jid id.Job, key artifact.ProgramKey) (trans
 	return transfer.Source{File: f, Size: info.Size(), Close: func() { _ = f.Close() }}, nil // The file was only read.
 }
 
-// signatureMax is the longest function signature that the control plane accepts. A longer one is recorded without its last lines.
+// signatureMax is the longest function signature that the control plane accepts. A longer one is recorded without its
+// last lines.
 const signatureMax = 4 << 10
 
 // recordStart records a new job, and the functions that its stubs call.
 func (jt *jobTable) recordStart(j *job, h *mobulav1.Hello) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{
-		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: h.GetPid(), Node: jt.nodeRef(),
+		JobId:     j.id[:],
+		Namespace: j.namespace,
+		Program:   j.program,
+		Language:  j.language,
+		Pid:       h.GetPid(),
+		Node:      jt.nodeRef(),
 	}}}, nil)
 	if len(j.code.functions) == 0 || j.transient() {
 		return
@@ -243,15 +263,21 @@ func (jt *jobTable) recordStart(j *job, h *mobulav1.Hello) {
 			signature = signature[:max(0, strings.LastIndexByte(signature[:signatureMax], '\n'))]
 		}
 		functions.Functions = append(functions.Functions, &mobulav1.FunctionRecord{
-			JobId: j.id[:], Name: f.GetName(), Fingerprint: f.GetFingerprint(), Language: j.language, Signature: signature,
+			JobId:       j.id[:],
+			Name:        f.GetName(),
+			Fingerprint: f.GetFingerprint(),
+			Language:    j.language,
+			Signature:   signature,
 		})
 	}
-	slices.SortFunc(functions.Functions, func(a, b *mobulav1.FunctionRecord) int { return strings.Compare(a.GetName(), b.GetName()) })
+	slices.SortFunc(functions.Functions, func(a, b *mobulav1.FunctionRecord) int {
+		return strings.Compare(a.GetName(), b.GetName())
+	})
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: functions}}, nil)
 }
 
-// recordRemoteStart records the start of a job whose driver is on another node, once. That node records the start too, but in the background.
-// So what this node records for the job could arrive first, and would be refused.
+// recordRemoteStart records the start of a job whose driver is on another node, once. That node records the start too,
+// but in the background. So what this node records for the job could arrive first, and would be refused.
 func (jt *jobTable) recordRemoteStart(j *job) {
 	at := j.driverNode
 	if !at.known() || at.recorded || j.Driverless() {
@@ -259,6 +285,11 @@ func (jt *jobTable) recordRemoteStart(j *job) {
 	}
 	j.noteStartRecorded()
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{
-		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: at.pid, Node: &mobulav1.NodeRef{NodeId: at.node[:], Epoch: at.epoch},
+		JobId:     j.id[:],
+		Namespace: j.namespace,
+		Program:   j.program,
+		Language:  j.language,
+		Pid:       at.pid,
+		Node:      &mobulav1.NodeRef{NodeId: at.node[:], Epoch: at.epoch},
 	}}}, nil)
 }

@@ -14,7 +14,8 @@ const (
 	creditCountMin = 128
 )
 
-// frameWindow returns how many frames a client of the job may send ahead, and so by how many tasks it can exceed the job's limit.
+// frameWindow returns how many frames a client of the job may send ahead, and so by how many tasks it can exceed the
+// job's limit.
 func (b *jobBudget) frameWindow() int { return min(max(b.maxTasks, creditCountMin), creditCount) }
 
 // frameWindow returns how many frames the session may send ahead. A peer assumes creditCount without being told.
@@ -25,7 +26,8 @@ func (s *session) frameWindow() uint64 {
 	return uint64(s.job.budget.frameWindow())
 }
 
-// replenish grants new credit once half of the window is used, if the job's budget has room. The same frame acknowledges submissions.
+// replenish grants new credit once half of the window is used, if the job's budget has room. The same frame
+// acknowledges submissions.
 func (jt *jobTable) replenish(s *session) {
 	f, frames := &s.flow, s.frameWindow()
 	if f.grantedBytes-f.receivedBytes > creditWindow/2 && f.grantedCount-f.receivedCount > frames/2 {

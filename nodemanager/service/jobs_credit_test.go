@@ -27,7 +27,8 @@ func TestCreditIsGrantedAheadOfNeed(t *testing.T) {
 		d.send(m)
 	}
 	d.silence()
-	if d.credit == nil || d.credit.GetBytes() <= creditWindow || d.credit.GetBytes() > uint64(sent)+creditWindow || d.credit.GetCount() > 45+creditCount {
+	if d.credit == nil || d.credit.GetBytes() <= creditWindow || d.credit.GetBytes() > uint64(sent)+creditWindow ||
+		d.credit.GetCount() > 45+creditCount {
 		t.Errorf("sent %d bytes, credit %v", sent, d.credit)
 	}
 }
@@ -48,7 +49,8 @@ func TestSubmissionsAreAcknowledged(t *testing.T) {
 
 func TestAFullJobGetsNoCreditUntilItHasRoom(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.JobBytes, c.StoreBytes = 1<<20, 64<<10 }) // The store is too small to take any of the values.
+	// The store is too small to take any of the values.
+	w := open(t, func(c *Config) { c.JobBytes, c.StoreBytes = 1<<20, 64<<10 })
 	d, other := w.driver(), w.driver()
 	o := d.put(value(large))
 	sent := len(value(large)) + 30

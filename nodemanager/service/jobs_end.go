@@ -19,8 +19,8 @@ func (jt *jobTable) driverGone(j *job, cause error) {
 	jt.stopDriversWork(j)
 }
 
-// stopDriversWork stops a job's work on this node, except for what outlives the driver. It first tells the peers, which tell theirs. So the
-// work also stops on all nodes while the control plane has no majority.
+// stopDriversWork stops a job's work on this node, except for what outlives the driver. It first tells the peers, which
+// tell theirs. So the work also stops on all nodes while the control plane has no majority.
 func (jt *jobTable) stopDriversWork(j *job) {
 	if j.Driverless() || j.Ended() {
 		return
@@ -44,11 +44,13 @@ func (jt *jobTable) leave(j *job) {
 	jt.loop.applyLifecycleEffects()
 }
 
-// ownerGone is called when the driver that owns the node has exited. The job stays in the table as it is until the node stops, so that the
-// job's final record can show what was left.
+// ownerGone is called when the driver that owns the node has exited. The job stays in the table as it is until the node
+// stops, so that the job's final record can show what was left.
 func (jt *jobTable) ownerGone(j *job, cause error) {
 	end := jt.endOf(j, cause)
-	jt.ownerEnd = &mobulav1.JobRecord{Status: end.GetStatus(), Cause: end.GetCause(), EndedUnixNs: time.Now().UnixNano()}
+	jt.ownerEnd = &mobulav1.JobRecord{
+		Status: end.GetStatus(), Cause: end.GetCause(), EndedUnixNs: time.Now().UnixNano(),
+	}
 }
 
 // endOfOwner returns what ownerGone has noted about a job, or nil.
@@ -70,8 +72,8 @@ func (jt *jobTable) recordEnd(j *job, cause error) {
 // endFlushTimeout is how long a closing node waits for the control plane to record the ends of jobs.
 const endFlushTimeout = 2 * time.Second
 
-// flushEnds waits until the control plane knows how the jobs have ended whose drivers exited before the node began to close. It would
-// otherwise record them as failed together with the node. flushEnds is called without the lock.
+// flushEnds waits until the control plane knows how the jobs have ended whose drivers exited before the node began to
+// close. It would otherwise record them as failed together with the node. flushEnds is called without the lock.
 func (jt *jobTable) flushEnds() {
 	jt.loop.lock()
 	pending := jt.recorder.Committed() < jt.lastEnd && jt.recorder.Available()
@@ -83,12 +85,14 @@ func (jt *jobTable) flushEnds() {
 	}
 }
 
-// endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still have that session.
+// endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still
+// have that session.
 func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 	m := &mobulav1.FinishJob{JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_FAILED}
 	switch s := j.driver; {
 	case s != nil && s.stopped != nil:
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: s.stopped.Error()}
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED,
+			&mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: s.stopped.Error()}
 	case s != nil && s.failure != "":
 		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_FAILED, Message: s.failure}
 	case cause != nil:
@@ -96,11 +100,16 @@ func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 		if errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) {
 			why = "its process exited or was killed without closing its session"
 		}
-		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef()}
+		m.Cause = &mobulav1.Cause{
+			Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef(),
+		}
 	default:
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver closed its session without an error"}
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{
+			Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver closed its session without an error",
+		}
 		if s != nil && s.exitStatusUnknown {
-			m.Cause.ExitStatusUnknown, m.Cause.Message = true, "the driver's exit status is not known, so it may have failed"
+			m.Cause.ExitStatusUnknown, m.Cause.Message = true,
+				"the driver's exit status is not known, so it may have failed"
 		}
 	}
 	return m

@@ -13,7 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// schemaBytes limits the size of the schemas that a node records for one job. Further schemas are checked, but not recorded.
+// schemaBytes limits the size of the schemas that a node records for one job. Further schemas are checked, but not
+// recorded.
 const schemaBytes = 1 << 20
 
 // keptSchemas are the schemas of a job that this node has recorded.
@@ -22,14 +23,16 @@ type keptSchemas struct {
 	bytes int
 }
 
-// putSchema records the schema of a module that one of the job's processes serves. It returns an error if the schema does not match the
-// caller's contract. The caller must not hold the lock.
+// putSchema records the schema of a module that one of the job's processes serves. It returns an error if the schema
+// does not match the caller's contract. The caller must not hold the lock.
 func (jt *jobTable) putSchema(j *job, q *mobulav1.ServedModule) *mobulav1.ErrorValue {
 	s := new(schemav1.Schema)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal([]byte(q.GetSchema()), s); err != nil {
 		return &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the schema of " + q.GetFile() + " cannot be read: " + err.Error(),
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "generate it again",
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message:   "the schema of " + q.GetFile() + " cannot be read: " + err.Error(),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			Hint:      "generate it again",
 		}
 	}
 	s.Fingerprint = shortDigest([]byte(contract.Of(s)))
@@ -51,10 +54,15 @@ func (jt *jobTable) recordSchema(j *job, module string, r *mobulav1.FunctionReco
 	switch kept := &j.code.schemas; {
 	case slices.Contains(kept.names, r.GetName()):
 	case kept.bytes+r.SizeVT() > schemaBytes:
-		jt.log.Warn("a schema is not recorded, because the job has too many", "job", j, "module", module, "most_bytes", schemaBytes)
+		jt.log.Warn("a schema is not recorded, because the job has too many", "job", j, "module", module,
+			"most_bytes", schemaBytes)
 	default:
 		j.noteSchema(r)
-		jt.recorder.Note(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{r}}}})
+		jt.recorder.Note(&mobulav1.Command{
+			Kind: &mobulav1.Command_PutFunctions{
+				PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{r}},
+			},
+		})
 	}
 }
 

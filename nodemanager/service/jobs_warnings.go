@@ -30,7 +30,8 @@ func (jt *jobTable) warnNoNode(j *job, who, why string) {
 	if j.firstWarning(why) {
 		jt.warn(j,
 			fmt.Sprintf("%s waits, because no node can run it: %s.", who, why),
-			"It is listed as infeasible, and will run when a suitable node joins. Otherwise cancel it, request fewer resources, or start the node with more.")
+			"It is listed as infeasible, and will run when a suitable node joins. Otherwise cancel it, "+
+				"request fewer resources, or start the node with more.")
 	}
 }
 
@@ -43,13 +44,16 @@ func (jt *jobTable) warnBlocked(t *scheduler.Task) {
 	var held []string
 	for _, short := range jt.sched.Explain(t, jt.loop.now()).Short {
 		for _, h := range short.Holders {
-			held = append(held, fmt.Sprintf("%s of %s by %s", resource.Format(short.Column, h.Amount), short.Resource, className(h.Class)))
+			held = append(held, fmt.Sprintf("%s of %s by %s", resource.Format(short.Column, h.Amount), short.Resource,
+				className(h.Class)))
 		}
 	}
-	why := fmt.Sprintf("it needs %v, and actors or placement groups hold that: %s", t.Class.Spec().Shape, strings.Join(held, ", "))
+	why := fmt.Sprintf("it needs %v, and actors or placement groups hold that: %s", t.Class.Spec().Shape,
+		strings.Join(held, ", "))
 	if w.tmpl.job.firstWarning(why) {
 		jt.warn(w.tmpl.job, fmt.Sprintf("%s waits: %s.", w.describeOrigin(), why),
-			"It will run when they release enough of it. The flags --cpus, --gpus, --memory and --resource, or the options of init, give a node more.")
+			"It will run when they release enough of it. The flags --cpus, --gpus, --memory and --resource, "+
+				"or the options of init, give a node more.")
 	}
 }
 
@@ -94,11 +98,13 @@ func (jt *jobTable) warn(j *job, lines ...string) {
 	jt.tellDriver(j, lines...)
 }
 
-// tellDriver logs a warning, and sends it to the job's driver if there is one. It is for what the list of events shows already.
+// tellDriver logs a warning, and sends it to the job's driver if there is one. It is for what the list of events shows
+// already.
 func (jt *jobTable) tellDriver(j *job, lines ...string) {
 	jt.log.Info("a driver is warned", "job", j.id, "warning", strings.Join(lines, " "))
 	if j.driver != nil {
-		jt.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines})
+		jt.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+			&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines})
 	}
 }
 

@@ -49,7 +49,8 @@ func TestInfeasibleWorkWaitsIsReportedOnceAndDelaysNobody(t *testing.T) {
 		t.Error(got)
 	}
 	w.locked(func(n *Node) {
-		if text := n.explainer.explainObject(n.dir.Lookup(first.object(0))); !strings.Contains(text, "no node can run it") {
+		if text := n.explainer.explainObject(n.dir.Lookup(first.object(0))); !strings.Contains(text,
+			"no node can run it") {
 			t.Errorf("explained as %s", text)
 		}
 	})
@@ -72,7 +73,8 @@ func TestTheDriverIsToldWhoHoldsTheResourcesThatItNeeds(t *testing.T) {
 	w.locked(func(n *Node) {
 		n.sched.Tick(n.loop.eventTime + int64(time.Minute))
 	})
-	if text := d.warning(); !strings.Contains(text, "it needs CPU 1") || !strings.Contains(text, "1 of CPU by "+functions[anActor-1].GetName()) {
+	if text := d.warning(); !strings.Contains(text, "it needs CPU 1") ||
+		!strings.Contains(text, "1 of CPU by "+functions[anActor-1].GetName()) {
 		t.Error(text)
 	}
 	d.send(&mobulav1.KillActor{ActorId: made.TaskId, NoRestart: true})
@@ -101,7 +103,8 @@ func TestTheDriverIsToldWhenTheLastNodeIsGoneThatCouldRunItsWork(t *testing.T) {
 	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
-		if o := w.n.dir.Lookup(c.object(0)); o != nil && o.Producer.(*task).tmpl.routing.selection.misses > 0 { //nolint:errcheck,forcetypeassert // it is a test
+		//nolint:errcheck,forcetypeassert // it is a test
+		if o := w.n.dir.Lookup(c.object(0)); o != nil && o.Producer.(*task).tmpl.routing.selection.misses > 0 {
 			tmpl = o.Producer.(*task).tmpl //nolint:errcheck,forcetypeassert // it is a test
 			return ""
 		}

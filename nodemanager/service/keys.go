@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// The functions in this file access the records and keys that nodes keep in the control plane for themselves. Those that take a context
-// block, and must be called without the lock.
+// The functions in this file access the records and keys that nodes keep in the control plane for themselves. Those
+// that take a context block, and must be called without the lock.
 
 // keepsDetached reports whether detached actors and placement groups can outlive this epoch of the node.
 func keepsDetached(sh *shared) bool { return sh.cfg.Network != nil || sh.cfg.Persistent }
@@ -27,13 +27,16 @@ func readRecord(ctx context.Context, sh *shared, key *mobulav1.RecordKey) (*mobu
 
 // readKey returns a key, or nil if it does not exist.
 func readKey(ctx context.Context, sh *shared, namespace, name string) (*mobulav1.KeyRecord, error) {
-	r, err := readRecord(ctx, sh, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace, Name: name})
+	r, err := readRecord(ctx, sh,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace, Name: name})
 	return r.GetKey(), err
 }
 
 // keysOf returns the keys of a namespace in order. Their values are left out unless values is set.
 func keysOf(ctx context.Context, sh *shared, namespace string, values bool) ([]*mobulav1.KeyRecord, error) {
-	req := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace}, KeysOnly: !values}
+	req := &mobulav1.ListRecordsRequest{
+		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace}, KeysOnly: !values,
+	}
 	var keys []*mobulav1.KeyRecord
 	for {
 		page, err := sh.cfg.ControlPlane.ListRecords(ctx, req)
@@ -60,7 +63,11 @@ func putKeyCommand(namespace, name string, value []byte, version uint64) *mobula
 
 // deleteKeyCommand returns the command that deletes a key. If version is not 0, the key must have that version.
 func deleteKeyCommand(namespace, name string, version uint64) *mobulav1.Command {
-	return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: namespace, Key: name, Version: version}}}
+	return &mobulav1.Command{
+		Kind: &mobulav1.Command_DeleteKey{
+			DeleteKey: &mobulav1.DeleteKey{Namespace: namespace, Key: name, Version: version},
+		},
+	}
 }
 
 // applyKeyCommand applies a command on a key, and waits for the outcome.

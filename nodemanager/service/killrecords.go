@@ -12,9 +12,10 @@ import (
 // killReason is the cause in the record of an actor that a program has killed.
 const killReason = "a program has killed it"
 
-// killRecords keeps final kills in the control plane. A kill of another node's actor may not arrive, and the actor's node may be lost before it
-// has told anybody. So the sender also records the kill (ADR 52). The control plane marks the actor dead, and sends an effect to the node in the
-// actor's record. If that node is lost, the owner finds the kill in the record before it restarts the actor.
+// killRecords keeps final kills in the control plane. A kill of another node's actor may not arrive, and the actor's
+// node may be lost before it has told anybody. So the sender also records the kill (ADR 52). The control plane marks
+// the actor dead, and sends an effect to the node in the actor's record. If that node is lost, the owner finds the kill
+// in the record before it restarts the actor.
 //
 // Only peeringMethods lead to this component.
 type killRecords struct {
@@ -32,17 +33,19 @@ func (kr *killRecords) record(aid id.Actor) {
 // check calls then under the lock, in a later event, and says whether a final kill of an actor is recorded.
 func (kr *killRecords) check(aid id.Actor, then func(killed bool)) {
 	kr.read(aid, func(record *mobulav1.ActorRecord) {
-		then(record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && record.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_KILLED)
+		then(record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD &&
+			record.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_KILLED)
 	})
 }
 
-// read reads the record of an actor once the commands that this node has queued are committed. It calls then under the lock, with nil if there
-// is no record. Like those commands, it waits for the control plane until the node stops.
+// read reads the record of an actor once the commands that this node has queued are committed. It calls then under the
+// lock, with nil if there is no record. Like those commands, it waits for the control plane until the node stops.
 func (kr *killRecords) read(aid id.Actor, then func(*mobulav1.ActorRecord)) {
 	kr.loop.goBackground(func() {
 		for pause := backoff.New(nameRetry, lookupPause); kr.recorder.Flush(kr.ctx) == nil; {
 			ctx, cancel := context.WithTimeout(kr.ctx, kr.limits.answer)
-			found, err := readRecord(ctx, kr.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
+			found, err := readRecord(ctx, kr.shared,
+				&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
 			if cancel(); err == nil {
 				kr.loop.locked(func() { then(found.GetActor()) })
 				return

@@ -9,13 +9,15 @@ import (
 
 var errLeaseOver = errors.New("the node's lease has expired")
 
-// nodeLease says whether the node may still act for its cluster. Once the lease is over, other nodes may have taken over the node's work, and
-// all that it sees is misleading: its workers were killed and its links look broken. So the node then sends no command and no frame to a peer,
-// starts no work, and only waits to be closed. ADR 47 has the design.
+// nodeLease says whether the node may still act for its cluster. Once the lease is over, other nodes may have taken
+// over the node's work, and all that it sees is misleading: its workers were killed and its links look broken. So the
+// node then sends no command and no frame to a peer, starts no work, and only waits to be closed. ADR 47 has the
+// design.
 //
 // Invariant: a lease that was seen to be over is never renewed.
 //
-// The times are on the node's clock. The methods need no lock, because a node that has been paused must find out on any goroutine.
+// The times are on the node's clock. The methods need no lock, because a node that has been paused must find out on any
+// goroutine.
 type nodeLease struct {
 	until atomic.Int64 // 0 if the node has no lease, as outside a cluster; leaseOver once it is over
 }

@@ -45,7 +45,9 @@ func TestANodeWhoseLeaseIsOverStopsWithoutSendingAnything(t *testing.T) {
 	if kind, _, err := other.next(); err == nil {
 		t.Errorf("the peer gets %v", kind)
 	}
-	if sent := w.control.sent(func(c *mobulav1.Command) bool { return c.GetMarkActorDead() != nil || c.GetDeleteKey() != nil }); len(sent) > 0 {
+	if sent := w.control.sent(func(c *mobulav1.Command) bool {
+		return c.GetMarkActorDead() != nil || c.GetDeleteKey() != nil
+	}); len(sent) > 0 {
 		t.Errorf("the control plane gets %v", sent)
 	}
 }

@@ -42,11 +42,13 @@ func (n *Node) Leftovers() string {
 		what  string
 		count int
 	}{
-		{"objects", n.dir.Len()}, {"sessions", sessions}, {"jobs", len(slices.Collect(n.jobs.values()))}, {"actors", len(n.actors.sortedIDs())},
-		{"workers", len(n.workers.sortedIDs())}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
-		{"tracked values and downloads", n.locations.leftovers()}, {"holds at lenders", n.lenders.leftovers()},
-		{"closed links with holds", n.keeper.leftovers()}, {"renewals", n.renewer.leftovers()},
-		{"placement groups", groups}, {"routes", n.router.leftovers()}, {"kept specs", n.specs.leftovers()},
+		{"objects", n.dir.Len()}, {"sessions", sessions}, {"jobs", len(slices.Collect(n.jobs.values()))},
+		{"actors", len(n.actors.sortedIDs())},
+		{"workers", len(n.workers.sortedIDs())}, {"handles", used}, {"stored objects", store.Objects},
+		{"segments", store.Segments}, {"tracked values and downloads", n.locations.leftovers()},
+		{"holds at lenders", n.lenders.leftovers()}, {"closed links with holds", n.keeper.leftovers()},
+		{"renewals", n.renewer.leftovers()}, {"placement groups", groups}, {"routes", n.router.leftovers()},
+		{"kept specs", n.specs.leftovers()},
 	} {
 		if c.count != 0 {
 			left = append(left, fmt.Sprintf("%d %s are left", c.count, c.what))
@@ -54,7 +56,8 @@ func (n *Node) Leftovers() string {
 	}
 	for o := range n.dir.All() {
 		sessions, internal := o.Holders()
-		left = append(left, fmt.Sprintf("object %v is held by the sessions %v, and %d times by the node", o.ID, sessions, internal))
+		left = append(left, fmt.Sprintf("object %v is held by the sessions %v, and %d times by the node", o.ID,
+			sessions, internal))
 	}
 	for a := range n.actors.values() {
 		left = append(left, fmt.Sprintf("actor %s is %v", a, a.State()))

@@ -30,7 +30,9 @@ func TestUnusedDemandsNamesAndClassesAreFreed(t *testing.T) {
 		d.send(&mobulav1.Template{Id: d.template(aFunction, only(fmt.Sprint("name-", i)))})
 	}
 	for i := range byte(20) {
-		gid, _ := d.group(i, func(q *mobulav1.CreatePlacementGroup) { q.Bundles[0].Resources["memory"] = 1 + int64(i) }, 1)
+		gid, _ := d.group(i, func(q *mobulav1.CreatePlacementGroup) {
+			q.Bundles[0].Resources["memory"] = 1 + int64(i)
+		}, 1)
 		d.ungroup(gid)
 	}
 	w.locked(func(n *Node) {
@@ -48,11 +50,14 @@ func TestLargePlacementGroupsWorkOrFailAtOnce(t *testing.T) {
 	cpus := slices.Repeat([]int64{1}, bundlesMax)
 	for i := range byte(6) {
 		gid, err := d.group(i, nil, cpus...)
-		if got := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); err != nil || len(got) != 1 || len(got[0].GetBundles()) < 8000 {
+		if got := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); err != nil || len(got) != 1 ||
+			len(got[0].GetBundles()) < 8000 {
 			t.Fatalf("group %d: %v", i, err)
 		}
 	}
-	all := d.ask(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)}})
+	all := d.ask(&mobulav1.Query{
+		Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)},
+	})
 	if !strings.Contains(all.GetError().GetMessage(), "longer than 1 MiB") {
 		t.Errorf("a list that exceeds a frame: %v", all.GetError())
 	}

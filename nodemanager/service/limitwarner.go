@@ -14,11 +14,13 @@ import (
 const (
 	// waitCheckInterval is the time between two looks for work that waits for a limit.
 	waitCheckInterval = 2 * time.Second
-	// waitChecks is how many consecutive looks must find a wait. The warning therefore comes after six to eight seconds.
+	// waitChecks is how many consecutive looks must find a wait. The warning therefore comes after six to eight
+	// seconds.
 	waitChecks = 4
 )
 
-// limitWarner warns a driver whose work waits for one of the node's limits. It samples the waits, and so adds nothing to the path of a task.
+// limitWarner warns a driver whose work waits for one of the node's limits. It samples the waits, and so adds nothing
+// to the path of a task.
 //
 // Invariant: a job is warned once about each limit of this node, however many other warnings it has had.
 type limitWarner struct {
@@ -79,7 +81,8 @@ func (lw *limitWarner) check() {
 		j.workers.forgetWaitingPeers()
 	}
 	for w, sample := range lw.waits {
-		if progress, waits := found[w]; w.job.Ended() || sample.checks < waitChecks && (!waits || progress != sample.progress) {
+		if progress, waits := found[w]; w.job.Ended() ||
+			sample.checks < waitChecks && (!waits || progress != sample.progress) {
 			delete(lw.waits, w)
 		}
 	}
@@ -107,7 +110,8 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 		}
 		switch f := &s.flow; {
 		case !f.starved || f.receivedBytes+wire.MaxPayload <= f.grantedBytes && f.receivedCount < f.grantedCount:
-		case s.worker == nil && s.job.budget.tasks >= s.job.budget.maxTasks, s.job.budget.tasks >= s.job.budget.maxTasksWithReserve():
+		case s.worker == nil && s.job.budget.tasks >= s.job.budget.maxTasks,
+			s.job.budget.tasks >= s.job.budget.maxTasksWithReserve():
 			found[limitWait{s.job, limitJobTasks}] = 0
 		default:
 			found[limitWait{s.job, limitJobBytes}] = s.job.budget.progress.moved
@@ -141,25 +145,34 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 // describe returns the two lines of a warning.
 func (lw *limitWarner) describe(w limitWait) (what, advice string) {
 	budget, store := bytesize.Format(lw.cfg.JobBytes), bytesize.Format(lw.cfg.StoreBytes)
-	raiseBytes, raiseWorkers := raiseLimit("--job-bytes", "MOBULA_JOB_BYTES"), raiseLimit("--max-workers", "MOBULA_MAX_WORKERS")
-	const raiseStore = "Release refs that are not needed, or raise the node's --store-bytes or --spill-bytes, for which init has options too."
+	raiseBytes, raiseWorkers := raiseLimit("--job-bytes", "MOBULA_JOB_BYTES"),
+		raiseLimit("--max-workers", "MOBULA_MAX_WORKERS")
+	const raiseStore = "Release refs that are not needed, or raise the node's --store-bytes or --spill-bytes, " +
+		"for which init has options too."
 	switch w.kind {
 	case limitJobBytes:
-		what = fmt.Sprintf("Calls and puts wait, because unfinished tasks and small values fill the job's budget of %s.", budget)
+		what = fmt.Sprintf(
+			"Calls and puts wait, because unfinished tasks and small values fill the job's budget of %s.", budget,
+		)
 		if lw.overflow.refused() {
-			return what + fmt.Sprintf(" The object store of %s has no room for the values.", store), raiseStore + " " + raiseBytes
+			return what + fmt.Sprintf(" The object store of %s has no room for the values.", store), raiseStore + " " +
+				raiseBytes
 		}
 		return what, raiseBytes
 	case limitJobTasks:
-		return fmt.Sprintf("Calls and puts wait, because the job has reached its limit of %d unfinished tasks.", lw.cfg.JobTasks),
+		return fmt.Sprintf("Calls and puts wait, because the job has reached its limit of %d unfinished tasks.",
+				lw.cfg.JobTasks),
 			raiseLimit("--job-tasks", "MOBULA_JOB_TASKS")
 	case limitStore:
 		return fmt.Sprintf("A value waits for room, because the object store of %s is full.", store), raiseStore
 	case limitItems:
-		return fmt.Sprintf("A stream waits for its reader, because the job's items fill half of its budget of %s, or a quarter of the object store of %s.",
-			budget, store), "Read and release the items, or raise the node's --job-bytes (MOBULA_JOB_BYTES) or --store-bytes."
+		return fmt.Sprintf("A stream waits for its reader, because the job's items fill half of its budget of %s, "+
+			"or a quarter of the object store of %s.",
+			budget,
+			store), "Read and release the items, or raise the node's --job-bytes (MOBULA_JOB_BYTES) or --store-bytes."
 	case limitWorkers:
-		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers.", lw.cfg.Scheduler.MaxWorkers), raiseWorkers
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers.",
+			lw.cfg.Scheduler.MaxWorkers), raiseWorkers
 	case limitProcesses:
 		err := w.job.workers.launchError
 		what = fmt.Sprintf("Tasks or actors wait, because no further worker can be started: %v.", err)
@@ -168,11 +181,14 @@ func (lw *limitWarner) describe(w limitWait) (what, advice string) {
 		}
 		return what, "Check the node's limits on open files and on processes (ulimit -n and ulimit -u)."
 	case limitBuilds:
-		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d runtime environments that are built at a time.",
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d runtime environments "+
+			"that are built at a time.",
 			lw.envs.buildersMax()), "They continue when a build finishes. The limit grows with the machine's cores."
 	case limitStarts:
-		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers that start at a time.",
-			lw.cfg.Scheduler.MaxStarting), "Check for slow imports or downloads in starting workers. The limit grows with the machine's cores."
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers that start "+
+				"at a time.",
+				lw.cfg.Scheduler.MaxStarting),
+			"Check for slow imports or downloads in starting workers. The limit grows with the machine's cores."
 	default:
 		panic(fmt.Sprintf("invariant: limit %d", w.kind))
 	}
@@ -180,5 +196,6 @@ func (lw *limitWarner) describe(w limitWait) (what, advice string) {
 
 // raiseLimit says how to raise a limit.
 func raiseLimit(flag, variable string) string {
-	return fmt.Sprintf("To raise the limit, start the node with %s, or set %s for the node that init starts.", flag, variable)
+	return fmt.Sprintf("To raise the limit, start the node with %s, or set %s for the node that init starts.", flag,
+		variable)
 }

@@ -132,7 +132,8 @@ func TestAWaitForTheWorkerLimitOfAnotherNodeIsReported(t *testing.T) {
 		there.Resources.Custom, there.Scheduler.MaxWorkers = map[string]int64{"far": 2 * unit}, 1
 	})
 	d := here.driver()
-	f := d.template(aFunction, only("far"), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+	f := d.template(aFunction, only("far"),
+		options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
 	d.submit(f)
 	there.worker().execute()
 	there.look(waitChecks)

@@ -14,15 +14,16 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// lineageValueMax is the size of the largest value that gets a record of its own. A value that another record needs, such as an argument
-// or code, may be as large as any inline value.
+// lineageValueMax is the size of the largest value that gets a record of its own. A value that another record needs,
+// such as an argument or code, may be as large as any inline value.
 const lineageValueMax = 4 << 10
 
 // handleValueMax is the size of the largest value that the handle of an actor can have.
 const handleValueMax = 16
 
-// lineageRecords lets objects survive this node, which owns what its tasks submit or put. When a peer holds such an object, its lineage record
-// goes to the control plane in the background. If this node is lost, one of the holders replays the record (see ownerTransfers).
+// lineageRecords lets objects survive this node, which owns what its tasks submit or put. When a peer holds such an
+// object, its lineage record goes to the control plane in the background. If this node is lost, one of the holders
+// replays the record (see ownerTransfers).
 //
 // Invariants:
 //   - A task gets a record only if every value of this node that it refers to has one.
@@ -40,8 +41,8 @@ type lineageRecords struct {
 	barrier  *commitBarrier
 }
 
-// persist writes the records of the refs in a result that goes towards the driver's node. If any record is new, later frames on l wait until the
-// control plane has committed it.
+// persist writes the records of the refs in a result that goes towards the driver's node. If any record is new, later
+// frames on l wait until the control plane has committed it.
 func (lr *lineageRecords) persist(l *link, refs []*ownership.Object) {
 	if j := l.job; j.driverLink == nil || l != j.driverLink && l.node != j.driverNode.node {
 		return
@@ -69,7 +70,8 @@ func (lr *lineageRecords) onHeld(m *mobulav1.Hold) error {
 	return nil
 }
 
-// write writes the record of an object that this node owns, or of an actor that it runs. It reports whether the record is new.
+// write writes the record of an object that this node owns, or of an actor that it runs. It reports whether the record
+// is new.
 func (lr *lineageRecords) write(o *ownership.Object) bool {
 	j, t := jobOf(o), taskOfObject(o)
 	if j == nil || j.Ended() || !ownedHere(j, o) && !isHandleOfLocal(o) || !j.mayOutliveNode(t) && !isPutOfWorker(o) {
@@ -84,8 +86,8 @@ func (lr *lineageRecords) write(o *ownership.Object) bool {
 	return r != nil && j.lineage.records.Write(recordStore{lr, j}, r)
 }
 
-// pendingNeed returns an object whose value a record of the task's spec must wait for, or nil. That is a pending result of this node that has
-// no record, such as the result of a call.
+// pendingNeed returns an object whose value a record of the task's spec must wait for, or nil. That is a pending result
+// of this node that has no record, such as the result of a call.
 func (t *task) pendingNeed() *ownership.Object {
 	j, refs := t.tmpl.job, t.refs
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
@@ -119,12 +121,14 @@ func (l *jobLineage) takePostponed(need *ownership.Object) map[*ownership.Object
 	return waiting
 }
 
-// mayOutliveNode reports whether a job may need the result of a task, or a put if t is nil, after the loss of this node.
+// mayOutliveNode reports whether a job may need the result of a task, or a put if t is nil, after the loss of this
+// node.
 func (j *job) mayOutliveNode(t *task) bool {
 	return j.driverLink != nil || j.Driverless() || t != nil && t.OutlivesDriver
 }
 
-// isPutOfWorker reports whether a task or an actor has put an object. A put does not say whether that work outlives the driver.
+// isPutOfWorker reports whether a task or an actor has put an object. A put does not say whether that work outlives the
+// driver.
 func isPutOfWorker(o *ownership.Object) bool {
 	p, ok := o.Producer.(*put)
 	return ok && p.from != nil && p.from.worker != nil
@@ -139,8 +143,9 @@ func (lr *lineageRecords) isHeldByPeer(o *ownership.Object) bool {
 	})
 }
 
-// taskFinished creates the records of a task's large results while the task still has its spec. It revokes the records of results that
-// are errors, because a task that has failed or was cancelled must not run again. A small result that a peer holds replaces the spec.
+// taskFinished creates the records of a task's large results while the task still has its spec. It revokes the records
+// of results that are errors, because a task that has failed or was cancelled must not run again. A small result that a
+// peer holds replaces the spec.
 func (lr *lineageRecords) taskFinished(t *task) { lr.peering.recordTask(lr, t) }
 
 func (lr *lineageRecords) recordTask(t *task) {
@@ -191,8 +196,8 @@ func (lr *lineageRecords) release(j *job, oid id.Object) {
 	}
 }
 
-// recordOf returns the record of an object, and creates it if necessary. It returns nil if the object cannot have a record. An inline
-// value of at most valueMax bytes is recorded directly. depth limits the chain of new records.
+// recordOf returns the record of an object, and creates it if necessary. It returns nil if the object cannot have a
+// record. An inline value of at most valueMax bytes is recorded directly. depth limits the chain of new records.
 func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64, depth int) *ownertransfer.Record {
 	r := j.lineage.records.Get(o.ID)
 	if r != nil || depth == 0 || jobOf(o) != j {
@@ -201,9 +206,10 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	t, _ := o.Producer.(*task)
 	switch v := o.Value(); {
 	case t != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		// A detached actor gets no record, because durableActors stores its spec. An actor with a checkpoint gets none, because the new
-		// owner would not have the checkpoint.
-		if a := t.actor(); a != nil && a.State() != lifecycle.Dead && a.Movable() && !a.detached() && a.checkpoint.saved == nil {
+		// A detached actor gets no record, because durableActors stores its spec. An actor with a checkpoint gets none,
+		// because the new owner would not have the checkpoint.
+		if a := t.actor(); a != nil && a.State() != lifecycle.Dead && a.Movable() && !a.detached() &&
+			a.checkpoint.saved == nil {
 			r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(a.spec.raw, t), a.spec.refs, depth)
 			a.lineage.recordAttempted(r)
 		}
@@ -232,8 +238,11 @@ func withLifetime(spec []byte, t *task) []byte {
 	return appendToSpec(spec, &mobulav1.Submit{OutlivesDriver: true})
 }
 
-// addTaskRecord creates the record of a task's result or an actor's handle, and the record of the template if there is none.
-func (lr *lineageRecords) addTaskRecord(oid id.Object, t *template, spec []byte, refs []*ownership.Object, depth int) *ownertransfer.Record {
+// addTaskRecord creates the record of a task's result or an actor's handle, and the record of the template if there is
+// none.
+func (lr *lineageRecords) addTaskRecord(
+	oid id.Object, t *template, spec []byte, refs []*ownership.Object, depth int,
+) *ownertransfer.Record {
 	j, templateID := t.job, ownertransfer.TemplateID(t.job.id, t.key)
 	templateRecord := j.lineage.records.Get(templateID)
 	if templateRecord == nil {
@@ -243,17 +252,22 @@ func (lr *lineageRecords) addTaskRecord(oid id.Object, t *template, spec []byte,
 		}
 		m := proto.CloneOf(t.frame)
 		m.Id = 0
-		if templateRecord = lr.addRecord(j, templateID, &mobulav1.Will{Template: mustEncode(m)}, nil, code, depth); templateRecord == nil {
+		if templateRecord = lr.addRecord(j, templateID, &mobulav1.Will{Template: mustEncode(m)}, nil, code,
+			depth); templateRecord == nil {
 			return nil
 		}
 		defer lr.release(j, templateID)
 	}
-	return lr.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:], JobId: j.id[:]}, []*ownertransfer.Record{templateRecord}, refs, depth)
+	return lr.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:], JobId: j.id[:]},
+		[]*ownertransfer.Record{templateRecord}, refs, depth)
 }
 
-// addRecord creates a record that depends on needs, and the records of the objects that it refers to. It names the owners of those that other
-// nodes own. It returns nil if the record exceeds a limit, or if a task would lack an object that is lost with this node.
-func (lr *lineageRecords) addRecord(j *job, oid id.Object, m *mobulav1.Will, needs []*ownertransfer.Record, refs []*ownership.Object, depth int) *ownertransfer.Record {
+// addRecord creates a record that depends on needs, and the records of the objects that it refers to. It names the
+// owners of those that other nodes own. It returns nil if the record exceeds a limit, or if a task would lack an object
+// that is lost with this node.
+func (lr *lineageRecords) addRecord(
+	j *job, oid id.Object, m *mobulav1.Will, needs []*ownertransfer.Record, refs []*ownership.Object, depth int,
+) *ownertransfer.Record {
 	var owners objectGroups
 	for _, o := range refs {
 		m.Needs = append(m.Needs, o.ID[:]...)
@@ -286,6 +300,7 @@ func ownedHere(j *job, o *ownership.Object) bool {
 
 // repeatable reports whether a new owner could run a task again from its spec.
 func (t *task) repeatable() bool {
-	return t.raw != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !t.forwardedHere() && t.HasRetries() && t.Stream() == nil &&
+	return t.raw != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !t.forwardedHere() &&
+		t.HasRetries() && t.Stream() == nil &&
 		t.Stopped() == nil && t.extras().Deadline == 0
 }

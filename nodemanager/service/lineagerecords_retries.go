@@ -20,8 +20,9 @@ func countedInRecord(t *task) bool {
 	return recorded && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() >= 0
 }
 
-// afterCount calls start in a later event, once the counts of all retries are committed. It waits for longer than a lease, so a node that is cut
-// off from the servers stops first. Only a cluster without a majority reaches that limit, and its tasks then continue.
+// afterCount calls start in a later event, once the counts of all retries are committed. It waits for longer than a
+// lease, so a node that is cut off from the servers stops first. Only a cluster without a majority reaches that limit,
+// and its tasks then continue.
 func (lr *lineageRecords) afterCount(start func()) {
 	lr.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(lr.ctx, lr.limits.answer)
@@ -31,7 +32,8 @@ func (lr *lineageRecords) afterCount(start func()) {
 	})
 }
 
-// taskRepeated is onRetry for a reconstruction that has not been scheduled. It makes the reconstruction wait until it is counted.
+// taskRepeated is onRetry for a reconstruction that has not been scheduled. It makes the reconstruction wait until it
+// is counted.
 func (lr *lineageRecords) taskRepeated(run *task) { lr.peering.recordRepeat(lr, run) }
 
 func (lr *lineageRecords) recordRepeat(run *task) {
@@ -40,7 +42,8 @@ func (lr *lineageRecords) recordRepeat(run *task) {
 	}
 }
 
-// awaitCount makes a task that has not been scheduled wait as if for one more argument, until the counts of this event are committed.
+// awaitCount makes a task that has not been scheduled wait as if for one more argument, until the counts of this event
+// are committed.
 func (lr *lineageRecords) awaitCount(t *task) {
 	t.Await()
 	lr.afterCount(func() {
@@ -49,8 +52,8 @@ func (lr *lineageRecords) awaitCount(t *task) {
 	})
 }
 
-// onRetry tells a new owner how many retries a task has left. After the last retry it revokes the task's records, because a new owner would
-// run the task once more.
+// onRetry tells a new owner how many retries a task has left. After the last retry it revokes the task's records,
+// because a new owner would run the task once more.
 func (lr *lineageRecords) onRetry(t *task) {
 	if t.actor() != nil || t.MaxRetries() < 0 {
 		return
@@ -67,8 +70,8 @@ func (lr *lineageRecords) onRetry(t *task) {
 	}
 }
 
-// countReplay counts the attempt of a task that this node has replayed, in the lost node's record of a result. If this node is lost too, a holder
-// that has not heard of it yet finds that record.
+// countReplay counts the attempt of a task that this node has replayed, in the lost node's record of a result. If this
+// node is lost too, a holder that has not heard of it yet finds that record.
 func (lr *lineageRecords) countReplay(t *task, lost peerref.Ref, oid id.Object, record *mobulav1.Will) {
 	if t.actor() != nil || t.Done() || t.MaxRetries() < 0 {
 		return

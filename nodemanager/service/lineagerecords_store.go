@@ -51,15 +51,18 @@ func (lr *lineageRecords) queueEntry(j *job, owner *mobulav1.NodeRef, key, value
 	c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.id[:], Spec: value, Owner: owner})
 }
 
-// claim asks to become the owner of an object of a lost node. The claim lasts as long as job j, unless a full table evicts it.
+// claim asks to become the owner of an object of a lost node. The claim lasts as long as job j, unless a full table
+// evicts it.
 func (lr *lineageRecords) claim(j *job, lost peerref.Ref, oid id.Object) {
 	self := peerref.Ref{Node: lr.id, Address: lr.cfg.NetworkAddress, Epoch: lr.cfg.Epoch}
 	lr.queueEntry(j, lost.Record(), ownertransfer.Key{Owner: lost.Node}.Claim(oid), mustEncode(self.Encode()))
 }
 
-// winners returns the new owners of some objects of a lost node, once this node's claims are committed. A claim for an object comes before one
-// for its task. The caller must not hold the lock.
-func (lr *lineageRecords) winners(ctx context.Context, lost id.Node, objects []id.Object) (map[id.Object]peerref.Ref, error) {
+// winners returns the new owners of some objects of a lost node, once this node's claims are committed. A claim for an
+// object comes before one for its task. The caller must not hold the lock.
+func (lr *lineageRecords) winners(
+	ctx context.Context, lost id.Node, objects []id.Object,
+) (map[id.Object]peerref.Ref, error) {
 	var keys [][]byte
 	var of []id.Object
 	for _, oid := range objects {
@@ -81,8 +84,8 @@ func (lr *lineageRecords) winners(ctx context.Context, lost id.Node, objects []i
 	return winners, err
 }
 
-// queueDelete queues the deletion of a record. If this node is closing, the record stays until the job ends, because other nodes are
-// about to read it.
+// queueDelete queues the deletion of a record. If this node is closing, the record stays until the job ends, because
+// other nodes are about to read it.
 func (lr *lineageRecords) queueDelete(k ownertransfer.Key, oid id.Object, encoded []byte) {
 	if lr.loop.closing() {
 		return
@@ -98,7 +101,9 @@ func (lr *lineageRecords) queueDelete(k ownertransfer.Key, oid id.Object, encode
 }
 
 // load reads the records of objects from the control plane, with all records that they depend on.
-func (lr *lineageRecords) load(ctx context.Context, k ownertransfer.Key, wanted []id.Object) (ownertransfer.Loaded, error) {
+func (lr *lineageRecords) load(
+	ctx context.Context, k ownertransfer.Key, wanted []id.Object,
+) (ownertransfer.Loaded, error) {
 	return ownertransfer.Load(k, wanted, func(keys [][]byte) ([][]byte, error) { return lr.fetch(ctx, keys) })
 }
 

@@ -20,7 +20,8 @@ import (
 
 // Network reaches other nodes.
 type Network interface {
-	// Dial connects to a node and checks its identity by its certificate. protocol is ProtocolSession, ProtocolBulk or ProtocolState.
+	// Dial connects to a node and checks its identity by its certificate. protocol is ProtocolSession, ProtocolBulk or
+	// ProtocolState.
 	Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error)
 }
 
@@ -34,8 +35,8 @@ const (
 	ProtocolState = "mobula-state"
 )
 
-// link is one job's channel on the connection to a peer. Each node acts as a client of the other, and has a session for the
-// other. Objects that depend on the peer are tracked by remoteObjects, and tasks are forwarded to it by spillback.
+// link is one job's channel on the connection to a peer. Each node acts as a client of the other, and has a session for
+// the other. Objects that depend on the peer are tracked by remoteObjects, and tasks are forwarded to it by spillback.
 type link struct {
 	forwarding
 	node    id.Node
@@ -48,7 +49,8 @@ type link struct {
 	refused error         // set before opened is closed
 	closed  chan struct{} // closed by the event that handles the end of an open link
 
-	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
+	// The peer is draining; the peer has confirmed that it sends no more work to this draining node.
+	draining, quiet    bool
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	forCalls           bool // this node opens the link for calls or queries
@@ -154,7 +156,8 @@ type forwarding struct {
 	selectedFor *template // the template for which the peer was selected
 	hint        uint32    // how many tasks of that template the peer had room for at the time
 
-	latestStreams map[id.Task]uint64 // for the id of each unfinished stream, the sequence number under which it was last forwarded
+	// For the id of each unfinished stream, the sequence number under which it was last forwarded.
+	latestStreams map[id.Task]uint64
 
 	sentBytes, sentCount, mayBytes, mayCount uint64 // totals of Submit frames that were sent, and that credit allows
 
@@ -195,8 +198,8 @@ func (x *forwarding) tasks() []*lifecycle.Task {
 	return tasks
 }
 
-// occupy records that an actor was created on the peer. The actor keeps its resources, and the peer may have counted them in the capacity
-// of other templates. The peer must therefore report its capacity again before it gets more tasks.
+// occupy records that an actor was created on the peer. The actor keeps its resources, and the peer may have counted
+// them in the capacity of other templates. The peer must therefore report its capacity again before it gets more tasks.
 func (x *forwarding) occupy(actor *template) {
 	holds := actor.class != nil && !actor.class.Spec().Shape.Empty()
 	for t, p := range x.capacity {
@@ -227,7 +230,9 @@ func (x *forwarding) raiseCredit(size, count uint64) {
 func (x *forwarding) addForwarded(t *task, now int64) {
 	x.sequence++
 	t.beginRun(x.sequence)
-	x.forwarded[t.Run] = &forwardedTask{id: t.id(), task: t, left: int(t.tmpl.returns), sent: now, stream: t.Stream() != nil}
+	x.forwarded[t.Run] = &forwardedTask{
+		id: t.id(), task: t, left: int(t.tmpl.returns), sent: now, stream: t.Stream() != nil,
+	}
 	if t.Stream() != nil {
 		x.latestStreams[t.id()] = t.Run
 	}
@@ -277,7 +282,8 @@ func (x *forwarding) forgetTemplate(t *template) uint32 {
 
 // trackCapacity starts to track the peer's capacity for a template. assumed is the capacity until the first report.
 func (x *forwarding) trackCapacity(t *template, assumed uint32) *remoteCapacity {
-	p := &remoteCapacity{total: assumed, concurrent: assumed, asked: true} // The peer answers a new template with a report.
+	// The peer answers a new template with a report.
+	p := &remoteCapacity{total: assumed, concurrent: assumed, asked: true}
 	x.capacity[t] = p
 	return p
 }

@@ -19,15 +19,16 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// scanPiece is how many records a scan visits before it releases the node's lock, and rowPiece is that number for a scan that builds rows.
-// Either takes about 50 µs.
+// scanPiece is how many records a scan visits before it releases the node's lock, and rowPiece is that number for a
+// scan that builds rows. Either takes about 50 µs.
 const scanPiece, rowPiece = 512, 64
 
-// lister implements stateapi.Source: it describes the records of the other components to the state API, and never changes them.
+// lister implements stateapi.Source: it describes the records of the other components to the state API, and never
+// changes them.
 //
-// Its methods are called without the node's lock, and take it for a few records at a time. A record may therefore change or disappear between
-// the scan that reports it and the call of Row. Row, and the helpers that build rows, run under the lock. A row outlives the lock, so it
-// shares no mutable memory with a record.
+// Its methods are called without the node's lock, and take it for a few records at a time. A record may therefore
+// change or disappear between the scan that reports it and the call of Row. Row, and the helpers that build rows, run
+// under the lock. A row outlives the lock, so it shares no mutable memory with a record.
 type lister struct {
 	*shared
 	loop      *eventLoop
@@ -86,7 +87,9 @@ func (ls *lister) Row(item any) proto.Message {
 		}
 		return ls.objectRow(x)
 	case *placementGroup:
-		return &mobulav1.PlacementGroupRow{Info: ls.groups.info(x), JobId: bytes.Clone(x.job.id[:]), Detached: x.detached, Namespace: x.job.namespace}
+		return &mobulav1.PlacementGroupRow{
+			Info: ls.groups.info(x), JobId: bytes.Clone(x.job.id[:]), Detached: x.detached, Namespace: x.job.namespace,
+		}
 	default:
 		panic(fmt.Sprintf("invariant: no scan reports a %T", item))
 	}
@@ -104,7 +107,9 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 		return nil, err
 	}
 	unfinished := uint64(0)
-	if err := scan(ctx, ls.loop, ls.jobs.values(), scanPiece, func(j *job) { unfinished += uint64(max(j.budget.tasks, 0)) }, nil); err != nil {
+	if err := scan(ctx, ls.loop, ls.jobs.values(), scanPiece, func(j *job) {
+		unfinished += uint64(max(j.budget.tasks, 0))
+	}, nil); err != nil {
 		return nil, err
 	}
 	ls.loop.lock()
@@ -113,7 +118,9 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 	r.Node = ls.nodeRow()
 	r.Jobs, r.Objects = uint32(ls.jobs.count()), uint64(ls.dir.Len())
 	r.Workers = &mobulav1.WorkerCounts{
-		Starting: uint32(sched.Starting), Idle: uint32(sched.Idle), Busy: uint32(max(0, sched.Workers-sched.Starting-sched.Idle)),
+		Starting: uint32(sched.Starting),
+		Idle:     uint32(sched.Idle),
+		Busy:     uint32(max(0, sched.Workers-sched.Starting-sched.Idle)),
 	}
 	r.Tasks = &mobulav1.TaskCounts{Running: countBegun(ls.running, ls.workers)}
 	r.Tasks.Queued = uint64(ls.running.count()) - r.Tasks.Running
@@ -157,14 +164,25 @@ func (ls *lister) nodeRow() *mobulav1.NodeInfo {
 	st := ls.store.Stats()
 	info := &mobulav1.NodeInfo{
 		Record: &mobulav1.NodeRecord{
-			Ref:    &mobulav1.NodeRef{NodeId: bytes.Clone(ls.id[:]), Epoch: ls.cfg.Epoch},
-			Status: mobulav1.NodeStatus_NODE_STATUS_ALIVE, Address: ls.cfg.Address, Hostname: ls.cfg.Hostname, Build: ls.cfg.Build,
-			Pid: int32(ls.cfg.PID), RegisteredUnixNs: ls.started.UnixNano(),
+			Ref:              &mobulav1.NodeRef{NodeId: bytes.Clone(ls.id[:]), Epoch: ls.cfg.Epoch},
+			Status:           mobulav1.NodeStatus_NODE_STATUS_ALIVE,
+			Address:          ls.cfg.Address,
+			Hostname:         ls.cfg.Hostname,
+			Build:            ls.cfg.Build,
+			Pid:              int32(ls.cfg.PID),
+			RegisteredUnixNs: ls.started.UnixNano(),
 		},
 		Store: &mobulav1.StoreUse{
-			CapacityBytes: st.CapacityBytes, UsedBytes: st.UsedBytes, ObjectBytes: st.ObjectBytes, PinnedBytes: st.PinnedBytes,
-			Segments: uint32(st.Segments), Objects: uint32(st.Objects), Waiting: uint32(st.Waiting),
-			DiskBytes: st.DiskBytes, SpilledBytes: st.SpilledBytes, SpillDir: ls.cfg.SpillDir,
+			CapacityBytes: st.CapacityBytes,
+			UsedBytes:     st.UsedBytes,
+			ObjectBytes:   st.ObjectBytes,
+			PinnedBytes:   st.PinnedBytes,
+			Segments:      uint32(st.Segments),
+			Objects:       uint32(st.Objects),
+			Waiting:       uint32(st.Waiting),
+			DiskBytes:     st.DiskBytes,
+			SpilledBytes:  st.SpilledBytes,
+			SpillDir:      ls.cfg.SpillDir,
 		},
 	}
 	info.Store.SentBytes, info.Store.ReceivedBytes = ls.locations.traffic()
@@ -173,7 +191,8 @@ func (ls *lister) nodeRow() *mobulav1.NodeInfo {
 		info.Record.Labels = append(info.Record.Labels, &mobulav1.NodeLabel{Name: name, Value: ls.labels[name]})
 	}
 	if ls.drainer.currentReason() != "" {
-		info.Record.Status, info.Record.DrainReason = mobulav1.NodeStatus_NODE_STATUS_DRAINING, ls.drainer.currentReason()
+		info.Record.Status, info.Record.DrainReason = mobulav1.NodeStatus_NODE_STATUS_DRAINING,
+			ls.drainer.currentReason()
 	}
 	sched := ls.sched.Stats()
 	for _, c := range sched.Resources {
@@ -188,7 +207,11 @@ func (ls *lister) nodeRow() *mobulav1.NodeInfo {
 // Groups implements stateapi.Source.
 func (ls *lister) Groups(ctx context.Context, visit func(stateapi.Group), pause func()) error {
 	return scan(ctx, ls.loop, ls.groups.values(), scanPiece, func(p *placementGroup) {
-		visit(stateapi.Group{Entry: stateapi.Entry{ID: p.id[:], JobID: p.job.id[:], Item: p}, State: p.info.GetState(), OwnedByPeer: p.managedElsewhere})
+		visit(stateapi.Group{
+			Entry:       stateapi.Entry{ID: p.id[:], JobID: p.job.id[:], Item: p},
+			State:       p.info.GetState(),
+			OwnedByPeer: p.managedElsewhere,
+		})
 	}, pause)
 }
 
@@ -201,10 +224,13 @@ func (ls *lister) Events(ctx context.Context, visit func(*mobulav1.EventInfo), p
 	for _, e := range warnings {
 		visit(proto.CloneOf(e))
 	}
-	if err := scan(ctx, ls.loop, slices.Values(exits), rowPiece, func(e workerExit) { visit(ls.workerEvent(e)) }, pause); err != nil {
+	if err := scan(ctx, ls.loop, slices.Values(exits), rowPiece, func(e workerExit) { visit(ls.workerEvent(e)) },
+		pause); err != nil {
 		return err
 	}
-	if err := scan(ctx, ls.loop, slices.Values(jobs), 2, func(j *activity.Job) { j.FailureEvents(ls.id, visit) }, pause); err != nil {
+	if err := scan(ctx, ls.loop, slices.Values(jobs), 2, func(j *activity.Job) {
+		j.FailureEvents(ls.id, visit)
+	}, pause); err != nil {
 		return err
 	}
 	return scan(ctx, ls.loop, slices.Values(dead), rowPiece, func(a *actor) { visit(ls.actorEvent(a)) }, pause)

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// Actors implements stateapi.Source. It skips remote actors, and actors whose death a peer has recorded, because the control plane's record
-// of them is more complete.
+// Actors implements stateapi.Source. It skips remote actors, and actors whose death a peer has recorded, because the
+// control plane's record of them is more complete.
 func (ls *lister) Actors(ctx context.Context, visit func(stateapi.Actor), pause func()) error {
 	return scan(ctx, ls.loop, ls.allActors(), scanPiece, func(a *actor) {
 		if a.Remote() || a.deathRecordedByPeer {
@@ -25,8 +25,8 @@ func (ls *lister) Actors(ctx context.Context, visit func(stateapi.Actor), pause 
 	}, pause)
 }
 
-// allActors yields the node's actors, and then the recently dead ones. It may yield an actor twice. It needs the lock, which the caller may
-// release between two actors.
+// allActors yields the node's actors, and then the recently dead ones. It may yield an actor twice. It needs the lock,
+// which the caller may release between two actors.
 func (ls *lister) allActors() iter.Seq[*actor] {
 	return func(yield func(*actor) bool) {
 		for aid, a := range ls.actors.all() {
@@ -73,12 +73,33 @@ func (ls *lister) actorNode(a *actor) *mobulav1.NodeRef {
 
 func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 	record := &mobulav1.ActorRecord{
-		ActorId: bytes.Clone(a.id[:]), JobId: bytes.Clone(a.job.id[:]), Status: a.status(), Class: a.tmpl.frame.GetClass(),
-		Name: a.name, Namespace: a.namespace, MaxRestarts: a.tmpl.options.GetMaxRestarts(), Restarts: a.Incarnation() - 1, Spared: a.UncountedRestarts(),
-		Incarnation: a.Incarnation(), Node: ls.actorNode(a), CreatedUnixNs: ls.wall(a.creation.submitted), Detached: a.detached(),
+		ActorId: bytes.Clone(a.id[:]),
+
+		JobId: bytes.Clone(a.job.id[:]),
+
+		Status: a.status(),
+
+		Class: a.tmpl.frame.GetClass(),
+		Name:  a.name,
+
+		Namespace: a.namespace,
+
+		MaxRestarts: a.tmpl.options.GetMaxRestarts(),
+
+		Restarts: a.Incarnation() - 1,
+
+		Spared:      a.UncountedRestarts(),
+		Incarnation: a.Incarnation(),
+
+		Node: ls.actorNode(a),
+
+		CreatedUnixNs: ls.wall(a.creation.submitted),
+
+		Detached:       a.detached(),
 		OutlivesDriver: a.OutlivesDriver() && !a.detached(),
 	}
-	if a.lastWorker != nil && (a.Executor() == nil || linkBehind(a.Executor()) == nil) { // Otherwise that worker ran an earlier incarnation.
+	// Otherwise that worker ran an earlier incarnation.
+	if a.lastWorker != nil && (a.Executor() == nil || linkBehind(a.Executor()) == nil) {
 		record.WorkerId, record.Pid = bytes.Clone(a.lastWorker.id[:]), a.lastWorker.pid()
 	}
 	if a.Death() != nil {
@@ -106,8 +127,18 @@ func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 // actorEvent returns the event for an actor's death.
 func (ls *lister) actorEvent(a *actor) *mobulav1.EventInfo {
 	e := &mobulav1.EventInfo{
-		UnixNs: ls.wall(a.DiedAt()), Source: mobulav1.EventSource_EVENT_SOURCE_ACTOR, Id: bytes.Clone(a.id[:]), JobId: bytes.Clone(a.job.id[:]),
-		Message: stateapi.Shorten(a.Death().GetMessage()), Severity: stateapi.Severity(a.Death().GetCause() == nil), NodeId: ls.actorNode(a).GetNodeId(),
+		UnixNs: ls.wall(a.DiedAt()),
+
+		Source: mobulav1.EventSource_EVENT_SOURCE_ACTOR,
+
+		Id: bytes.Clone(a.id[:]),
+
+		JobId:   bytes.Clone(a.job.id[:]),
+		Message: stateapi.Shorten(a.Death().GetMessage()),
+
+		Severity: stateapi.Severity(a.Death().GetCause() == nil),
+
+		NodeId: ls.actorNode(a).GetNodeId(),
 	}
 	if a.lastWorker != nil {
 		e.Pid = a.lastWorker.pid()

@@ -14,20 +14,31 @@ import (
 // Jobs implements stateapi.Source.
 func (ls *lister) Jobs(ctx context.Context, visit func(stateapi.Job), pause func()) error {
 	workers := make(map[*job]uint32)
-	if err := scan(ctx, ls.loop, ls.workers.values(), scanPiece, func(w *worker) { workers[w.job]++ }, nil); err != nil {
+	if err := scan(ctx, ls.loop, ls.workers.values(), scanPiece,
+		func(w *worker) { workers[w.job]++ }, nil); err != nil {
 		return err
 	}
 	return scan(ctx, ls.loop, ls.jobs.values(), rowPiece, func(j *job) {
 		row := ls.jobRow(j)
 		row.Workers = workers[j]
-		visit(stateapi.Job{Info: row, Remote: j.driverLink != nil, Ended: j.Driverless(), OwnedTasks: uint64(max(j.budget.tasks-j.budget.forwardedHere, 0))})
+		visit(stateapi.Job{
+			Info:       row,
+			Remote:     j.driverLink != nil,
+			Ended:      j.Driverless(),
+			OwnedTasks: uint64(max(j.budget.tasks-j.budget.forwardedHere, 0)),
+		})
 	}, pause)
 }
 
 func (ls *lister) jobRow(j *job) *mobulav1.JobInfo {
 	record := &mobulav1.JobRecord{
-		JobId: bytes.Clone(j.id[:]), Status: mobulav1.JobStatus_JOB_STATUS_RUNNING, Namespace: j.namespace, Program: j.program,
-		Language: j.language, Node: ls.nodeRef(), StartedUnixNs: j.started,
+		JobId:         bytes.Clone(j.id[:]),
+		Status:        mobulav1.JobStatus_JOB_STATUS_RUNNING,
+		Namespace:     j.namespace,
+		Program:       j.program,
+		Language:      j.language,
+		Node:          ls.nodeRef(),
+		StartedUnixNs: j.started,
 	}
 	if j.driver != nil {
 		record.Pid = j.driver.pid
@@ -40,10 +51,13 @@ func (ls *lister) jobRow(j *job) *mobulav1.JobInfo {
 
 // RuntimeEnvs implements stateapi.Source.
 func (ls *lister) RuntimeEnvs(ctx context.Context, visit func(int64, []*mobulav1.RuntimeEnvInfo), pause func()) error {
-	return scan(ctx, ls.loop, ls.jobs.values(), rowPiece, func(j *job) { visit(j.started, ls.runtimeEnvRows(j)) }, pause)
+	return scan(ctx, ls.loop, ls.jobs.values(), rowPiece, func(j *job) {
+		visit(j.started, ls.runtimeEnvRows(j))
+	}, pause)
 }
 
-// runtimeEnvRows returns the rows of a job's runtime environments, with the job's own first. An environment that needs no setup is ready.
+// runtimeEnvRows returns the rows of a job's runtime environments, with the job's own first. An environment that needs
+// no setup is ready.
 func (ls *lister) runtimeEnvRows(j *job) []*mobulav1.RuntimeEnvInfo {
 	workers := make(map[string]uint32)
 	for _, w := range ls.workers.all() {
@@ -63,8 +77,11 @@ func (ls *lister) runtimeEnvRows(j *job) []*mobulav1.RuntimeEnvInfo {
 	var rows []*mobulav1.RuntimeEnvInfo
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		row := &mobulav1.RuntimeEnvInfo{
-			JobId: bytes.Clone(j.id[:]), RuntimeEnv: redact.URLs(texts[key]), State: mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY,
-			Workers: workers[key], NodeId: bytes.Clone(ls.id[:]),
+			JobId:      bytes.Clone(j.id[:]),
+			RuntimeEnv: redact.URLs(texts[key]),
+			State:      mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY,
+			Workers:    workers[key],
+			NodeId:     bytes.Clone(ls.id[:]),
 		}
 		if e := j.workers.environments[key]; e != nil {
 			row.State, row.SetupNs = e.state.public(), e.took

@@ -44,8 +44,8 @@ func (*lister) LogKind(name string) string {
 	}
 }
 
-// findWorker returns the worker with that id or, if the id is empty, the newest worker with that pid. It returns nil if there is none.
-// Like the methods below, it needs the lock.
+// findWorker returns the worker with that id or, if the id is empty, the newest worker with that pid. It returns nil if
+// there is none. Like the methods below, it needs the lock.
 func (ls *lister) findWorker(wid []byte, pid int32) *worker {
 	var found *worker
 	for e := range ls.allWorkers() {
@@ -60,19 +60,23 @@ func (ls *lister) findWorker(wid []byte, pid int32) *worker {
 	return found
 }
 
-// workerOfTask returns the worker that runs a task or ran it last, or an error that says why this node has no log of the task.
+// workerOfTask returns the worker that runs a task or ran it last, or an error that says why this node has no log of
+// the task.
 func (ls *lister) workerOfTask(tid id.Task) (*worker, error) {
 	w, peer, name := ls.lastWorker(tid)
 	switch {
 	case name == "":
-		return nil, status.Errorf(codes.NotFound, "the node does not know task %v: it never existed here, or it is no longer in the history", tid)
+		return nil, status.Errorf(codes.NotFound,
+			"the node does not know task %v: it never existed here, or it is no longer in the history", tid)
 	case peer != (id.Node{}):
 		return nil, status.Errorf(codes.FailedPrecondition, "%s (task %v) was last on node %v", name, tid, peer)
 	case w == nil:
-		return nil, status.Errorf(codes.FailedPrecondition, "%s (task %v) has not reached a worker, so it has printed nothing", name, tid)
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"%s (task %v) has not reached a worker, so it has printed nothing", name, tid)
 	case w.language == mobulav1.Language_LANGUAGE_GO:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"the output of a Go function cannot be separated from the other output of its process: read the log of worker %v (pid %d)", w.id, w.pid())
+			"the output of a Go function cannot be separated from the other output of its process: read the log of "+
+				"worker %v (pid %d)", w.id, w.pid())
 	}
 	return w, nil
 }
@@ -86,7 +90,8 @@ func (ls *lister) workerOfActor(aid id.Actor) (*worker, error) {
 		}
 	}
 	if a == nil {
-		return nil, status.Errorf(codes.NotFound, "the node does not know actor %v: it never existed here, or it is no longer in the history", aid)
+		return nil, status.Errorf(codes.NotFound,
+			"the node does not know actor %v: it never existed here, or it is no longer in the history", aid)
 	}
 	if a.Remote() {
 		return nil, status.Errorf(codes.FailedPrecondition, "actor %v runs on another node: ask that node", a)
@@ -103,13 +108,14 @@ func (ls *lister) workerOfActor(aid id.Actor) (*worker, error) {
 		return nil, status.Errorf(codes.FailedPrecondition, "actor %v was last on node %v", a, peer)
 	}
 	if w == nil {
-		return nil, status.Errorf(codes.FailedPrecondition, "actor %v has not reached a worker, so it has printed nothing", a)
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"actor %v has not reached a worker, so it has printed nothing", a)
 	}
 	return w, nil
 }
 
-// lastWorker returns the worker or the peer that runs a task or ran it last, and the name of the task's function. The name is empty if the
-// node does not know the task.
+// lastWorker returns the worker or the peer that runs a task or ran it last, and the name of the task's function. The
+// name is empty if the node does not know the task.
 func (ls *lister) lastWorker(tid id.Task) (w *worker, peer id.Node, function string) {
 	if o := ls.dir.Lookup(tid.Object(0)); o != nil {
 		if t, ok := o.Producer.(*task); ok {

@@ -65,7 +65,8 @@ func TestALogIsFoundByWorkerPidOrActor(t *testing.T) {
 	check("while the worker is alive")
 	k.crash()
 	wait.UntilMet(t, func() string {
-		r, err := state.ListWorkers(t.Context(), &mobulav1.ListWorkersRequest{WorkerId: wid[:], State: mobulav1.WorkerState_WORKER_STATE_ENDED})
+		r, err := state.ListWorkers(t.Context(),
+			&mobulav1.ListWorkersRequest{WorkerId: wid[:], State: mobulav1.WorkerState_WORKER_STATE_ENDED})
 		if err != nil || len(r.GetWorkers()) != 1 {
 			return "the worker has not exited"
 		}
@@ -83,7 +84,9 @@ func TestALogIsFoundByWorkerPidOrActor(t *testing.T) {
 	if text, code := read(&mobulav1.ReadLogRequest{TaskId: made.id[:]}); code != codes.FailedPrecondition {
 		t.Errorf("the output of a Go function, which cannot be separated: %q, %v", text, code)
 	}
-	if text, code := read(&mobulav1.ReadLogRequest{TaskId: made.id[:], Pid: int32(k.process.PID()), Stream: mobulav1.LogStream_LOG_STREAM_ERR}); text != "hello\n" {
+	if text, code := read(&mobulav1.ReadLogRequest{
+		TaskId: made.id[:], Pid: int32(k.process.PID()), Stream: mobulav1.LogStream_LOG_STREAM_ERR,
+	}); text != "hello\n" {
 		t.Errorf("the output of a Go function's process: %q, %v", text, code)
 	}
 	if err := f.Close(); err != nil {
@@ -121,10 +124,12 @@ func TestInvalidLogRequestsAreRejected(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	if _, err := state.ListLogs(t.Context(), &mobulav1.ListLogsRequest{Glob: "["}); status.Code(err) != codes.InvalidArgument {
+	if _, err := state.ListLogs(t.Context(),
+		&mobulav1.ListLogsRequest{Glob: "["}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("a malformed pattern: %v", err)
 	}
-	if _, err := without.ListLogs(t.Context(), &mobulav1.ListLogsRequest{}); status.Code(err) != codes.FailedPrecondition {
+	if _, err := without.ListLogs(t.Context(),
+		&mobulav1.ListLogsRequest{}); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("a node that keeps no logs: %v", err)
 	}
 }
@@ -152,8 +157,11 @@ func TestEventsAreListedNewestFirst(t *testing.T) {
 				return "they are not in order"
 			}
 		}
-		for _, source := range []mobulav1.EventSource{mobulav1.EventSource_EVENT_SOURCE_WORKER, mobulav1.EventSource_EVENT_SOURCE_ACTOR} {
-			if e := found[source]; e.GetSeverity() != mobulav1.EventSeverity_EVENT_SEVERITY_ERROR || e.GetPid() != int32(k.process.PID()) || e.GetMessage() == "" {
+		for _, source := range []mobulav1.EventSource{
+			mobulav1.EventSource_EVENT_SOURCE_WORKER, mobulav1.EventSource_EVENT_SOURCE_ACTOR,
+		} {
+			if e := found[source]; e.GetSeverity() != mobulav1.EventSeverity_EVENT_SEVERITY_ERROR ||
+				e.GetPid() != int32(k.process.PID()) || e.GetMessage() == "" {
 				return "there is no " + source.String() + " of the crash"
 			}
 		}

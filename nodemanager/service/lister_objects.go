@@ -16,7 +16,9 @@ const holdersMax = 100
 // Objects implements stateapi.Source.
 func (ls *lister) Objects(ctx context.Context, visit func(stateapi.Object), pause func()) error {
 	return scan(ctx, ls.loop, ls.dir.All(), scanPiece, func(o *ownership.Object) {
-		x := stateapi.Object{Entry: stateapi.Entry{ID: o.ID[:], Item: o}, State: objectState(o), OwnedByPeer: ownedByPeer(o)}
+		x := stateapi.Object{
+			Entry: stateapi.Entry{ID: o.ID[:], Item: o}, State: objectState(o), OwnedByPeer: ownedByPeer(o),
+		}
 		if v := o.Value(); v != nil {
 			x.SizeBytes = v.Size
 		}
@@ -43,11 +45,16 @@ func (ls *lister) Copy(oid id.Object) *mobulav1.ObjectInfo {
 		return nil
 	}
 	return &mobulav1.ObjectInfo{
-		ObjectId: oid[:], State: mobulav1.ObjectState_OBJECT_STATE_READY, SizeBytes: cached.Block.Size, Stored: true, NodeId: bytes.Clone(ls.id[:]),
+		ObjectId:  oid[:],
+		State:     mobulav1.ObjectState_OBJECT_STATE_READY,
+		SizeBytes: cached.Block.Size,
+		Stored:    true,
+		NodeId:    bytes.Clone(ls.id[:]),
 	}
 }
 
-// ownedByPeer reports whether a peer owns an object. In a list of the whole cluster, that peer provides the object's row.
+// ownedByPeer reports whether a peer owns an object. In a list of the whole cluster, that peer provides the object's
+// row.
 func ownedByPeer(o *ownership.Object) bool {
 	switch m := o.Producer.(type) {
 	case *borrowedObject:

@@ -13,7 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
-// Tasks implements stateapi.Source. It visits the history first, without the lock, and then the tasks that still have results.
+// Tasks implements stateapi.Source. It visits the history first, without the lock, and then the tasks that still have
+// results.
 func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause func()) error {
 	ls.loop.lock()
 	finished := ls.history.all()
@@ -46,8 +47,12 @@ func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause fu
 // taskEntry describes a task to a scan.
 func (ls *lister) taskEntry(t *task) stateapi.Task {
 	x := stateapi.Task{
-		Entry: stateapi.Entry{ID: t.idBytes(), JobID: t.tmpl.job.id[:], Item: t}, Function: t.tmpl.name, Kind: t.tmpl.kind,
-		State: t.state(), SubmittedUnixNs: ls.wall(t.submitted), OwnedByPeer: t.forwardedHere(),
+		Entry:           stateapi.Entry{ID: t.idBytes(), JobID: t.tmpl.job.id[:], Item: t},
+		Function:        t.tmpl.name,
+		Kind:            t.tmpl.kind,
+		State:           t.state(),
+		SubmittedUnixNs: ls.wall(t.submitted),
+		OwnedByPeer:     t.forwardedHere(),
 	}
 	if a := t.actor(); a != nil {
 		x.ActorID = a.id[:]
@@ -85,7 +90,8 @@ func (ls *lister) finishedTaskEntry(e *finishedTask) stateapi.Task {
 	return x
 }
 
-// listedBy reports whether o is the task's first result that is still held. A scan of all objects uses it to list each task once.
+// listedBy reports whether o is the task's first result that is still held. A scan of all objects uses it to list each
+// task once.
 func (t *task) listedBy(o *ownership.Object) bool {
 	for first := range t.results {
 		if first.Live() {
@@ -187,7 +193,8 @@ func (ls *lister) finishedTaskRow(e *finishedTask) *mobulav1.TaskInfo {
 	return row
 }
 
-// row returns a row with a display name and the fields that all tasks of the template share. The row may refer to the options, because they never change.
+// row returns a row with a display name and the fields that all tasks of the template share. The row may refer to the
+// options, because they never change.
 func (t *template) row(name string) *mobulav1.TaskInfo {
 	row := &mobulav1.TaskInfo{
 		JobId: bytes.Clone(t.job.id[:]), Function: t.name, Kind: t.kind, Name: name, Labels: t.options.GetLabels(),
@@ -199,8 +206,8 @@ func (t *template) row(name string) *mobulav1.TaskInfo {
 	return row
 }
 
-// resources returns the resources that a task or an actor of the template takes. An actor call takes none, and neither does an actor that
-// requests none.
+// resources returns the resources that a task or an actor of the template takes. An actor call takes none, and neither
+// does an actor that requests none.
 func (t *template) resources() map[string]int64 {
 	actorWithCPU := t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.options.GetNumCpus() == unit
 	if t.assigned == nil && (actorWithCPU || t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION) {

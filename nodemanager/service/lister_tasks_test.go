@@ -10,17 +10,21 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// awaitStates waits until the plain list, the lists by state and the summary all say that these tasks run and those are queued.
+// awaitStates waits until the plain list, the lists by state and the summary all say that these tasks run and those are
+// queued.
 func (w *world) awaitStates(running, queued []call) {
 	w.t.Helper()
-	for state, calls := range map[mobulav1.TaskState][]call{mobulav1.TaskState_TASK_STATE_RUNNING: running, mobulav1.TaskState_TASK_STATE_QUEUED: queued} {
+	for state, calls := range map[mobulav1.TaskState][]call{
+		mobulav1.TaskState_TASK_STATE_RUNNING: running, mobulav1.TaskState_TASK_STATE_QUEUED: queued,
+	} {
 		want := make(map[id.Task]bool) // whether the task has a start time
 		for _, c := range calls {
 			want[c.id] = state == mobulav1.TaskState_TASK_STATE_RUNNING
 		}
 		for _, filter := range []mobulav1.TaskState{mobulav1.TaskState_TASK_STATE_UNSPECIFIED, state} {
 			wait.UntilMet(w.t, func() string {
-				listed, err := w.state().ListTasks(w.t.Context(), &mobulav1.ListTasksRequest{Scope: wholeCluster, State: filter})
+				listed, err := w.state().ListTasks(w.t.Context(),
+					&mobulav1.ListTasksRequest{Scope: wholeCluster, State: filter})
 				got := make(map[id.Task]bool)
 				for _, row := range listed.GetTasks() {
 					if row.GetState() == state {
@@ -28,7 +32,8 @@ func (w *world) awaitStates(running, queued []call) {
 					}
 				}
 				if count := w.summarized(state); !maps.Equal(got, want) || count != len(want) {
-					return fmt.Sprintf("%v with the filter %v: got %v, %v and a count of %d, want %v", state, filter, got, err, count, want)
+					return fmt.Sprintf("%v with the filter %v: got %v, %v and a count of %d, want %v", state, filter,
+						got, err, count, want)
 				}
 				return ""
 			})
@@ -88,10 +93,13 @@ func TestACallWaitsOnlyForItsOwnConcurrencyGroup(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d := w.driver()
-	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.ConcurrencyGroups = map[string]int32{"io": 1} })))
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) {
+		o.ConcurrencyGroups = map[string]int32{"io": 1}
+	})))
 	k := w.worker()
 	k.done(k.executes(actor), "made")
-	plain, io := d.template(aMethod), d.template(aMethod, options(func(o *mobulav1.Options) { o.ConcurrencyGroup = "io" }))
+	plain, io := d.template(aMethod),
+		d.template(aMethod, options(func(o *mobulav1.Options) { o.ConcurrencyGroup = "io" }))
 	first, second, third := d.submit(plain, on(actor)), d.submit(plain, on(actor)), d.submit(io, on(actor))
 	w.awaitStates([]call{first, third}, []call{second})
 	wait.UntilMet(t, func() string {

@@ -24,7 +24,9 @@ func TestALiveActorIsListedAsDetachedIfItIs(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d := w.driver()
-	d.submit(d.template(anActor, func(m *mobulav1.Template) { m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
+	d.submit(d.template(anActor, func(m *mobulav1.Template) {
+		m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
+	}))
 	wait.UntilMet(t, func() string {
 		r, err := w.state().ListActors(t.Context(), &mobulav1.ListActorsRequest{})
 		if len(r.GetActors()) != 1 || !r.GetActors()[0].GetRecord().GetDetached() {
@@ -110,7 +112,8 @@ func TestObjectsAreListedLargestFirstAndCounted(t *testing.T) {
 		t.Fatalf("%d of %d rows, want 3 of %d", len(r.GetObjects()), r.GetTotal(), count)
 	}
 	for i, o := range r.GetObjects() {
-		if o.GetSizeBytes() != uint64(count-1-i) || !bytes.Equal(o.GetJobId(), j.id[:]) || o.GetHolders()[0].GetPid() != 42 {
+		if o.GetSizeBytes() != uint64(count-1-i) || !bytes.Equal(o.GetJobId(), j.id[:]) ||
+			o.GetHolders()[0].GetPid() != 42 {
 			t.Errorf("row %d: %v", i, o)
 		}
 	}
@@ -163,7 +166,8 @@ func TestFinishedTasksAreListedAfterTheirResultsAreReleased(t *testing.T) {
 			want = mobulav1.TaskState_TASK_STATE_RUNNING
 		}
 		ended := want != mobulav1.TaskState_TASK_STATE_RUNNING
-		if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) || row.GetBegunUnixNs() == 0 || row.GetPid() == 0 {
+		if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) ||
+			row.GetBegunUnixNs() == 0 || row.GetPid() == 0 {
 			t.Error(row)
 		}
 	}
@@ -197,7 +201,8 @@ func TestActorsThatWaitForEachOtherAreExplainedAsADeadlock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if lines := strings.Split(r.GetText(), "\n"); len(lines) != 8 || !strings.Contains(lines[0], "waits in a get") || !strings.Contains(lines[1], "waits in a get") ||
+	if lines := strings.Split(r.GetText(), "\n"); len(lines) != 8 || !strings.Contains(lines[0], "waits in a get") ||
+		!strings.Contains(lines[1], "waits in a get") ||
 		!strings.Contains(lines[2], "for its turn at actor") || !strings.Contains(lines[3], "deadlock") ||
 		!strings.Contains(lines[4], "deadlock: 3 calls wait for each other") {
 		t.Errorf("%s", r.GetText())

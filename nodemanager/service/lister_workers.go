@@ -16,13 +16,17 @@ func (ls *lister) Workers(ctx context.Context, visit func(stateapi.Worker), paus
 	return scan(ctx, ls.loop, ls.allWorkers(), scanPiece, func(e workerExit) {
 		if w := e.worker; !seen[w.id] {
 			seen[w.id] = true
-			visit(stateapi.Worker{Entry: stateapi.Entry{ID: w.id[:], JobID: w.job.id[:], Item: e}, State: e.state(), StartedUnixNs: w.started.UnixNano()})
+			visit(stateapi.Worker{
+				Entry:         stateapi.Entry{ID: w.id[:], JobID: w.job.id[:], Item: e},
+				State:         e.state(),
+				StartedUnixNs: w.started.UnixNano(),
+			})
 		}
 	}, pause)
 }
 
-// allWorkers yields the live workers, whose exit reason is empty, and then the recently exited ones. It needs the lock, which the caller may
-// release between two workers.
+// allWorkers yields the live workers, whose exit reason is empty, and then the recently exited ones. It needs the lock,
+// which the caller may release between two workers.
 func (ls *lister) allWorkers() iter.Seq[workerExit] {
 	return func(yield func(workerExit) bool) {
 		for _, w := range ls.workers.all() {
@@ -41,14 +45,27 @@ func (ls *lister) allWorkers() iter.Seq[workerExit] {
 func (ls *lister) workerRow(e workerExit) *mobulav1.WorkerInfo {
 	w := e.worker
 	row := &mobulav1.WorkerInfo{
-		WorkerId: bytes.Clone(w.id[:]), JobId: bytes.Clone(w.job.id[:]), Pid: w.pid(), State: e.state(), Language: w.job.language,
-		Isolation: mobulav1.Isolation_ISOLATION_SHARED, StartedUnixNs: w.started.UnixNano(), NodeId: bytes.Clone(ls.id[:]),
+		WorkerId: bytes.Clone(w.id[:]),
+
+		JobId: bytes.Clone(w.job.id[:]),
+
+		Pid: w.pid(),
+
+		State: e.state(),
+
+		Language:  w.job.language,
+		Isolation: mobulav1.Isolation_ISOLATION_SHARED,
+
+		StartedUnixNs: w.started.UnixNano(),
+
+		NodeId: bytes.Clone(ls.id[:]),
 	}
 	if w.isolated {
 		row.Isolation = mobulav1.Isolation_ISOLATION_PROCESS
 	}
 	if e.ended() {
-		row.EndedUnixNs, row.Exit, row.ExitType = e.reason.Ended.UnixNano(), stateapi.Shorten(e.reason.String()), e.exitType()
+		row.EndedUnixNs, row.Exit, row.ExitType = e.reason.Ended.UnixNano(),
+			stateapi.Shorten(e.reason.String()), e.exitType()
 		return row
 	}
 	row.Tasks, row.Actors = uint32(w.Tasks()), uint32(len(w.Actors()))
@@ -59,13 +76,28 @@ func (ls *lister) workerRow(e workerExit) *mobulav1.WorkerInfo {
 func (ls *lister) workerEvent(e workerExit) *mobulav1.EventInfo {
 	w := e.worker
 	t := e.exitType()
-	intended := t == mobulav1.ExitType_EXIT_TYPE_INTENDED_SYSTEM_EXIT || t == mobulav1.ExitType_EXIT_TYPE_INTENDED_USER_EXIT
+	intended := t == mobulav1.ExitType_EXIT_TYPE_INTENDED_SYSTEM_EXIT ||
+		t == mobulav1.ExitType_EXIT_TYPE_INTENDED_USER_EXIT
 	kind := mobulav1.EventKind_EVENT_KIND_UNSPECIFIED
 	if t == mobulav1.ExitType_EXIT_TYPE_NODE_OUT_OF_MEMORY {
 		kind = mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY
 	}
 	return &mobulav1.EventInfo{
-		UnixNs: e.reason.Ended.UnixNano(), Source: mobulav1.EventSource_EVENT_SOURCE_WORKER, Severity: stateapi.Severity(intended), Id: bytes.Clone(w.id[:]),
-		JobId: bytes.Clone(w.job.id[:]), Pid: w.pid(), Message: stateapi.Shorten("worker exited: " + e.reason.String()), NodeId: bytes.Clone(ls.id[:]), Kind: kind,
+		UnixNs: e.reason.Ended.UnixNano(),
+
+		Source: mobulav1.EventSource_EVENT_SOURCE_WORKER,
+
+		Severity: stateapi.Severity(intended),
+
+		Id:    bytes.Clone(w.id[:]),
+		JobId: bytes.Clone(w.job.id[:]),
+
+		Pid: w.pid(),
+
+		Message: stateapi.Shorten("worker exited: " + e.reason.String()),
+
+		NodeId: bytes.Clone(ls.id[:]),
+
+		Kind: kind,
 	}
 }

@@ -14,13 +14,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// smallValueMax is the size of the largest value that readers take from its origin instead of from each other. A fast network transfers
-// it in a millisecond.
+// smallValueMax is the size of the largest value that readers take from its origin instead of from each other. A fast
+// network transfers it in a millisecond.
 const smallValueMax = 1 << 20
 
-// locationTracker moves the bytes of stored values between nodes. It tells peers where the copies of a value are, runs this node's pulls
-// (locations_pull.go), and serves bytes to other nodes (locations_serve.go). Package location makes the decisions, and locationTracker
-// exchanges the Location frames and performs the effects. The holds that keep a value alive belong to remoteObjects.
+// locationTracker moves the bytes of stored values between nodes. It tells peers where the copies of a value are, runs
+// this node's pulls (locations_pull.go), and serves bytes to other nodes (locations_serve.go). Package location makes
+// the decisions, and locationTracker exchanges the Location frames and performs the effects. The holds that keep a
+// value alive belong to remoteObjects.
 //
 // Invariants:
 //   - A record describes the current value of its object. It is removed when the object is freed or gets another value.
@@ -94,7 +95,8 @@ func (lt *locationTracker) track(o *ownership.Object) *trackedValue {
 	t := &trackedValue{object: o, value: v, upstream: lt.remote.upstreamOf(o)}
 	cfg := location.Config{Small: v.Size <= smallValueMax, AtUpstream: v.AtSender}
 	if l := t.upstream; l != nil {
-		// The objects that a peer has put into the value are lost with that peer. Only a reconstruction creates them again.
+		// The objects that a peer has put into the value are lost with that peer. Only a reconstruction creates them
+		// again.
 		cfg.Owner = !isBorrowed(o) && !slices.ContainsFunc(v.Refs, isBorrowed)
 		cfg.Upstream = peerOf(l)
 	}
@@ -119,7 +121,8 @@ func (lt *locationTracker) objectFreed(o *ownership.Object) {
 	}
 }
 
-// holdReleased removes the record of a value that this node no longer holds at its upstream, unless the bytes have arrived.
+// holdReleased removes the record of a value that this node no longer holds at its upstream, unless the bytes have
+// arrived.
 func (lt *locationTracker) holdReleased(oid id.Object) {
 	if t := lt.byID[oid]; t != nil && t.state.State() != location.Local {
 		lt.forget(oid)
@@ -150,13 +153,17 @@ func (lt *locationTracker) copiesOf(o *ownership.Object) (peers []peerref.Ref) {
 	return peers
 }
 
-// replaceUpstream asks another node to keep its copy of a value whose upstream's link has closed. It returns false if there is no copy.
+// replaceUpstream asks another node to keep its copy of a value whose upstream's link has closed. It returns false if
+// there is no copy.
 func (lt *locationTracker) replaceUpstream(o *ownership.Object) bool {
 	t := lt.byID[o.ID]
 	if t == nil || t.value != o.Value() || t.state.State() == location.Local {
 		return false
 	}
-	effects := slices.DeleteFunc(t.state.UpstreamLost(), func(e location.Effect) bool { return e.Kind == location.Lost }) // The caller handles that.
+	// The caller handles that.
+	effects := slices.DeleteFunc(t.state.UpstreamLost(), func(e location.Effect) bool {
+		return e.Kind == location.Lost
+	})
 	lt.apply(t, effects)
 	return t.state.State() != location.Closed
 }
@@ -225,7 +232,8 @@ func (lt *locationTracker) onLocation(s *session, m *mobulav1.Location) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	reply := func(op mobulav1.Location_Op) {
-		lt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_LOCATION, &mobulav1.Location{Op: op, ObjectId: oid[:], Stamp: m.GetStamp(), Number: m.GetNumber()})
+		lt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_LOCATION,
+			&mobulav1.Location{Op: op, ObjectId: oid[:], Stamp: m.GetStamp(), Number: m.GetNumber()})
 	}
 	switch m.GetOp() {
 	case mobulav1.Location_OP_ASK:
@@ -257,8 +265,8 @@ func (lt *locationTracker) onLocation(s *session, m *mobulav1.Location) error {
 	return nil
 }
 
-// named returns the record of the value that a peer's frame names. It returns nil if this node does not have that value, or if the peer's
-// job may not use the object.
+// named returns the record of the value that a peer's frame names. It returns nil if this node does not have that
+// value, or if the peer's job may not use the object.
 func (lt *locationTracker) named(s *session, oid id.Object, m *mobulav1.Location) *trackedValue {
 	if o := lt.objects.lookup(s, oid); hasStamp(o, m.GetStamp()) {
 		return lt.track(o)
@@ -308,7 +316,8 @@ func (lt *locationTracker) onAnswer(s *session, oid id.Object, m *mobulav1.Locat
 		t.question = 0
 		lt.remote.moveHold(t.object, s.link, true)
 		lt.apply(t, t.state.Kept())
-	case node == s.link.node || node == lt.id: // If the upstream names this node, its information is out of date, and it must relay the bytes.
+	case node == s.link.node || node == lt.id:
+		// If the upstream names this node, its information is out of date, and it must relay the bytes.
 		t.question = 0
 		lt.apply(t, t.state.Found(peerOf(s.link)))
 	default:

@@ -16,7 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// pull is the transfer of one value into this node's store, from as many sources as it takes. One goroutine runs it, and holds the object.
+// pull is the transfer of one value into this node's store, from as many sources as it takes. One goroutine runs it,
+// and holds the object.
 type pull struct {
 	download *transfer.Download
 	cancel   context.CancelCauseFunc
@@ -41,8 +42,8 @@ func (lt *locationTracker) pulling(o *ownership.Object) bool {
 	return t != nil && t.value == o.Value() && t.pull != nil
 }
 
-// pullsStalledAfter is how long this node's pulls may receive nothing before they no longer count as work that can make room. Two nodes
-// that relay values for each other could otherwise wait for each other's store forever.
+// pullsStalledAfter is how long this node's pulls may receive nothing before they no longer count as work that can make
+// room. Two nodes that relay values for each other could otherwise wait for each other's store forever.
 const pullsStalledAfter = time.Minute
 
 // receiving reports whether a pull is filling memory that can be spilled or freed once the pull is over.
@@ -61,7 +62,12 @@ func (lt *locationTracker) pull(o *ownership.Object, then func()) {
 		return
 	}
 	ctx, cancel := context.WithCancelCause(lt.ctx)
-	p := &pull{download: transfer.NewDownload(int64(t.value.Size), &lt.received), cancel: cancel, next: make(chan pullSource, 1), waiting: []func(){then}}
+	p := &pull{
+		download: transfer.NewDownload(int64(t.value.Size), &lt.received),
+		cancel:   cancel,
+		next:     make(chan pullSource, 1),
+		waiting:  []func(){then},
+	}
 	if !lt.loop.goBackground(func() { lt.run(ctx, t, p) }) {
 		cancel(nil)
 		return
@@ -70,8 +76,8 @@ func (lt *locationTracker) pull(o *ownership.Object, then func()) {
 	lt.dir.Retain(o)
 }
 
-// run performs a pull, without the lock. It waits for room first, for as long as the store lets a put wait. Other nodes may depend on
-// this copy as soon as the pull has asked for a source.
+// run performs a pull, without the lock. It waits for room first, for as long as the store lets a put wait. Other nodes
+// may depend on this copy as soon as the pull has asked for a source.
 func (lt *locationTracker) run(ctx context.Context, t *trackedValue, p *pull) {
 	defer p.cancel(nil)
 	writer := lt.puller.writer
@@ -104,7 +110,8 @@ func (lt *locationTracker) run(ctx context.Context, t *trackedValue, p *pull) {
 	}
 }
 
-// receive reads from one source after another, until the download is complete or the pull is cancelled. It runs without the lock.
+// receive reads from one source after another, until the download is complete or the pull is cancelled. It runs without
+// the lock.
 func (lt *locationTracker) receive(ctx context.Context, t *trackedValue, p *pull) error {
 	for {
 		var from pullSource
@@ -140,7 +147,8 @@ func failureOf(err error) location.Failure {
 	}
 }
 
-// fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and nowhere else.
+// fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and
+// nowhere else.
 func (lt *locationTracker) fetchFrom(t *trackedValue, p location.Peer) {
 	from := pullSource{key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
 	if l := linkOf(p); l != nil {
@@ -151,11 +159,13 @@ func (lt *locationTracker) fetchFrom(t *trackedValue, p location.Peer) {
 	t.pull.next <- from
 }
 
-// finish handles the end of a pull. The bytes are in block b, unless err is set. finish reports whether the store has taken the block.
+// finish handles the end of a pull. The bytes are in block b, unless err is set. finish reports whether the store has
+// taken the block.
 func (lt *locationTracker) finish(t *trackedValue, p *pull, b segment.Block, err error) (stored bool) {
 	defer lt.dir.Drop(t.object)
 	defer lt.releaseDownload(p)
-	if t.pull != p || lt.loop.closing() { // The value was lost or replaced in the meantime, and the waiters will see that.
+	// The value was lost or replaced in the meantime, and the waiters will see that.
+	if t.pull != p || lt.loop.closing() {
 		p.download.Close(transfer.ErrGone)
 		if !lt.loop.closing() {
 			for _, then := range p.waiting {
@@ -175,7 +185,8 @@ func (lt *locationTracker) finish(t *trackedValue, p *pull, b segment.Block, err
 		p.pinned = pinError == nil
 	}
 	switch {
-	case errors.Is(err, objectstore.ErrExists): // A client still reads an earlier copy. That one is kept, and its bytes may differ.
+	case errors.Is(err, objectstore.ErrExists):
+		// A client still reads an earlier copy. That one is kept, and its bytes may differ.
 		lt.forget(t.object.ID)
 		t.value.Stamp = newStamp()
 	case err != nil:
@@ -189,7 +200,8 @@ func (lt *locationTracker) finish(t *trackedValue, p *pull, b segment.Block, err
 	return true
 }
 
-// storeBytes adds a value to the store that has not come from a peer. It runs without the lock, and waits for room until ctx is done.
+// storeBytes adds a value to the store that has not come from a peer. It runs without the lock, and waits for room
+// until ctx is done.
 func (lt *locationTracker) storeBytes(ctx context.Context, oid id.Object, data []byte, meta objectstore.Meta) error {
 	b, memory, err := lt.puller.writer.Acquire(ctx, uint64(len(data)))
 	if err != nil {
@@ -222,7 +234,9 @@ func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
 		kind = fullKind(full)
 	}
 	return &mobulav1.ErrorValue{
-		Kind: kind, Message: fmt.Sprintf("object %v is on another node, and the local object store has no room for it: %v", oid, err),
+		Kind: kind, Message: fmt.Sprintf(
+			"object %v is on another node, and the local object store has no room for it: %v", oid, err,
+		),
 		Hint: "release refs that are not needed, or start the node with a larger store (--store-bytes)",
 	}
 }
@@ -240,7 +254,8 @@ func (lt *locationTracker) jobsAwaitingRoom() (jobs []*job) {
 	return jobs
 }
 
-// pullerEffect applies an effect of the object store that is for the node's own session, and reports whether it was one.
+// pullerEffect applies an effect of the object store that is for the node's own session, and reports whether it was
+// one.
 func (lt *locationTracker) pullerEffect(e objectstore.Effect) bool { return lt.puller.effect(e) }
 
 // trim returns the empty segments of pulled values to the system, in the background.

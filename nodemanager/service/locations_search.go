@@ -18,11 +18,12 @@ const (
 	copyAttempts = 2
 )
 
-// copyFinder searches for a copy of a result that is lost and cannot be reconstructed, before its readers get an error. It asks the node that
-// stored the result, because only the link may have closed. It then follows the holds: each node that has no copy names the peers that hold the
-// object there, and those that have reported a copy.
+// copyFinder searches for a copy of a result that is lost and cannot be reconstructed, before its readers get an error.
+// It asks the node that stored the result, because only the link may have closed. It then follows the holds: each node
+// that has no copy names the peers that hold the object there, and those that have reported a copy.
 //
-// Invariant: an object is pending during its search, and every search ends with the object's old value or with its error.
+// Invariant: an object is pending during its search, and every search ends with the object's old value or with its
+// error.
 //
 // run and ask run without the lock.
 type copyFinder struct {
@@ -52,14 +53,15 @@ type lostCopy struct {
 	fail   func()
 }
 
-// search starts to look for the value of an object, and reports whether it did. The caller must then make the object pending. fail is called in
-// a later event if there is no copy.
+// search starts to look for the value of an object, and reports whether it did. The caller must then make the object
+// pending. fail is called in a later event if there is no copy.
 func (cf *copyFinder) search(o *ownership.Object, v *ownership.Value, from copySources, fail func()) bool {
 	x := &lostCopy{copySources: from, object: o, value: v, fail: fail}
 	if from.lost.session == nil && !cf.peers.hasDied(from.lost.ref()) {
 		x.peers = append(x.peers, from.lost.ref())
 	}
-	if cf.cfg.Network == nil || cf.loop.closing() || len(x.peers)+len(cf.holdersOf(o)) == 0 && !cf.keeper.keeps(o, from.lost) {
+	if cf.cfg.Network == nil || cf.loop.closing() ||
+		len(x.peers)+len(cf.holdersOf(o)) == 0 && !cf.keeper.keeps(o, from.lost) {
 		return false
 	}
 	for _, r := range v.Refs {
@@ -83,7 +85,8 @@ func (cf *copyFinder) holdersOf(o *ownership.Object) (peers []peerref.Ref) {
 	return peers
 }
 
-// run searches for the values that one event has lost. While a closed link still holds some of them, it waits for the nodes that renew their holds.
+// run searches for the values that one event has lost. While a closed link still holds some of them, it waits for the
+// nodes that renew their holds.
 func (cf *copyFinder) run() {
 	var lost []*lostCopy
 	cf.loop.locked(func() { lost, cf.unsent = cf.unsent, nil })
@@ -94,7 +97,9 @@ func (cf *copyFinder) run() {
 		cf.loop.locked(func() {
 			if next = cf.unasked(lost, named, attempts); len(next) == 0 {
 				late := time.Since(began) > cf.limits.answer
-				lost = slices.DeleteFunc(lost, func(x *lostCopy) bool { return (late || !cf.keeper.keeps(x.object, x.lost)) && cf.end(x, nil) })
+				lost = slices.DeleteFunc(lost, func(x *lostCopy) bool {
+					return (late || !cf.keeper.keeps(x.object, x.lost)) && cf.end(x, nil)
+				})
 			}
 		})
 		if len(next) == 0 && len(lost) > 0 {
@@ -112,7 +117,9 @@ func (cf *copyFinder) run() {
 }
 
 // unasked returns the live nodes that a search knows and must still ask.
-func (cf *copyFinder) unasked(lost []*lostCopy, named []peerref.Ref, attempts map[peerref.Ref]int) (next []peerref.Ref) {
+func (cf *copyFinder) unasked(
+	lost []*lostCopy, named []peerref.Ref, attempts map[peerref.Ref]int,
+) (next []peerref.Ref) {
 	seen := make(map[peerref.Ref]bool)
 	add := func(peers []peerref.Ref) {
 		for _, p := range peers {
@@ -190,7 +197,8 @@ func (cf *copyFinder) searchesAfter(linkID []byte) bool {
 
 // answer reports whether this node has the bytes of a value. Otherwise it lists the nodes that may have them.
 func (cf *copyFinder) answer(o *ownership.Object, stamp uint32, elsewhere *objectGroups) bool {
-	if hasStamp(o, stamp) && (cf.remote.upstreamOf(o) == nil || cf.remote.cacheHit(o)) && !cf.locations.damaged(cf.locations.track(o)) {
+	if hasStamp(o, stamp) && (cf.remote.upstreamOf(o) == nil || cf.remote.cacheHit(o)) &&
+		!cf.locations.damaged(cf.locations.track(o)) {
 		return true
 	}
 	for _, p := range slices.Concat(cf.holdersOf(o), cf.locations.copiesOf(o)) {

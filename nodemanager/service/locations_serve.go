@@ -13,15 +13,16 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// copyLinger is how long a large borrowed copy is kept after another node has read a range of it. That node has no hold here, and would
-// otherwise lose its source as soon as this node's own task has finished.
+// copyLinger is how long a large borrowed copy is kept after another node has read a range of it. That node has no hold
+// here, and would otherwise lose its source as soon as this node's own task has finished.
 const copyLinger = 500 * time.Millisecond
 
-// source returns where the bytes are for which another node asks, and keeps them there until the source is closed. If this node must first
-// pull or verify the bytes, source returns the zero Source, and calls then when the caller should try again.
+// source returns where the bytes are for which another node asks, and keeps them there until the source is closed. If
+// this node must first pull or verify the bytes, source returns the zero Source, and calls then when the caller should
+// try again.
 //
-// A request without a stamp gets only a complete value of an object in the directory. A request with a stamp is also served from a pull in
-// progress and from a cached copy. Only a node that was given the value knows its stamp.
+// A request without a stamp gets only a complete value of an object in the directory. A request with a stamp is also
+// served from a pull in progress and from a cached copy. Only a node that was given the value knows its stamp.
 func (lt *locationTracker) source(key transfer.Key, then func()) (transfer.Source, error) {
 	oid, stamped := id.Object(key.ID), key.Stamp != 0
 	o := lt.dir.Lookup(oid)

@@ -62,7 +62,12 @@ type valueCluster struct {
 
 func openValueCluster(t *testing.T, members int, headStore uint64) *valueCluster {
 	t.Helper()
-	c := &valueCluster{t: t, data: make([]byte, valueBytes), delayed: make(map[id.Node]chan struct{}), broken: make(map[[2]id.Node]struct{})}
+	c := &valueCluster{
+		t:       t,
+		data:    make([]byte, valueBytes),
+		delayed: make(map[id.Node]chan struct{}),
+		broken:  make(map[[2]id.Node]struct{}),
+	}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(c.data)
 	network := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
 	alone := make(map[string]id.Node)
@@ -161,7 +166,8 @@ func (g granter) Announce(grant segment.Grant, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	return g.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT, &mobulav1.Segment{Segment: grant.Segment, Size: grant.Length}, f)
+	return g.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT,
+		&mobulav1.Segment{Segment: grant.Segment, Size: grant.Length}, f)
 }
 
 func (granter) GiveBack(uint32) {}
@@ -178,7 +184,10 @@ func (p *peer) write(data []byte) []byte {
 	if err := errors.Join(w.Seal(b), w.Close()); err != nil {
 		p.t.Fatal(err)
 	}
-	return must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size}})
+	return must(&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+		Block:  &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size},
+	})
 }
 
 // produce runs a task on member 0 that returns the cluster's data.
@@ -266,7 +275,8 @@ func (c *valueCluster) awaitCopy(r *reading) {
 	oid := id.Object(r.GetRefArgs()[0].GetObjectId())
 	wait.UntilMet(c.t, func() (unmet string) {
 		c.head.locked(func(n *Node) {
-			if holders, _ := n.dir.Lookup(oid).Holders(); len(holders) > 1 { // The member releases its hold after the report.
+			// The member releases its hold after the report.
+			if holders, _ := n.dir.Lookup(oid).Holders(); len(holders) > 1 {
 				unmet = "the member still holds the object"
 			}
 		})
@@ -290,7 +300,8 @@ func TestABroadcastSparesItsSourceAndTheHead(t *testing.T) {
 	for _, r := range readers {
 		r.started()
 	}
-	if source, head := c.members[0].sent(), c.head.sent()+c.head.received(); source < valueBytes || source > 2*valueBytes || head != 0 {
+	if source, head := c.members[0].sent(), c.head.sent()+c.head.received(); source < valueBytes ||
+		source > 2*valueBytes || head != 0 {
 		t.Errorf("the source has sent %d bytes of a value of %d, and the head has carried %d", source, valueBytes, head)
 	}
 	for _, r := range readers {
@@ -310,7 +321,8 @@ func TestAPullContinuesFromAnotherCopy(t *testing.T) {
 	c.breakPath(c.members[2], c.members[1])
 	resume()
 	second.started().finish()
-	if source, got := c.members[0].sent(), c.members[2].received(); source != 2*valueBytes-firstRange || got != valueBytes {
+	if source, got := c.members[0].sent(), c.members[2].received(); source != 2*valueBytes-firstRange ||
+		got != valueBytes {
 		t.Errorf("the source has sent %d bytes, and the second reader has received %d", source, got)
 	}
 	first.finish()
@@ -399,7 +411,8 @@ func (r *reading) awaitBytes() {
 				return
 			}
 			got := make([]byte, p.Block.Size)
-			if _, err := fileOf(p.Descriptor).ReadAt(got, int64(p.Block.Offset)); err != nil || !bytes.Equal(got, r.c.data) {
+			if _, err := fileOf(p.Descriptor).ReadAt(got, int64(p.Block.Offset)); err != nil ||
+				!bytes.Equal(got, r.c.data) {
 				t.Errorf("the argument has other bytes, error %v", err)
 			}
 		})
@@ -445,7 +458,8 @@ func TestATaskFailsIfItsArgumentCannotBeFetched(t *testing.T) {
 	c.breakPath(c.members[1], c.members[0])
 	r := c.read(1, made)
 	e := c.d.failure(r.call, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST)
-	if e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED || e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+	if e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED ||
+		e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		t.Errorf("%v", e)
 	}
 	r.worker.silence()
@@ -465,7 +479,8 @@ func TestACachedCopyIsListedAndIsServedOnlyWithItsStamp(t *testing.T) {
 	client := c.head.n.transferClient(reader.n.id, "")
 	defer client.Close() //nolint:errcheck // it never fails
 	for given, want := range map[uint32]error{0: transfer.ErrGone, stamp ^ 2: transfer.ErrGone, stamp: nil} {
-		if err := client.Fetch(t.Context(), transfer.Key{Kind: transfer.KindObject, ID: oid, Stamp: given}, make([]byte, valueBytes)); !errors.Is(err, want) {
+		if err := client.Fetch(t.Context(), transfer.Key{Kind: transfer.KindObject, ID: oid, Stamp: given},
+			make([]byte, valueBytes)); !errors.Is(err, want) {
 			t.Errorf("with the stamp %d for %d, the error is %v", given, stamp, err)
 		}
 	}
@@ -487,7 +502,9 @@ func TestAReconstructionKeepsTheResultsThatItsNodeAlreadyHas(t *testing.T) {
 	made := c.d.submit(c.d.template(aFunction, returns(2), only("either")))
 	w := c.members[0].worker()
 	e := w.executes(made)
-	w.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data), stored(w.room(1<<20), 0)}})
+	w.send(&mobulav1.Done{
+		Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data), stored(w.room(1<<20), 0)},
+	})
 	c.d.result(made, 0)
 	c.d.result(made, 1)
 	first := c.read(1, made).started()
@@ -506,7 +523,8 @@ func TestAReconstructionKeepsTheResultsThatItsNodeAlreadyHas(t *testing.T) {
 	c.end()
 }
 
-// loseItem runs a stream on the second node that yields one stored item, and then cuts the link. It returns the stream's next attempt.
+// loseItem runs a stream on the second node that yields one stored item, and then cuts the link. It returns the
+// stream's next attempt.
 func loseItem(t *testing.T, before func(d *peer, c call)) (d, far *peer, c call, e *mobulav1.Execute) {
 	t.Helper()
 	here, there := openTwo(t, onlyThere)
@@ -546,7 +564,8 @@ func TestALostItemHasTheErrorOfItsFailedReconstruction(t *testing.T) {
 	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
 	d.get(c.object(1))
 	lost := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue())
-	if lost.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || lost.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED ||
+	if lost.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST ||
+		lost.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED ||
 		!strings.HasSuffix(lost.GetMessage(), "the user's error") {
 		t.Errorf("%v", lost)
 	}

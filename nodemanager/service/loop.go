@@ -15,8 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// eventLoop serializes the node's events. It owns the node's one lock, the table of open sessions, and the background goroutines.
-// It has no goroutine of its own: an event runs on the goroutine that noticed it.
+// eventLoop serializes the node's events. It owns the node's one lock, the table of open sessions, and the background
+// goroutines. It has no goroutine of its own: an event runs on the goroutine that noticed it.
 //
 // Invariants:
 //   - When an event releases the lock, no state machine has a pending effect.
@@ -29,7 +29,8 @@ type eventLoop struct {
 	*shared
 
 	// Node routes effects to the components through these functions.
-	applyEffects    func()                   // applies the effects of the directory, the scheduler and the store until none is left
+	// applies the effects of the directory, the scheduler and the store until none is left
+	applyEffects    func()
 	lifecycleEffect func(e lifecycle.Effect) // applies one effect of the lifecycle machine
 
 	stop       context.CancelFunc // cancels shared.ctx
@@ -48,7 +49,8 @@ type eventLoop struct {
 
 var errShutdown = errors.New("the node is shutting down")
 
-// locked runs f as an event. It takes the lock, calls f, applies all effects, releases the lock, and flushes the frames that f caused.
+// locked runs f as an event. It takes the lock, calls f, applies all effects, releases the lock, and flushes the frames
+// that f caused.
 func (el *eventLoop) locked(f func()) {
 	el.beginEvent()
 	f()
@@ -74,8 +76,9 @@ func (el *eventLoop) beginEvent() {
 	}
 }
 
-// awaitCloseIfLeaseIsOver is called without the lock, before the end of a session is handled. If the lease is over, the end of a link or of a
-// worker is only a consequence of that. Handling it would retry work and report deaths, so it waits until the node closes.
+// awaitCloseIfLeaseIsOver is called without the lock, before the end of a session is handled. If the lease is over, the
+// end of a link or of a worker is only a consequence of that. Handling it would retry work and report deaths, so it
+// waits until the node closes.
 func (el *eventLoop) awaitCloseIfLeaseIsOver(s *session) {
 	if (s.link != nil || s.worker != nil) && leaseIsOver(el.shared) {
 		<-el.dismissed
@@ -102,7 +105,8 @@ func (el *eventLoop) unlock() { el.mu.Unlock() }
 // now returns the time of the current event, on the node's clock.
 func (el *eventLoop) now() int64 { return el.eventTime }
 
-// applyLifecycleEffects applies the effects of the lifecycle machine until none is left. Call it after giving the machine an event.
+// applyLifecycleEffects applies the effects of the lifecycle machine until none is left. Call it after giving the
+// machine an event.
 func (el *eventLoop) applyLifecycleEffects() {
 	if el.applying {
 		return // An effect has caused this event. The outer call applies the new effects, in order.
@@ -114,7 +118,8 @@ func (el *eventLoop) applyLifecycleEffects() {
 	el.applying = false
 }
 
-// goBackground runs f on a new goroutine, for which Node.Close waits. If the node is closing, it does not run f and returns false.
+// goBackground runs f on a new goroutine, for which Node.Close waits. If the node is closing, it does not run f and
+// returns false.
 //
 // It is not inlined, because its many copies would enlarge every user's program.
 //
@@ -166,8 +171,8 @@ func (el *eventLoop) allSessions() iter.Seq2[ownership.Session, *session] {
 	return maps.All(el.sessions)
 }
 
-// internalSession returns a session without a connection, through which the node itself submits tasks and holds objects.
-// The session is not in the table. The caller must drop its holds.
+// internalSession returns a session without a connection, through which the node itself submits tasks and holds
+// objects. The session is not in the table. The caller must drop its holds.
 func (el *eventLoop) internalSession(j *job) *session {
 	el.nextSession++
 	return &session{id: el.nextSession, job: j}
@@ -192,8 +197,8 @@ func (el *eventLoop) send(s *session, kind mobulav1.FrameKind, m wire.Message) {
 	el.markDirty(s)
 }
 
-// sendAndSignal is send for a worker that may be running user code. A Python worker does not read its socket while it runs a task,
-// so it also gets a signal.
+// sendAndSignal is send for a worker that may be running user code. A Python worker does not read its socket while it
+// runs a task, so it also gets a signal.
 func (el *eventLoop) sendAndSignal(w *worker, kind mobulav1.FrameKind, m wire.Message) {
 	p := w.process
 	if w.session == nil || p == nil || w.language != mobulav1.Language_LANGUAGE_PYTHON {
@@ -223,9 +228,12 @@ func (el *eventLoop) takeDirty(buf []*session) []*session {
 	return buf
 }
 
-// scan calls visit for each item under the node's lock. It releases the lock after every piece of items, so that a long list does not
-// delay tasks, and calls between there unless that is nil. The items and all other state may change between two calls of visit.
-func scan[T any](ctx context.Context, el *eventLoop, items iter.Seq[T], piece int, visit func(T), between func()) error {
+// scan calls visit for each item under the node's lock. It releases the lock after every piece of items, so that a long
+// list does not delay tasks, and calls between there unless that is nil. The items and all other state may change
+// between two calls of visit.
+func scan[T any](
+	ctx context.Context, el *eventLoop, items iter.Seq[T], piece int, visit func(T), between func(),
+) error {
 	el.lock()
 	defer el.unlock()
 	i := 0

@@ -7,7 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/deaths"
 )
 
-// Membership is the part of a node that its heartbeats and its lease concern. Its methods may be called from any goroutine, without the lock.
+// Membership is the part of a node that its heartbeats and its lease concern. Its methods may be called from any
+// goroutine, without the lock.
 type Membership struct {
 	shared  *shared
 	loop    *eventLoop
@@ -18,15 +19,16 @@ type Membership struct {
 	settler *deathSettler
 }
 
-// Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.
+// Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a
+// worker.
 func (m Membership) Load() (free []*mobulav1.Quantity, queued uint32) {
 	m.loop.lock()
 	defer m.loop.unlock()
 	return m.status.load()
 }
 
-// Deaths returns what a heartbeat reports about deaths: after which of them the node has renewed its holds, and whether it wants to know if
-// all other nodes have done so too.
+// Deaths returns what a heartbeat reports about deaths: after which of them the node has renewed its holds, and whether
+// it wants to know if all other nodes have done so too.
 func (m Membership) Deaths() (handled deaths.Digest, awaitsSettlement bool) {
 	m.loop.locked(func() { handled, awaitsSettlement = m.settler.report() })
 	return handled, awaitsSettlement
@@ -37,12 +39,14 @@ func (m Membership) DeathsSettled(settled deaths.Digest) {
 	m.loop.locked(func() { m.settler.onSettled(settled) })
 }
 
-// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, while deaths are being settled, and
-// after a placement group has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
+// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, while
+// deaths are being settled, and after a placement group has reserved or released resources here. The control plane sets
+// capacity aside for a group until it gets the node's next heartbeat.
 func (m Membership) Reserved() <-chan struct{} { return m.status.heartbeatSignal() }
 
-// RenewLease grants or renews the lease of the node and its workers, unless it is over. When it expires after d, the workers are killed even
-// if this process is paused, and the node sends nothing more to the control plane or to its peers. The caller must then close the node.
+// RenewLease grants or renews the lease of the node and its workers, unless it is over. When it expires after d, the
+// workers are killed even if this process is paused, and the node sends nothing more to the control plane or to its
+// peers. The caller must then close the node.
 func (m Membership) RenewLease(d time.Duration) {
 	until, renewWorkers := m.shared.clock()+int64(d), m.workers.lease(d)
 	if m.shared.lease.renew(until) {

@@ -50,7 +50,8 @@ func (a act) String() string {
 	case actPut:
 		return fmt.Sprintf("the client of node %d puts object %d%s", a.node, a.object, with)
 	case actSubmit:
-		return fmt.Sprintf("the client of node %d submits task %d, which makes object %d at node %d%s", a.node, a.task, a.object, a.to, with)
+		return fmt.Sprintf("the client of node %d submits task %d, which makes object %d at node %d%s", a.node, a.task,
+			a.object, a.to, with)
 	case actGet:
 		return fmt.Sprintf("the client of node %d gets object %d", a.node, a.object)
 	case actHold:
@@ -232,7 +233,9 @@ func (m *model) do(a act, f flaw) (wrong string, room bool) {
 		m.made++
 		m.given++
 		*t.at(a.object) = modelObject{live: true, client: 1}
-		m.tasks[a.task] = modelTask{phase: queued, from: a.node, at: a.to, result: a.object, args: a.args, inside: a.refs}
+		m.tasks[a.task] = modelTask{
+			phase: queued, from: a.node, at: a.to, result: a.object, args: a.args, inside: a.refs,
+		}
 		for o := range a.args.each {
 			t.requestFromOwner(o)
 		}
@@ -388,7 +391,8 @@ func (m *model) comes(node, o uint8) bool {
 		return x.tracked && m.objects[x.owner][o].asked.has(node) && m.comes(x.owner, o)
 	}
 	return slices.ContainsFunc(m.tasks[:], func(k modelTask) bool {
-		return k.result == o && (k.there && k.at == node || k.from == node && (k.phase == queued || k.phase == forwarded))
+		return k.result == o &&
+			(k.there && k.at == node || k.from == node && (k.phase == queued || k.phase == forwarded))
 	})
 }
 

@@ -18,8 +18,9 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// Two real nodes replay the events of the model and must match its state after each step. Gates between them pass frames only when the model's nodes
-// read them, so frames cross in flight as they do in the model. Abandoned tasks and broken links are left out.
+// Two real nodes replay the events of the model and must match its state after each step. Gates between them pass
+// frames only when the model's nodes read them, so frames cross in flight as they do in the model. Abandoned tasks and
+// broken links are left out.
 
 // gate is what a node reads from another one.
 type gate struct {
@@ -35,8 +36,11 @@ type gate struct {
 
 // modelled are the frames that the model knows. Others go with those before them.
 var modelled = map[mobulav1.FrameKind]string{
-	mobulav1.FrameKind_FRAME_KIND_SUBMIT: "Submit", mobulav1.FrameKind_FRAME_KIND_RESULT: "Result", mobulav1.FrameKind_FRAME_KIND_HOLD: "Hold",
-	mobulav1.FrameKind_FRAME_KIND_RELEASE: "Release", mobulav1.FrameKind_FRAME_KIND_GET: "Get",
+	mobulav1.FrameKind_FRAME_KIND_SUBMIT:  "Submit",
+	mobulav1.FrameKind_FRAME_KIND_RESULT:  "Result",
+	mobulav1.FrameKind_FRAME_KIND_HOLD:    "Hold",
+	mobulav1.FrameKind_FRAME_KIND_RELEASE: "Release",
+	mobulav1.FrameKind_FRAME_KIND_GET:     "Get",
 }
 
 func modelledKind(f []byte) string {
@@ -156,7 +160,8 @@ func openStage(t *testing.T) *stage {
 	w.done(running, "")
 	d.result(first, 0)
 	d.release(first.object(0))
-	p.nodes, p.clients, p.workers, p.submit = [2]*world{here, there}, [2]*peer{d, w}, [2]*peer{host, w}, [2]uint32{far, near}
+	p.nodes, p.clients, p.workers, p.submit = [2]*world{here, there}, [2]*peer{d, w}, [2]*peer{host, w},
+		[2]uint32{far, near}
 	p.agrees()
 	for _, g := range p.gates {
 		g.let(0, false)
@@ -189,7 +194,9 @@ func (p *stage) act(a act) {
 		c.release(p.objects[a.object])
 	case actFinish:
 		w := p.workers[a.node]
-		w.send(&mobulav1.Done{Handle: p.execute(w, p.tasks[a.task]).GetHandle(), RunNs: 1, Results: [][]byte{value("", p.ids(a.refs)...)}})
+		w.send(&mobulav1.Done{
+			Handle: p.execute(w, p.tasks[a.task]).GetHandle(), RunNs: 1, Results: [][]byte{value("", p.ids(a.refs)...)},
+		})
 	case actReceive:
 		p.gates[a.to].let(int(a.together), false)
 	case actSend, actForgo, actCut:
@@ -224,7 +231,8 @@ func (p *stage) agrees() {
 				return fmt.Sprintf("node %d has\n%sand not\n%safter\n  %s", i, got, want, strings.Join(p.story, "\n  "))
 			}
 			if want, got := p.model.wire(uint8(1-i), uint8(i)).kinds(), p.gates[i].kinds(); !slices.Equal(got, want) {
-				return fmt.Sprintf("on the way to node %d are %v, and not %v, after\n  %s", i, got, want, strings.Join(p.story, "\n  "))
+				return fmt.Sprintf("on the way to node %d are %v, and not %v, after\n  %s", i, got, want,
+					strings.Join(p.story, "\n  "))
 			}
 		}
 		return ""
@@ -239,7 +247,8 @@ func (w *wireOf) kinds() (kinds []string) {
 	return kinds
 }
 
-const sight = "object %d: borrowed %v, known %v, held there %v, held here by the client %d times, by the other node %d times\n"
+const sight = "object %d: borrowed %v, known %v, held there %v, held here by the client %d times, " +
+	"by the other node %d times\n"
 
 // seen is what can be compared of a node.
 func (m *model) seen(node uint8) string {
@@ -262,7 +271,8 @@ func (p *stage) seen(w *world) string {
 				continue
 			}
 			_, isBorrowed := o.Producer.(*borrowedObject)
-			held, client, peer := n.remote.byID[oid] != nil && n.remote.byID[oid].held || n.lenders.linkOf(o) != nil, 0, 0
+			held, client, peer := n.remote.byID[oid] != nil && n.remote.byID[oid].held || n.lenders.linkOf(o) != nil,
+				0, 0
 			for _, s := range n.loop.sessions {
 				if s.link != nil {
 					peer += o.HeldBy(s.id)
@@ -276,8 +286,8 @@ func (p *stage) seen(w *world) string {
 	return b.String()
 }
 
-// next returns the model after something has happened, and after what real nodes do at once then. It reports false for what is left out, and when there is no
-// room for a frame.
+// next returns the model after something has happened, and after what real nodes do at once then. It reports false for
+// what is left out, and when there is no room for a frame.
 func (p *stage) next(a act) (model, bool) {
 	m := p.model
 	if a.kind == actSend || a.kind == actForgo || a.kind == actCut {

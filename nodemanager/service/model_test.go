@@ -11,13 +11,15 @@ import (
 // model_check_test.go lists the possible events and the invariants, and explores all states. model_replay_test.go
 // replays the same events on real nodes.
 //
-// Node 0 is the driver's node and has a link to every other node. On each node, one client represents all processes. It may use the objects that it holds,
-// the arguments of the node's tasks, and the refs inside their values. A model is one state of the whole system. It has no pointers, so the checker can
-// copy it to try an event, and can compare two states with ==.
+// Node 0 is the driver's node and has a link to every other node. On each node, one client represents all processes. It
+// may use the objects that it holds, the arguments of the node's tasks, and the refs inside their values. A model is
+// one state of the whole system. It has no pointers, so the checker can copy it to try an event, and can compare two
+// states with ==.
 //
-// A node works in turns, as the real node does under its lock. In a turn it handles the frames of one read, or one request of its client. It then
-// releases the remote objects that are no longer needed. The methods find, hold, release, requestFromOwner and adopt of turn model the methods of
-// objectTable and remoteObjects that make the same decisions.
+// A node works in turns, as the real node does under its lock. In a turn it handles the frames of one read, or one
+// request of its client. It then releases the remote objects that are no longer needed. The methods find, hold,
+// release, requestFromOwner and adopt of turn model the methods of objectTable and remoteObjects that make the same
+// decisions.
 
 const (
 	modelNodes   = 3
@@ -172,7 +174,8 @@ type turn struct {
 	wrong string              // the first thing that must not happen
 }
 
-// letter is a message that is sent at the end of a turn. It has the outcome of a task or of an object, or reports that an object was freed.
+// letter is a message that is sent at the end of a turn. It has the outcome of a task or of an object, or reports that
+// an object was freed.
 type letter struct {
 	frame
 	to uint8
@@ -468,7 +471,8 @@ func (t *turn) begin(k *modelTask) {
 	k.there = true
 }
 
-// adopt registers the result of a forwarded task. A client may already wait for that object, which this node now produces.
+// adopt registers the result of a forwarded task. A client may already wait for that object, which this node now
+// produces.
 func (t *turn) adopt(o uint8) {
 	x := t.at(o)
 	if t.flaw == waitsForOther {

@@ -18,16 +18,17 @@ const (
 const (
 	// moveCollectFirst and moveCollectMax bound the pause between two requests that a driver collects its garbage.
 	moveCollectFirst, moveCollectMax = 200 * time.Millisecond, 10 * time.Second
-	// concurrentCallWait is how long new calls wait for a forwarded call of a concurrent actor. That call may itself wait for a later call.
+	// concurrentCallWait is how long new calls wait for a forwarded call of a concurrent actor. That call may itself
+	// wait for a later call.
 	concurrentCallWait = time.Second
 )
 
-// driverMover tells the drivers of a draining node when to move to another node and when to close their sessions. Meanwhile it lends their
-// objects to their new nodes.
+// driverMover tells the drivers of a draining node when to move to another node and when to close their sessions.
+// Meanwhile it lends their objects to their new nodes.
 //
 // Invariants:
-//   - A driver is not asked to move while it holds a ref from before the drain, or while its job has actors or placement groups that would
-//     stop with it.
+//   - A driver is not asked to move while it holds a ref from before the drain, or while its job has actors or
+//     placement groups that would stop with it.
 //   - A driver is asked to close its session only after it has sent Query.leave, and only if nothing would be lost.
 type driverMover struct {
 	*shared
@@ -66,7 +67,8 @@ func (mv *driverMover) advance(s *session, m *driverMove) {
 		}
 	case !m.possible, m.told == mobulav1.Notice_DRAIN_DONE, m.told == mobulav1.Notice_DRAIN_MOVE && !m.left:
 		return
-	case mv.awaitsObjects(s, m) || mv.hasDependants(s.job) || m.left && (s.job.budget.tasks > 0 || s.queries.underWay > 0 || mv.listAwaited(s, m)):
+	case mv.awaitsObjects(s, m) || mv.hasDependants(s.job) ||
+		m.left && (s.job.budget.tasks > 0 || s.queries.underWay > 0 || mv.listAwaited(s, m)):
 		if mv.loop.now() >= m.nextCollect {
 			m.collectPause = min(max(2*m.collectPause, moveCollectFirst), moveCollectMax)
 			m.nextCollect = mv.loop.now() + int64(m.collectPause)
@@ -75,10 +77,12 @@ func (mv *driverMover) advance(s *session, m *driverMove) {
 		return
 	}
 	m.told, m.nextCollect, m.collectPause = m.told+1, 0, 0
-	mv.loop.send(s, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Drain: m.told})
+	mv.loop.send(s, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+		&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Drain: m.told})
 }
 
-// askToCollect asks the processes that may hold the awaited objects to collect their garbage. A peer passes that on to its clients.
+// askToCollect asks the processes that may hold the awaited objects to collect their garbage. A peer passes that on to
+// its clients.
 func (mv *driverMover) askToCollect(driver *session, m *driverMove) {
 	for _, s := range mv.loop.allSessions() {
 		if s == driver || m.left && (s.job == driver.job || s.link != nil && s.job.spillback.reconnects) {
@@ -87,8 +91,9 @@ func (mv *driverMover) askToCollect(driver *session, m *driverMove) {
 	}
 }
 
-// listAwaited finds the objects that need the session, and reports whether there are any. The scan must be atomic, because a driver can get
-// one ref from the value of another. It is repeated only when all objects of the previous scan are gone.
+// listAwaited finds the objects that need the session, and reports whether there are any. The scan must be atomic,
+// because a driver can get one ref from the value of another. It is repeated only when all objects of the previous scan
+// are gone.
 func (mv *driverMover) listAwaited(s *session, m *driverMove) bool {
 	code := make(map[*ownership.Object]bool)
 	for _, t := range s.job.templates.byKey {
@@ -113,13 +118,15 @@ func (mv *driverMover) awaitsObjects(s *session, m *driverMove) bool {
 	return false
 }
 
-// needsSession reports whether the driver, or another job after the driver's move, would lose an object if the session closed.
+// needsSession reports whether the driver, or another job after the driver's move, would lose an object if the session
+// closed.
 func (mv *driverMover) needsSession(s *session, o *ownership.Object) bool {
 	lent := s.reconnection.move.left && o.SharedAcrossJobs && jobOf(o) == s.job
 	if !o.Live() || !lent && o.HeldBy(s.id) == 0 {
 		return false
 	}
-	if a := mv.actors.get(o.ID.Task()); a != nil && a.id != o.ID.Task() { // Only the driver knows the actor behind its alias.
+	// Only the driver knows the actor behind its alias.
+	if a := mv.actors.get(o.ID.Task()); a != nil && a.id != o.ID.Task() {
 		return lent || !mv.isDetached(a.handle)
 	}
 	return !mv.isDetached(o)
@@ -151,8 +158,8 @@ func (mv *driverMover) onLeave(s *session) {
 	}
 }
 
-// onAdopt answers the new node of a driver. The error UNAVAILABLE means that the peer must ask again. The handle of a detached actor is not
-// lent, because its route must not lead through this node.
+// onAdopt answers the new node of a driver. The error UNAVAILABLE means that the peer must ask again. The handle of a
+// detached actor is not lent, because its route must not lead through this node.
 func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 	var driver *session
 	if len(question) == id.ObjectSize+len(id.Job{})+1 {
@@ -187,7 +194,8 @@ func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 	}
 }
 
-// hasEarlierCalls reports whether a call from another node could overtake a driver's calls of an actor, which may be nil.
+// hasEarlierCalls reports whether a call from another node could overtake a driver's calls of an actor, which may be
+// nil.
 func (mv *driverMover) hasEarlierCalls(driver *session, known *actor) bool {
 	if len(driver.reconnection.adoptions) > 0 { // The driver's previous move is not complete.
 		return true
@@ -205,7 +213,8 @@ func (mv *driverMover) hasEarlierCalls(driver *session, known *actor) bool {
 		class := known.found().GetTemplate()
 		serial := class != nil && (&template{options: class.GetOptions()}).capacity() == 1
 		for _, t := range a.InFlight() {
-			if call := taskBehind(t); call.from == driver && !call.Done() && call.worker() == nil && (serial || mv.loop.now()-t.Ready < int64(concurrentCallWait)) {
+			if call := taskBehind(t); call.from == driver && !call.Done() && call.worker() == nil &&
+				(serial || mv.loop.now()-t.Ready < int64(concurrentCallWait)) {
 				return true
 			}
 		}

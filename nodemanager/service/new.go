@@ -15,8 +15,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// clusterRoutes are the entry points of the code that a node runs only if it has a Network or is Persistent. NewEmbedded does not set them, so
-// the linker leaves that code out of users' executables. The routes are part of Node, and not a component.
+// clusterRoutes are the entry points of the code that a node runs only if it has a Network or is Persistent.
+// NewEmbedded does not set them, so the linker leaves that code out of users' executables. The routes are part of Node,
+// and not a component.
 type clusterRoutes struct {
 	start         func() // starts the goroutines, with the lock held
 	frame         func(s *session, kind mobulav1.FrameKind, payload []byte) (handled bool, err error)
@@ -67,9 +68,11 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	}
 	channels := n.peers.openPool(n.sessions.serveChannel)
 	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
-	n.cluster.announceRetry, n.cluster.followJob, n.cluster.placeActor = n.retries.announce, n.follower.follow, n.restorer.onOffer
+	n.cluster.announceRetry, n.cluster.followJob, n.cluster.placeActor = n.retries.announce,
+		n.follower.follow, n.restorer.onOffer
 	n.cluster.peerQuery = func(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) || n.reconstruction.onQuery(s, q, r) ||
+		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) ||
+			n.reconstruction.onQuery(s, q, r) ||
 			n.takeOverServer.onQuery(s, q, r)
 	}
 	n.cluster.start = func() {
@@ -89,7 +92,9 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 }
 
 // assemble creates a node's components. The caller must then call start.
-func assemble(cfg Config, archiver artifact.Archiver, open func(*Node) (processes, error)) (n *Node, start func() (*Node, error), err error) {
+func assemble(
+	cfg Config, archiver artifact.Archiver, open func(*Node) (processes, error),
+) (n *Node, start func() (*Node, error), err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	sh, err := newShared(ctx, cfg)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// Node is a node manager. It creates the components, and routes frames (frames.go), effects (effects.go, effects_lifecycle.go) and
-// clean-up (teardown.go) to them. Its exported methods may be called from any goroutine.
+// Node is a node manager. It creates the components, and routes frames (frames.go), effects (effects.go,
+// effects_lifecycle.go) and clean-up (teardown.go) to them. Its exported methods may be called from any goroutine.
 type Node struct {
 	*shared
 
@@ -138,8 +138,10 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.cfg.OfferTools(pool)
 	}
 	if n.cfg.OwnProcess {
-		gcpace.Start(n.ctx, gcpace.Garbage{Min: 24 << 20, Max: 96 << 20}) // With a million queued tasks, Go would waste 400 MB.
-		debug.SetMaxThreads(10_000 + n.cfg.processesMax())                // Go's default, and a thread that waits for each process.
+		// With a million queued tasks, Go would waste 400 MB.
+		gcpace.Start(n.ctx, gcpace.Garbage{Min: 24 << 20, Max: 96 << 20})
+		// Go's default, and a thread that waits for each process.
+		debug.SetMaxThreads(10_000 + n.cfg.processesMax())
 	}
 	n.loop.locked(func() {
 		n.workers.usePool(pool)
@@ -168,9 +170,29 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 // AttachState makes s serve this node's state. The node's sessions can then call the state API too.
 func (n *Node) AttachState(s *stateapi.Server) {
 	s.Attach(&stateapi.Node{
-		ID: n.id, Address: cmp.Or(n.cfg.NetworkAddress, n.cfg.Address), Loop: nodeLock{n.loop}, Source: n.lister, Peers: n.fanout,
-		Recorder: n.recorder, ControlPlane: n.cfg.ControlPlane, Logs: n.cfg.Logs, Explain: n.explainer.explain, Drain: n.drainer.drain,
-		Inspect: n.inspector, Stop: n.stopper.stop, Statuses: n.statusBoard.statuses,
+		ID: n.id,
+
+		Address: cmp.Or(n.cfg.NetworkAddress, n.cfg.Address),
+
+		Loop: nodeLock{n.loop},
+
+		Source: n.lister,
+
+		Peers:    n.fanout,
+		Recorder: n.recorder,
+
+		ControlPlane: n.cfg.ControlPlane,
+
+		Logs: n.cfg.Logs,
+
+		Explain: n.explainer.explain,
+
+		Drain:   n.drainer.drain,
+		Inspect: n.inspector,
+
+		Stop: n.stopper.stop,
+
+		Statuses: n.statusBoard.statuses,
 		Activity: n.reporter,
 	})
 	n.lister.setServer(s)
@@ -179,7 +201,8 @@ func (n *Node) AttachState(s *stateapi.Server) {
 // Accept serves drivers that connect to the listener until it is closed.
 func (n *Node) Accept(l net.Listener) error { return n.sessions.acceptDrivers(l) }
 
-// ServeOwner serves the driver for which the node was started, on the connection that the node inherited. That driver needs no secret.
+// ServeOwner serves the driver for which the node was started, on the connection that the node inherited. That driver
+// needs no secret.
 func (n *Node) ServeOwner(nc net.Conn) error { return n.sessions.receive(nc, &session{owner: true}) }
 
 // Close closes all sessions, stops all workers, and waits for them. The worker pool limits how long that takes.
@@ -193,7 +216,8 @@ func (n *Node) Close() error {
 	}
 	for _, s := range open {
 		if s.worker == nil {
-			if s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "the node is shutting down"}) == nil {
+			if s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE,
+				&mobulav1.Goodbye{Reason: "the node is shutting down"}) == nil {
 				s.conn.TryFlush()
 			}
 		}
@@ -217,7 +241,15 @@ func (n *Node) Close() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership {
-	return Membership{shared: n.shared, loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles, settler: n.settler}
+	return Membership{
+		shared:  n.shared,
+		loop:    n.loop,
+		status:  n.status,
+		workers: n.workers,
+		drainer: n.drainer,
+		cycles:  n.cycles,
+		settler: n.settler,
+	}
 }
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.
@@ -237,8 +269,9 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 	}
 }
 
-// startBackoffMax limits the pool's pause after a worker has failed to start. The scheduler paces such attempts itself, and gives up after a few.
-// With the pool's full backoff of up to 30 s, tasks would learn only after minutes that they cannot run.
+// startBackoffMax limits the pool's pause after a worker has failed to start. The scheduler paces such attempts itself,
+// and gives up after a few. With the pool's full backoff of up to 30 s, tasks would learn only after minutes that they
+// cannot run.
 const startBackoffMax = 500 * time.Millisecond
 
 // openPool opens the pool of real processes for a node.
@@ -248,9 +281,15 @@ func openPool(n *Node) (processes, error) {
 		inherit = workerpool.MinimalInheritEnv()
 	}
 	p, err := workerpool.Open(workerpool.Config{
-		Notify: func(e workerpool.Event) { n.processEvent(poolProcess{e.Process}, e.Exit) },
-		Log:    n.output.onLine, Logs: n.cfg.Logs, Logger: n.cfg.Logger, OwnProcess: n.cfg.OwnProcess, InheritEnv: inherit,
-		StartBackoffMax: startBackoffMax, ProcessesMax: n.cfg.processesMax(), Dir: n.directory(),
+		Notify:          func(e workerpool.Event) { n.processEvent(poolProcess{e.Process}, e.Exit) },
+		Log:             n.output.onLine,
+		Logs:            n.cfg.Logs,
+		Logger:          n.cfg.Logger,
+		OwnProcess:      n.cfg.OwnProcess,
+		InheritEnv:      inherit,
+		StartBackoffMax: startBackoffMax,
+		ProcessesMax:    n.cfg.processesMax(),
+		Dir:             n.directory(),
 	})
 	if err != nil {
 		return nil, err

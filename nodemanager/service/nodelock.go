@@ -1,7 +1,7 @@
 package service
 
-// nodeLock lends the node's lock to the components that are packages of their own. Each package declares the methods that it needs as an
-// interface.
+// nodeLock lends the node's lock to the components that are packages of their own. Each package declares the methods
+// that it needs as an interface.
 type nodeLock struct{ loop *eventLoop }
 
 // Lock takes the node's lock, for work that causes no effects and sends no frames.
@@ -16,5 +16,6 @@ func (l nodeLock) Event(f func()) { l.loop.locked(f) }
 // Closing reports whether Node.Close has been called. It needs the node's lock.
 func (l nodeLock) Closing() bool { return l.loop.closing() }
 
-// Go runs f on a goroutine that Node.Close waits for. It returns false if the node is closing. It needs the node's lock.
+// Go runs f on a goroutine that Node.Close waits for. It returns false if the node is closing. It needs the node's
+// lock.
 func (l nodeLock) Go(f func()) bool { return l.loop.goBackground(f) }

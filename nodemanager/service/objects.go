@@ -13,12 +13,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// objectTable connects sessions to the object directory. It handles the frames Put, Get, Hold and Release, checks the values that clients
-// send, resolves objects, and delivers values to subscribers. The objects themselves are in the directory, where a hold is a reference count.
+// objectTable connects sessions to the object directory. It handles the frames Put, Get, Hold and Release, checks the
+// values that clients send, resolves objects, and delivers values to subscribers. The objects themselves are in the
+// directory, where a hold is a reference count.
 //
 // Invariants:
 //   - A session sees only the objects of its own job and objects that are shared across jobs.
-//   - An inline value counts against its job's budget from resolve until it is moved to the store or the object is freed.
+//   - An inline value counts against its job's budget from resolve until it is moved to the store or the object is
+//     freed.
 //   - A client learns where a stored value is only after the bytes are on this node and pinned for that client.
 type objectTable struct {
 	*shared
@@ -60,11 +62,11 @@ func (ot *objectTable) deliver(s *session, e ownership.Effect) {
 	}
 }
 
-// deliverNow sends an object's value to a session, or only tells the session that the object is ready. A value for which the client has asked is
-// always sent. A task's result is pushed, except in these cases:
+// deliverNow sends an object's value to a session, or only tells the session that the object is ready. A value for
+// which the client has asked is always sent. A task's result is pushed, except in these cases:
 //   - The client's credit for results is used up.
-//   - The value is stored, and the store is under pressure or the submitter has released the ref. In the last case nobody would unpin the
-//     value.
+//   - The value is stored, and the store is under pressure or the submitter has released the ref. In the last case
+//     nobody would unpin the value.
 //   - The value overflows the job's budget. The client would keep it for as long as it has the ref.
 //   - The value is stored on a peer, where the next task that needs it may run.
 func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
@@ -86,7 +88,8 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	}
 	size := uint64(len(v.Encoded))
 	asked := e.Sequence == 0 && !e.ReadyOnly
-	pushed := !e.ReadyOnly && !r.Overflowing && s.flow.pushedBytes+size <= s.flow.mayPushBytes && (!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
+	pushed := !e.ReadyOnly && !r.Overflowing && s.flow.pushedBytes+size <= s.flow.mayPushBytes &&
+		(!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
 	if asked || pushed {
 		r.Value, r.Size = ot.overflow.encoded(e.Object), 0
 		if why := ot.remote.pullError(e.Object); why != nil {
@@ -107,8 +110,8 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	ot.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 }
 
-// lookup returns an object if the session may use it: the object belongs to the session's job, or is shared across jobs. Otherwise it returns
-// nil.
+// lookup returns an object if the session may use it: the object belongs to the session's job, or is shared across
+// jobs. Otherwise it returns nil.
 func (ot *objectTable) lookup(s *session, oid id.Object) *ownership.Object {
 	o := ot.dir.Lookup(oid)
 	if o == nil || o.SharedAcrossJobs || jobOf(o) == s.job || s.job.isNodeJob() {
@@ -160,8 +163,8 @@ func (ot *objectTable) onPut(s *session, payload []byte) error {
 	return err
 }
 
-// enterPut returns a pending object for a session's put, and gives the session a hold on it. The object may exist already, if its owner was
-// lost.
+// enterPut returns a pending object for a session's put, and gives the session a hold on it. The object may exist
+// already, if its owner was lost.
 func (ot *objectTable) enterPut(s *session, oid id.Object, callSite uint32) (*ownership.Object, error) {
 	p := &put{job: s.job, from: s}
 	o := &p.object
@@ -202,7 +205,8 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 	return ot.admit(s, oid, &p)
 }
 
-// admit checks a value from a client or a peer, and finds its refs. If the value is in shared memory, admit seals it in the store.
+// admit checks a value from a client or a peer, and finds its refs. If the value is in shared memory, admit seals it in
+// the store.
 func (ot *objectTable) admit(s *session, oid id.Object, p *parsedValue) (*ownership.Value, error) {
 	m, v, encoded := &p.message, p.value, p.value.Encoded
 	if p.err != nil {
@@ -263,8 +267,8 @@ func (ot *objectTable) admit(s *session, oid id.Object, p *parsedValue) (*owners
 	return v, nil
 }
 
-// findAll returns the objects in a list of ids, up to the first id that is unknown. The loop moves its function's variables to the heap, so
-// callers on the path of every task call findAll only if there are refs.
+// findAll returns the objects in a list of ids, up to the first id that is unknown. The loop moves its function's
+// variables to the heap, so callers on the path of every task call findAll only if there are refs.
 func (ot *objectTable) findAll(s *session, packed []byte) (found []*ownership.Object, unknown *id.Object, err error) {
 	ids, err := id.Objects(packed)
 	if err != nil {
@@ -281,8 +285,8 @@ func (ot *objectTable) findAll(s *session, packed []byte) (found []*ownership.Ob
 	return found, nil, nil
 }
 
-// danglingRefValue returns the error for a value that contains a ref that nobody holds. The sender has broken the rule that a ref must be held
-// while it is passed on.
+// danglingRefValue returns the error for a value that contains a ref that nobody holds. The sender has broken the rule
+// that a ref must be held while it is passed on.
 func danglingRefValue(oid, inside id.Object) *ownership.Value {
 	e := errorreason.ObjectLost(oid, "contains a ref to object %v, which nobody holds", inside)
 	e.Execution, e.Hint = mobulav1.Execution_EXECUTION_FAILED, "do not release a ref that is passed on"
@@ -325,7 +329,8 @@ func (ot *objectTable) onRelease(s *session, payload []byte) error {
 			continue // The object was freed when another session closed.
 		}
 		if o.HeldBy(s.id) == 0 && (jobOf(o) != s.job || s.link != nil || s.reconnection != nil) {
-			continue // The session's Hold or adoption had no effect, because the object was not shared with it or did not exist.
+			// The session's Hold or adoption had no effect, because the object was not shared with it or did not exist.
+			continue
 		}
 		if v := o.Value(); v != nil && v.Stored && !s.unpins && o.HeldBy(s.id) == 1 {
 			ot.storage.unpinAll(s, oid)
@@ -349,13 +354,14 @@ func (ot *objectTable) onGet(s *session, m *mobulav1.Get) error {
 			ot.dir.Subscribe(o, s.id, 0, m.GetReadyOnly())
 			continue
 		}
-		ot.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{ObjectId: oid[:], Value: errorvalue.Encode(unknownObject(oid))})
+		ot.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT,
+			&mobulav1.Result{ObjectId: oid[:], Value: errorvalue.Encode(unknownObject(oid))})
 	}
 	return nil
 }
 
-// isAnswered reports whether a blocked worker has already been sent all that it waits for. A value whose bytes are on a peer does not count,
-// because the pull takes time and may fail.
+// isAnswered reports whether a blocked worker has already been sent all that it waits for. A value whose bytes are on a
+// peer does not count, because the pull takes time and may fail.
 func (ot *objectTable) isAnswered(s *session, m *mobulav1.Blocked) bool {
 	if m.GetRoom() {
 		return ot.store.Waiting(objectstore.Session(s.id)) == 0
@@ -369,7 +375,8 @@ func (ot *objectTable) isAnswered(s *session, m *mobulav1.Blocked) bool {
 		if len(oid) < id.ObjectSize {
 			break
 		}
-		if o := ot.dir.Lookup(id.Object(oid)); o != nil && o.Value() != nil && (!o.Value().Stored || ot.remote.get(o.ID) == nil) {
+		if o := ot.dir.Lookup(id.Object(oid)); o != nil && o.Value() != nil &&
+			(!o.Value().Stored || ot.remote.get(o.ID) == nil) {
 			if need--; need == 0 {
 				return true
 			}
@@ -386,8 +393,8 @@ func unknownObject(oid id.Object) *mobulav1.ErrorValue {
 	return e
 }
 
-// find is lookup, but it borrows an object that another node names and this node does not know. See borrow for lent. If another job on this
-// node has the object, the two jobs share it.
+// find is lookup, but it borrows an object that another node names and this node does not know. See borrow for lent. If
+// another job on this node has the object, the two jobs share it.
 func (ot *objectTable) find(s *session, oid id.Object, lent bool) *ownership.Object {
 	if s.link == nil {
 		return ot.lookup(s, oid)
@@ -403,8 +410,8 @@ func (ot *objectTable) find(s *session, oid id.Object, lent bool) *ownership.Obj
 	return o
 }
 
-// resolveParsed admits a value from a worker, and resolves an object to it. An object that has a value keeps it, which happens when a
-// task runs again for another of its results.
+// resolveParsed admits a value from a worker, and resolves an object to it. An object that has a value keeps it, which
+// happens when a task runs again for another of its results.
 func (ot *objectTable) resolveParsed(s *session, o *ownership.Object, p *parsedValue) error {
 	if o.Value() != nil {
 		ot.storage.discardValue(s, p.value.Encoded)
@@ -417,8 +424,8 @@ func (ot *objectTable) resolveParsed(s *session, o *ownership.Object, p *parsedV
 	return err
 }
 
-// collectCycles frees reference cycles once a job has ended and its last session has closed. It looks at the objects of all ended jobs,
-// because a cycle may pass through several of them.
+// collectCycles frees reference cycles once a job has ended and its last session has closed. It looks at the objects of
+// all ended jobs, because a cycle may pass through several of them.
 func (ot *objectTable) collectCycles(j *job) {
 	if !j.Ended() || !ot.dir.MayHaveCycles() {
 		return
@@ -459,8 +466,8 @@ func (ot *objectTable) sizeOf(encoded []byte) (uint64, error) {
 	return uint64(len(encoded)), nil
 }
 
-// chargeItem counts the value of a stream's item towards its job's back pressure, or reverses that if enter is false. It ignores other
-// objects.
+// chargeItem counts the value of a stream's item towards its job's back pressure, or reverses that if enter is false.
+// It ignores other objects.
 func (ot *objectTable) chargeItem(o *ownership.Object, v *ownership.Value, enter bool) {
 	x, ok := o.Producer.(*item)
 	if !ok {

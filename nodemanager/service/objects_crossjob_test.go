@@ -12,7 +12,8 @@ import (
 // crossing is a world with an actor of d's job, and a driver of another job that has found it.
 func crossing(t *testing.T) (w *world, d, wk, other *peer, made call) {
 	t.Helper()
-	w, d, wk, made = actorWorld(t, named("n", false), options(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
+	w, d, wk, made = actorWorld(t, named("n", false),
+		options(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
 	other = w.driver()
 	if other.lookUp("n").GetActor() == nil {
 		t.Fatal("the actor is not found")
@@ -238,7 +239,9 @@ func TestARefFromAnotherJobCanBeExplainedAndCancelled(t *testing.T) {
 	e := wk.executes(c)
 	o := pending.object(0)
 	wk.last.query++
-	wk.send(&mobulav1.Query{Id: wk.last.query, Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: o[:]}}})
+	wk.send(&mobulav1.Query{
+		Id: wk.last.query, Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: o[:]}},
+	})
 	if r := expect[*mobulav1.Reply](wk); r.GetError() != nil || r.GetText() == "" {
 		t.Errorf("%v", r)
 	}

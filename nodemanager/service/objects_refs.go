@@ -13,17 +13,21 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// If the refs of a stored value do not fit into a frame, its encoded form has wire.RefsOmitted instead. The node of the writer reads them from
-// the stored layout. A peer gets them in notices before the value, because it must hold them before it has the bytes.
+// If the refs of a stored value do not fit into a frame, its encoded form has wire.RefsOmitted instead. The node of the
+// writer reads them from the stored layout. A peer gets them in notices before the value, because it must hold them
+// before it has the bytes.
 
 // refsMax is the largest number of refs in a value. It bounds how long one value holds the node's lock.
 const refsMax = 1 << 20
 
-// storedRefs returns the ids in the stored layout of a value that a session has written. If there are more than refsMax, it returns only their number.
+// storedRefs returns the ids in the stored layout of a value that a session has written. If there are more than
+// refsMax, it returns only their number.
 func (sd *storeDriver) storedRefs(s *session, b *mobulav1.Block) (ids []byte, count uint64, err error) {
 	d := sd.store.SharedWith(objectstore.Session(s.id), b.GetSegment())
 	if d == nil {
-		return nil, 0, &wire.ProtocolError{Reason: fmt.Sprintf("value in segment %d, which the session does not have", b.GetSegment())}
+		return nil, 0, &wire.ProtocolError{
+			Reason: fmt.Sprintf("value in segment %d, which the session does not have", b.GetSegment()),
+		}
 	}
 	var header [64]byte // See docs/internals/values.md.
 	if _, err := fileOf(d).ReadAt(header[:], int64(b.GetOffset())); err != nil {
@@ -43,8 +47,10 @@ func (sd *storeDriver) storedRefs(s *session, b *mobulav1.Block) (ids []byte, co
 // tooManyRefsValue returns the error that replaces a value with more than refsMax refs.
 func tooManyRefsValue(count uint64) *ownership.Value {
 	return failedValue(errorvalue.Encode(&mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: fmt.Sprintf("a value has %d refs, but the limit is %d", count, refsMax),
-		Execution: mobulav1.Execution_EXECUTION_FAILED, Hint: "put parts of the value, and pass their refs",
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE,
+		Message:   fmt.Sprintf("a value has %d refs, but the limit is %d", count, refsMax),
+		Execution: mobulav1.Execution_EXECUTION_FAILED,
+		Hint:      "put parts of the value, and pass their refs",
 	}))
 }
 

@@ -110,7 +110,11 @@ func TestAReferenceCycleIsFreedWithItsJob(t *testing.T) {
 	c := d.submit(f)
 	wk := w.worker()
 	e := wk.executes(c)
-	wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("to the other", c.object(1)), value("to both", c.object(0), c.object(1))}})
+	wk.send(&mobulav1.Done{
+		Handle:  e.GetHandle(),
+		RunNs:   1,
+		Results: [][]byte{value("to the other", c.object(1)), value("to both", c.object(0), c.object(1))},
+	})
 	d.result(c, 0)
 	d.result(c, 1)
 	d.release(c.object(0), c.object(1))
@@ -129,7 +133,8 @@ func TestAResultHoldsTheRefsInsideIt(t *testing.T) {
 	wk := w.worker()
 	e := wk.executes(c)
 	o := wk.put(value("made inside"))
-	wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("box", o)}}, &mobulav1.Release{ObjectIds: o[:]})
+	wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("box", o)}},
+		&mobulav1.Release{ObjectIds: o[:]})
 	d.result(c, 0)
 	d.has(2)
 	d.get(o)
@@ -254,7 +259,9 @@ func TestPuttingTwiceKeepsTheFirstValue(t *testing.T) {
 // A protocol violation must not leak the object that it concerned.
 func TestAViolationLeavesNothing(t *testing.T) {
 	t.Parallel()
-	notOwn := must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: 7, Size: 64}})
+	notOwn := must(&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: 7, Size: 64},
+	})
 	for name, bad := range map[string]func(d *peer){
 		"put of a block that is not the putter's": func(d *peer) { d.put(notOwn) },
 		"put of garbage":       func(d *peer) { d.put([]byte{0xff}) },

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// oomHost implements oom.Host: it describes the node's workers to the memory monitor, and kills the worker that the monitor chooses. It has no
-// state of its own, and all of its methods need the node's lock.
+// oomHost implements oom.Host: it describes the node's workers to the memory monitor, and kills the worker that the
+// monitor chooses. It has no state of its own, and all of its methods need the node's lock.
 type oomHost struct {
 	*shared
 	loop    *eventLoop
@@ -86,7 +86,8 @@ func oomWorker(w *worker, tasks []*task) oom.Worker {
 	}
 	const namesMax = 3
 	for _, t := range tasks {
-		if len(names) <= namesMax && t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && !slices.Contains(names, t.tmpl.name) {
+		if len(names) <= namesMax && t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
+			!slices.Contains(names, t.tmpl.name) {
 			names = append(names, t.tmpl.name)
 		}
 		switch {

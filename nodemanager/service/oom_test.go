@@ -73,7 +73,9 @@ func TestAnOOMKilledTaskIsRetried(t *testing.T) {
 	wk.execute()
 	m.set(96 << 30)
 	e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
-	for _, words := range []string{"96.00 GiB of 100.00 GiB", "95 %", "that ran f and had 7.00 GiB", "f did not finish"} {
+	for _, words := range []string{
+		"96.00 GiB of 100.00 GiB", "95 %", "that ran f and had 7.00 GiB", "f did not finish",
+	} {
 		if !strings.Contains(e.GetMessage(), words) {
 			t.Errorf("%q does not say %q", e.GetMessage(), words)
 		}
@@ -137,7 +139,10 @@ func TestAnActorDiesForLackOfMemory(t *testing.T) {
 	c := d.submit(d.template(aMethod, inPython), on(a))
 	wk.execute()
 	m.set(96 << 30)
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY {
+	if e := d.failure(
+		c,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+	); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY {
 		t.Errorf("the actor's death has the cause %v", e.GetCause())
 	}
 }

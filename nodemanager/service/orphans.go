@@ -14,18 +14,21 @@ import (
 )
 
 const (
-	// firstSweepDelay is the time from a death to the first sweep. The pause doubles up to sweepPauseMax while no orphan stops.
+	// firstSweepDelay is the time from a death to the first sweep. The pause doubles up to sweepPauseMax while no
+	// orphan stops.
 	firstSweepDelay, sweepPauseMax = 50 * time.Millisecond, 4 * time.Second
 	// orphanBatch is how many orphans one sweep looks at, because it has the lock.
 	orphanBatch = 10_000
 	// joinGrace is how long the tasks of a crashed call wait for a retry that the caller's node sends.
 	joinGrace = 5 * time.Second
-	// markMethod is the method of the StateCall that tells a peer of an orphan which the peer runs. Its request is the id of the task or actor.
+	// markMethod is the method of the StateCall that tells a peer of an orphan which the peer runs. Its request is the
+	// id of the task or actor.
 	markMethod = "MarkOrphan1"
 )
 
-// orphanage marks the tasks and actors whose creator was killed or has crashed (orphans_mark.go), and stops them once nobody can reach them
-// (ADR 49). Package orphan decides, from what orphanView says about this node. If other nodes have a say, orphanSearch asks them.
+// orphanage marks the tasks and actors whose creator was killed or has crashed (orphans_mark.go), and stops them once
+// nobody can reach them (ADR 49). Package orphan decides, from what orphanView says about this node. If other nodes
+// have a say, orphanSearch asks them.
 //
 // Invariants:
 //   - Only marked work is stopped, and a call is never stopped.
@@ -67,7 +70,8 @@ func (t *task) mark() *orphanMark {
 // setMark marks a task, or adopts it if m is nil.
 func (t *task) setMark(m *orphanMark) { t.extend().orphan = m }
 
-// isOrphan reports whether a task is a marked function task that is unfinished, or the constructor of a marked actor that is alive.
+// isOrphan reports whether a task is a marked function task that is unfinished, or the constructor of a marked actor
+// that is alive.
 func (t *task) isOrphan() bool {
 	if a := t.actor(); a != nil {
 		return t.mark() != nil && a.creation == t && a.State() != lifecycle.Dead
@@ -128,7 +132,8 @@ func (op *orphanage) sweep() {
 // batch returns the orphans that a sweep looks at. It starts with the newest, because a task holds only earlier tasks.
 func (op *orphanage) batch() []*task {
 	end := max(0, len(op.orphans)-op.skipped)
-	return slices.DeleteFunc(slices.Clone(op.orphans[max(0, end-orphanBatch):end]), func(t *task) bool { return !t.isOrphan() })
+	return slices.DeleteFunc(slices.Clone(op.orphans[max(0, end-orphanBatch):end]),
+		func(t *task) bool { return !t.isOrphan() })
 }
 
 // graph returns what some objects and the current batch lead to.
@@ -136,13 +141,15 @@ func (op *orphanage) graph(seeds []*ownership.Object) *orphan.Graph {
 	for _, t := range op.batch() {
 		seeds = append(slices.Clip(seeds), t.object())
 	}
-	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote, op.router, op.lenders}, seeds, reclaimHoldsMax)
+	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote, op.router, op.lenders},
+		seeds, reclaimHoldsMax)
 }
 
 // candidates returns the orphans that are not reachable on this node, and that no retry may join.
 func (op *orphanage) candidates(batch []*task, g *orphan.Graph) []*task {
 	return slices.DeleteFunc(slices.Clone(batch), func(t *task) bool {
-		return g.Reachable(t.object()) || op.awaitsJoin(t) || t.forwardedHere() && t.object().HeldBy(t.from.id) > 0 // Then the owner decides.
+		// Then the owner decides.
+		return g.Reachable(t.object()) || op.awaitsJoin(t) || t.forwardedHere() && t.object().HeldBy(t.from.id) > 0
 	})
 }
 
@@ -196,7 +203,8 @@ func (op *orphanage) stop(t *task, why string) {
 		return
 	}
 	op.onStopping(t)
-	op.tasks.cancel(t, t.Sched.Class != nil && t.Sched.Class.Spec().Kind == scheduler.Isolated, false, "was cancelled, because "+why)
+	op.tasks.cancel(t, t.Sched.Class != nil && t.Sched.Class.Spec().Kind == scheduler.Isolated, false,
+		"was cancelled, because "+why)
 }
 
 // onStopping orphans the work of a function task that is about to be stopped as an orphan.
@@ -208,7 +216,8 @@ func (op *orphanage) onStopping(t *task) {
 	}
 }
 
-// tellHost passes the mark of an actor to the peer that runs it. That peer decides once the owner has no handle any more.
+// tellHost passes the mark of an actor to the peer that runs it. That peer decides once the owner has no handle any
+// more.
 func (op *orphanage) tellHost(t *task) {
 	a := t.actor()
 	if a == nil || a.creation != t {
@@ -227,10 +236,12 @@ func (op *orphanage) tellHost(t *task) {
 // sendMark sends a query that gets no reply.
 func (op *orphanage) sendMark(l *link, t *task) {
 	call := &mobulav1.StateCall{Method: markMethod, Request: t.idBytes()}
-	op.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Kind: &mobulav1.Query_State{State: call}})
+	op.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_QUERY,
+		&mobulav1.Query{Kind: &mobulav1.Query_State{State: call}})
 }
 
-// onMark handles a peer's report that an actor which it has forwarded is an orphan, or that it is stopping a forwarded task as an orphan.
+// onMark handles a peer's report that an actor which it has forwarded is an orphan, or that it is stopping a forwarded
+// task as an orphan.
 func (op *orphanage) onMark(s *session, request []byte) {
 	if len(request) != id.TaskSize {
 		return
@@ -248,7 +259,8 @@ func (op *orphanage) onMark(s *session, request []byte) {
 	}
 }
 
-// add marks tasks, calls and the constructors of actors. parentOf returns the task whose retry may join a task. It may be nil.
+// add marks tasks, calls and the constructors of actors. parentOf returns the task whose retry may join a task. It may
+// be nil.
 func (op *orphanage) add(work []*task, parentOf map[*task]*task) {
 	slices.SortFunc(work, func(a, b *task) int { return cmp.Or(cmp.Compare(a.submitted, b.submitted), byID(a, b)) })
 	for _, t := range work {

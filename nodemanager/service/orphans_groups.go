@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// groupUseMethod is the method of the StateCall that asks a node whether it has work in a group. Its request is the group's id. Its
-	// response is groupUnused if it has none.
+	// groupUseMethod is the method of the StateCall that asks a node whether it has work in a group. Its request is the
+	// group's id. Its response is groupUnused if it has none.
 	groupUseMethod = "GroupInUse1"
 	groupUnused    = "unused"
-	// groupChecks is how many checks in a row must find a group empty. One check can miss work that moves between nodes.
+	// groupChecks is how many checks in a row must find a group empty. One check can miss work that moves between
+	// nodes.
 	groupChecks = 2
 )
 
-// orphanedGroups removes the placement groups whose creator has died, once no work is left in them (ADR 49). A group has no reference
-// count, so holding it does not keep it.
+// orphanedGroups removes the placement groups whose creator has died, once no work is left in them (ADR 49). A group
+// has no reference count, so holding it does not keep it.
 //
 // Invariant: the timer runs only while there are such groups, and while no peer is being asked.
 type orphanedGroups struct {
@@ -43,13 +44,15 @@ type orphanedGroup struct {
 	empty int // how many checks in a row have found no work in the group
 }
 
-// createdGroup is a group that is not detached. It is listed in the task, or in the first constructor of the actor, that has created it.
+// createdGroup is a group that is not detached. It is listed in the task, or in the first constructor of the actor,
+// that has created it.
 type createdGroup struct {
 	group *placementGroup
 	run   uint64 // the handle of the task that has created it; 0 for an actor
 }
 
-// noteGroup ties a new group to its creator. A request for a group names no parent, so the creator is known only in an isolated worker.
+// noteGroup ties a new group to its creator. A request for a group names no parent, so the creator is known only in an
+// isolated worker.
 func (ts *taskTable) noteGroup(w *worker, p *placementGroup) (byActor bool) {
 	if w == nil || p.detached {
 		return false
@@ -123,7 +126,8 @@ func (og *orphanedGroups) checkLater() {
 	}
 }
 
-// check asks the peers about the groups that are empty on this node. Work goes straight to a bundle, without telling the manager.
+// check asks the peers about the groups that are empty on this node. Work goes straight to a bundle, without telling
+// the manager.
 func (og *orphanedGroups) check() {
 	var unused []*orphanedGroup
 	for _, g := range og.watched {
@@ -158,8 +162,8 @@ func (og *orphanedGroups) usedHere(p *placementGroup) bool {
 	return len(og.groups.tasksIn(p)) > 0
 }
 
-// usedElsewhere reports whether another node has work in a group, or fails to say that it has none. It asks the hosts, and the peers of the
-// group's job, where work may wait for a bundle. The caller must not hold the lock.
+// usedElsewhere reports whether another node has work in a group, or fails to say that it has none. It asks the hosts,
+// and the peers of the group's job, where work may wait for a bundle. The caller must not hold the lock.
 func (og *orphanedGroups) usedElsewhere(p *placementGroup) bool {
 	var j *job
 	var nodes []id.Node
@@ -176,7 +180,9 @@ func (og *orphanedGroups) usedElsewhere(p *placementGroup) bool {
 			}
 		}
 	})
-	return slices.ContainsFunc(nodes, func(node id.Node) bool { return node != og.id && (j == nil || og.mayUse(j, node, p)) })
+	return slices.ContainsFunc(nodes, func(node id.Node) bool {
+		return node != og.id && (j == nil || og.mayUse(j, node, p))
+	})
 }
 
 // mayUse is usedElsewhere for one node.

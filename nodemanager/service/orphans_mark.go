@@ -15,7 +15,8 @@ type creator struct {
 	task   *task  // this function task, which the worker runs
 }
 
-// includes reports whether the creator has submitted some work. parent is the task that the work has named as its parent, under a handle.
+// includes reports whether the creator has submitted some work. parent is the task that the work has named as its
+// parent, under a handle.
 func (c creator) includes(w *worker, parent *task, handle uint64) bool {
 	switch {
 	case w != c.worker || parent == nil:
@@ -31,8 +32,8 @@ func (c creator) includes(w *worker, parent *task, handle uint64) bool {
 	}
 }
 
-// submittedByActorOf reports whether a task was submitted in an isolated worker after that worker had got its actor. Such a worker runs
-// nothing else, so the task belongs to the actor even if it names no parent.
+// submittedByActorOf reports whether a task was submitted in an isolated worker after that worker had got its actor.
+// Such a worker runs nothing else, so the task belongs to the actor even if it names no parent.
 func (t *task) submittedByActorOf(w *worker) bool {
 	return t.from.worker == w && w.isolated && t.submitted > w.lastDispatch && t.original() == t
 }
@@ -45,7 +46,8 @@ func (w *worker) soleActor() *actor {
 	return nil
 }
 
-// onProcessLost marks the work of a worker whose session has closed. All of its frames have been handled, and it still has its holds.
+// onProcessLost marks the work of a worker whose session has closed. All of its frames have been handled, and it still
+// has its holds.
 func (op *orphanage) onProcessLost(s *session) {
 	if s.sequence == 0 {
 		return
@@ -57,8 +59,8 @@ func (op *orphanage) onProcessLost(s *session) {
 	}
 }
 
-// onLinkEnded marks the function tasks that the peer of a closed link has forwarded. That peer retries them or is dead, so only other holders
-// can still need them.
+// onLinkEnded marks the function tasks that the peer of a closed link has forwarded. That peer retries them or is dead,
+// so only other holders can still need them.
 func (op *orphanage) onLinkEnded(l *link) {
 	if j := l.job; j.budget.forwardedHere > 0 && !j.Ended() && !op.loop.closing() {
 		tasks := j.unfinished(func(c *scheduler.Class) bool { return !c.Spec().Actor })
@@ -79,7 +81,8 @@ func (op *orphanage) onActorLost(a *actor, cause *mobulav1.ErrorValue) {
 		return
 	}
 	reason := cause.GetReason()
-	if reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED || reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_STOPPED || w.isolated && w.killed != "" {
+	if reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED ||
+		reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_STOPPED || w.isolated && w.killed != "" {
 		if w.noteActorKilled(); w.session.sequence > 0 {
 			op.markWorkOf(creator{worker: w, actor: a})
 		}
@@ -114,7 +117,8 @@ func (op *orphanage) markWorkOf(c creator) {
 		work = append(work, op.withoutParent(w)...)
 	}
 	for aid, a := range op.actors.all() {
-		if t := a.creation; aid == a.id && t != nil && t.from.worker == w && a.State() != lifecycle.Dead && !a.detached() &&
+		if t := a.creation; aid == a.id && t != nil && t.from.worker == w &&
+			a.State() != lifecycle.Dead && !a.detached() &&
 			(c.includes(w, t.extras().submitter, t.parent) || whole && t.submittedByActorOf(w)) {
 			work = append(work, t)
 		}
@@ -122,7 +126,8 @@ func (op *orphanage) markWorkOf(c creator) {
 	op.add(work, parentOf)
 }
 
-// withoutParent returns the unfinished tasks and calls that the actor of an isolated worker has submitted outside its methods.
+// withoutParent returns the unfinished tasks and calls that the actor of an isolated worker has submitted outside its
+// methods.
 func (op *orphanage) withoutParent(w *worker) []*task {
 	work := w.job.unfinished(func(c *scheduler.Class) bool { return !c.Spec().Actor })
 	for aid, a := range op.actors.all() {

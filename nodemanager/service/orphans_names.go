@@ -10,8 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// replaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. A client sends a GetActor,
-// and gets an empty response. A peer sends the ids of the orphan and of the new actor's job, and gets one byte, which is a nameOutcome.
+// replaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. A
+// client sends a GetActor, and gets an empty response. A peer sends the ids of the orphan and of the new actor's job,
+// and gets one byte, which is a nameOutcome.
 const replaceMethod = "ReplaceOrphan1"
 
 // nameOutcome is a node's answer to replaceMethod.
@@ -23,9 +24,11 @@ const (
 	holderReplaced                    // the actor was an orphan and is dead, and the control plane has been told
 )
 
-// nameReclaimer handles a name that is taken. If an orphan of the same job has the name, the orphan is killed, even if it is held.
+// nameReclaimer handles a name that is taken. If an orphan of the same job has the name, the orphan is killed, even if
+// it is held.
 //
-// The node that has marked the orphan decides. It marks an orphan before the orphan's creator restarts, so a claim never comes too early.
+// The node that has marked the orphan decides. It marks an orphan before the orphan's creator restarts, so a claim
+// never comes too early.
 type nameReclaimer struct {
 	*shared
 	loop     *eventLoop
@@ -69,8 +72,8 @@ func (nr *nameReclaimer) replaceHere(jid id.Job, holder id.Actor) nameOutcome {
 	}
 }
 
-// replaceElsewhere asks the actor's owner, and then the node that runs the actor. Any failure leaves the actor its name. The caller must not
-// hold the lock.
+// replaceElsewhere asks the actor's owner, and then the node that runs the actor. Any failure leaves the actor its
+// name. The caller must not hold the lock.
 func (nr *nameReclaimer) replaceElsewhere(j *job, holder id.Actor) (replaced bool) {
 	ctx, cancel := context.WithTimeout(nr.ctx, summaryTimeout)
 	defer cancel()
@@ -106,14 +109,16 @@ func (nr *nameReclaimer) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Repl
 		outcome = nr.replaceHere(id.Job(request[id.TaskSize:]), id.Actor(request[:id.TaskSize]))
 	}
 	nr.queries.answerLater(s, q, r, func(ctx context.Context) error {
-		if r.State = []byte{byte(outcome)}; outcome != holderStays { // The actor may also have been stopped a moment ago.
+		// The actor may also have been stopped a moment ago.
+		if r.State = []byte{byte(outcome)}; outcome != holderStays {
 			return nr.recorder.Flush(ctx)
 		}
 		return nil
 	})
 }
 
-// onClientQuery handles the request of a client that is about to look a name up, and to create an actor if the name is free.
+// onClientQuery handles the request of a client that is about to look a name up, and to create an actor if the name is
+// free.
 func (nr *nameReclaimer) onClientQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) {
 	name := new(mobulav1.GetActor)
 	if err := name.UnmarshalVT(q.GetState().GetRequest()); err != nil {
@@ -122,12 +127,15 @@ func (nr *nameReclaimer) onClientQuery(s *session, q *mobulav1.Query, r *mobulav
 		return
 	}
 	nr.queries.answerLater(s, q, r, func(context.Context) error {
-		holder, record, err := nr.resolver.readActor(&mobulav1.GetActor{Name: name.GetName(), Namespace: cmp.Or(name.GetNamespace(), s.job.namespace)})
+		holder, record, err := nr.resolver.readActor(&mobulav1.GetActor{
+			Name: name.GetName(), Namespace: cmp.Or(name.GetNamespace(), s.job.namespace),
+		})
 		if err != nil || record == nil || record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			return err
 		}
 		outcome := holderUnknown
-		if nr.loop.locked(func() { outcome = nr.replaceHere(s.job.id, holder) }); outcome == holderUnknown && nr.cfg.Network != nil {
+		if nr.loop.locked(func() { outcome = nr.replaceHere(s.job.id, holder) }); outcome == holderUnknown &&
+			nr.cfg.Network != nil {
 			nr.peering.replaceOrphan(nr, s.job, holder)
 		}
 		return nil

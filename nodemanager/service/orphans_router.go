@@ -2,8 +2,8 @@ package service
 
 import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
-// orphanRouter passes the queries of peers about orphans to the components that answer them. Only clusterRoutes leads to it, so a program
-// without a cluster does not link it.
+// orphanRouter passes the queries of peers about orphans to the components that answer them. Only clusterRoutes leads
+// to it, so a program without a cluster does not link it.
 type orphanRouter struct {
 	*shared
 	queries *queryServer

@@ -18,26 +18,31 @@ import (
 )
 
 const (
-	// summaryMethod is the method of the StateCall that asks a node for an orphan.Summary. Its request is a summaryRequest. Both are JSON.
+	// summaryMethod is the method of the StateCall that asks a node for an orphan.Summary. Its request is a
+	// summaryRequest. Both are JSON.
 	summaryMethod = "SummarizeOrphans1"
 	// summaryTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
 	summaryTimeout = 5 * time.Second
-	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1 MiB.
+	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1
+	// MiB.
 	suspectsInSummary = 3000
-	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node that had answered.
+	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node
+	// that had answered.
 	searchRoundsMax = 6
 )
 
 // summaryRequest asks a node for its summary.
 type summaryRequest struct {
-	// Path has the nodes to which the request is passed on, in order. The last of them answers. If it is empty, the receiver answers.
+	// Path has the nodes to which the request is passed on, in order. The last of them answers. If it is empty, the
+	// receiver answers.
 	Path []orphan.Peer `json:"path,omitempty"`
 	// Seeds has the ids of the objects at which the node starts.
 	Seeds []string `json:"seeds,omitempty"`
 }
 
-// orphanSearch asks other nodes whether they can reach the orphans of this node. It asks only the nodes that hold or run what the orphans
-// lead to, and uses only links that are open. So it needs neither the driver nor the control plane.
+// orphanSearch asks other nodes whether they can reach the orphans of this node. It asks only the nodes that hold or
+// run what the orphans lead to, and uses only links that are open. So it needs neither the driver nor the control
+// plane.
 //
 // Only onQuery and summarize need the lock.
 type orphanSearch struct {
@@ -69,7 +74,11 @@ func (sr *orphanSearch) run() {
 
 func (sr *orphanSearch) search() {
 	self := orphan.Peer(sr.id.String())
-	in := &inquiry{paths: map[orphan.Peer][]orphan.Peer{self: nil}, seeds: make(map[orphan.Peer]map[string]bool), silent: make(map[orphan.Peer]bool)}
+	in := &inquiry{
+		paths:  map[orphan.Peer][]orphan.Peer{self: nil},
+		seeds:  make(map[orphan.Peer]map[string]bool),
+		silent: make(map[orphan.Peer]bool),
+	}
 	var previous orphan.Round
 	for range searchRoundsMax {
 		round, complete := sr.collect(in, self)
@@ -87,7 +96,8 @@ func (sr *orphanSearch) search() {
 	}
 }
 
-// collect asks this node, and then each node that an answer names. complete says that every node has been asked about all its objects.
+// collect asks this node, and then each node that an answer names. complete says that every node has been asked about
+// all its objects.
 func (sr *orphanSearch) collect(in *inquiry, self orphan.Peer) (round orphan.Round, complete bool) {
 	round, complete = make(orphan.Round), true
 	asked := map[orphan.Peer]bool{self: true}
@@ -159,7 +169,8 @@ func (sr *orphanSearch) ask(ctx context.Context, request summaryRequest) (summar
 	return summary, err
 }
 
-// callPeer sends a StateCall over a link, and waits for the response for at most summaryTimeout. The caller must not hold the lock.
+// callPeer sends a StateCall over a link, and waits for the response for at most summaryTimeout. The caller must not
+// hold the lock.
 func callPeer(ctx context.Context, peers *peerLinks, l *link, method string, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
 	defer cancel()
@@ -176,7 +187,8 @@ func (sr *orphanSearch) linkTo(peer orphan.Peer) (l *link) {
 	sr.loop.lock()
 	defer sr.loop.unlock()
 	for _, s := range sr.loop.allSessions() {
-		if err == nil && s.link != nil && s.link.node == node && s.link.session == s && (l == nil || s.id > l.session.id) {
+		if err == nil && s.link != nil && s.link.node == node && s.link.session == s &&
+			(l == nil || s.id > l.session.id) {
 			l = s.link
 		}
 	}

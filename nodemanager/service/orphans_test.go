@@ -7,7 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// The simulator has the cases with several nodes. It does not derive the ids of child tasks, so the retries that join them are tested here.
+// The simulator has the cases with several nodes. It does not derive the ids of child tasks, so the retries that join
+// them are tested here.
 
 var (
 	withoutCPU  = options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })
@@ -30,7 +31,8 @@ func crashParent(t *testing.T, retries int32) crashedParent {
 	t.Helper()
 	c := crashedParent{w: open(t)}
 	c.d = c.w.driver()
-	c.parent = c.d.submit(c.d.template(aFunction, ownsProcess, options(func(o *mobulav1.Options) { o.MaxRetries = &retries })))
+	c.parent = c.d.submit(c.d.template(aFunction, ownsProcess,
+		options(func(o *mobulav1.Options) { o.MaxRetries = &retries })))
 	first := c.w.worker()
 	c.child = first.submit(first.template(aFunction, withoutCPU), below(first.executes(c.parent)))
 	c.runner = c.w.worker()
@@ -97,14 +99,18 @@ func TestATaskThatIsBeingStoppedIsNotJoined(t *testing.T) {
 
 func TestWorkWithoutAParentIsOrphanedOnlyIfAnActorHasTheProcessToItself(t *testing.T) {
 	t.Parallel()
-	for isolation, want := range map[mobulav1.Isolation]int{mobulav1.Isolation_ISOLATION_PROCESS: 0, mobulav1.Isolation_ISOLATION_UNSPECIFIED: 1} {
+	for isolation, want := range map[mobulav1.Isolation]int{
+		mobulav1.Isolation_ISOLATION_PROCESS: 0, mobulav1.Isolation_ISOLATION_UNSPECIFIED: 1,
+	} {
 		w := open(t)
 		d := w.driver()
 		a := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.Isolation = isolation })))
 		wk := w.worker()
 		wk.done(wk.executes(a), "actor")
 		d.result(a, 0)
-		wk.submit(wk.template(aFunction, options(func(o *mobulav1.Options) { o.Resources = map[string]int64{"missing": unit} })))
+		wk.submit(wk.template(aFunction, options(func(o *mobulav1.Options) {
+			o.Resources = map[string]int64{"missing": unit}
+		})))
 		wait.UntilMet(t, func() string { return w.expectUnfinished(1) })
 		wk.crash()
 		w.sweep()

@@ -12,7 +12,8 @@ import (
 
 // orphanView describes the node's objects to package orphan. Whatever it does not understand is needed.
 //
-// Work that a peer has forwarded is not needed as long as that peer holds it. The peer then has a say, and knows whether the work is an orphan.
+// Work that a peer has forwarded is not needed as long as that peer holds it. The peer then has a say, and knows
+// whether the work is an orphan.
 type orphanView struct {
 	loop    *eventLoop
 	actors  *actorTable
@@ -45,8 +46,9 @@ func lineageRefs(o *ownership.Object) []*ownership.Object {
 	return t.recovery().Lineage().Refs
 }
 
-// isReplacedAttempt reports whether a superseded object is the result of a task that its owner has sent again after their link had closed, and
-// whether no reader can be waiting for it. The holds of readers have moved to the new result. t may be nil.
+// isReplacedAttempt reports whether a superseded object is the result of a task that its owner has sent again after
+// their link had closed, and whether no reader can be waiting for it. The holds of readers have moved to the new
+// result. t may be nil.
 func (ov orphanView) isReplacedAttempt(t *task, o *ownership.Object) bool {
 	successor := ov.dir().Lookup(o.ID)
 	if t == nil || t.actor() != nil || !t.isOrphan() || !t.forwardedHere() || successor == nil {
@@ -150,7 +152,8 @@ func (ov orphanView) describeActor(d *orphan.Description, a *actor) {
 	}
 }
 
-// describeCalls adds the unfinished calls of an actor. Each of them holds the actor, and keeps its arguments for as long as the actor lives.
+// describeCalls adds the unfinished calls of an actor. Each of them holds the actor, and keeps its arguments for as
+// long as the actor lives.
 func describeCalls(d *orphan.Description, a *actor) {
 	for call := range a.Calls() {
 		t := taskBehind(call)

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// orphanWarningDelay is how long an orphan must have been held, and other work must have waited, before the driver is warned.
+	// orphanWarningDelay is how long an orphan must have been held, and other work must have waited, before the driver
+	// is warned.
 	orphanWarningDelay = 3 * time.Second
 	// orphansNamed is how many orphans a warning or an explanation names.
 	orphansNamed = 3
@@ -26,18 +27,21 @@ func (op *orphanage) warnOfBlockedWork() {
 		}
 		if blockers := op.blockers(c); blockers != "" {
 			op.jobs.warnOnce(j, fmt.Sprintf("%s waits for resources that orphans use: %s.", className(c), blockers),
-				"An orphan is work whose creator has died. It keeps running while it is held. Drop its handle or ref, or kill or cancel it.")
+				"An orphan is work whose creator has died. It keeps running while it is held. "+
+					"Drop its handle or ref, or kill or cancel it.")
 		}
 	}
 }
 
-// blockers names the held orphans that use a resource which a class needs, and their holders. It returns "" if there are none.
+// blockers names the held orphans that use a resource which a class needs, and their holders. It returns "" if there
+// are none.
 func (op *orphanage) blockers(c *scheduler.Class) string {
 	var named []string
 	for _, t := range op.batch() {
 		m, a := t.mark(), t.actor()
 		started := t.Executor() != nil || a != nil && a.Executor() != nil
-		if !started || m.holder == "" || op.loop.now()-m.since < int64(orphanWarningDelay) || t.tmpl.class == nil || t.tmpl.group != nil ||
+		if !started || m.holder == "" || op.loop.now()-m.since < int64(orphanWarningDelay) || t.tmpl.class == nil ||
+			t.tmpl.group != nil ||
 			!shareResource(c.Spec().Shape, t.tmpl.class.Spec().Shape) {
 			continue
 		}

@@ -25,8 +25,8 @@ const logBatch = 256
 
 // workerOutput forwards the output of workers to their drivers, in batches.
 //
-// Invariant: a driver gets lines in the order in which the node read them, and gets a worker's last lines before the errors that the worker's
-// exit causes.
+// Invariant: a driver gets lines in the order in which the node read them, and gets a worker's last lines before the
+// errors that the worker's exit causes.
 type workerOutput struct {
 	*shared
 	loop    *eventLoop
@@ -39,8 +39,8 @@ type workerOutput struct {
 // unwrittenMax is how many bytes of unacknowledged output the node keeps. Beyond that, it forgets the oldest.
 const unwrittenMax = 4 << 20
 
-// unwrittenOutput holds the notices that were sent to the driver that owns the node, until the driver acknowledges that it has written them.
-// A driver may exit at any moment, and with os.Exit it loses what it has received and not written.
+// unwrittenOutput holds the notices that were sent to the driver that owns the node, until the driver acknowledges that
+// it has written them. A driver may exit at any moment, and with os.Exit it loses what it has received and not written.
 type unwrittenOutput struct {
 	texts   []string // oldest first
 	bytes   int      // the total length of texts
@@ -103,7 +103,8 @@ func (wo *workerOutput) onLine(w id.Worker, stream workerpool.Stream, line []byt
 		b.runs = append(b.runs, logRun{source: source})
 	}
 	last := &b.runs[len(b.runs)-1]
-	last.lines = append(last.lines, strings.ToValidUTF8(string(line), "\uFFFD")) // A protobuf string must be valid UTF-8.
+	// A protobuf string must be valid UTF-8.
+	last.lines = append(last.lines, strings.ToValidUTF8(string(line), "\uFFFD"))
 	b.count++
 	switch {
 	case b.count == logBatch:
@@ -171,8 +172,9 @@ func (wo *workerOutput) take(yield func(driver *session, notice *mobulav1.Notice
 // finalOutputTimeout limits how long a driver that has said Goodbye may take to read its workers' output.
 const finalOutputTimeout = time.Second
 
-// sendFinal sends the remaining output of a job's workers to a driver whose session is closing. If the driver has exited without Goodbye, as
-// it does with os.Exit, what it has not written goes to Config.FinalOutput. The caller must not hold the lock.
+// sendFinal sends the remaining output of a job's workers to a driver whose session is closing. If the driver has
+// exited without Goodbye, as it does with os.Exit, what it has not written goes to Config.FinalOutput. The caller must
+// not hold the lock.
 func (wo *workerOutput) sendFinal(s *session) {
 	if s.worker != nil || !s.wantsLogs {
 		return
@@ -208,8 +210,8 @@ func (wo *workerOutput) sendFinal(s *session) {
 	}
 }
 
-// writeLate writes to Config.FinalOutput what the workers have printed since the driver that owns the node left, such as the errors of their
-// clean-up. The caller must not hold the lock.
+// writeLate writes to Config.FinalOutput what the workers have printed since the driver that owns the node left, such
+// as the errors of their clean-up. The caller must not hold the lock.
 func (wo *workerOutput) writeLate() {
 	var text string
 	wo.loop.lock()

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// movedMin is the size of the smallest value that is moved. The record of a smaller value's place would be larger than the value.
+	// movedMin is the size of the smallest value that is moved. The record of a smaller value's place would be larger
+	// than the value.
 	movedMin = 32
 	// cachedMax is the size up to which clients keep their copy of any value. It is about what a ref costs them.
 	cachedMax = 256
@@ -21,13 +22,14 @@ const (
 	batchBytesMax = 256 << 10
 	// moveTimeout is how long a batch waits for room in the store. The next attempt begins moveRetry later.
 	moveTimeout, moveRetry = 5 * time.Second, time.Second
-	// throttleMax limits one pause in reading a session. The store may need that session's next frames in order to make room.
+	// throttleMax limits one pause in reading a session. The store may need that session's next frames in order to make
+	// room.
 	throttleMax = 100 * time.Millisecond
 )
 
-// overflowStore accounts for inline values, and moves those that overflow their job's budget to the object store, which may spill them.
-// It packs them into batches, each of which is one object of the store. A moved value stays inline for clients and peers: the node reads
-// it back whenever it sends the value (overflow_read.go). ADR 28 has the reasons.
+// overflowStore accounts for inline values, and moves those that overflow their job's budget to the object store, which
+// may spill them. It packs them into batches, each of which is one object of the store. A moved value stays inline for
+// clients and peers: the node reads it back whenever it sends the value (overflow_read.go). ADR 28 has the reasons.
 //
 // Invariants:
 //   - An inline value counts against its job's budget from add until it is moved or removed.
@@ -75,8 +77,8 @@ func overflows(v *ownership.Value) bool {
 	return v.Residence != ownership.Resident && v.Size > cachedMax
 }
 
-// add charges an inline value to its job. If the job's values then fill three quarters of the budget, the value is queued to be moved. The
-// last quarter is left for the specs of tasks.
+// add charges an inline value to its job. If the job's values then fill three quarters of the budget, the value is
+// queued to be moved. The last quarter is left for the specs of tasks.
 func (ov *overflowStore) add(j *job, v *ownership.Value) {
 	j.chargeValue(len(v.Encoded))
 	if j.budget.values <= j.MaxBytes/4*3 || v.Failed || len(v.Encoded) < movedMin {
@@ -186,8 +188,8 @@ func (ov *overflowStore) next() (values []queuedValue, size uint64) {
 	return values, size
 }
 
-// requeue takes back the values of a batch that was not stored. It also drops the entries of removed values, which would otherwise pile
-// up while the store is full.
+// requeue takes back the values of a batch that was not stored. It also drops the entries of removed values, which
+// would otherwise pile up while the store is full.
 func (ov *overflowStore) requeue(values []queuedValue, why error) {
 	values = append(values, ov.queue...)
 	ov.queue, ov.queuedBytes, ov.refusal = nil, 0, why
@@ -203,7 +205,8 @@ func (ov *overflowStore) requeue(values []queuedValue, why error) {
 func (ov *overflowStore) move(values []queuedValue, size uint64) error {
 	ctx, cancel := context.WithTimeout(ov.ctx, moveTimeout)
 	defer cancel()
-	block, memory, err := ov.client.writer.Acquire(ctx, max(size, segment.PageBytes)) // A segment has at most one object for each page.
+	// A segment has at most one object for each page.
+	block, memory, err := ov.client.writer.Acquire(ctx, max(size, segment.PageBytes))
 	if err != nil {
 		return err
 	}
@@ -224,7 +227,9 @@ func (ov *overflowStore) move(values []queuedValue, size uint64) error {
 func (ov *overflowStore) commit(values []queuedValue, block segment.Block) error {
 	b := new(batch)
 	_, _ = rand.Read(b.id[:]) // Read never returns an error.
-	if err := ov.store.Seal(ov.client.session, b.id, block, objectstore.Meta{Name: "small values", CallSite: "the limit --job-bytes"}); err != nil {
+	if err := ov.store.Seal(ov.client.session, b.id, block, objectstore.Meta{
+		Name: "small values", CallSite: "the limit --job-bytes",
+	}); err != nil {
 		return err
 	}
 	ov.refusal = nil
@@ -246,8 +251,8 @@ func (ov *overflowStore) commit(values []queuedValue, block segment.Block) error
 	return nil
 }
 
-// throttle is called after the frames of a session have been handled. If they brought values faster than the store takes them, it returns
-// a channel for pause. Results need no credit, so nothing else slows their senders down.
+// throttle is called after the frames of a session have been handled. If they brought values faster than the store
+// takes them, it returns a channel for pause. Results need no credit, so nothing else slows their senders down.
 func (ov *overflowStore) throttle() <-chan struct{} {
 	if !ov.behind {
 		return nil
@@ -272,7 +277,8 @@ func (*overflowStore) pause(caughtUp <-chan struct{}) {
 // refused reports whether the store had no room for the latest batch.
 func (ov *overflowStore) refused() bool { return ov.refusal != nil }
 
-// storeEffect applies an effect of the object store that concerns the segments of batches, and reports whether it was one.
+// storeEffect applies an effect of the object store that concerns the segments of batches, and reports whether it was
+// one.
 func (ov *overflowStore) storeEffect(e objectstore.Effect) bool {
 	e.GiveBack = e.GiveBack || len(ov.places) == 0
 	return ov.client.effect(e)

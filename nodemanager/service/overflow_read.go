@@ -21,11 +21,12 @@ type batchRead struct {
 
 // onDisk reports whether encoded would have to read a spill file. v may be nil.
 func (ov *overflowStore) onDisk(v *ownership.Value) bool {
-	return v != nil && v.Residence == ownership.Moved && ov.loaded[v] == nil && ov.store.IsSpilled(ov.places[v].batch.id)
+	return v != nil && v.Residence == ownership.Moved && ov.loaded[v] == nil &&
+		ov.store.IsSpilled(ov.places[v].batch.id)
 }
 
-// encoded returns the encoded value of a ready object, wherever it is. If the value is onDisk, the read may block, so any frequent caller
-// must use load first.
+// encoded returns the encoded value of a ready object, wherever it is. If the value is onDisk, the read may block, so
+// any frequent caller must use load first.
 func (ov *overflowStore) encoded(o *ownership.Object) []byte {
 	if v := o.Value(); v.Residence != ownership.Moved {
 		return v.Encoded
@@ -72,7 +73,13 @@ func (ov *overflowStore) pin(o *ownership.Object) batchRead {
 	if err != nil {
 		panic("invariant: " + err.Error())
 	}
-	return batchRead{object: o.ID, value: o.Value(), place: place, file: fileOf(p.Descriptor), offset: p.Block.Offset + uint64(place.offset)}
+	return batchRead{
+		object: o.ID,
+		value:  o.Value(),
+		place:  place,
+		file:   fileOf(p.Descriptor),
+		offset: p.Block.Offset + uint64(place.offset),
+	}
 }
 
 func (ov *overflowStore) unpin(r batchRead) {

@@ -37,8 +37,10 @@ func (w *world) settled() {
 				}
 			}
 			for j := range n.jobs.values() {
-				if n.overflow.moving || j.full() || want[j] != [2]int{int(j.budget.values), j.budget.overflowing} || moved != len(n.overflow.places) {
-					unmet = fmt.Sprintf("budget %+v, want %v; %d places for %d values", j.budget, want[j], len(n.overflow.places), moved)
+				if n.overflow.moving || j.full() || want[j] != [2]int{int(j.budget.values), j.budget.overflowing} ||
+					moved != len(n.overflow.places) {
+					unmet = fmt.Sprintf("budget %+v, want %v; %d places for %d values", j.budget, want[j],
+						len(n.overflow.places), moved)
 				}
 			}
 		})
@@ -160,7 +162,9 @@ func TestACorruptOverflowingValueIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.get(o)
-	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
+	if e := errorvalue.Decode(
+		expect[*mobulav1.Result](d).GetValue(),
+	); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
 		t.Errorf("got %v", e)
 	}
 }

@@ -12,16 +12,18 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// transferTimeout is how long a transfer waits for the control plane. It allows for an election, because the lost node may have been
-// the leader, and for a slow machine. It is shorter than lookupTimeout, for which other borrowers wait for the new owner.
+// transferTimeout is how long a transfer waits for the control plane. It allows for an election, because the lost node
+// may have been the leader, and for a slow machine. It is shorter than lookupTimeout, for which other borrowers wait
+// for the new owner.
 const transferTimeout = 25 * time.Second
 
-// ownerTransfers makes this node the owner of objects and actors of a lost node, by replaying their records. objectClaimer has loaded and
-// claimed them. Package ownertransfer makes the decisions, and this component performs them.
+// ownerTransfers makes this node the owner of objects and actors of a lost node, by replaying their records.
+// objectClaimer has loaded and claimed them. Package ownertransfer makes the decisions, and this component performs
+// them.
 //
 // Invariants:
-//   - An object that awaits an owner has no link, and belongs to an active transfer or to a renewal. Until that ends, readers of a pending
-//     object wait, and actorLocator does not report an actor as dead.
+//   - An object that awaits an owner has no link, and belongs to an active transfer or to a renewal. Until that ends,
+//     readers of a pending object wait, and actorLocator does not report an actor as dead.
 //   - An actor that the control plane grants to this node is either restarted or recorded as dead.
 type ownerTransfers struct {
 	*shared
@@ -64,7 +66,8 @@ func ownerLost(o *ownership.Object) bool {
 	return state != nil && state.AwaitsOwner()
 }
 
-// awaitingOwner reports whether an object's owner is lost and the object is pending, so that a new owner must produce it.
+// awaitingOwner reports whether an object's owner is lost and the object is pending, so that a new owner must produce
+// it.
 func awaitingOwner(o *ownership.Object) bool { return ownerLost(o) && o.Value() == nil }
 
 // activate creates a transfer, which is active until failUnowned is called for it.
@@ -99,7 +102,8 @@ func (ow *ownerTransfers) temporaryHolder(j *job) *session {
 	return holder
 }
 
-// addPlaceholder creates a pending object that awaits an owner until a transfer ends. The caller must drop the hold of its producer.
+// addPlaceholder creates a pending object that awaits an owner until a transfer ends. The caller must drop the hold of
+// its producer.
 func (ow *ownerTransfers) addPlaceholder(x *ownerTransfer, j *job, oid id.Object) *ownership.Object {
 	b := newBorrowedObject(j, true)
 	if err := ow.dir.Create(&b.object, oid); err != nil {
@@ -127,8 +131,8 @@ func (ow *ownerTransfers) replay(x *ownerTransfer, records ownertransfer.Loaded,
 	ow.endReplay(x)
 }
 
-// restartDurable restarts a durable actor that the control plane has already granted to this node, as part of job j. It reports whether
-// it has submitted the actor.
+// restartDurable restarts a durable actor that the control plane has already granted to this node, as part of job j. It
+// reports whether it has submitted the actor.
 // It first calls provide, which must create the objects that the spec refers to, for the session of the replay.
 func (ow *ownerTransfers) restartDurable(
 	j *job, a *ownerlessActor, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue, provide func(*session),
@@ -154,7 +158,8 @@ func (ow *ownerTransfers) failUnowned(x *ownerTransfer) {
 	ow.active = without(ow.active, x)
 }
 
-// endWait sends TransferEnded to an object. If the object is pending and nothing else may find an owner, it fails with the error from loss.
+// endWait sends TransferEnded to an object. If the object is pending and nothing else may find an owner, it fails with
+// the error from loss.
 func (ow *ownerTransfers) endWait(o *ownership.Object, b *borrowedObject, loss func() *mobulav1.ErrorValue) {
 	if b.state.Apply(ownertransfer.TransferEnded) == ownertransfer.Fail && o.Live() && o.Value() == nil {
 		ow.reconstruction.objectLost(o, cmp.Or(b.loss, loss()), copySources{})
@@ -173,7 +178,9 @@ func (ow *ownerTransfers) endReplay(x *ownerTransfer) {
 func (ow *ownerTransfers) recordDeath(x *ownerTransfer, claim *ownertransfer.Claim) {
 	ow.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
 		ActorId: claim.Actor[:], Incarnation: claim.Incarnation(), NoRestart: true,
-		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: x.cause.GetMessage(), Node: ow.nodeRef()},
+		Cause: &mobulav1.Cause{
+			Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: x.cause.GetMessage(), Node: ow.nodeRef(),
+		},
 	}}}, nil)
 }
 

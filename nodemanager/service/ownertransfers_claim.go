@@ -15,13 +15,15 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// objectClaimer finds new owners for the objects that this node holds and whose owner is gone (ADR 15). Every holder does the same:
+// objectClaimer finds new owners for the objects that this node holds and whose owner is gone (ADR 15). Every holder
+// does the same:
 //
 //   - If it has the value, it claims the object, so that the other holders find it.
 //   - If the object has the record of a small value, it restores the value.
-//   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner replays the record.
-//     If it lacks the record's job, it asks a node of that job to do so.
-//   - If the object is the handle of a live actor, the actor's record names the node to ask. For a waiting actor, it does so after the restart.
+//   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner
+//     replays the record. If it lacks the record's job, it asks a node of that job to do so.
+//   - If the object is the handle of a live actor, the actor's record names the node to ask. For a waiting actor, it
+//     does so after the restart.
 //   - Otherwise it waits until the death is settled. By then every other holder has made its claim.
 //
 // Invariant: the control plane grants each task and each actor of a lost owner to one node.
@@ -57,11 +59,13 @@ type ownerSearch struct {
 
 // takeoverHolder is told how a takeover proceeds. Its methods are called under the lock.
 type takeoverHolder interface {
-	// borrow asks the last of the owners for a pending object. If that node lacks the object, the records of all owners are read.
+	// borrow asks the last of the owners for a pending object. If that node lacks the object, the records of all owners
+	// are read.
 	borrow(o *ownership.Object, cause *mobulav1.ErrorValue, owners ...peerref.Ref)
 	// awaitSettlement reports that this node has made all its claims, and waits for those of other nodes.
 	awaitSettlement(o *ownership.Object)
-	// decided is called once for each object. owner is the zero value if this node has the object now, or if no new owner is known.
+	// decided is called once for each object. owner is the zero value if this node has the object now, or if no new
+	// owner is known.
 	decided(o *ownership.Object, owner peerref.Ref)
 }
 
@@ -95,9 +99,12 @@ func (oc *objectClaimer) begin(x *ownerSearch) {
 			err = untilDone(ctx, func() error { return oc.findOwners(ctx, x, awaiting) })
 		}
 		if err != nil && oc.ctx.Err() == nil {
-			oc.log.Warn("cannot take over the objects of a lost node: the control plane does not answer", "node", x.latest().Node, "error", err)
+			oc.log.Warn("cannot take over the objects of a lost node: the control plane does not answer", "node",
+				x.latest().Node, "error", err)
 		}
-		if oc.loop.locked(func() { awaiting = oc.replay(x, err == nil && oc.peers.hasDied(x.latest())) }); len(awaiting) > 0 {
+		if oc.loop.locked(func() {
+			awaiting = oc.replay(x, err == nil && oc.peers.hasDied(x.latest()))
+		}); len(awaiting) > 0 {
 			oc.findAfterSettlement(x, awaiting)
 		}
 	})
@@ -112,7 +119,8 @@ func untilDone(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// load reads the lineage records and the records of the actors among them. An owner may have been lost before it had written its own records.
+// load reads the lineage records and the records of the actors among them. An owner may have been lost before it had
+// written its own records.
 func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.Object) (err error) {
 	x.records, x.writers = make(ownertransfer.Loaded), make(map[id.Object]peerref.Ref)
 	for _, owner := range x.lost {
@@ -134,8 +142,11 @@ func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.O
 	return err
 }
 
-// readActors reads the records of the actors whose handles are among some objects. It fails if a shard has not applied a death yet.
-func (oc *objectClaimer) readActors(ctx context.Context, objects []id.Object) (map[id.Object]*mobulav1.ActorRecord, error) {
+// readActors reads the records of the actors whose handles are among some objects. It fails if a shard has not applied
+// a death yet.
+func (oc *objectClaimer) readActors(
+	ctx context.Context, objects []id.Object,
+) (map[id.Object]*mobulav1.ActorRecord, error) {
 	records, err := actorRecords(ctx, oc.shared, objects)
 	for _, r := range records {
 		if r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD && oc.peers.hasDied(peerref.OfRecord(r.GetNode())) {
@@ -147,10 +158,12 @@ func (oc *objectClaimer) readActors(ctx context.Context, objects []id.Object) (m
 
 // isLost reports whether an actor, whose record may be nil, has died with its node and its owner.
 func isLost(r *mobulav1.ActorRecord) bool {
-	return r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && r.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST && r.GetMaxRestarts() != 0
+	return r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD &&
+		r.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST && r.GetMaxRestarts() != 0
 }
 
-// claim keeps the records that this node can replay, and makes its claims. It returns the objects whose new owners must be looked up.
+// claim keeps the records that this node can replay, and makes its claims. It returns the objects whose new owners must
+// be looked up.
 func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object) {
 	if loaded {
 		oc.chooseJob(x)
@@ -187,7 +200,8 @@ func (x *ownerSearch) byRecordedJob() map[id.Job][]*ownership.Object {
 	found := make(map[id.Job][]*ownership.Object)
 	for _, o := range x.objects {
 		jid, err := id.FromBytes[id.Job](x.records[o.ID].GetJobId())
-		if actor := x.actors[o.ID]; err == nil && o.Live() && ownerLost(o) && !borrowState(o).Stopped() && (isLost(actor) || actor == nil && o.Value() == nil) {
+		if actor := x.actors[o.ID]; err == nil && o.Live() && ownerLost(o) && !borrowState(o).Stopped() &&
+			(isLost(actor) || actor == nil && o.Value() == nil) {
 			found[jid] = append(found[jid], o)
 		}
 	}
@@ -207,17 +221,19 @@ func (oc *objectClaimer) delegate(ctx context.Context, x *ownerSearch) {
 			requests = append(requests, r)
 		}
 	})
-	ctx, cancel := context.WithTimeout(ctx, oc.limits.answer) // That is long enough for a silent node to be declared dead.
+	// That is long enough for a silent node to be declared dead.
+	ctx, cancel := context.WithTimeout(ctx, oc.limits.answer)
 	defer cancel()
 	for _, r := range requests {
 		if err := untilDone(ctx, func() error { return oc.sender.send(ctx, r) }); err != nil && oc.ctx.Err() == nil {
-			oc.log.Warn("no node of their job has taken over the objects of a lost node", "node", x.latest().Node, "job", r.Job, "error", err)
+			oc.log.Warn("no node of their job has taken over the objects of a lost node", "node", x.latest().Node,
+				"job", r.Job, "error", err)
 		}
 	}
 }
 
-// chooseJob sets the job in which records are replayed, because the refs may have come through another job. If the records belong to several
-// jobs on this node, each further job gets a search of its own.
+// chooseJob sets the job in which records are replayed, because the refs may have come through another job. If the
+// records belong to several jobs on this node, each further job gets a search of its own.
 func (oc *objectClaimer) chooseJob(x *ownerSearch) {
 	byJob := x.byRecordedJob()
 	present := slices.DeleteFunc(sortedIDs(byJob), func(jid id.Job) bool { return !oc.jobs.get(jid).runsHere() })
@@ -231,13 +247,15 @@ func (oc *objectClaimer) chooseJob(x *ownerSearch) {
 		for _, o := range byJob[jid] {
 			moved[o] = true
 		}
-		oc.begin(&ownerSearch{job: oc.jobs.get(jid), lost: x.lost, cause: x.cause, objects: byJob[jid], holder: x.holder})
+		oc.begin(&ownerSearch{
+			job: oc.jobs.get(jid), lost: x.lost, cause: x.cause, objects: byJob[jid], holder: x.holder,
+		})
 	}
 	x.keepOnly(func(o *ownership.Object) bool { return !moved[o] })
 }
 
-// jobForValues returns the job to which restored values and claims are charged. The job that has brought the refs may have ended on this node.
-// It then prefers a job that holds one of them.
+// jobForValues returns the job to which restored values and claims are charged. The job that has brought the refs may
+// have ended on this node. It then prefers a job that holds one of them.
 func (oc *objectClaimer) jobForValues(x *ownerSearch) *job {
 	if !x.job.Ended() && !x.job.isNodeJob() {
 		return x.job
@@ -255,13 +273,15 @@ func (oc *objectClaimer) jobForValues(x *ownerSearch) *job {
 	return x.job
 }
 
-// mayReplay reports whether an object has a record that this node can replay. A task or an actor needs its job and its program.
+// mayReplay reports whether an object has a record that this node can replay. A task or an actor needs its job and its
+// program.
 func (oc *objectClaimer) mayReplay(x *ownerSearch, all ownertransfer.Loaded, oid id.Object) bool {
 	r, j := all[oid], x.job
 	if r == nil || j.Ended() || j.isNodeJob() || oc.loop.closing() {
 		return false
 	}
-	return len(r.GetSubmit()) == 0 || string(r.GetJobId()) == string(j.id[:]) && !j.spillback.onlyCalls && (!all.IsActor(oid) || isLost(x.actors[oid]))
+	return len(r.GetSubmit()) == 0 || string(r.GetJobId()) == string(j.id[:]) && !j.spillback.onlyCalls &&
+		(!all.IsActor(oid) || isLost(x.actors[oid]))
 }
 
 // claimRecord keeps and claims one record. It creates the objects that the record needs and this node lacks.
@@ -277,7 +297,8 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 		oc.lineageRecords.claim(x.job, x.latest(), oid.Task().Object(0))
 	}
 	owners := peersByObject(r.GetOwners())
-	// What a record needs has belonged to its writer. Other holders claim those tasks from the writer, and not from a later owner of this object.
+	// What a record needs has belonged to its writer. Other holders claim those tasks from the writer, and not from a
+	// later owner of this object.
 	writer := x.writers[oid]
 	for encoded := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {
 		need := id.Object(encoded)
@@ -310,16 +331,19 @@ func (oc *objectClaimer) provide(x *ownerSearch, oid id.Object) (o *ownership.Ob
 	return o, created
 }
 
-// claimActor asks the control plane whether this node may start the next incarnation of an actor. If so, it adds the restarts that have
-// not counted to the spec in the actor's lineage record.
+// claimActor asks the control plane whether this node may start the next incarnation of an actor. If so, it adds the
+// restarts that have not counted to the spec in the actor's lineage record.
 func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorRecord, lineage *mobulav1.Will) {
 	claim := x.machine.Claim(id.Actor(record.GetActorId()))
 	c := &mobulav1.InheritActor{ActorId: record.GetActorId(), From: record.GetNode().GetNodeId(), Node: oc.nodeRef()}
-	oc.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+	oc.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_InheritActor{InheritActor: c},
+	}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		switch {
 		case r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
 			claim.Refuse()
-			oc.log.Info("cannot take over an actor of a lost node", "class", record.GetClass(), "actor", claim.Actor, "reason", r.GetMessage())
+			oc.log.Info("cannot take over an actor of a lost node", "class", record.GetClass(), "actor", claim.Actor,
+				"reason", r.GetMessage())
 		case claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath:
 			oc.ownerTransfers.recordDeath(x, claim)
 		default:
@@ -328,13 +352,15 @@ func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorReco
 	})
 }
 
-// findOwners reads who has won the claims for some objects, and which nodes have the actors among them. The latest owner is not asked again.
+// findOwners reads who has won the claims for some objects, and which nodes have the actors among them. The latest
+// owner is not asked again.
 func (oc *objectClaimer) findOwners(ctx context.Context, x *ownerSearch, objects []id.Object) error {
 	owners, err := oc.lineageRecords.winners(ctx, x.latest().Node, objects)
 	if err != nil {
 		return err
 	}
-	actors, err := oc.readActors(ctx, slices.DeleteFunc(slices.Clone(objects), func(oid id.Object) bool { return x.actors[oid] == nil }))
+	actors, err := oc.readActors(ctx,
+		slices.DeleteFunc(slices.Clone(objects), func(oid id.Object) bool { return x.actors[oid] == nil }))
 	if err != nil {
 		return err
 	}
@@ -345,8 +371,11 @@ func (oc *objectClaimer) findOwners(ctx context.Context, x *ownerSearch, objects
 		if r == nil || r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			continue
 		}
-		for _, at := range []peerref.Ref{peerref.OfRecord(r.GetNode()), peerref.OfRecord(r.GetHome())} { // The owner comes last, and is preferred.
-			if oc.peers.hasDied(at) || slices.ContainsFunc(x.lost, func(p peerref.Ref) bool { return p.Node == at.Node && p.Epoch == at.Epoch }) {
+		// The owner comes last, and is preferred.
+		for _, at := range []peerref.Ref{peerref.OfRecord(r.GetNode()), peerref.OfRecord(r.GetHome())} {
+			if oc.peers.hasDied(at) || slices.ContainsFunc(x.lost, func(p peerref.Ref) bool {
+				return p.Node == at.Node && p.Epoch == at.Epoch
+			}) {
 				continue
 			}
 			if _, known := addresses[at]; !known {
@@ -367,8 +396,8 @@ func (oc *objectClaimer) isSelf(p peerref.Ref) bool {
 	return p.Node == oc.id && p.Epoch == oc.cfg.Epoch
 }
 
-// replay replays the records that this node has won, and decides about the objects. If mayWait is set, it returns those for which another node
-// may still make a claim.
+// replay replays the records that this node has won, and decides about the objects. If mayWait is set, it returns those
+// for which another node may still make a claim.
 func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Object) {
 	claimed := len(x.records)
 	for oid, r := range x.records {
@@ -387,7 +416,8 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 	oc.countReplays(x)
 	x.keepOnly(func(o *ownership.Object) bool {
 		record := x.actors[o.ID]
-		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() && (record == nil && o.Value() == nil || isLost(record) && !record.GetDetached() || record.GetWaiting()) {
+		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() &&
+			(record == nil && o.Value() == nil || isLost(record) && !record.GetDetached() || record.GetWaiting()) {
 			undecided = append(undecided, o.ID)
 			x.holder.awaitSettlement(o)
 			return true
@@ -398,10 +428,12 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 	return undecided
 }
 
-// renewNeeded starts renewals for the objects that the records need. The replay skips such an object if another node has won the task that
-// needs it, but the object may have got other readers meanwhile. A renewal ends without a query if its object was replayed or freed.
+// renewNeeded starts renewals for the objects that the records need. The replay skips such an object if another node
+// has won the task that needs it, but the object may have got other readers meanwhile. A renewal ends without a query
+// if its object was replayed or freed.
 //
-// It returns the handles of the actors that this node has won. They must restart in any case, because no other node can claim them again.
+// It returns the handles of the actors that this node has won. They must restart in any case, because no other node can
+// claim them again.
 func (x *ownerSearch) renewNeeded() (granted []*ownership.Object) {
 	for _, o := range x.needed {
 		switch winner := x.owners[o.ID]; {
@@ -419,20 +451,24 @@ func (x *ownerSearch) renewNeeded() (granted []*ownership.Object) {
 // countReplays records the attempts that a replay has begun.
 func (oc *objectClaimer) countReplays(x *ownerSearch) {
 	for _, o := range slices.Concat(x.objects, x.needed) {
-		if t, r := taskOfObject(o), x.records[o.ID]; t != nil && t.from == x.transfer.submitter && len(r.GetSubmit()) > 0 {
+		if t, r := taskOfObject(o), x.records[o.ID]; t != nil && t.from == x.transfer.submitter &&
+			len(r.GetSubmit()) > 0 {
 			oc.lineageRecords.countReplay(t, x.writers[o.ID], o.ID, r)
 		}
 	}
 }
 
-// findAfterSettlement decides about the remaining objects once all nodes have made their claims. The caller must not hold the lock.
+// findAfterSettlement decides about the remaining objects once all nodes have made their claims. The caller must not
+// hold the lock.
 func (oc *objectClaimer) findAfterSettlement(x *ownerSearch, objects []id.Object) {
 	oc.settler.await(x.transfer.link)
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.ctx), oc.limits.transfer)
 	defer cancel()
 	_ = untilDone(ctx, func() error { // Without an answer, the objects are lost.
 		err := oc.findOwners(ctx, x, objects)
-		if err == nil && slices.ContainsFunc(objects, func(oid id.Object) bool { return x.actors[oid].GetOfferedTo() != nil }) {
+		if err == nil && slices.ContainsFunc(objects, func(oid id.Object) bool {
+			return x.actors[oid].GetOfferedTo() != nil
+		}) {
 			return errors.New("a node has not answered the offer of a waiting actor")
 		}
 		return err

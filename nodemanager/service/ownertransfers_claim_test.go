@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// returnFromMiddle runs a task on the middle node that returns the ref of its child to the driver. The task may use the gate's ref.
+// returnFromMiddle runs a task on the middle node that returns the ref of its child to the driver. The task may use the
+// gate's ref.
 func (c *threeNodes) returnFromMiddle(submit func(*peer) call) call {
 	parent := c.d.submit(c.d.template(aFunction, only("middle")), inside(c.gate.object(0)))
 	w := c.worker("middle")
@@ -30,7 +31,9 @@ func (c *threeNodes) claimOnThird(t *testing.T, tasks ...call) {
 	c.worker("third").executes(arrival)
 	third, lost := c.nodes["third"], peerref.OfRecord(c.nodes["middle"].n.nodeRef())
 	for _, task := range tasks {
-		third.locked(func(n *Node) { n.lineageRecords.claim(jobOf(n.dir.Lookup(arrival.object(0))), lost, task.object(0)) })
+		third.locked(func(n *Node) {
+			n.lineageRecords.claim(jobOf(n.dir.Lookup(arrival.object(0))), lost, task.object(0))
+		})
 	}
 	if err := third.n.recorder.Flush(context.Background()); err != nil {
 		t.Fatal(err)
@@ -49,7 +52,9 @@ func (c *threeNodes) holdOnThird(from *peer, oid id.Object) *peer {
 }
 
 // awaitObject waits until a node has an object that passes a test.
-func (c *threeNodes) awaitObject(t *testing.T, node string, oid id.Object, state string, test func(*ownership.Object) bool) {
+func (c *threeNodes) awaitObject(
+	t *testing.T, node string, oid id.Object, state string, test func(*ownership.Object) bool,
+) {
 	t.Helper()
 	wait.UntilMet(t, func() (why string) {
 		c.nodes[node].locked(func(n *Node) {
@@ -142,10 +147,11 @@ func TestAGrantedActorRestartsIfAnotherNodeWinsTheTaskThatNeedsIt(t *testing.T) 
 	c.claimOnThird(t, child)
 	loseActor(actor.id, middle)
 	middle.lose()
-	c.awaitObject(t, "origin", actor.object(0), "a local actor that is held for the winner", func(o *ownership.Object) bool {
-		sessions, _ := o.Holders()
-		return isHandleOfLocal(o) && len(sessions) > 0 && !c.nodes["origin"].n.ownerTransfers.underWay()
-	})
+	c.awaitObject(t, "origin", actor.object(0),
+		"a local actor that is held for the winner", func(o *ownership.Object) bool {
+			sessions, _ := o.Holders()
+			return isHandleOfLocal(o) && len(sessions) > 0 && !c.nodes["origin"].n.ownerTransfers.underWay()
+		})
 }
 
 func TestATaskWaitsForAnArgumentThatAnotherTransferRestores(t *testing.T) {

@@ -13,10 +13,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// Only a node that has a job can run the job's tasks and actors again. If a holder of their refs lacks the job, it asks such a node to become
-// a holder too. That node then claims and replays the records as any holder does, and the first holder finds it through those claims.
+// Only a node that has a job can run the job's tasks and actors again. If a holder of their refs lacks the job, it asks
+// such a node to become a holder too. That node then claims and replays the records as any holder does, and the first
+// holder finds it through those claims.
 
-// takeOverMethod is the StateCall with which a holder asks for that. Its request is a takeOverRequest as JSON. The answer follows the claims.
+// takeOverMethod is the StateCall with which a holder asks for that. Its request is a takeOverRequest as JSON. The
+// answer follows the claims.
 const takeOverMethod = "TakeOver1"
 
 // takeOverBatch is how many objects one request names. Each takes about 80 bytes of a frame of 1 MiB.
@@ -41,7 +43,8 @@ type takeOverSender struct {
 	peers    *peerLinks
 }
 
-// send returns nil once another node has made its claims, this node has the job itself, or no node has it. After an error, it may be repeated.
+// send returns nil once another node has made its claims, this node has the job itself, or no node has it. After an
+// error, it may be repeated.
 func (ts *takeOverSender) send(ctx context.Context, r takeOverRequest) error {
 	here := false
 	if ts.loop.locked(func() { here = ts.jobs.get(r.Job).runsHere() }); here {
@@ -70,7 +73,8 @@ func (ts *takeOverSender) send(ctx context.Context, r takeOverRequest) error {
 	return nil
 }
 
-// nodeOf returns the node of a job's driver, or else that of one of its detached actors. It returns the zero value if there is neither.
+// nodeOf returns the node of a job's driver, or else that of one of its detached actors. It returns the zero value if
+// there is neither.
 func (ts *takeOverSender) nodeOf(ctx context.Context, jid id.Job) (node peerref.Ref, err error) {
 	found, err := readRecord(ctx, ts.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: jid[:]})
 	if j := found.GetJob(); j.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING {
@@ -79,14 +83,16 @@ func (ts *takeOverSender) nodeOf(ctx context.Context, jid id.Job) (node peerref.
 		return node, err
 	}
 	restarting := false
-	err = ts.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}, jid[:], func(records []*mobulav1.Record) {
-		for _, r := range records {
-			a := r.GetActor()
-			if restarting = restarting || a.GetOfferedTo() != nil; a.GetDetached() && a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-				node = peerref.OfRecord(a.GetNode())
+	err = ts.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS},
+		jid[:], func(records []*mobulav1.Record) {
+			for _, r := range records {
+				a := r.GetActor()
+				if restarting = restarting || a.GetOfferedTo() != nil; a.GetDetached() &&
+					a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+					node = peerref.OfRecord(a.GetNode())
+				}
 			}
-		}
-	})
+		})
 	if err == nil && !node.Known() && restarting {
 		err = errors.New("a node has not answered the offer of a waiting actor")
 	}

@@ -35,7 +35,8 @@ func (ow *ownerTransfers) handOver(j *job) {
 	}
 }
 
-// otherJobOf returns a running job other than j that uses a handle, directly or through an alias. It returns nil if there is none.
+// otherJobOf returns a running job other than j that uses a handle, directly or through an alias. It returns nil if
+// there is none.
 func (ow *ownerTransfers) otherJobOf(o *ownership.Object, j *job) *job {
 	users := []*job{jobOf(o)}
 	holders, _ := o.Holders()

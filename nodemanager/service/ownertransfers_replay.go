@@ -42,7 +42,8 @@ func (ow *ownerTransfers) has(oid id.Object) bool {
 	return o != nil && !awaitingOwner(o)
 }
 
-// isBeingRecovered reports whether a pending object waits for a renewal or a transfer, which will either find a source or fail the object.
+// isBeingRecovered reports whether a pending object waits for a renewal or a transfer, which will either find a source
+// or fail the object.
 func (ow *ownerTransfers) isBeingRecovered(oid id.Object) bool {
 	o := ow.dir.Lookup(oid)
 	if o == nil {
@@ -65,8 +66,8 @@ func (ow *ownerTransfers) replayValue(s *session, oid id.Object, encoded []byte)
 	return err == nil
 }
 
-// restoreRef gives a session a hold on an object that the spec of a durable actor names without its value. It returns the object if this node
-// has no source for it, so that the caller must borrow it.
+// restoreRef gives a session a hold on an object that the spec of a durable actor names without its value. It returns
+// the object if this node has no source for it, so that the caller must borrow it.
 func (ow *ownerTransfers) restoreRef(s *session, oid id.Object) *ownership.Object {
 	o := ow.dir.Lookup(oid)
 	created := o == nil
@@ -84,7 +85,8 @@ func (ow *ownerTransfers) restoreRef(s *session, oid id.Object) *ownership.Objec
 	return nil
 }
 
-// restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two jobs share it.
+// restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two
+// jobs share it.
 func (ow *ownerTransfers) restoreValue(s *session, oid id.Object, encoded []byte) {
 	old := ow.dir.Lookup(oid)
 	if old != nil {
@@ -119,7 +121,9 @@ func (ow *ownerTransfers) replayTask(x *ownerTransfer, tid id.Task, m *mobulav1.
 }
 
 // replayActor submits the next incarnation of an actor, and reports whether it did.
-func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte) bool {
+func (ow *ownerTransfers) replayActor(
+	x *ownerTransfer, aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte,
+) bool {
 	tmpl := ow.acquireTemplate(x, m)
 	defer ow.templates.release(tmpl)
 	previous := ow.actors.get(aid)
@@ -128,7 +132,8 @@ func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnatio
 	}
 	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
 		// A handle that has a link belongs to another owner. Only a durable actor is taken from that owner.
-		if state := borrowState(handle); state == nil || state.Stopped() || ow.remote.get(handle.ID) != nil && x.link != nil {
+		if state := borrowState(handle); state == nil || state.Stopped() ||
+			ow.remote.get(handle.ID) != nil && x.link != nil {
 			return false
 		}
 		ow.remote.release(handle.ID)

@@ -103,7 +103,8 @@ func TestALineageRecordIsStoredBeforeItsRefIsSentAndDeletedWithItsObject(t *test
 		b.there.locked(func(n *Node) {
 			for _, j := range n.jobs.byID {
 				if left := b.storedPieces(); left+j.lineage.Bytes()+j.lineage.records.Len() != 0 {
-					why = fmt.Sprintf("%d stored pieces, %d records and %d bytes are left", left, j.lineage.records.Len(), j.lineage.Bytes())
+					why = fmt.Sprintf("%d stored pieces, %d records and %d bytes are left", left,
+						j.lineage.records.Len(), j.lineage.Bytes())
 				}
 			}
 		})
@@ -135,7 +136,8 @@ func TestCallsWaitForTheNewOwnerOfTheirActor(t *testing.T) {
 	host.done(host.executes(actor), "made")
 	b.far.result(actor, 0)
 	b.returnRefs(actor.object(0))
-	once, always := b.d.template(aMethod), b.d.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) }))
+	once, always := b.d.template(aMethod),
+		b.d.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) }))
 	fails, repeats := b.d.submit(once, on(actor)), b.d.submit(always, on(actor))
 	host.executes(fails)
 	host.executes(repeats)
@@ -146,7 +148,10 @@ func TestCallsWaitForTheNewOwnerOfTheirActor(t *testing.T) {
 	meanwhile := b.d.submit(once, on(actor))
 	b.d.silence()
 	answer()
-	if e := b.d.failure(fails, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE); e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
+	if e := b.d.failure(
+		fails,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
+	); e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
 		t.Errorf("the call that was in flight: %v", e)
 	}
 	near := b.here.worker()
@@ -181,7 +186,8 @@ func TestACancelledTaskIsNotTakenOver(t *testing.T) {
 // checkTransfers verifies the invariants of ownership transfer. The harness calls it at the end of every event.
 func checkTransfers(n *Node) error {
 	if n.cfg.Network == nil {
-		return nil // A single node borrows nothing, and some of its tests have too many objects to scan after every event.
+		// A single node borrows nothing, and some of its tests have too many objects to scan after every event.
+		return nil
 	}
 	var errs []error
 	inTransfer := make(map[*ownership.Object]bool)
@@ -244,7 +250,8 @@ func (c *threeNodes) worker(node string) *peer {
 	return c.workers[node]
 }
 
-// returnChild runs a task on a node. The task submits a child that waits for a pending argument, and returns the child's ref to the driver.
+// returnChild runs a task on a node. The task submits a child that waits for a pending argument, and returns the
+// child's ref to the driver.
 func (c *threeNodes) returnChild(node string, argument id.Object) id.Object {
 	parent := c.d.submit(c.d.template(aFunction, only(node)), inside(argument))
 	w := c.worker(node)
@@ -282,12 +289,14 @@ func (c *threeNodes) lose(t *testing.T, nodes []string, objects ...id.Object) {
 	})
 }
 
-// Each node owns a task whose argument the other node owns. So whichever transfer replays first needs an object of the second one.
+// Each node owns a task whose argument the other node owns. So whichever transfer replays first needs an object of the
+// second one.
 func TestATaskOutlivesItsOwnerAndTheOwnerOfItsArgument(t *testing.T) {
 	t.Parallel()
 	c := openThreeNodes(t)
 	atMiddle, atThird := c.returnChild("middle", c.gate.object(0)), c.returnChild("third", c.gate.object(0))
-	c.lose(t, []string{"middle", "third"}, atMiddle, atThird, c.returnChild("middle", atThird), c.returnChild("third", atMiddle))
+	c.lose(t, []string{"middle", "third"}, atMiddle, atThird, c.returnChild("middle", atThird),
+		c.returnChild("third", atMiddle))
 }
 
 func TestATaskOutlivesAnOwnerThatTheJobHasReachedThroughAnotherNode(t *testing.T) {

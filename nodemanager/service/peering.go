@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// peeringMethods are the methods that run only on a node that has peers or is persistent. They are nil on an embedded node, so the linker
-// leaves them, and all that only they need, out of users' programs.
+// peeringMethods are the methods that run only on a node that has peers or is persistent. They are nil on an embedded
+// node, so the linker leaves them, and all that only they need, out of users' programs.
 type peeringMethods struct {
 	openRemoteJob   func(*sessionServer, *session, *mobulav1.Hello, *os.File) error
 	linkWelcomed    func(*sessionServer, *link, *mobulav1.Hello)

@@ -13,11 +13,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// peerLinks opens links to other nodes, sends queries over them, and closes the links to nodes that are declared dead. A link belongs to
-// one job, except for a node link (holds_links.go).
+// peerLinks opens links to other nodes, sends queries over them, and closes the links to nodes that are declared dead.
+// A link belongs to one job, except for a node link (holds_links.go).
 //
-// Invariant: the opened channel of a link is closed exactly once. By then the link either has a session, or has the error refused and has
-// been removed from its job.
+// Invariant: the opened channel of a link is closed exactly once. By then the link either has a session, or has the
+// error refused and has been removed from its job.
 //
 // dial, openChannel, awaitPredecessors, ask, liveNode and linkTo run without the lock, and may block.
 type peerLinks struct {
@@ -57,8 +57,8 @@ type sessionReader interface {
 // dialTimeout is how long it may take to connect to a peer and receive its Welcome.
 const dialTimeout = 15 * time.Second
 
-// connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer is known to have
-// capacity.
+// connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer
+// is known to have capacity.
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
 	l := newLink(node, j)
 	l.prepareDial(address, hint)
@@ -87,7 +87,8 @@ func (pl *peerLinks) startDial(l *link) *link {
 			pl.backOff(j, node)
 			j.noteRefusal(node, err)
 			_, refused := errors.AsType[*refusal](err)
-			expected := refused && l.replacesDriverLink // The driver's node refuses such a link whenever the job has ended.
+			// The driver's node refuses such a link whenever the job has ended.
+			expected := refused && l.replacesDriverLink
 			if !pl.loop.closing() && !j.Ended() && !expected && !j.isNodeJob() {
 				pl.noteReachability(l, err)
 			}
@@ -104,7 +105,8 @@ func (pl *peerLinks) startDial(l *link) *link {
 // forgetRefusals lets the job try the peers again that have refused it.
 func (j *job) forgetRefusals() { clear(j.spillback.selection.refusedJob) }
 
-// noteRefusal records whether a peer has refused a link because it can never start the job's workers. err is the result of the attempt.
+// noteRefusal records whether a peer has refused a link because it can never start the job's workers. err is the result
+// of the attempt.
 func (j *job) noteRefusal(node id.Node, err error) {
 	s := &j.spillback.selection
 	delete(s.refusedJob, node)
@@ -117,7 +119,8 @@ func (j *job) noteRefusal(node id.Node, err error) {
 	}
 }
 
-// noteReachability records the result of an attempt to connect to a peer. It logs only changes, because a job tries again every second.
+// noteReachability records the result of an attempt to connect to a peer. It logs only changes, because a job tries
+// again every second.
 func (pl *peerLinks) noteReachability(l *link, err error) {
 	why := ""
 	if r, ok := errors.AsType[*refusal](err); ok {
@@ -134,7 +137,8 @@ func (pl *peerLinks) noteReachability(l *link, err error) {
 		return
 	}
 	pl.unavailable[l.node] = why
-	pl.log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.node, "address", l.address, "job", l.job.id, "error", err)
+	pl.log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.node, "address", l.address,
+		"job", l.job.id, "error", err)
 }
 
 // whyUnavailable returns why the latest attempt to connect to a peer has failed, or "" if it has not.
@@ -143,11 +147,37 @@ func (pl *peerLinks) whyUnavailable(node id.Node) string { return pl.unavailable
 // describeJob returns the Hello that tells a peer how to start workers for a job.
 func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 	h := &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
-		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
-		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, LanguageVersion: j.workers.host.version,
-		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "" || j.code.absent != nil,
-		Priority: j.budget.priority,
+		ProtocolVersion: wire.ProtocolVersion,
+
+		Build: pl.cfg.Build,
+
+		Role: mobulav1.Role_ROLE_NODE,
+
+		Pid: int32(pl.cfg.PID),
+
+		Language: j.language,
+		Program:  j.program,
+
+		Namespace: j.namespace,
+
+		WorkerArgs: j.workers.args,
+
+		WorkingDir: j.workers.driverDir,
+
+		WorkerEnv: j.workers.env,
+		WantsLogs: j.driver != nil && j.driver.wantsLogs,
+
+		ReadsFiles: true,
+
+		Unpins: true,
+
+		LanguageVersion: j.workers.host.version,
+		JobId:           j.id[:],
+
+		Address: pl.cfg.NetworkAddress,
+
+		SendsExecutable: j.code.executable != nil || j.code.path != "" || j.code.absent != nil,
+		Priority:        j.budget.priority,
 	}
 	for name, fingerprint := range j.code.functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})
@@ -157,7 +187,8 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 
 // dial connects to the peer of a link, and opens the link's session.
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
-	hello.Reconnects = l.job.spillback.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
+	// The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
+	hello.Reconnects = l.job.spillback.reconnects
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
 	ch, conn, w, err := pl.openChannel(ctx, l, hello)
@@ -236,7 +267,9 @@ func (pl *peerLinks) backOff(j *job, node id.Node) {
 	if j.spillback.selection.unavailableUntil == nil {
 		j.spillback.selection.unavailableUntil = make(map[id.Node]int64)
 	}
-	maps.DeleteFunc(j.spillback.selection.unavailableUntil, func(_ id.Node, until int64) bool { return until < pl.loop.now() })
+	maps.DeleteFunc(j.spillback.selection.unavailableUntil, func(_ id.Node, until int64) bool {
+		return until < pl.loop.now()
+	})
 	j.spillback.selection.unavailableUntil[node] = pl.loop.now() + int64(nodeBackoff)
 }
 

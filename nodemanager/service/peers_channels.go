@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/channel"
 )
 
-// channelPool and linkChannel stand for channel.Pool and channel.Channel. A field with one of those types would make the linker keep all
-// of package channel in users' programs.
+// channelPool and linkChannel stand for channel.Pool and channel.Channel. A field with one of those types would make
+// the linker keep all of package channel in users' programs.
 type (
 	channelPool interface {
 		open(ctx context.Context, node id.Node, address string) (linkChannel, error)
@@ -53,9 +53,11 @@ func (pl *peerLinks) openPool(serve func(*channel.Channel)) *channel.Pool {
 	return pool
 }
 
-// openChannel opens a channel for a link, and returns it with the peer's Welcome. If the peer sends none, it closes the channel, but still
-// returns it.
-func (pl *peerLinks) openChannel(ctx context.Context, l *link, hello *mobulav1.Hello) (linkChannel, *wire.Conn, *mobulav1.Welcome, error) {
+// openChannel opens a channel for a link, and returns it with the peer's Welcome. If the peer sends none, it closes the
+// channel, but still returns it.
+func (pl *peerLinks) openChannel(
+	ctx context.Context, l *link, hello *mobulav1.Hello,
+) (linkChannel, *wire.Conn, *mobulav1.Welcome, error) {
 	ch, err := pl.channels.open(ctx, l.node, l.address)
 	if err != nil {
 		return nil, nil, nil, err
@@ -72,13 +74,16 @@ func (pl *peerLinks) openChannel(ctx context.Context, l *link, hello *mobulav1.H
 	return ch, conn, w, err
 }
 
-// awaitPredecessors waits until this node has handled the end of each of a job's links to a node whose channel has ended. Work from such a link
-// could otherwise start after later work, and the end of a driver link could stop the work of its successor.
+// awaitPredecessors waits until this node has handled the end of each of a job's links to a node whose channel has
+// ended. Work from such a link could otherwise start after later work, and the end of a driver link could stop the work
+// of its successor.
 func (pl *peerLinks) awaitPredecessors(ctx context.Context, jid id.Job, node id.Node) error {
 	var ended []*link
 	pl.loop.lock()
 	if j := pl.jobs.get(jid); j != nil {
-		ended = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool { return l.node != node || l.session == nil || l.channel.Ended() == nil })
+		ended = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool {
+			return l.node != node || l.session == nil || l.channel.Ended() == nil
+		})
 	}
 	pl.loop.unlock()
 	for _, l := range ended {

@@ -9,11 +9,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// A node that was declared dead may still run, for example after its machine was suspended. The methods in this file keep it from changing
-// anything on this node. Both ends of a connection name their epochs, and no connection to an epoch that is known to be dead stays open.
+// A node that was declared dead may still run, for example after its machine was suspended. The methods in this file
+// keep it from changing anything on this node. Both ends of a connection name their epochs, and no connection to an
+// epoch that is known to be dead stays open.
 
-// onNodeRecord closes the links to the epochs of a node that are dead according to its record. A newer epoch shows that all earlier ones
-// are dead. The record may be older than a link, so a link to a later epoch stays open.
+// onNodeRecord closes the links to the epochs of a node that are dead according to its record. A newer epoch shows that
+// all earlier ones are dead. The record may be older than a link, so a link to a later epoch stays open.
 func (pl *peerLinks) onNodeRecord(r *mobulav1.NodeRecord) {
 	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
 	through, why := deaths.Through(r), "it was declared dead: "+r.GetCause().GetMessage()
@@ -23,7 +24,8 @@ func (pl *peerLinks) onNodeRecord(r *mobulav1.NodeRecord) {
 	if err != nil || !pl.channels.DeclareDead(node, through, errors.New(why)) {
 		return
 	}
-	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD { // Otherwise this state may already belong to the new epoch.
+	// Otherwise this state may already belong to the new epoch.
+	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 		delete(pl.unavailable, node)
 		pl.dropBulkClient(node)
 	}

@@ -27,7 +27,8 @@ func TestOnlyTheLinksOfADeadEpochAreClosedAndRefused(t *testing.T) {
 			old := welcomed(w.dialedBy())
 			w.locked(func(n *Node) { n.peers.onNodeRecord(record) })
 			old.cutOff()
-			if _, err := w.playNode(id.Node{9}, 1).pool.Open(t.Context(), w.n.id, ""); err == nil || !strings.Contains(err.Error(), "declared dead") {
+			if _, err := w.playNode(id.Node{9}, 1).pool.Open(t.Context(), w.n.id, ""); err == nil ||
+				!strings.Contains(err.Error(), "declared dead") {
 				t.Errorf("the refusal is %v", err)
 			}
 			current := welcomed(w.playNode(id.Node{9}, 2).link(id.Job{9, 2}))

@@ -22,8 +22,11 @@ func (pl *peerLinks) ask(ctx context.Context, l *link, q *mobulav1.Query) (*mobu
 	return pl.askIf(ctx, l, q, func() bool { return true })
 }
 
-// askIf is ask, but fails unless wanted returns true. It calls wanted under the lock, in the event that sends the query.
-func (pl *peerLinks) askIf(ctx context.Context, l *link, q *mobulav1.Query, wanted func() bool) (*mobulav1.Reply, error) {
+// askIf is ask, but fails unless wanted returns true. It calls wanted under the lock, in the event that sends the
+// query.
+func (pl *peerLinks) askIf(
+	ctx context.Context, l *link, q *mobulav1.Query, wanted func() bool,
+) (*mobulav1.Reply, error) {
 	answer := make(chan *mobulav1.Reply, 1)
 	pl.loop.locked(func() {
 		if l.session == nil || !wanted() {
@@ -75,7 +78,8 @@ func (pl *peerLinks) onReply(s *session, m *mobulav1.Reply) error {
 
 // liveNode returns the record of a node. If the node is unknown or dead, it returns a *noNodeError.
 func (pl *peerLinks) liveNode(ctx context.Context, node id.Node) (*mobulav1.NodeRecord, error) {
-	resp, err := pl.cfg.ControlPlane.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_NODES, Id: node[:]}}})
+	resp, err := pl.cfg.ControlPlane.GetRecords(ctx,
+		&mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_NODES, Id: node[:]}}})
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +107,8 @@ func (pl *peerLinks) linkTo(ctx context.Context, j *job, node id.Node) (*link, e
 	return l.await(ctx)
 }
 
-// linkForCalls is linkTo for a link that carries calls or queries. A draining node accepts it. It needs the control plane only if the job
-// has no link and address is nil.
+// linkForCalls is linkTo for a link that carries calls or queries. A draining node accepts it. It needs the control
+// plane only if the job has no link and address is nil.
 func (pl *peerLinks) linkForCalls(ctx context.Context, j *job, node id.Node, address *string) (*link, error) {
 	var l *link
 	pl.loop.locked(func() {
@@ -152,10 +156,13 @@ func (e *noNodeError) Error() string {
 	return fmt.Sprintf("there is no node %v", e.node)
 }
 
-// refusal returns the error for a task that can run only on that node. The error is final, because every node that joins has a new id.
+// refusal returns the error for a task that can run only on that node. The error is final, because every node that
+// joins has a new id.
 func (e *noNodeError) refusal(t *template) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Function: t.name, Message: fmt.Sprintf("%s can never run: %v", t.name, e),
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
+		Function:  t.name,
+		Message:   fmt.Sprintf("%s can never run: %v", t.name, e),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }

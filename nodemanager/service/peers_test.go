@@ -95,13 +95,16 @@ func TestALinkOpensAlthoughAnIdleConnectionWasBroken(t *testing.T) {
 
 func TestTheEndOfALinkForCallsClosesNoOtherLink(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*mobulav1.Hello){"for calls": forCalls, "for other work": func(*mobulav1.Hello) {}} {
+	for name, change := range map[string]func(*mobulav1.Hello){
+		"for calls": forCalls, "for other work": func(*mobulav1.Hello) {},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w, _ := openDialing(t)
 			job := id.Job{9}
 			first := welcomed(w.playNode(id.Node{9}, 1).link(job, forCalls))
-			second := welcomed(w.playNode(id.Node{8}, 1).link(job, change, func(h *mobulav1.Hello) { h.DriverNodeId = nil }))
+			second := welcomed(w.playNode(id.Node{8}, 1).link(job, change,
+				func(h *mobulav1.Hello) { h.DriverNodeId = nil }))
 			first.hangUp()
 			w.awaitLinks(job, 1)
 			second.silence()
@@ -119,13 +122,15 @@ func TestALinkForCallsCopiesTheProgramOnlyWhenATaskFollows(t *testing.T) {
 	d := here.driverOf("the program")
 	var j *job
 	here.locked(func(n *Node) { j = n.jobs.get(id.Job(d.welcome.GetJobId())) })
-	if _, err := here.n.peers.linkForCalls(t.Context(), j, there.n.id, new(string)); err != nil || network.fetches.Load() > 0 {
+	if _, err := here.n.peers.linkForCalls(t.Context(), j, there.n.id, new(string)); err != nil ||
+		network.fetches.Load() > 0 {
 		t.Fatalf("the link has the error %v after %d transfers", err, network.fetches.Load())
 	}
 
 	c := d.submit(d.template(aFunction, only("far")))
 	w := there.worker()
-	if got, err := io.ReadAll(io.NewSectionReader(w.process.spec.Executable, 0, 1<<20)); err != nil || string(got) != "the program" {
+	if got, err := io.ReadAll(io.NewSectionReader(w.process.spec.Executable, 0, 1<<20)); err != nil ||
+		string(got) != "the program" {
 		t.Errorf("the worker is started from %q, %v", got, err)
 	}
 	w.done(w.executes(c), "done")

@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// problemChecks is how many checks must miss a problem of the machine before it is over. A node at a limit often frees a little for a moment.
+	// problemChecks is how many checks must miss a problem of the machine before it is over. A node at a limit often
+	// frees a little for a moment.
 	problemChecks = 5
 	// problemRepeat is how often a lasting problem becomes an event again, so that it stays among the recent events.
 	problemRepeat = 5 * time.Minute
 )
 
-// problemBoard keeps the node's current problems: a full disk, too few open files, and peers that it cannot reach. Each becomes an event, a
-// part of the node's row in the state API, and a warning to the drivers of the node's jobs.
+// problemBoard keeps the node's current problems: a full disk, too few open files, and peers that it cannot reach. Each
+// becomes an event, a part of the node's row in the state API, and a warning to the drivers of the node's jobs.
 //
-// Invariant: a job is warned once about each kind of problem, and once about each peer. run takes the node's lock; the other methods need it.
+// Invariant: a job is warned once about each kind of problem, and once about each peer. run takes the node's lock; the
+// other methods need it.
 type problemBoard struct {
 	*shared
 	loop     *eventLoop
@@ -59,15 +61,17 @@ func everyCheck(sh *shared) bool {
 	}
 }
 
-// check records the problems that the machine has now, forgets those that are over, and tells new jobs about the others.
+// check records the problems that the machine has now, forgets those that are over, and tells new jobs about the
+// others.
 func (pb *problemBoard) check(found []*mobulav1.NodeProblem) {
 	for _, info := range found {
 		pb.report(info)
 	}
 	if pb.recorder.DiskFull() { // The server may have no job, and so no driver to warn.
 		pb.report(&mobulav1.NodeProblem{
-			Kind:    mobulav1.EventKind_EVENT_KIND_DISK_FULL,
-			Message: "cannot write to the control plane, because a server has a full disk. Free some space in the servers' directories.",
+			Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL,
+			Message: "cannot write to the control plane, because a server has a full disk. " +
+				"Free some space in the servers' directories.",
 		})
 	}
 	for _, p := range slices.Backward(pb.current) {
@@ -131,7 +135,8 @@ func (pb *problemBoard) all() (infos []*mobulav1.NodeProblem) {
 	return infos
 }
 
-// unreachableFor describes one unreachable peer that could run a template's tasks, or returns "". all is true if no such peer is reachable.
+// unreachableFor describes one unreachable peer that could run a template's tasks, or returns "". all is true if no
+// such peer is reachable.
 func (pb *problemBoard) unreachableFor(t *template) (text string, all bool) {
 	peers := t.routing.targets
 	if len(peers) == 0 {

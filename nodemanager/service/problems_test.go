@@ -22,7 +22,9 @@ func TestAProblemOfTheMachineIsReportedOnceToEachJobUntilItIsOver(t *testing.T) 
 	for range 2 {
 		d := w.driver()
 		w.locked(func(n *Node) {
-			n.problems.check([]*mobulav1.NodeProblem{{Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL, Message: "has a full disk."}})
+			n.problems.check([]*mobulav1.NodeProblem{
+				{Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL, Message: "has a full disk."},
+			})
 		})
 		if text := d.warning(); !strings.HasSuffix(text, "has a full disk.") {
 			t.Error(text)
@@ -66,9 +68,12 @@ func TestAnUnreachablePeerIsReportedUntilItAnswers(t *testing.T) {
 	d := w.driver()
 	call := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) {
 		affinity := &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: other[:]}
-		o.SchedulingStrategy = &mobulav1.SchedulingStrategy{Kind: &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: affinity}}
+		o.SchedulingStrategy = &mobulav1.SchedulingStrategy{
+			Kind: &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: affinity},
+		}
 	})))
-	if text := d.warning(); !strings.Contains(text, "cannot reach node "+other.String()) || !strings.Contains(text, "a firewall") {
+	if text := d.warning(); !strings.Contains(text, "cannot reach node "+other.String()) ||
+		!strings.Contains(text, "a firewall") {
 		t.Error(text)
 	}
 	w.locked(func(n *Node) {

@@ -23,7 +23,8 @@ func (w *world) pythonDriver() (d, wk *peer) {
 }
 
 func inPythonHello(h *mobulav1.Hello) {
-	h.Language, h.Functions, h.WorkerArgs, h.WorkingDir = mobulav1.Language_LANGUAGE_PYTHON, nil, []string{"/bin/python", "-X", "dev"}, "/tmp"
+	h.Language, h.Functions, h.WorkerArgs, h.WorkingDir = mobulav1.Language_LANGUAGE_PYTHON, nil,
+		[]string{"/bin/python", "-X", "dev"}, "/tmp"
 }
 
 func (w *world) pythonWorker() *peer {
@@ -61,7 +62,8 @@ func TestAPythonJobForksItsWorkers(t *testing.T) {
 	w := open(t)
 	d, wk := w.pythonDriver()
 	s := wk.process.spec
-	if want := []string{"/bin/python", "-X", "dev", "-P", "-m", "mobula._zygote"}; !s.Fork || !s.Isolated || s.Path != "/bin/python" || !slices.Equal(s.Args, want) || s.Dir != "/tmp" {
+	if want := []string{"/bin/python", "-X", "dev", "-P", "-m", "mobula._zygote"}; !s.Fork || !s.Isolated ||
+		s.Path != "/bin/python" || !slices.Equal(s.Args, want) || s.Dir != "/tmp" {
 		t.Errorf("started as %+v", s)
 	}
 	c := d.submit(d.template(aFunction, inPython, func(m *mobulav1.Template) { m.Name = "any.name" }))
@@ -115,7 +117,8 @@ func TestTorchIsImportedInTheBackgroundOnlyAfterManyStarts(t *testing.T) {
 			start("")
 		}
 		if late, waiting := start(""), start("torch"); early || !late || waiting {
-			t.Errorf("preloading for an early worker: %t, a late one: %t, one that waits for torch: %t", early, late, waiting)
+			t.Errorf("preloading for an early worker: %t, a late one: %t, one that waits for torch: %t",
+				early, late, waiting)
 		}
 	})
 }
@@ -203,7 +206,10 @@ func TestAWorkerThatLeavesLosesNothing(t *testing.T) {
 	t.Parallel()
 	w := open(t, func(c *Config) { c.Scheduler.PipelineTargetNs = 1e9 })
 	d, wk := w.pythonDriver()
-	f := d.template(aFunction, inPython, options(func(o *mobulav1.Options) { none := int32(0); o.MaxRetries, o.MaxCalls = &none, 1 }))
+	f := d.template(aFunction, inPython, options(func(o *mobulav1.Options) {
+		none := int32(0)
+		o.MaxRetries, o.MaxCalls = &none, 1
+	}))
 	warm := d.submit(f)
 	wk.done(wk.executes(warm), "warm")
 	d.result(warm, 0)
@@ -263,7 +269,11 @@ func TestResolvedArgumentsCanBeHeld(t *testing.T) {
 
 func TestConcurrencyGroupsCountWhenCPUsAreReleased(t *testing.T) {
 	t.Parallel()
-	a := &actor{tmpl: &template{options: &mobulav1.Options{MaxConcurrency: 3, ConcurrencyGroups: map[string]int32{"io": 2, "cpu": 4}}}}
+	a := &actor{
+		tmpl: &template{
+			options: &mobulav1.Options{MaxConcurrency: 3, ConcurrencyGroups: map[string]int32{"io": 2, "cpu": 4}},
+		},
+	}
 	if got := a.tmpl.capacity(); got != 9 {
 		t.Errorf("an actor that runs 3, 2 and 4 calls at once counts as %d", got)
 	}
@@ -321,9 +331,14 @@ func TestPythonHonoursMoreOptions(t *testing.T) {
 	for name, change := range map[string]func(*mobulav1.Template){
 		"backpressure of what is no stream": options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 3 }),
 		"a stream of actors":                func(m *mobulav1.Template) { m.Kind, m.Options.Streaming = anActor, true },
-		"a group of no calls":               func(m *mobulav1.Template) { m.Kind, m.Options.ConcurrencyGroups = anActor, map[string]int32{"io": 0} },
-		"a negative number of runs":         options(func(o *mobulav1.Options) { o.MaxCalls = -1 }),
-		"a negative number of results":      options(func(o *mobulav1.Options) { below := int32(-1); o.NumReturns = &below }),
+		"a group of no calls": func(m *mobulav1.Template) {
+			m.Kind, m.Options.ConcurrencyGroups = anActor, map[string]int32{"io": 0}
+		},
+		"a negative number of runs": options(func(o *mobulav1.Options) { o.MaxCalls = -1 }),
+		"a negative number of results": options(func(o *mobulav1.Options) {
+			below := int32(-1)
+			o.NumReturns = &below
+		}),
 	} {
 		if w.refusalIn(t, mobulav1.Language_LANGUAGE_PYTHON, aFunction, change, inPython) == "" {
 			t.Errorf("%s is accepted", name)

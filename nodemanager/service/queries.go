@@ -19,18 +19,21 @@ import (
 const (
 	// queriesMax is how many of a session's queries may be in progress. Further queries wait.
 	queriesMax = 64
-	// queriesBytes limits the size of a session's waiting queries. A client's thread waits for each answer, so only a faulty client reaches it.
+	// queriesBytes limits the size of a session's waiting queries. A client's thread waits for each answer, so only a
+	// faulty client reaches it.
 	queriesBytes = 64 << 20
 	// queryTimeout limits how long a query waits for the control plane.
 	queryTimeout = 10 * time.Second
-	// localQueryTimeout replaces queryTimeout if the control plane is in the node's memory. Only an overloaded machine can delay the answer.
+	// localQueryTimeout replaces queryTimeout if the control plane is in the node's memory. Only an overloaded machine
+	// can delay the answer.
 	localQueryTimeout = time.Minute
 )
 
-// queryServer answers the queries that need the control plane or another node, in the background. It also serves the key-value store.
+// queryServer answers the queries that need the control plane or another node, in the background. It also serves the
+// key-value store.
 //
-// Invariant: every query gets exactly one reply, at the latest limits.answer after its turn has come. The lookup of an actor may take
-// longer: see lookupTimeout.
+// Invariant: every query gets exactly one reply, at the latest limits.answer after its turn has come. The lookup of an
+// actor may take longer: see lookupTimeout.
 type queryServer struct {
 	*shared
 	loop     *eventLoop
@@ -54,8 +57,8 @@ type pendingQuery struct {
 	find  func(context.Context) error // fills in the reply; it runs without the lock
 }
 
-// answerLater runs find in the background and then sends the reply. If the session has too many queries in progress, the query waits for its
-// turn.
+// answerLater runs find in the background and then sends the reply. If the session has too many queries in progress,
+// the query waits for its turn.
 func (qs *queryServer) answerLater(s *session, q *mobulav1.Query, r *mobulav1.Reply, find func(context.Context) error) {
 	x, all := &pendingQuery{size: q.SizeVT() + 512, reply: r, find: find}, &s.queries
 	switch {
@@ -68,8 +71,12 @@ func (qs *queryServer) answerLater(s *session, q *mobulav1.Query, r *mobulav1.Re
 		})
 	case all.bytes+x.size > queriesBytes:
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL, Message: fmt.Sprintf("%d queries of this process wait for an answer", len(all.waiting)+all.underWay),
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "wait for some answers before you send more queries",
+			Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL,
+
+			Message:   fmt.Sprintf("%d queries of this process wait for an answer", len(all.waiting)+all.underWay),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+
+			Hint: "wait for some answers before you send more queries",
 		}
 		qs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
 	default:
@@ -88,7 +95,10 @@ func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) 
 		case ctx.Err() != nil:
 			r.Error = qs.recorder.TimeoutError()
 		default:
-			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "control plane: " + status.Convert(err).Message()}
+			r.Error = &mobulav1.ErrorValue{
+				Kind:    mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+				Message: "control plane: " + status.Convert(err).Message(),
+			}
 		}
 		qs.reply(s, r)
 		all := &s.queries
@@ -107,8 +117,10 @@ func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) 
 func (qs *queryServer) reply(s *session, r *mobulav1.Reply) {
 	if r.SizeVT() > wire.MaxPayload {
 		r = &mobulav1.Reply{Id: r.GetId(), Error: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the answer is longer than 1 MiB",
-			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Hint: "ask for less: a longer prefix, a shorter value, one placement group",
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message:   "the answer is longer than 1 MiB",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			Hint:      "ask for less: a longer prefix, a shorter value, one placement group",
 		}}
 	}
 	qs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
@@ -119,8 +131,12 @@ func (qs *queryServer) keyValue(ctx context.Context, s *session, q *mobulav1.Key
 	namespace := cmp.Or(q.GetNamespace(), s.job.namespace) // A library names its reserved namespace explicitly.
 	if keyspace.IsInternal(namespace) || q.GetNamespace() == "" && keyspace.IsReserved(namespace) {
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("the keys of namespace %q are reserved for Mobula", namespace),
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: fmt.Sprintf("use a namespace that does not begin with %q", keyspace.Prefix),
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+
+			Message:   fmt.Sprintf("the keys of namespace %q are reserved for Mobula", namespace),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+
+			Hint: fmt.Sprintf("use a namespace that does not begin with %q", keyspace.Prefix),
 		}
 		return nil
 	}
@@ -147,7 +163,9 @@ func (qs *queryServer) keyValue(ctx context.Context, s *session, q *mobulav1.Key
 		}}}, r)
 		return nil
 	default:
-		r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "unknown operation on a key"}
+		r.Error = &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "unknown operation on a key",
+		}
 		return nil
 	}
 	qs.recorder.Apply(ctx, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: put}}, r)

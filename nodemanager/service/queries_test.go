@@ -31,7 +31,9 @@ func (p *peer) ask(q *mobulav1.Query) *mobulav1.Reply {
 }
 
 func key(op mobulav1.KeyValue_Op, name, text string) *mobulav1.Query {
-	return &mobulav1.Query{Kind: &mobulav1.Query_KeyValue{KeyValue: &mobulav1.KeyValue{Op: op, Key: name, Value: []byte(text)}}}
+	return &mobulav1.Query{
+		Kind: &mobulav1.Query_KeyValue{KeyValue: &mobulav1.KeyValue{Op: op, Key: name, Value: []byte(text)}},
+	}
 }
 
 func TestKeysAreWrittenAndRead(t *testing.T) {
@@ -43,7 +45,8 @@ func TestKeysAreWrittenAndRead(t *testing.T) {
 	if r := d.ask(key(mobulav1.KeyValue_OP_PUT, "k", "v")); r.GetEntries()[0].GetVersion() != 1 {
 		t.Errorf("%v", r)
 	}
-	if r := d.ask(key(mobulav1.KeyValue_OP_PUT_IF_ABSENT, "k", "w")); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS {
+	if r := d.ask(key(mobulav1.KeyValue_OP_PUT_IF_ABSENT, "k",
+		"w")); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS {
 		t.Errorf("%v", r)
 	}
 	if r := d.ask(key(mobulav1.KeyValue_OP_GET, "k", "")); string(r.GetEntries()[0].GetValue()) != "v" {
@@ -66,14 +69,16 @@ func TestAProgramCannotUseTheKeysOfNodesOrLibraries(t *testing.T) {
 	}
 	ordinary := w.driver()
 	for _, namespace := range []string{
-		keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups, keyspace.Fences, keyspace.GroupNames, keyspace.JoinTokens, library,
+		keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups, keyspace.Fences, keyspace.GroupNames,
+		keyspace.JoinTokens, library,
 	} {
 		d := w.driver(func(h *mobulav1.Hello) { h.Namespace = namespace })
 		for op := mobulav1.KeyValue_OP_GET; op <= mobulav1.KeyValue_OP_LIST; op++ {
 			if e := d.ask(key(op, "k", "v")).GetError(); !strings.Contains(e.GetMessage(), "reserved") {
 				t.Errorf("%v by a job in %s: %v", op, namespace, e)
 			}
-			if e := ordinary.ask(in(namespace, key(op, "k", "v"))).GetError(); strings.Contains(e.GetMessage(), "reserved") != (namespace != library) {
+			if e := ordinary.ask(in(namespace, key(op, "k", "v"))).GetError(); strings.Contains(e.GetMessage(),
+				"reserved") != (namespace != library) {
 				t.Errorf("%v that names %s: %v", op, namespace, e)
 			}
 		}
@@ -89,7 +94,9 @@ func TestAReplyThatDoesNotFitIsAnError(t *testing.T) {
 		w.control.keys["tests\x00"+name] = &mobulav1.KeyRecord{Key: name, Version: 1}
 	}
 	d := w.driver()
-	for _, q := range []*mobulav1.Query{key(mobulav1.KeyValue_OP_GET, "long", ""), key(mobulav1.KeyValue_OP_LIST, "many", "")} {
+	for _, q := range []*mobulav1.Query{
+		key(mobulav1.KeyValue_OP_GET, "long", ""), key(mobulav1.KeyValue_OP_LIST, "many", ""),
+	} {
 		if r := d.ask(q); r.GetError() == nil {
 			t.Errorf("%d entries", len(r.GetEntries()))
 		}
@@ -135,7 +142,8 @@ func TestMoreQueriesThanAreUnderWayWaitTheirTurn(t *testing.T) {
 	}
 	release()
 	for ; answers < most; answers++ {
-		if r := expect[*mobulav1.Reply](d); r.GetError() != nil && r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL && !late(r) {
+		if r := expect[*mobulav1.Reply](d); r.GetError() != nil &&
+			r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL && !late(r) {
 			t.Fatalf("%v", r)
 		}
 	}
@@ -157,11 +165,15 @@ func TestResourcesAndReasonsAreTold(t *testing.T) {
 	}
 	for want, o := range map[string]call{"runs in process": c, "waits for 1 argument:": waits, "CPU": queued} {
 		oid := o.object(0)
-		if r := d.ask(&mobulav1.Query{Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: oid[:]}}}); !strings.Contains(r.GetText(), want) {
+		if r := d.ask(&mobulav1.Query{
+			Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: oid[:]}},
+		}); !strings.Contains(r.GetText(), want) {
 			t.Errorf("%q, want %q", r.GetText(), want)
 		}
 	}
-	if r := d.ask(&mobulav1.Query{Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: []byte{1}}}}); r.GetError() == nil {
+	if r := d.ask(&mobulav1.Query{
+		Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: []byte{1}}},
+	}); r.GetError() == nil {
 		t.Errorf("%v", r)
 	}
 }
@@ -175,7 +187,8 @@ func TestOutputOfWorkersReachesTheirDriver(t *testing.T) {
 	wk.execute()
 	w.n.output.onLine(wk.process.spec.Worker, workerpool.Stdout, []byte("hello"))
 	m := expect[*mobulav1.Notice](d)
-	if m.GetKind() != mobulav1.Notice_KIND_STDOUT || m.GetPid() != int32(wk.process.pid) || strings.Join(m.GetLines(), "|") != "hello" {
+	if m.GetKind() != mobulav1.Notice_KIND_STDOUT || m.GetPid() != int32(wk.process.pid) ||
+		strings.Join(m.GetLines(), "|") != "hello" {
 		t.Errorf("%v", m)
 	}
 	deaf.silence()
@@ -190,7 +203,8 @@ func TestOutputReachesTheDriverInTheOrderInWhichItCame(t *testing.T) {
 	wk.execute()
 	const lines = 40 // within one batch
 	for i := range lines {
-		w.n.output.onLine(wk.process.spec.Worker, []workerpool.Stream{workerpool.Stdout, workerpool.Stderr}[i%2], []byte(strconv.Itoa(i)))
+		w.n.output.onLine(wk.process.spec.Worker, []workerpool.Stream{workerpool.Stdout, workerpool.Stderr}[i%2],
+			[]byte(strconv.Itoa(i)))
 	}
 	for i := range lines {
 		if m := expect[*mobulav1.Notice](d); strings.Join(m.GetLines(), "|") != strconv.Itoa(i) {
@@ -221,18 +235,22 @@ func TestSessionsReadTheStateWithoutGRPC(t *testing.T) {
 	w := open(t)
 	d := w.driver()
 	call := func(method string, request []byte) *mobulav1.Reply {
-		return d.ask(&mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}})
+		return d.ask(&mobulav1.Query{
+			Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}},
+		})
 	}
 	if r := call("ListJobs", nil); r.GetError() == nil {
 		t.Errorf("a node without a state answered %v", r)
 	}
 	w.n.AttachState(stateapi.New(stateapi.Config{}))
 	var jobs mobulav1.ListJobsResponse
-	if r := call("ListJobs", nil); r.GetError() != nil || proto.Unmarshal(r.GetState(), &jobs) != nil || len(jobs.GetJobs()) != 1 {
+	if r := call("ListJobs", nil); r.GetError() != nil || proto.Unmarshal(r.GetState(), &jobs) != nil ||
+		len(jobs.GetJobs()) != 1 {
 		t.Errorf("%v, %v", r, &jobs)
 	}
 	for method, request := range map[string]string{"ListNothing": "", "Shutdown": "", "ListTasks": "\xff"} {
-		if r := call(method, []byte(request)); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT {
+		if r := call(method,
+			[]byte(request)); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT {
 			t.Errorf("%s: %v", method, r)
 		}
 	}

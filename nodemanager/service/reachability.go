@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// suspectsMax limits the peers that are probed at a time. A further peer is probed when a connection to it fails after a place is free.
+	// suspectsMax limits the peers that are probed at a time. A further peer is probed when a connection to it fails
+	// after a place is free.
 	suspectsMax = 30
-	// suspectChecks is for how many intervals between checks the probes of a peer must fail. A peer that restarts is back or dead by then.
+	// suspectChecks is for how many intervals between checks the probes of a peer must fail. A peer that restarts is
+	// back or dead by then.
 	suspectChecks = 2
 )
 
@@ -35,10 +37,11 @@ func dialPeer(ctx context.Context, sh *shared, node id.Node, address, protocol s
 	return nc, err
 }
 
-// reachabilityProber finds the peers that are alive, but to which this node cannot connect. After a connection has failed, it probes that peer
-// until the peer answers or is dead. It only reports, and never changes where work runs.
+// reachabilityProber finds the peers that are alive, but to which this node cannot connect. After a connection has
+// failed, it probes that peer until the peer answers or is dead. It only reports, and never changes where work runs.
 //
-// Invariant: each suspect has one goroutine, and only that goroutine reports and resolves its problem. The methods run without the lock.
+// Invariant: each suspect has one goroutine, and only that goroutine reports and resolves its problem. The methods run
+// without the lock.
 type reachabilityProber struct {
 	*shared
 	loop     *eventLoop
@@ -73,7 +76,9 @@ func (rp *reachabilityProber) follow(node id.Node) {
 			break
 		}
 		if failure != "" && (rp.clock()-began)/suspectChecks >= int64(rp.limits.waitCheck) {
-			rp.loop.locked(func() { rp.problems.report(&mobulav1.NodeProblem{Kind: kind, PeerId: node[:], Message: failure}) })
+			rp.loop.locked(func() {
+				rp.problems.report(&mobulav1.NodeProblem{Kind: kind, PeerId: node[:], Message: failure})
+			})
 		}
 	}
 	rp.loop.locked(func() {
@@ -82,7 +87,8 @@ func (rp *reachabilityProber) follow(node id.Node) {
 	})
 }
 
-// probe connects to a peer's current address. Without an answer from the control plane, it returns no failure, because the peer may be dead.
+// probe connects to a peer's current address. Without an answer from the control plane, it returns no failure, because
+// the peer may be dead.
 func (rp *reachabilityProber) probe(node id.Node) (failure string, over bool) {
 	ctx, cancel := context.WithTimeout(rp.ctx, dialTimeout)
 	defer cancel()
@@ -93,7 +99,8 @@ func (rp *reachabilityProber) probe(node id.Node) (failure string, over bool) {
 	}
 	nc, err := rp.cfg.Network.Dial(ctx, node, record.GetAddress(), ProtocolState)
 	if err != nil {
-		return fmt.Sprintf("cannot reach node %v on %s at %s (%v).", node, record.GetHostname(), record.GetAddress(), err), rp.ctx.Err() != nil
+		return fmt.Sprintf("cannot reach node %v on %s at %s (%v).", node, record.GetHostname(), record.GetAddress(),
+			err), rp.ctx.Err() != nil
 	}
 	_ = nc.Close() // The handshake was enough.
 	return "", true

@@ -19,7 +19,8 @@ const (
 
 // reclaimer stops actors that only hold each other, which reference counts never do (ADR 39).
 //
-// Invariant: it stops no actor whose handle is held by a peer, a driver, a task or a call, directly or through values and other actors.
+// Invariant: it stops no actor whose handle is held by a peer, a driver, a task or a call, directly or through values
+// and other actors.
 type reclaimer struct {
 	*shared
 	loop   *eventLoop
@@ -71,9 +72,11 @@ func (rc *reclaimer) stopUnreachableActors() {
 	}
 }
 
-// stopUnreachable stops an actor, and tells its driver, because a background thread of the actor may still have had work to do.
+// stopUnreachable stops an actor, and tells its driver, because a background thread of the actor may still have had
+// work to do.
 func stopUnreachable(jobs *jobTable, actors *actorTable, a *actor) {
-	jobs.warnOnce(a.job, "an idle actor of "+a.tmpl.name+" was stopped, because only unreachable actors held its handle.",
+	jobs.warnOnce(a.job, "an idle actor of "+a.tmpl.name+
+		" was stopped, because only unreachable actors held its handle.",
 		"If it must keep running, keep a handle or give it a name.")
 	actors.end(a, a.Identity().OutOfScope(), false)
 }
@@ -86,7 +89,8 @@ func (a *actor) ownWorker() *worker {
 	return nil
 }
 
-// describeHolds describes an actor and its own worker for the search. A thread of the actor that submits or puts counts as work.
+// describeHolds describes an actor and its own worker for the search. A thread of the actor that submits or puts counts
+// as work.
 func describeHolds(a *actor, w *worker) ownership.Actor {
 	working := w.Tasks()+len(w.abandoned) > 0 || w.session.flow.receivedCount != w.reach.received
 	d := describeRecord(a)

@@ -14,15 +14,17 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
-// reconstructor carries out lineage reconstruction: it runs a task again when a result is lost with the node that stored it. Lost
-// arguments of the task are reconstructed in the same way. A call of an actor is repeated if it allows retries and the actor is alive, on
-// any node, or can be replaced (reconstruction_actor.go).
+// reconstructor carries out lineage reconstruction: it runs a task again when a result is lost with the node that
+// stored it. Lost arguments of the task are reconstructed in the same way. A call of an actor is repeated if it allows
+// retries and the actor is alive, on any node, or can be replaced (reconstruction_actor.go).
 //
-// Package reconstruction makes the decisions and has all the state. The reconstructor reports events to it and does what it decides.
+// Package reconstruction makes the decisions and has all the state. The reconstructor reports events to it and does
+// what it decides.
 //
 // Invariants:
 //   - Retained lineage holds its refs and its template.
-//   - A reconstruction is a task record of its own. It has the id of the original task, and resolves the objects of the original task.
+//   - A reconstruction is a task record of its own. It has the id of the original task, and resolves the objects of the
+//     original task.
 //   - No task is reconstruction.Due when an event is over.
 //   - An awaited item is pending, and the latest run of its stream has not finished.
 type reconstructor struct {
@@ -40,8 +42,9 @@ type reconstructor struct {
 	copies    *copyFinder
 }
 
-// taskFinished retains or drops the lineage of a run that has finished. Awaited items that the run has not yielded fail. If the run's
-// stream was abandoned, its producer may have stopped early, so the stream runs again for those items instead.
+// taskFinished retains or drops the lineage of a run that has finished. Awaited items that the run has not yielded
+// fail. If the run's stream was abandoned, its producer may have stopped early, so the stream runs again for those
+// items instead.
 func (rs *reconstructor) taskFinished(t *task) {
 	state := t.recovery()
 	again := state != nil && state.AwaitsItems() && t.Stream().Abandoned()
@@ -60,9 +63,14 @@ func (rs *reconstructor) taskFinished(t *task) {
 func (rs *reconstructor) decideRetention(t *task) {
 	original, j := t.original(), t.tmpl.job
 	run := reconstruction.Run{
-		Record: t, JobBytes: j.MaxBytes, StoppedStream: t.Stopped() != nil && t.Stream() != nil, RetriesUsed: t.RetriesUsed(),
-		Creation: t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
-		Lineage:  reconstruction.Lineage{Spec: t.raw, Refs: t.refs, Args: t.Args, Attempt: t.Attempt(), Retries: t.MaxRetries()},
+		Record:        t,
+		JobBytes:      j.MaxBytes,
+		StoppedStream: t.Stopped() != nil && t.Stream() != nil,
+		RetriesUsed:   t.RetriesUsed(),
+		Creation:      t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
+		Lineage: reconstruction.Lineage{
+			Spec: t.raw, Refs: t.refs, Args: t.Args, Attempt: t.Attempt(), Retries: t.MaxRetries(),
+		},
 	}
 	for o := range original.results {
 		run.RemoteResult = run.RemoteResult || rs.remote.upstreamOf(o) != nil && o.Value() != nil && o.Value().Stored
@@ -84,7 +92,8 @@ func (rs *reconstructor) decideRetention(t *task) {
 		}
 	case reconstruction.Drop:
 		rs.releaseLineage(original, dropped)
-	case reconstruction.AlreadyRetained, reconstruction.NotNeeded, reconstruction.NotRepeatable, reconstruction.OverBudget:
+	case reconstruction.AlreadyRetained, reconstruction.NotNeeded, reconstruction.NotRepeatable,
+		reconstruction.OverBudget:
 	}
 }
 
@@ -118,14 +127,15 @@ func (rs *reconstructor) releaseLineage(t *task, dropped reconstruction.Lineage)
 	}
 }
 
-// objectLost handles an object whose bytes are lost. If it returns true, the object is pending again, and the caller must pass it to
-// reconstruct during the same event. Otherwise the object has failed with e, is an item that waits for its running stream, or waits for
-// a search for copies that begins at from.
+// objectLost handles an object whose bytes are lost. If it returns true, the object is pending again, and the caller
+// must pass it to reconstruct during the same event. Otherwise the object has failed with e, is an item that waits for
+// its running stream, or waits for a search for copies that begins at from.
 func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue, from copySources) (due bool) {
 	t, decision := taskOfObject(o), reconstruction.Fail
 	if t != nil {
 		loss := rs.loss(t, itemStateOf(o), e)
-		loss.Runnable = loss.Runnable && (from.lost == nil || !from.lost.jobEnded) // The job is about to end here too, and the peer has the value.
+		// The job is about to end here too, and the peer has the value.
+		loss.Runnable = loss.Runnable && (from.lost == nil || !from.lost.jobEnded)
 		decision = t.ensureRecovery().Lost(loss)
 	}
 	v, failed := o.Value(), decision != reconstruction.Reconstruct && decision != reconstruction.AwaitRun
@@ -133,7 +143,8 @@ func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue,
 		rs.objects.resolve(o, failedValue(errorvalue.Encode(e)))
 		rs.becameLocal(o)
 	}
-	searching := failed && t != nil && v != nil && from.lost != nil && rs.peering.searchCopy(rs.copies, o, v, from, fail)
+	searching := failed && t != nil && v != nil && from.lost != nil &&
+		rs.peering.searchCopy(rs.copies, o, v, from, fail)
 	if v != nil {
 		rs.dir.MarkLost(o)
 		rs.objects.chargeItem(o, v, false)
@@ -161,14 +172,16 @@ func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue,
 	return false
 }
 
-// reconstruct resubmits the tasks of the objects for which objectLost has returned true. All objects that are lost together must be
-// pending by then, because they may be arguments of each other's tasks.
+// reconstruct resubmits the tasks of the objects for which objectLost has returned true. All objects that are lost
+// together must be pending by then, because they may be arguments of each other's tasks.
 func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 	var tasks []*task
 	for _, o := range lost {
 		tasks = append(tasks, taskOfObject(o))
 	}
-	slices.SortStableFunc(tasks, func(a, b *task) int { return cmp.Compare(a.recovery().Order(), b.recovery().Order()) })
+	slices.SortStableFunc(tasks, func(a, b *task) int {
+		return cmp.Compare(a.recovery().Order(), b.recovery().Order())
+	})
 	var actors []*actor // the keys of calls, in a deterministic order
 	calls := make(map[*actor][]*task)
 	for _, t := range tasks {
@@ -243,7 +256,8 @@ func (rs *reconstructor) loss(t *task, x *reconstruction.Item, cause *mobulav1.E
 // canRunAgain reports whether a task's job, template and actor allow a reconstruction.
 func (rs *reconstructor) canRunAgain(t *task) bool {
 	a := rs.calleeOf(t)
-	return !t.tmpl.job.Ended() && t.tmpl.refused == nil && (a == nil || a.callable() || a.reconstructible() || rs.specs.where(a).link != nil)
+	return !t.tmpl.job.Ended() && t.tmpl.refused == nil &&
+		(a == nil || a.callable() || a.reconstructible() || rs.specs.where(a).link != nil)
 }
 
 // taskOfObject returns the original task whose result or item an object is, or nil.
@@ -266,26 +280,34 @@ func lostWithNodeError(o *ownership.Object, l *link, cause *mobulav1.ErrorValue)
 	e := errorreason.ObjectLost(o.ID, "was lost with its node: %s", cause.GetMessage())
 	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_NOT_RECONSTRUCTED
 	e.Hint = lostObjectHint
-	if t, ok := o.Producer.(*task); ok && t.actor() != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+	if t, ok := o.Producer.(*task); ok && t.actor() != nil &&
+		t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		e.Hint = t.actor().whyNotReconstructed(t)
 	}
 	e.Node, e.Cause, e.Hint = l.node.String(), cause, errorreason.Hint(cause, e.GetHint())
 	return e
 }
 
-// ownerLostError returns the error of a borrowed object that was lost with its owner. This node does not know how the object was created, so
-// the hint can name only the function that returned a ref to it.
-func ownerLostError(o *ownership.Object, b *borrowedObject, owner id.Node, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
-	e := errorreason.ObjectLost(o.ID, "was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
+// ownerLostError returns the error of a borrowed object that was lost with its owner. This node does not know how the
+// object was created, so the hint can name only the function that returned a ref to it.
+func ownerLostError(
+	o *ownership.Object, b *borrowedObject, owner id.Node, cause *mobulav1.ErrorValue,
+) *mobulav1.ErrorValue {
+	e := errorreason.ObjectLost(o.ID,
+		"was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
 	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_OWNER_DIED
-	hint := fmt.Sprintf("run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref", cmp.Or(b.returnedBy, "the task"))
+	hint := fmt.Sprintf(
+		"run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref",
+		cmp.Or(b.returnedBy, "the task"),
+	)
 	e.Node, e.Cause, e.Hint = owner.String(), cause, errorreason.Hint(cause, hint)
 	return e
 }
 
 // ownerUnreachableError returns the error of a borrowed object whose owner is alive, but does not answer.
 func ownerUnreachableError(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
-	e := errorreason.ObjectLost(o.ID, "cannot be read, because this node cannot reach its owner, node %v at %s", owner.Node, owner.Address)
+	e := errorreason.ObjectLost(o.ID, "cannot be read, because this node cannot reach its owner, node %v at %s",
+		owner.Node, owner.Address)
 	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_UNREACHABLE
 	e.Node, e.Cause, e.Hint = owner.Node.String(), cause, "check the network between the two nodes"
 	return e

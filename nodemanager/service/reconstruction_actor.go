@@ -9,11 +9,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
-// An actor that stopped when its last handle was dropped may have left results on another node. If those results are lost and the actor
-// had a restart left, its constructor runs again for a replacement actor. The replacement has a new id, repeats the calls, and stops when
-// they have finished. reconstruction_creator.go extends that to the calls of other nodes.
+// An actor that stopped when its last handle was dropped may have left results on another node. If those results are
+// lost and the actor had a restart left, its constructor runs again for a replacement actor. The replacement has a new
+// id, repeats the calls, and stops when they have finished. reconstruction_creator.go extends that to the calls of
+// other nodes.
 
-// calleeOf returns the record at which to repeat a finished call, or nil for another task. The actor may have moved since the call.
+// calleeOf returns the record at which to repeat a finished call, or nil for another task. The actor may have moved
+// since the call.
 func (rs *reconstructor) calleeOf(t *task) *actor {
 	a := t.actor()
 	if own := rs.specs.where(a).own; own != nil && !a.handle.Live() {
@@ -63,7 +65,8 @@ func (rs *reconstructor) queueRepeated(a, callee *actor, runs []*task) {
 	rs.loop.applyLifecycleEffects()
 }
 
-// createReplacement creates a replacement actor, whose handle the internal session s holds. It returns nil if that is not possible.
+// createReplacement creates a replacement actor, whose handle the internal session s holds. It returns nil if that is
+// not possible.
 func (rs *reconstructor) createReplacement(s *session, a *actor) *actor {
 	if !a.reconstructible() || a.job.Ended() {
 		return nil
@@ -78,17 +81,19 @@ func (rs *reconstructor) createReplacement(s *session, a *actor) *actor {
 	return replacement
 }
 
-// callable reports whether an actor can take calls: it is not dead, it is not about to stop because it has no handles, and it would
-// survive the loss of a host that it awaits.
+// callable reports whether an actor can take calls: it is not dead, it is not about to stop because it has no handles,
+// and it would survive the loss of a host that it awaits.
 func (a *actor) callable() bool {
 	return a.State() != lifecycle.Dead && a.handle.Live() && (!a.AwaitsHost() || a.MayRestart())
 }
 
-// reconstructible reports whether an actor that takes no more calls may be replaced. A named actor may not, because another actor may
-// have the name by now.
+// reconstructible reports whether an actor that takes no more calls may be replaced. A named actor may not, because
+// another actor may have the name by now.
 func (a *actor) reconstructible() bool {
-	return a.spec.raw != nil && a.MayRestart() && a.name == "" && !a.killed && !a.handle.Live() && !a.creation.forwardedHere()
+	return a.spec.raw != nil && a.MayRestart() && a.name == "" && !a.killed && !a.handle.Live() &&
+		!a.creation.forwardedHere()
 }
 
-// appendToSpec returns a copy of a spec with m appended. In protobuf, that replaces singular fields and extends repeated fields.
+// appendToSpec returns a copy of a spec with m appended. In protobuf, that replaces singular fields and extends
+// repeated fields.
 func appendToSpec(spec []byte, m *mobulav1.Submit) []byte { return slices.Concat(spec, mustEncode(m)) }

@@ -8,7 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// keeping runs two calls of an actor on the second node, which stores their results, and returns the calls. The second call takes the first result as its argument.
+// keeping runs two calls of an actor on the second node, which stores their results, and returns the calls. The second
+// call takes the first result as its argument.
 func keeping(t *testing.T, d *peer, there *world, actor, method []func(*mobulav1.Template)) (made call, calls [2]call) {
 	t.Helper()
 	made = d.submit(d.template(anActor, append(actor, options(farActor))...))
@@ -32,8 +33,16 @@ func TestLostResultsOfCallsAreReconstructedByTheNextIncarnation(t *testing.T) {
 	t.Parallel()
 	always := new(int32(-1))
 	for name, options := range map[string]struct{ actor, method []func(*mobulav1.Template) }{
-		"by the option of the actor":  {actor: []func(*mobulav1.Template){options(func(o *mobulav1.Options) { o.MaxRestarts, o.MaxTaskRetries = always, always })}},
-		"by the option of the method": {[]func(*mobulav1.Template){restarts(1)}, []func(*mobulav1.Template){options(func(o *mobulav1.Options) { o.MaxTaskRetries = always })}},
+		"by the option of the actor": {
+			actor: []func(*mobulav1.Template){
+				options(func(o *mobulav1.Options) { o.MaxRestarts, o.MaxTaskRetries = always, always }),
+			},
+		},
+		"by the option of the method": {
+			[]func(*mobulav1.Template){restarts(1)}, []func(*mobulav1.Template){
+				options(func(o *mobulav1.Options) { o.MaxTaskRetries = always }),
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -72,7 +81,9 @@ func TestLostResultsOfADeadActorAreReconstructedByAReplacement(t *testing.T) {
 	t.Parallel()
 	here, there := openTwo(t, onlyThere)
 	d := here.driver()
-	actor, calls := keeping(t, d, there, []func(*mobulav1.Template){restarts(1), options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })}, nil)
+	actor, calls := keeping(t, d, there, []func(*mobulav1.Template){
+		restarts(1), options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) }),
+	}, nil)
 	d.release(actor.object(0))
 	d.silence()
 	there.loseJobs()
@@ -117,7 +128,8 @@ func TestAKilledActorDoesNotRestartIfItsHostIsLostBeforeTheKillArrives(t *testin
 		here.alone()
 	})
 	later := d.submit(d.template(aMethod), on(actor))
-	if e := d.failure(later, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED {
+	if e := d.failure(later,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED {
 		t.Errorf("the call fails with %v", e)
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// A node that no longer has the handle of another node's actor asks the actor's creator where to repeat its calls. The creator, which has kept
-// the spec for that node (specKeeper), lends it the handle of the actor if that is still alive, or else the handle of a replacement.
+// A node that no longer has the handle of another node's actor asks the actor's creator where to repeat its calls. The
+// creator, which has kept the spec for that node (specKeeper), lends it the handle of the actor if that is still alive,
+// or else the handle of a replacement.
 
 // repeatAtCreator is repeatCalls for the record of a route whose spec is kept by the peer of a link.
 func (rs *reconstructor) repeatAtCreator(l *link, a *actor, runs []*task) {
@@ -25,7 +26,8 @@ func (rs *reconstructor) repeatAtCreator(l *link, a *actor, runs []*task) {
 				switch {
 				case t.Done():
 				case callee == nil || !callee.callable():
-					e := errorreason.ObjectLost(t.first.ID, "was lost with its node, and %s has no actor to repeat the call", l.name())
+					e := errorreason.ObjectLost(t.first.ID,
+						"was lost with its node, and %s has no actor to repeat the call", l.name())
 					e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_NOT_RECONSTRUCTED
 					e.Hint = "keep a handle to the actor for as long as its results are needed, and leave it a restart"
 					rs.tasks.fail(t, e)
@@ -45,8 +47,8 @@ func (rs *reconstructor) repeatAtCreator(l *link, a *actor, runs []*task) {
 	})
 }
 
-// borrowCallee takes the handle that a creator's answer names, and returns the record at which to queue calls, or nil. The handle is held until
-// dropTemporaryHolds.
+// borrowCallee takes the handle that a creator's answer names, and returns the record at which to queue calls, or nil.
+// The handle is held until dropTemporaryHolds.
 func (rs *reconstructor) borrowCallee(l *link, a *actor, answer []byte) *actor {
 	aid, err := id.FromBytes[id.Actor](answer)
 	if err != nil || l.session == nil || a.job.Ended() {
@@ -54,7 +56,8 @@ func (rs *reconstructor) borrowCallee(l *link, a *actor, answer []byte) *actor {
 	}
 	oid := aid.Object(0)
 	handle := rs.objects.find(l.session, oid, false)
-	rs.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: oid[:]}) // The answer came with a hold.
+	// The answer came with a hold.
+	rs.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: oid[:]})
 	return rs.router.callee(a.job, aid, handle, a.tmpl.name)
 }
 

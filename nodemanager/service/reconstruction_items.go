@@ -9,15 +9,16 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
-// If the node of a running stream is lost, the stream is retried and yields its items again. The items that were stored on that node wait
-// for the retry. A stream that has finished is reconstructed, and only its awaited items are taken from the new run.
+// If the node of a running stream is lost, the stream is retried and yields its items again. The items that were stored
+// on that node wait for the retry. A stream that has finished is reconstructed, and only its awaited items are taken
+// from the new run.
 
-// lostItemTimeout is how long a lost item waits for its stream to be taken away from the node that lost the item. It is longer than it
-// takes to declare a node dead.
+// lostItemTimeout is how long a lost item waits for its stream to be taken away from the node that lost the item. It is
+// longer than it takes to declare a node dead.
 const lostItemTimeout = 15 * time.Second
 
-// limitWait starts the timeout of an awaited item that the current attempt has already yielded. That happens if a pull fails before the
-// node is known to be lost. The item fails unless the attempt is over by the timeout.
+// limitWait starts the timeout of an awaited item that the current attempt has already yielded. That happens if a pull
+// fails before the node is known to be lost. The item fails unless the attempt is over by the timeout.
 func (rs *reconstructor) limitWait(x *item) {
 	t, index := x.task.latest(), x.object.ID.Index()
 	if !t.HasYielded(index) {
@@ -32,8 +33,8 @@ func (rs *reconstructor) limitWait(x *item) {
 	})
 }
 
-// readIfReconstruction reports whether a stream's run is a reconstruction. Such a run has no client as its reader, so the node marks the
-// item with the given index as read.
+// readIfReconstruction reports whether a stream's run is a reconstruction. Such a run has no client as its reader, so
+// the node marks the item with the given index as read.
 func (rs *reconstructor) readIfReconstruction(t *task, index uint32) bool {
 	if t.original() == t {
 		return false
@@ -79,7 +80,8 @@ func (rs *reconstructor) failAwaitedItems(state *reconstruction.Task) {
 	}
 }
 
-// repeatForAwaitedItems reconstructs a stream whose latest run has finished without its awaited items. If that is not possible, they fail.
+// repeatForAwaitedItems reconstructs a stream whose latest run has finished without its awaited items. If that is not
+// possible, they fail.
 func (rs *reconstructor) repeatForAwaitedItems(t *task) {
 	var due []*ownership.Object
 	for _, awaited := range t.recovery().AwaitedItems() {
@@ -93,7 +95,8 @@ func (rs *reconstructor) repeatForAwaitedItems(t *task) {
 	rs.reconstruct(due)
 }
 
-// taskFailed adds the error of a run to the errors of the lost items that have waited for it. It is called before taskFinished.
+// taskFailed adds the error of a run to the errors of the lost items that have waited for it. It is called before
+// taskFinished.
 func (rs *reconstructor) taskFailed(t *task, encoded []byte) {
 	state := t.recovery()
 	if state == nil || !state.AwaitsItems() {

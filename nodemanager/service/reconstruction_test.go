@@ -21,7 +21,8 @@ func TestALostResultOverTheLineageBudgetFailsAsEvicted(t *testing.T) {
 	d := here.driver()
 	here.locked(func(n *Node) {
 		for _, j := range n.jobs.byID {
-			j.lineage.records.Add(id.Object{}, &mobulav1.Will{Value: make([]byte, 1000<<10)}, nil, func(int) bool { return true })
+			j.lineage.records.Add(id.Object{}, &mobulav1.Will{Value: make([]byte, 1000<<10)}, nil,
+				func(int) bool { return true })
 			j.lineage.ChargeRecord(j.lineage.records.Bytes())
 			j.MaxBytes = 4 * uint64(j.lineage.Bytes()) // The record fills the lineage budget.
 		}
@@ -35,7 +36,8 @@ func TestALostResultOverTheLineageBudgetFailsAsEvicted(t *testing.T) {
 	here.alone()
 	d.get(c.object(0))
 	lost, oid := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()), c.object(0)
-	if lost.GetReason() != mobulav1.ErrorReason_ERROR_REASON_LINEAGE_EVICTED || !bytes.Equal(lost.GetObjectId(), oid[:]) {
+	if lost.GetReason() != mobulav1.ErrorReason_ERROR_REASON_LINEAGE_EVICTED ||
+		!bytes.Equal(lost.GetObjectId(), oid[:]) {
 		t.Errorf("%v", lost)
 	}
 }
@@ -46,13 +48,16 @@ func TestTheExplanationOfALostResultFollowsItsReconstruction(t *testing.T) {
 	d := here.driver()
 	c := d.submit(d.template(aFunction, options(farActor)))
 	far := there.worker()
-	far.send(&mobulav1.Done{Handle: far.executes(c).GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
+	far.send(&mobulav1.Done{
+		Handle: far.executes(c).GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)},
+	})
 	d.result(c, 0)
 	there.loseJobs()
 	there.worker().executes(c)
 	here.locked(func(n *Node) {
 		o := n.dir.Lookup(c.object(0))
-		if got := n.explainer.explainObject(o); !strings.Contains(got, "attempt 2 is at node") || n.explainer.producingPeer(o) == nil {
+		if got := n.explainer.explainObject(o); !strings.Contains(got, "attempt 2 is at node") ||
+			n.explainer.producingPeer(o) == nil {
 			t.Errorf("the explanation is %q", got)
 		}
 	})
@@ -89,8 +94,8 @@ func TestLostItemsWaitForTheNextRunOfTheirStream(t *testing.T) {
 	there.quiescent()
 }
 
-// checkAfterEvents makes a node check the invariants of lineage reconstruction and of ownership transfer at the end of every event. It
-// must be called before the node starts its goroutines. Benchmarks are not checked.
+// checkAfterEvents makes a node check the invariants of lineage reconstruction and of ownership transfer at the end of
+// every event. It must be called before the node starts its goroutines. Benchmarks are not checked.
 func checkAfterEvents(t testing.TB, n *Node) {
 	if _, ok := t.(*testing.B); ok {
 		return

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// The state machines keep a pointer to the node's record in each of their own. The functions below follow those pointers.
+// The state machines keep a pointer to the node's record in each of their own. The functions below follow those
+// pointers.
 
 // taskBehind returns the record of a lifecycle task.
 func taskBehind(t *lifecycle.Task) *task { return taskOf(&t.Sched) }
@@ -57,9 +58,9 @@ func linkBehind(x *lifecycle.Executor) *link {
 	return l
 }
 
-// markShared notes that refs pass from one job to another, in a value or in arguments. From then on, any job may use those objects
-// by their ids (docs/adr/0007). So every ref inside a job's value belongs to that job or is shared, and a process may use every ref
-// that it finds in a value that it may read.
+// markShared notes that refs pass from one job to another, in a value or in arguments. From then on, any job may use
+// those objects by their ids (docs/adr/0007). So every ref inside a job's value belongs to that job or is shared, and a
+// process may use every ref that it finds in a value that it may read.
 func markShared(from, to *job, refs []*ownership.Object) {
 	if from == to {
 		return

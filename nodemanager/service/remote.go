@@ -14,16 +14,18 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
-// remoteObjects tracks the objects that depend on a peer. A borrowed object is owned by a peer. A remote result is owned by this node, but
-// its bytes are on the peer that computed it. remoteObjects requests the outcomes of borrowed objects, has locationTracker pull bytes when
-// they are needed (remote_pull.go), and caches pulled copies (remote_cache.go).
+// remoteObjects tracks the objects that depend on a peer. A borrowed object is owned by a peer. A remote result is
+// owned by this node, but its bytes are on the peer that computed it. remoteObjects requests the outcomes of borrowed
+// objects, has locationTracker pull bytes when they are needed (remote_pull.go), and caches pulled copies
+// (remote_cache.go).
 //
-// Nodes hold each other's objects in the same way as clients do. If a frame contains a ref, the sender holds the object until the receiver
-// has handled the frame. From then on the receiver has one hold at the sender, for as long as the object is held on the receiver. No
-// reference count spans nodes. holds_lenders.go describes these lasting holds.
+// Nodes hold each other's objects in the same way as clients do. If a frame contains a ref, the sender holds the object
+// until the receiver has handled the frame. From then on the receiver has one hold at the sender, for as long as the
+// object is held on the receiver. No reference count spans nodes. holds_lenders.go describes these lasting holds.
 //
 // Invariants:
-//   - This node has at most two holds on an object at peers: one if remoteObject.held is set, and one if lenders has an entry.
+//   - This node has at most two holds on an object at peers: one if remoteObject.held is set, and one if lenders has an
+//     entry.
 //   - If a stored value has a record in byID, its bytes are not in the local store.
 //   - locationTracker is told whenever a record is removed or replaced.
 //   - newlyBorrowed is empty between frames.
@@ -57,19 +59,22 @@ type remoteObjects struct {
 type lossHandler interface {
 	// becameLocal reports that an object is no longer remote.
 	becameLocal(o *ownership.Object)
-	// objectLost reports that the bytes of an object are lost. If it returns true, the object must be passed to reconstruct during the
-	// same event. A result that cannot be reconstructed is searched for, unless from is the zero value.
+	// objectLost reports that the bytes of an object are lost. If it returns true, the object must be passed to
+	// reconstruct during the same event. A result that cannot be reconstructed is searched for, unless from is the zero
+	// value.
 	objectLost(o *ownership.Object, e *mobulav1.ErrorValue, from copySources) (due bool)
 	// reconstruct resubmits the tasks of objects that were lost together.
 	reconstruct(lost []*ownership.Object)
 }
 
-// capacityReporter tells a peer how many more tasks of a template it may forward. It is called after each result of a forwarded task.
+// capacityReporter tells a peer how many more tasks of a template it may forward. It is called after each result of a
+// forwarded task.
 type capacityReporter interface {
 	reportCapacity(s *session, t *template, asked bool)
 }
 
-// lineagePersister writes lineage records for the objects that a value refers to. It is called before the value is sent on a link.
+// lineagePersister writes lineage records for the objects that a value refers to. It is called before the value is sent
+// on a link.
 type lineagePersister interface {
 	persist(l *link, refs []*ownership.Object)
 }
@@ -88,7 +93,8 @@ func (ro *remoteObjects) track(l *link, o *ownership.Object) {
 
 // trackHeld is like track, for an object on which the peer has already given this node a hold.
 func (ro *remoteObjects) trackHeld(l *link, o *ownership.Object) {
-	if x := ro.byID[o.ID]; x != nil && !x.object.Live() { // It was freed during this event, and its effect will not find the record.
+	// It was freed during this event, and its effect will not find the record.
+	if x := ro.byID[o.ID]; x != nil && !x.object.Live() {
 		ro.release(o.ID)
 		ro.reconstruction.becameLocal(x.object)
 	}
@@ -163,17 +169,20 @@ func (b *borrowedObject) allowRetry() {
 	b.requests++
 }
 
-// upstreamFound notes that the object has a new upstream, at which its holds end. That node has not been asked for the outcome yet.
+// upstreamFound notes that the object has a new upstream, at which its holds end. That node has not been asked for the
+// outcome yet.
 func (b *borrowedObject) upstreamFound(owner peerref.Ref) ownertransfer.Action {
 	b.requested, b.owner = false, owner
 	return b.state.Apply(ownertransfer.ActorFound)
 }
 
-// borrow adds an object that a peer has named to the directory. If lent is set, the object is an argument of a forwarded task. The peer
-// then holds the object until it has that task's outcome, and sends the value without a request.
+// borrow adds an object that a peer has named to the directory. If lent is set, the object is an argument of a
+// forwarded task. The peer then holds the object until it has that task's outcome, and sends the value without a
+// request.
 func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership.Object {
 	f := newBorrowedObject(s.job, lent)
-	if f.setOwner(s.link.ownerOf(oid)); f.owner.Node == ro.id { // This node has freed the object, and the peer has a copy.
+	// This node has freed the object, and the peer has a copy.
+	if f.setOwner(s.link.ownerOf(oid)); f.owner.Node == ro.id {
 		f.setOwner(s.link.ref())
 	}
 	if err := ro.dir.Create(&f.object, oid); err != nil {
@@ -184,7 +193,8 @@ func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership
 	if x != nil && !x.object.Live() { // The effect of the freed object will not find the record.
 		ro.reconstruction.becameLocal(x.object)
 	}
-	if x == nil || !x.held { // otherwise the object was just freed and the peer does not know yet, so the hold is reused
+	// Otherwise the object was just freed and the peer does not know yet, so the hold is reused.
+	if x == nil || !x.held {
 		x = &remoteObject{link: s.link}
 		ro.byID[oid] = x
 	}
@@ -195,12 +205,13 @@ func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership
 	return &f.object
 }
 
-// adoptResult turns an object that this node already knows into a result of a forwarded or replayed task, so that local waiters get the
-// task's outcome. It reports whether it did. An object whose value is local usually stays as it is.
+// adoptResult turns an object that this node already knows into a result of a forwarded or replayed task, so that local
+// waiters get the task's outcome. It reports whether it did. An object whose value is local usually stays as it is.
 func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object) bool {
 	creation := t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR
 	// The owner reconstructs another result of the task, and relies on the bytes that this node already has.
-	kept := t.from.link != nil && t.tmpl.returns > 1 && o.HeldBy(t.from.id) > 0 && o.Value() != nil && o.Value().Stored && ro.byID[o.ID] == nil
+	kept := t.from.link != nil && t.tmpl.returns > 1 && o.HeldBy(t.from.id) > 0 && o.Value() != nil &&
+		o.Value().Stored && ro.byID[o.ID] == nil
 	switch m := o.Producer.(type) {
 	case *borrowedObject:
 		switch v := o.Value(); {
@@ -237,7 +248,8 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 	if x.adopted == nil {
 		x.adopted = make(map[uint32]*ownership.Object)
 	}
-	markShared(nil, t.tmpl.job, []*ownership.Object{o}) // A durable actor returns in another job than that of its callers.
+	// A durable actor returns in another job than that of its callers.
+	markShared(nil, t.tmpl.job, []*ownership.Object{o})
 	if v := o.Value(); v != nil {
 		ro.overflow.reassign(v, jobOf(o), t.tmpl.job)
 	}
@@ -245,8 +257,8 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 	return true
 }
 
-// dropTemporaryHolds drops the producer's holds on the objects that the current frame has borrowed. The objects that are needed have other
-// holds by now.
+// dropTemporaryHolds drops the producer's holds on the objects that the current frame has borrowed. The objects that
+// are needed have other holds by now.
 func (ro *remoteObjects) dropTemporaryHolds() {
 	for _, o := range ro.newlyBorrowed {
 		ro.dir.Drop(o)
@@ -259,11 +271,13 @@ func (ro *remoteObjects) dropTemporaryHolds() {
 func (ro *remoteObjects) hold(oid id.Object) {
 	if x := ro.byID[oid]; !x.held {
 		x.held = true
-		ro.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: oid[:], Reads: !x.lasting})
+		ro.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_HOLD,
+			&mobulav1.Hold{ObjectIds: oid[:], Reads: !x.lasting})
 	}
 }
 
-// release removes the record of an object that is no longer needed or has become local, and drops this node's hold at the peer.
+// release removes the record of an object that is no longer needed or has become local, and drops this node's hold at
+// the peer.
 func (ro *remoteObjects) release(oid id.Object) {
 	x := ro.byID[oid]
 	if x == nil {
@@ -285,11 +299,13 @@ func (ro *remoteObjects) requestFromOwner(o *ownership.Object) {
 	ro.loop.send(ro.byID[o.ID].link.session, mobulav1.FrameKind_FRAME_KIND_GET, &mobulav1.Get{ObjectIds: o.ID[:]})
 }
 
-// requestAgainMax limits how often an outcome is requested again. Each time, the value may have been lost with yet another node.
+// requestAgainMax limits how often an outcome is requested again. Each time, the value may have been lost with yet
+// another node.
 const requestAgainMax = 10
 
-// requestAgain requests the outcome of a borrowed object again after no source has had its bytes, and reports whether it did. The owner no longer has
-// the bytes if gone is set, but it may reconstruct them. Otherwise the link may be about to close, which gets one more attempt.
+// requestAgain requests the outcome of a borrowed object again after no source has had its bytes, and reports whether
+// it did. The owner no longer has the bytes if gone is set, but it may reconstruct them. Otherwise the link may be
+// about to close, which gets one more attempt.
 func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, gone bool) bool {
 	f, ok := o.Producer.(*borrowedObject)
 	if !ok || f.requests == requestAgainMax || x.link.session == nil || !gone && x.unreachable {
@@ -330,13 +346,16 @@ func (ro *remoteObjects) acceptOutcome(s *session, m *mobulav1.Result) error {
 			inner.moveTo(f.job)
 		}
 	}
-	if x := ro.byID[oid]; x != nil && x.lasting && x.link == s.link && f.owner.Known() && f.owner.Node != s.link.node && isLossError(v) {
+	if x := ro.byID[oid]; x != nil && x.lasting && x.link == s.link && f.owner.Known() &&
+		f.owner.Node != s.link.node && isLossError(v) {
 		ro.renewer.bypass(x, errorvalue.Decode(v.Encoded))
 		return nil
 	}
 	if v.Stored {
 		if f.renewing && !v.AtSender {
-			return nil // The peer may expect the bytes to be on this node. The outcome is requested again once the hold is renewed.
+			// The peer may expect the bytes to be on this node. The outcome is requested again once the hold is
+			// renewed.
+			return nil
 		}
 		if f.state.Apply(ownertransfer.CopyFound) == ownertransfer.UseCopy {
 			ro.track(s.link, o)
@@ -355,7 +374,8 @@ func isLossError(v *ownership.Value) bool {
 // lostAsBorrowed reports whether a borrowed object is lost for this node. It may still exist on other nodes.
 func lostAsBorrowed(o *ownership.Object) bool { return isBorrowed(o) && isLossError(o.Value()) }
 
-// clearLoss makes an object that is lostAsBorrowed pending again, without an upstream, and returns the error that it had.
+// clearLoss makes an object that is lostAsBorrowed pending again, without an upstream, and returns the error that it
+// had.
 func (ro *remoteObjects) clearLoss(o *ownership.Object) *mobulav1.ErrorValue {
 	encoded := o.Value().Encoded
 	ro.overflow.remove(jobOf(o), o.Value())
@@ -365,15 +385,16 @@ func (ro *remoteObjects) clearLoss(o *ownership.Object) *mobulav1.ErrorValue {
 	return errorvalue.Decode(encoded)
 }
 
-// resolveBorrowed gives a borrowed object its outcome. Resolving drops the producer's hold, which a borrowed object does not have, so one
-// is added first.
+// resolveBorrowed gives a borrowed object its outcome. Resolving drops the producer's hold, which a borrowed object
+// does not have, so one is added first.
 func (ro *remoteObjects) resolveBorrowed(o *ownership.Object, v *ownership.Value) {
 	ro.dir.Retain(o)
 	ro.objects.resolve(o, v)
 }
 
-// trackResult records a result of a task that the peer of a link has run. The result stays remote if its bytes are on the peer, or if it is
-// the handle of an actor that lives there. An inline result is released at once, because this node has its own holds on the refs in it.
+// trackResult records a result of a task that the peer of a link has run. The result stays remote if its bytes are on
+// the peer, or if it is the handle of an actor that lives there. An inline result is released at once, because this
+// node has its own holds on the refs in it.
 func (ro *remoteObjects) trackResult(l *link, o *ownership.Object, v *ownership.Value, handle bool) {
 	if t, ok := o.Producer.(*task); ok {
 		for _, r := range v.Refs {
@@ -385,7 +406,8 @@ func (ro *remoteObjects) trackResult(l *link, o *ownership.Object, v *ownership.
 	held, x := v.Stored || len(v.Refs) > 0 || handle, ro.byID[o.ID]
 	// A later task with the same id has finished first, and its result must keep the record.
 	superseded := !handle && x != nil && x.object != o && x.object == ro.dir.Lookup(o.ID)
-	if superseded || handle && !o.Live() { // If the handle was freed while the actor restarted, no later event would release the hold.
+	// If the handle was freed while the actor restarted, no later event would release the hold.
+	if superseded || handle && !o.Live() {
 		if held {
 			ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
 		}
@@ -411,7 +433,8 @@ func (ro *remoteObjects) objectsAt(l *link) []id.Object {
 	return ids
 }
 
-// nodeLost handles the objects that a lost peer owned or stored. Each is kept by another node that has a copy, is reconstructed, or fails.
+// nodeLost handles the objects that a lost peer owned or stored. Each is kept by another node that has a copy, is
+// reconstructed, or fails.
 func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 	ro.locations.linkClosed(l)
 	var due []*ownership.Object
@@ -426,7 +449,8 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 		if !x.object.Live() { // It was freed during this event, and its effect will not find the record.
 			ro.reconstruction.becameLocal(x.object)
 		}
-		if o == nil || o.Value() != nil && !o.Value().Stored { // an inline value is local, and the loss of an actor is handled separately
+		// An inline value is local, and the loss of an actor is handled separately.
+		if o == nil || o.Value() != nil && !o.Value().Stored {
 			continue
 		}
 		if ro.reconstruction.objectLost(o, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause)), from) {
@@ -436,7 +460,8 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 	ro.reconstruction.reconstruct(due)
 }
 
-// onCollect tells the job's local clients that a peer is short of memory, because their refs may keep objects alive there.
+// onCollect tells the job's local clients that a peer is short of memory, because their refs may keep objects alive
+// there.
 func (ro *remoteObjects) onCollect(s *session, m *mobulav1.Collect) error {
 	for _, client := range ro.loop.allSessions() {
 		if client.job == s.job && client.link == nil {
@@ -446,8 +471,8 @@ func (ro *remoteObjects) onCollect(s *session, m *mobulav1.Collect) error {
 	return nil
 }
 
-// sendResult sends an outcome to a peer. sequence identifies the task that the peer has forwarded, or is 0 for an object that the peer
-// borrows. The bytes of a stored value are not sent.
+// sendResult sends an outcome to a peer. sequence identifies the task that the peer has forwarded, or is 0 for an
+// object that the peer borrows. The bytes of a stored value are not sent.
 func (ro *remoteObjects) sendResult(s *session, o *ownership.Object, sequence uint64) {
 	ro.peering.sendResult(ro, s, o, sequence)
 }
@@ -492,8 +517,8 @@ func (ro *remoteObjects) encodeFor(l *link, o *ownership.Object) []byte {
 	return valueForPeer(v, ro.upstreamOf(o) == nil)
 }
 
-// valueForPeer encodes a value for a peer. For a stored value, the encoding has the size and the stamp instead of the bytes.
-// local says whether the bytes are on this node.
+// valueForPeer encodes a value for a peer. For a stored value, the encoding has the size and the stamp instead of the
+// bytes. local says whether the bytes are on this node.
 func valueForPeer(v *ownership.Value, local bool) []byte {
 	if !v.Stored {
 		return v.Encoded

@@ -6,8 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// The bytes of a borrowed object stay in the object store for a while after the object is freed, as a cached copy. If a program passes the
-// same array to many consecutive tasks, the array is therefore pulled only once.
+// The bytes of a borrowed object stay in the object store for a while after the object is freed, as a cached copy. If a
+// program passes the same array to many consecutive tasks, the array is therefore pulled only once.
 
 const (
 	// cacheLifetime is the minimum time for which a cached copy is kept, unless its space is needed.
@@ -21,10 +21,12 @@ type copyCache struct {
 	armed bool // a sweep is scheduled
 }
 
-// storedValueFreed frees the bytes of an object that nobody holds, or caches them if they were pulled for a borrowed object.
+// storedValueFreed frees the bytes of an object that nobody holds, or caches them if they were pulled for a borrowed
+// object.
 func (ro *remoteObjects) storedValueFreed(o *ownership.Object) {
 	ro.locations.objectFreed(o)
-	if next := ro.dir.Lookup(o.ID); next != nil && next.Value() != nil && next.Value().Stored && ro.upstreamOf(next) == nil {
+	if next := ro.dir.Lookup(o.ID); next != nil && next.Value() != nil && next.Value().Stored &&
+		ro.upstreamOf(next) == nil {
 		return // A later run of the task has taken over the id, and the bytes with it.
 	}
 	if f, ok := o.Producer.(*borrowedObject); ok && f.pulled {

@@ -32,7 +32,8 @@ func (ro *remoteObjects) hasLastingHold(o *ownership.Object) bool {
 
 func byObjectID(a, b *ownership.Object) int { return slices.Compare(a.ID[:], b.ID[:]) }
 
-// stopReading removes the record of a borrowed object whose value is local or will be computed here. A lasting hold stays.
+// stopReading removes the record of a borrowed object whose value is local or will be computed here. A lasting hold
+// stays.
 func (ro *remoteObjects) stopReading(o *ownership.Object, b *borrowedObject) {
 	x := ro.byID[o.ID]
 	if x == nil || x.object != o || !x.lasting || ro.lenders.linkOf(o) != nil {
@@ -57,7 +58,8 @@ func isHandleOfLocal(o *ownership.Object) bool {
 	return ok && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR
 }
 
-// onNamed is called when the peer of a link names an object that this node knows. If lent is set, the object is an argument of a task.
+// onNamed is called when the peer of a link names an object that this node knows. If lent is set, the object is an
+// argument of a task.
 func (ro *remoteObjects) onNamed(l *link, o *ownership.Object, lent bool) {
 	ro.peering.onNamed(ro, l, o, lent)
 }
@@ -77,7 +79,8 @@ func (ro *remoteObjects) holdIfKept(l *link, o *ownership.Object, lent bool) {
 		return
 	case borrowed && (!b.owner.Known() || ro.peers.hasDied(b.owner)): // The peer's hold may lead to this node.
 		return
-	case !borrowed && (submitter == nil || submitter.session == nil || isHandleOfLocal(o) || ro.lenders.heldByOthers(o, owner, false)):
+	case !borrowed && (submitter == nil || submitter.session == nil || isHandleOfLocal(o) ||
+		ro.lenders.heldByOthers(o, owner, false)):
 		return
 	case borrowed && x != nil && x.link == l && !x.held:
 		x.lasting = true
@@ -96,7 +99,8 @@ func mayBeHandle(o *ownership.Object) bool {
 	return o.ID.Index() == 0 && v != nil && !v.Stored && !v.Failed
 }
 
-// ownerElsewhere returns the node at which the holds on an object end. It returns the zero value if they end on this node.
+// ownerElsewhere returns the node at which the holds on an object end. It returns the zero value if they end on this
+// node.
 func (ro *remoteObjects) ownerElsewhere(o *ownership.Object) peerref.Ref {
 	if x := ro.lenders.entry(o); x.link != nil && !isHandleOfLocal(o) {
 		return x.owner
@@ -118,7 +122,8 @@ func (ro *remoteObjects) announceOwners(l *link, refs ...*ownership.Object) {
 	}
 	for _, m := range groups.messages {
 		for ids := range slices.Chunk(m.GetObjectIds(), wire.RefsPerFrame*id.ObjectSize) {
-			ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Owner: &mobulav1.ObjectsAt{Node: m.GetNode(), ObjectIds: ids}})
+			ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+				&mobulav1.Notice{Owner: &mobulav1.ObjectsAt{Node: m.GetNode(), ObjectIds: ids}})
 		}
 	}
 }
@@ -155,8 +160,8 @@ func peersByObject(messages []*mobulav1.ObjectsAt) map[id.Object]peerref.Ref {
 	return peers
 }
 
-// onOwnerNotice remembers the owner of some refs until the peer's next frame with refs has been handled. A notice without a node
-// lists refs that the next value omits.
+// onOwnerNotice remembers the owner of some refs until the peer's next frame with refs has been handled. A notice
+// without a node lists refs that the next value omits.
 func (l *link) onOwnerNotice(m *mobulav1.ObjectsAt) error {
 	ids, err := id.Objects(m.GetObjectIds())
 	if err == nil && m.GetNode() == nil && len(l.omittedRefs) < refsMax*id.ObjectSize {

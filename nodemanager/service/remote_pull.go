@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// pull makes sure that the bytes of a value are local, and that they are intact if they were spilled. That must happen before a client is
-// told where the bytes are. If pull returns true, the caller must wait until then is called.
+// pull makes sure that the bytes of a value are local, and that they are intact if they were spilled. That must happen
+// before a client is told where the bytes are. If pull returns true, the caller must wait until then is called.
 func (ro *remoteObjects) pull(o *ownership.Object, then func()) bool {
 	x := ro.byID[o.ID]
 	if x != nil && x.object != o { // The objects share an id, and therefore a place in the store.
@@ -39,8 +39,8 @@ func (ro *remoteObjects) pullRemote(o *ownership.Object, then func()) bool {
 	return true
 }
 
-// pullAll starts to pull the values that are stored on the peer of a link, up to limit at a time. It also requests the outcomes of the
-// pending objects that the peer owns.
+// pullAll starts to pull the values that are stored on the peer of a link, up to limit at a time. It also requests the
+// outcomes of the pending objects that the peer owns.
 func (ro *remoteObjects) pullAll(l *link, limit int) {
 	pulls := 0
 	for _, oid := range ro.objectsAt(l) {
@@ -65,8 +65,8 @@ func (ro *remoteObjects) pullError(o *ownership.Object) *mobulav1.ErrorValue {
 	return nil
 }
 
-// pullArgs pulls the remote arguments of a task, and reports whether the task cannot be sent now. then is called when one argument has
-// arrived. If a pull has failed, the task fails.
+// pullArgs pulls the remote arguments of a task, and reports whether the task cannot be sent now. then is called when
+// one argument has arrived. If a pull has failed, the task fails.
 func (ro *remoteObjects) pullArgs(t *task, then func()) bool {
 	pulling := false
 	for _, o := range t.refs[:t.Args] {
@@ -119,8 +119,8 @@ func (ro *remoteObjects) upstreamOf(o *ownership.Object) *link {
 	return nil
 }
 
-// upstreamFailed handles a value of which no copy can be reached, although the link to the upstream is open. A borrower asks the owner
-// again. The owner reconstructs the value.
+// upstreamFailed handles a value of which no copy can be reached, although the link to the upstream is open. A borrower
+// asks the owner again. The owner reconstructs the value.
 func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 	x, err := ro.byID[o.ID], cmp.Or(err, transfer.ErrGone)
 	gone := errors.Is(err, transfer.ErrGone) || errors.Is(err, transfer.ErrSize)
@@ -139,7 +139,8 @@ func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 	ro.reconstructOrFail(x, e, from)
 }
 
-// reconstructOrFail drops the hold on an object that its upstream cannot provide. The object is reconstructed, or fails with e.
+// reconstructOrFail drops the hold on an object that its upstream cannot provide. The object is reconstructed, or fails
+// with e.
 func (ro *remoteObjects) reconstructOrFail(x *remoteObject, e *mobulav1.ErrorValue, from copySources) {
 	ro.release(x.object.ID)
 	if ro.reconstruction.objectLost(x.object, e, from) {
@@ -147,7 +148,8 @@ func (ro *remoteObjects) reconstructOrFail(x *remoteObject, e *mobulav1.ErrorVal
 	}
 }
 
-// moveHold makes the peer of a link the upstream of a result whose primary copy is lost. held says whether the peer has confirmed that.
+// moveHold makes the peer of a link the upstream of a result whose primary copy is lost. held says whether the peer has
+// confirmed that.
 func (ro *remoteObjects) moveHold(o *ownership.Object, to *link, held bool) {
 	x := ro.byID[o.ID]
 	if x.held {
@@ -158,7 +160,8 @@ func (ro *remoteObjects) moveHold(o *ownership.Object, to *link, held bool) {
 	}
 }
 
-// keepCopy gives the owner of a value a hold on this node's copy, and reports whether there is one. A cached copy becomes an object again.
+// keepCopy gives the owner of a value a hold on this node's copy, and reports whether there is one. A cached copy
+// becomes an object again.
 func (ro *remoteObjects) keepCopy(s *session, oid id.Object, stamp uint32, encoded []byte) (bool, error) {
 	if ro.dir.Lookup(oid) == nil && ro.store.HasCached(oid, uint64(stamp)) {
 		ro.borrow(s, oid, true)

@@ -20,7 +20,8 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 		return ro.peering.returnUnlinked(ro.renewer, l, t, o, failure)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return ro.peering.returnTask(ro, l, t, o, failure)
-	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.whyReturned(failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
+		t.whyReturned(failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
 		return ro.peering.returnCall(ro, l, t, o, failure)
 	default:
 		return false
@@ -42,8 +43,8 @@ func (ro *remoteObjects) returnFunctionResult(l *link, t *task, o *ownership.Obj
 	return true
 }
 
-// returnCallResult is returnResult for a call that goes back to its caller. It always answers the peer. The result is borrowed
-// if adoptResult has adopted it, or if something on this node holds it.
+// returnCallResult is returnResult for a call that goes back to its caller. It always answers the peer. The result is
+// borrowed if adoptResult has adopted it, or if something on this node holds it.
 func (ro *remoteObjects) returnCallResult(l *link, t *task, o *ownership.Object, failure []byte) bool {
 	borrow := t.hasAdopted(o) || !heldOnlyBy(t.from, o)
 	answer := ro.withdrawResult(l, t, o, failure)
@@ -82,11 +83,12 @@ func (ro *remoteObjects) awaitOwner(o *ownership.Object) {
 	ro.dir.Drop(o)
 }
 
-// whyReturned says why a peer's call that has failed goes back to that peer, or is zero. A call does not fail with an actor that another
-// node may restart.
+// whyReturned says why a peer's call that has failed goes back to that peer, or is zero. A call does not fail with an
+// actor that another node may restart.
 func (t *task) whyReturned(failure []byte) mobulav1.CallReturn {
 	switch a := t.actor(); {
-	case t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || a == nil || !a.mayRunElsewhere() || t.Stopped() != nil:
+	case t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || a == nil ||
+		!a.mayRunElsewhere() || t.Stopped() != nil:
 		return t.Returned()
 	case errorvalue.Decode(failure).GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED:
 		return mobulav1.CallReturn_CALL_RETURN_INTERRUPTED

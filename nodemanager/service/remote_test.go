@@ -26,7 +26,8 @@ func only(resource string) func(*mobulav1.Template) {
 func openBoth(t *testing.T) (here, there *world) {
 	t.Helper()
 	return openTwo(t, func(here, there *Config) {
-		here.Resources.Custom, there.Resources.Custom = map[string]int64{"near": 2 * unit}, map[string]int64{"far": 2 * unit}
+		here.Resources.Custom, there.Resources.Custom = map[string]int64{"near": 2 * unit},
+			map[string]int64{"far": 2 * unit}
 	})
 }
 
@@ -62,7 +63,8 @@ func TestAWaiterOnANodeThatCannotRunTheTaskGetsItsResult(t *testing.T) {
 		there.Resources.Custom = map[string]int64{"far": unit, "any": unit}
 	})
 	d := here.driver()
-	anywhere := d.template(aFunction, only("any"), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+	anywhere := d.template(aFunction, only("any"),
+		options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
 	first := d.submit(d.template(aFunction, only("near")))
 	host := here.worker()
 	run := host.executes(first)
@@ -199,7 +201,9 @@ func TestAnActorIsCreatedOnANodeThatKnowsItsHandle(t *testing.T) {
 	busy := d.submit(far)
 	w := there.worker()
 	running := w.executes(busy)
-	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.NumCpus, o.Resources = new(int64), map[string]int64{"far": 2 * unit} })))
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) {
+		o.NumCpus, o.Resources = new(int64), map[string]int64{"far": 2 * unit}
+	})))
 	caller := d.submit(far, inside(actor.object(0)))
 	e := w.executes(caller)
 	called := w.submit(w.template(aMethod), on(actor))
@@ -236,7 +240,8 @@ func TestThePutsOfALostNodesTasksAreLost(t *testing.T) {
 	d.get(x)
 	r := expect[*mobulav1.Result](d)
 	lost := errorvalue.Decode(r.GetValue())
-	if lost.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || lost.GetNode() != there.n.id.String() || !strings.Contains(lost.GetHint(), "run f again") {
+	if lost.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || lost.GetNode() != there.n.id.String() ||
+		!strings.Contains(lost.GetHint(), "run f again") {
 		t.Errorf("%v", lost)
 	}
 	d.goodbye()
@@ -307,7 +312,9 @@ func TestANodeThatIsShortOfMemoryAsksBorrowersToRelease(t *testing.T) {
 	e := far.executes(c)
 	p.here.locked(func(n *Node) {
 		l := n.jobs.byID[id.Job(p.d.welcome.GetJobId())].links[0]
-		n.storage.applyEffect(objectstore.Effect{Kind: objectstore.Collect, Session: objectstore.Session(l.session.id), Length: 7})
+		n.storage.applyEffect(objectstore.Effect{
+			Kind: objectstore.Collect, Session: objectstore.Session(l.session.id), Length: 7,
+		})
 	})
 	if m := expect[*mobulav1.Collect](far); m.GetHeldBytes() != 7 {
 		t.Errorf("%v", m)
@@ -341,7 +348,8 @@ func TestAnActorThatIsDeadAtAnotherNodeIsDeadForItsOwner(t *testing.T) {
 	t.Parallel()
 	here, there := openBoth(t)
 	d := here.driver()
-	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { // The owner would restart the actor if it took the actor's node for lost.
+	// The owner would restart the actor if it took the actor's node for lost.
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) {
 		o.NumCpus, o.Resources, o.MaxRestarts = new(int64), map[string]int64{"far": unit}, new(int32(1))
 	})))
 	host := there.worker()
@@ -352,7 +360,8 @@ func TestAnActorThatIsDeadAtAnotherNodeIsDeadForItsOwner(t *testing.T) {
 	})
 	wait.UntilMet(t, func() (unmet string) {
 		here.locked(func(n *Node) {
-			if a := n.actors.byID[id.Actor(actor.TaskId)]; a.State() != lifecycle.Dead || a.Death().GetMessage() != "killed" {
+			if a := n.actors.byID[id.Actor(actor.TaskId)]; a.State() != lifecycle.Dead ||
+				a.Death().GetMessage() != "killed" {
 				unmet = fmt.Sprintf("the actor is %v there, because of %v", a.State(), a.Death())
 			}
 		})
@@ -375,14 +384,17 @@ func TestTheOwnerListsADeadActorOnTheNodeThatHasRunIt(t *testing.T) {
 	t.Parallel()
 	here, there := openBoth(t)
 	d := here.driver()
-	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit} })))
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) {
+		o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit}
+	})))
 	host := there.worker()
 	host.done(host.executes(actor), "made")
 	d.result(actor, 0)
 	here.locked(func(n *Node) {
 		a := n.actors.byID[id.Actor(actor.TaskId)]
 		n.actors.kill(a, &mobulav1.KillActor{NoRestart: true})
-		if r := n.lister.actorRow(a).GetRecord(); r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || id.Node(r.GetNode().GetNodeId()) != there.n.id {
+		if r := n.lister.actorRow(a).GetRecord(); r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD ||
+			id.Node(r.GetNode().GetNodeId()) != there.n.id {
 			t.Errorf("the row has the record %v", r)
 		}
 	})

@@ -12,11 +12,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 )
 
-// activityReporter implements stateapi.ActivitySource. It combines the records of activityRecorder with the present state of the other
-// components, and changes none of them.
+// activityReporter implements stateapi.ActivitySource. It combines the records of activityRecorder with the present
+// state of the other components, and changes none of them.
 //
-// Its exported methods take the node's lock, and the others need it. No method scans the directory of objects, so the time under the lock does
-// not depend on how many tasks have finished.
+// Its exported methods take the node's lock, and the others need it. No method scans the directory of objects, so the
+// time under the lock does not depend on how many tasks have finished.
 type activityReporter struct {
 	*shared
 	loop      *eventLoop
@@ -48,7 +48,9 @@ func (rp *activityReporter) Progress(ctx context.Context, only *id.Job) ([]*mobu
 	records := slices.Collect(rp.activity.records().Jobs())
 	rp.loop.unlock()
 	var shares []*mobulav1.JobProgress
-	err := scan(ctx, rp.loop, slices.Values(records), 2, func(record *activity.Job) { shares = append(shares, record.Share(live, true, now)) }, nil)
+	err := scan(ctx, rp.loop, slices.Values(records), 2, func(record *activity.Job) {
+		shares = append(shares, record.Share(live, true, now))
+	}, nil)
 	return shares, err
 }
 
@@ -84,7 +86,8 @@ func (rp *activityReporter) Spans(job id.Job, from, to int64, pixels uint32) (sp
 	for w := range rp.workers.values() {
 		for t := range w.begunTasks {
 			if t.tmpl.job.id == job && !t.tmpl.options.GetNoTaskEvents() {
-				spans = append(spans, activity.RunningSpan(t.tmpl.countedName(), t.id(), rp.activity.laneOf(t, w), rp.activity.begunAt(t, w), rp.activity.now()))
+				spans = append(spans, activity.RunningSpan(t.tmpl.countedName(), t.id(), rp.activity.laneOf(t, w),
+					rp.activity.begunAt(t, w), rp.activity.now()))
 			}
 		}
 	}

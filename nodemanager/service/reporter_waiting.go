@@ -18,14 +18,18 @@ import (
 )
 
 const (
-	// awaitingScanMax is how many of a job's tasks that wait for arguments are searched for the oldest task of each function.
+	// awaitingScanMax is how many of a job's tasks that wait for arguments are searched for the oldest task of each
+	// function.
 	awaitingScanMax = 1000
 	// deadlocksMax is how many deadlocks a node reports.
 	deadlocksMax = 20
 )
 
-// Waiting implements stateapi.ActivitySource. It reads the heads and the lengths of the queues, and never a whole queue.
-func (rp *activityReporter) Waiting(ctx context.Context, only *id.Job) ([]stateapi.Waiting, []*mobulav1.Deadlock, error) {
+// Waiting implements stateapi.ActivitySource. It reads the heads and the lengths of the queues, and never a whole
+// queue.
+func (rp *activityReporter) Waiting(
+	ctx context.Context, only *id.Job,
+) ([]stateapi.Waiting, []*mobulav1.Deadlock, error) {
 	var found []stateapi.Waiting
 	wanted := func(job []byte) bool { return only == nil || bytes.Equal(only[:], job) }
 	add := func(x stateapi.Waiting) {
@@ -40,11 +44,13 @@ func (rp *activityReporter) Waiting(ctx context.Context, only *id.Job) ([]statea
 	for _, t := range blocked {
 		add(rp.waitingLike(t, 1, mobulav1.WaitReason_WAIT_REASON_GET, "waits in a get"))
 	}
-	deadlocks := slices.DeleteFunc(rp.explainer.lastingDeadlocks(blocked, deadlocksMax), func(d *mobulav1.Deadlock) bool { return !wanted(d.GetJobId()) })
+	deadlocks := slices.DeleteFunc(rp.explainer.lastingDeadlocks(blocked, deadlocksMax),
+		func(d *mobulav1.Deadlock) bool { return !wanted(d.GetJobId()) })
 	rp.loop.unlock()
 	seen := make(map[*actor]bool)
 	err := cmp.Or(
-		scan(ctx, rp.loop, slices.Values(classes), rowPiece, func(c scheduler.ClassStats) { rp.addQueued(c.Class, add) }, nil),
+		scan(ctx, rp.loop, slices.Values(classes), rowPiece,
+			func(c scheduler.ClassStats) { rp.addQueued(c.Class, add) }, nil),
 		scan(ctx, rp.loop, rp.jobs.values(), 2, func(j *job) { rp.addAwaiting(j, add) }, nil),
 		scan(ctx, rp.loop, rp.actors.values(), rowPiece, func(a *actor) {
 			if !seen[a] { // An actor with aliases has several entries.
@@ -73,7 +79,9 @@ func (rp *activityReporter) blockedTasks() []*task {
 }
 
 // waitingLike returns a group of count tasks for which t stands.
-func (rp *activityReporter) waitingLike(t *task, count int, reason mobulav1.WaitReason, detail string) stateapi.Waiting {
+func (rp *activityReporter) waitingLike(
+	t *task, count int, reason mobulav1.WaitReason, detail string,
+) stateapi.Waiting {
 	x := t.tmpl.waiting(count, reason, detail)
 	x.Group.SinceUnixNs, x.Group.TaskId = rp.wall(t.submitted), bytes.Clone(t.idBytes())
 	return x
@@ -82,7 +90,12 @@ func (rp *activityReporter) waitingLike(t *task, count int, reason mobulav1.Wait
 // waiting returns a group of count tasks of the template.
 func (t *template) waiting(count int, reason mobulav1.WaitReason, detail string) stateapi.Waiting {
 	return stateapi.Waiting{Group: &mobulav1.WaitingGroup{
-		JobId: bytes.Clone(t.job.id[:]), Function: t.name, Kind: t.kind, Reason: reason, Detail: detail, Count: uint64(count),
+		JobId:    bytes.Clone(t.job.id[:]),
+		Function: t.name,
+		Kind:     t.kind,
+		Reason:   reason,
+		Detail:   detail,
+		Count:    uint64(count),
 	}}
 }
 
@@ -99,7 +112,8 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 	x := rp.waitingLike(t, c.Queued(), reason, detail)
 	x.Group.Resources = rp.amounts(c.Spec().Shape)
 	x.Ahead = t.tmpl.workAhead(rp.sched, rp.loop.now())
-	if t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && reason != mobulav1.WaitReason_WAIT_REASON_WORKER {
+	if t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil &&
+		reason != mobulav1.WaitReason_WAIT_REASON_WORKER {
 		x.Demand = restrictionsOf(t.tmpl.options)
 	}
 	if reason == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
@@ -114,7 +128,9 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 // restrictionsOf returns a demand that says on which nodes tasks with these options may run.
 func restrictionsOf(o *mobulav1.Options) *mobulav1.Demand {
 	strategy := o.GetSchedulingStrategy()
-	d := &mobulav1.Demand{LabelSelector: maps.Clone(o.GetLabelSelector()), FallbackStrategy: slices.Clone(o.GetFallbackStrategy())}
+	d := &mobulav1.Demand{
+		LabelSelector: maps.Clone(o.GetLabelSelector()), FallbackStrategy: slices.Clone(o.GetFallbackStrategy()),
+	}
 	if hard := strategy.GetNodeLabels().GetHard(); len(hard) > 0 {
 		d.LabelSelector = maps.Clone(hard)
 	}
@@ -134,7 +150,8 @@ func (rp *activityReporter) amounts(shape *resource.Shape) map[string]int64 {
 	return amounts
 }
 
-// addAwaiting adds the tasks of a job that wait for their arguments or their environment. It leaves out calls, which addCalls adds.
+// addAwaiting adds the tasks of a job that wait for their arguments or their environment. It leaves out calls, which
+// addCalls adds.
 func (rp *activityReporter) addAwaiting(j *job, add func(stateapi.Waiting)) {
 	oldest, visited := make(map[*template]*task), 0
 	for s := range j.sched.Waiting {
@@ -175,7 +192,8 @@ func describeMissing(t *task) string {
 	return "waits for its arguments"
 }
 
-// addCalls adds the calls that wait for an actor, on this node or in the actor's worker. The first of them gives the reason for all.
+// addCalls adds the calls that wait for an actor, on this node or in the actor's worker. The first of them gives the
+// reason for all.
 func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 	count, first := a.Waiting(), a.FirstWaiting()
 	if behind := a.callsBehind(); len(behind) > 0 {
@@ -185,10 +203,12 @@ func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 		return
 	}
 	t := taskBehind(first)
-	x := rp.waitingLike(t, count, mobulav1.WaitReason_WAIT_REASON_ACTOR_BUSY, fmt.Sprintf("actor %s is busy with earlier calls", a))
+	x := rp.waitingLike(t, count, mobulav1.WaitReason_WAIT_REASON_ACTOR_BUSY,
+		fmt.Sprintf("actor %s is busy with earlier calls", a))
 	switch {
 	case a.State() != lifecycle.Alive:
-		x.Group.Reason, x.Group.Detail = mobulav1.WaitReason_WAIT_REASON_ACTOR_STARTING, fmt.Sprintf("actor %s %s", a, describeStart(a))
+		x.Group.Reason, x.Group.Detail = mobulav1.WaitReason_WAIT_REASON_ACTOR_STARTING,
+			fmt.Sprintf("actor %s %s", a, describeStart(a))
 	case t.Missing() > 0:
 		x.Group.Reason, x.Group.Detail = mobulav1.WaitReason_WAIT_REASON_ARGUMENTS, describeMissing(t)
 	}
@@ -196,13 +216,15 @@ func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 	add(x)
 }
 
-// callsBehind returns the calls that have left an actor's queue and still wait on this node: in the actor's worker, or because they have
-// come back from a peer. A peer reports the calls that it has.
+// callsBehind returns the calls that have left an actor's queue and still wait on this node: in the actor's worker, or
+// because they have come back from a peer. A peer reports the calls that it has.
 func (a *actor) callsBehind() []*lifecycle.Task {
 	if x := a.Executor(); x != nil && linkBehind(x) == nil {
 		return a.InFlight()[len(a.Running()):]
 	}
-	return slices.DeleteFunc(slices.Clone(a.InFlight()), func(t *lifecycle.Task) bool { return t.Executor() != nil || t.Done() })
+	return slices.DeleteFunc(slices.Clone(a.InFlight()), func(t *lifecycle.Task) bool {
+		return t.Executor() != nil || t.Done()
+	})
 }
 
 // beingLookedFor describes an actor to which this node has no route.
@@ -230,20 +252,27 @@ func (rp *activityReporter) addPendingGroup(p *placementGroup, add func(stateapi
 	if p.managedElsewhere || p.info.GetState() != mobulav1.PlacementGroupInfo_STATE_PENDING {
 		return
 	}
-	g := &mobulav1.WaitingGroup{JobId: bytes.Clone(p.job.id[:]), Reason: mobulav1.WaitReason_WAIT_REASON_RESOURCES, Detail: rp.groups.whyPending(p), Count: 1}
+	g := &mobulav1.WaitingGroup{
+		JobId:  bytes.Clone(p.job.id[:]),
+		Reason: mobulav1.WaitReason_WAIT_REASON_RESOURCES,
+		Detail: rp.groups.whyPending(p),
+		Count:  1,
+	}
 	if p.plan != nil && p.plan.infeasible || p.plan == nil && p.reservation.task.Class.Infeasible() {
 		g.Reason = mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
 	}
 	if p.created != 0 {
 		g.SinceUnixNs = rp.wall(p.created)
 	}
-	if total, err := rp.groups.totalShape(p.info.GetBundles()); err == nil { // The bundles were validated when the group was created.
+	// The bundles were validated when the group was created.
+	if total, err := rp.groups.totalShape(p.info.GetBundles()); err == nil {
 		g.Resources = rp.amounts(total)
 	}
 	add(stateapi.Waiting{Group: g, Demand: p.unplacedBundles()})
 }
 
-// unplacedBundles returns a demand with the bundles that have no node, and the condition that excludes the nodes of the other bundles.
+// unplacedBundles returns a demand with the bundles that have no node, and the condition that excludes the nodes of the
+// other bundles.
 func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
 	d := &mobulav1.Demand{Strategy: p.info.GetStrategy()}
 	var taken []string
@@ -251,15 +280,20 @@ func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
 		switch last := len(d.Bundles) - 1; {
 		case p.plan != nil && p.plan.Settled(i):
 			taken = append(taken, p.plan.Nodes()[i].String())
-		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()) && maps.Equal(d.Bundles[last].GetLabelSelector(), b.GetLabelSelector()):
+		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()) &&
+			maps.Equal(d.Bundles[last].GetLabelSelector(), b.GetLabelSelector()):
 			d.Bundles[last].Count++
 		default:
-			d.Bundles = append(d.Bundles, &mobulav1.Demand{Resources: maps.Clone(b.GetResources()), LabelSelector: maps.Clone(b.GetLabelSelector()), Count: 1})
+			d.Bundles = append(d.Bundles, &mobulav1.Demand{
+				Resources: maps.Clone(b.GetResources()), LabelSelector: maps.Clone(b.GetLabelSelector()), Count: 1,
+			})
 		}
 	}
 	if len(taken) > 0 && len(d.Bundles) > 0 {
 		slices.Sort(taken)
-		d.LabelSelector = map[string]string{"mobula.dev/node-id": "!in(" + strings.Join(slices.Compact(taken), ",") + ")"}
+		d.LabelSelector = map[string]string{
+			"mobula.dev/node-id": "!in(" + strings.Join(slices.Compact(taken), ",") + ")",
+		}
 	}
 	return d
 }

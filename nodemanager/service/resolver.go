@@ -23,11 +23,14 @@ const (
 	lookupPause = 100 * time.Millisecond
 )
 
-// actorResolver looks up actors by name. The control plane maps the name to an actor, and the handle comes from this node or from a peer.
+// actorResolver looks up actors by name. The control plane maps the name to an actor, and the handle comes from this
+// node or from a peer.
 //
-// Invariant: a session that receives an actor also receives one hold on its handle, unless the session has ended in the meantime.
+// Invariant: a session that receives an actor also receives one hold on its handle, unless the session has ended in the
+// meantime.
 //
-// It has no state. Its methods run without the lock and may block, except findHolder, isOpen, onHandleReceived and onFoundAt.
+// It has no state. Its methods run without the lock and may block, except findHolder, isOpen, onHandleReceived and
+// onFoundAt.
 type actorResolver struct {
 	*shared
 	loop         *eventLoop
@@ -39,16 +42,19 @@ type actorResolver struct {
 	remoteActors *remoteActors
 }
 
-// lookupTimeout is how long a lookup waits for an actor that cannot be reached. The cluster must first declare the actor's node dead,
-// possibly after an election, and another node must take the actor over.
+// lookupTimeout is how long a lookup waits for an actor that cannot be reached. The cluster must first declare the
+// actor's node dead, possibly after an election, and another node must take the actor over.
 func lookupTimeout(sh *shared) time.Duration { return 3 * sh.limits.answer }
 
-// find looks up an actor by its name or its id, and gives the session a hold on the handle. While the actor is stopping, is changing its
-// owner, or cannot be reached, find tries again for lookupTimeout. It returns only errors of the control plane.
+// find looks up an actor by its name or its id, and gives the session a hold on the handle. While the actor is
+// stopping, is changing its owner, or cannot be reached, find tries again for lookupTimeout. It returns only errors of
+// the control plane.
 func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Reply) error {
 	ctx, cancel := context.WithTimeout(ar.ctx, lookupTimeout(ar.shared))
 	defer cancel()
-	q = &mobulav1.GetActor{Name: q.GetName(), Namespace: cmp.Or(q.GetNamespace(), s.job.namespace), ActorId: q.GetActorId()}
+	q = &mobulav1.GetActor{
+		Name: q.GetName(), Namespace: cmp.Or(q.GetNamespace(), s.job.namespace), ActorId: q.GetActorId(),
+	}
 	var deadSince time.Time
 	for retry := backoff.New(nameRetry, lookupPause); ; {
 		aid, record, err := ar.readActor(q)
@@ -57,22 +63,26 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 			return err
 		case record == nil:
 			r.Error = &mobulav1.ErrorValue{
-				Kind: mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, Message: fmt.Sprintf("no actor has the name %q in namespace %q", q.GetName(), q.GetNamespace()),
+				Kind:    mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND,
+				Message: fmt.Sprintf("no actor has the name %q in namespace %q", q.GetName(), q.GetNamespace()),
 			}
 			return nil
 		case ar.giveHandle(s, aid, r, false):
 			return nil
-		case record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD: // It died with its node, or in an earlier epoch of this node.
+		case record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD:
+			// It died with its node, or in an earlier epoch of this node.
 			if deadSince.IsZero() {
 				deadSince = time.Now()
 			}
-			if !ar.mayTakeOver(aid) && (!record.GetWaiting() || time.Since(deadSince) > ar.limits.answer) { // No node may be able to run it.
+			// No node may be able to run it.
+			if !ar.mayTakeOver(aid) && (!record.GetWaiting() || time.Since(deadSince) > ar.limits.answer) {
 				r.Error = deadActorError(aid, record)
 				return nil
 			}
 		default:
 			var asked bool
-			if asked, err = ar.findAtOwner(ctx, s, record, q, r); asked && err == nil || err != nil && ar.giveHandle(s, aid, r, true) {
+			if asked, err = ar.findAtOwner(ctx, s, record, q, r); asked && err == nil ||
+				err != nil && ar.giveHandle(s, aid, r, true) {
 				return nil // In the second case, the actor's calls wait on this node for a new owner.
 			}
 		}
@@ -87,7 +97,8 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *mobulav1.ActorRecord, err error) {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(ar.ctx), ar.limits.answer)
 	defer cancel()
-	if err := ar.recorder.Flush(ctx); err != nil { // After that, new actors have their names, and dead actors have freed theirs.
+	// After that, new actors have their names, and dead actors have freed theirs.
+	if err := ar.recorder.Flush(ctx); err != nil {
 		return aid, nil, err
 	}
 	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES, Namespace: q.GetNamespace(), Name: q.GetName()}
@@ -105,23 +116,25 @@ func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *
 // deadActorError returns the error of a lookup that has found a dead actor.
 func deadActorError(aid id.Actor, a *mobulav1.ActorRecord) *mobulav1.ErrorValue {
 	return errorreason.Actor{ID: aid, Class: a.GetClass(), Name: a.GetName()}.Identify(&mobulav1.ErrorValue{
-		Kind:    mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
-		Message: fmt.Sprintf("the actor %q in namespace %q is dead: %s", a.GetName(), a.GetNamespace(), a.GetCause().GetMessage()),
-		Hint:    "create the actor again; its name is free", Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+		Message: fmt.Sprintf("the actor %q in namespace %q is dead: %s", a.GetName(), a.GetNamespace(),
+			a.GetCause().GetMessage()),
+		Hint: "create the actor again; its name is free", Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	})
 }
 
 // unreachableActorError returns the error of a lookup that has timed out.
 func unreachableActorError(q *mobulav1.GetActor, why error) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
-		Message:   fmt.Sprintf("the actor %q in namespace %q cannot be reached: %v", q.GetName(), q.GetNamespace(), why),
+		Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message: fmt.Sprintf("the actor %q in namespace %q cannot be reached: %v", q.GetName(),
+			q.GetNamespace(), why),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }
 
-// findHolder looks up an actor in the background, and then calls then under the lock. If the actor was found, it is in the table of actors
-// while then runs. findHolder needs the lock.
+// findHolder looks up an actor in the background, and then calls then under the lock. If the actor was found, it is in
+// the table of actors while then runs. findHolder needs the lock.
 func (ar *actorResolver) findHolder(j *job, q *mobulav1.GetActor, then func()) {
 	s := ar.loop.internalSession(j)
 	ar.loop.goBackground(func() {
@@ -154,9 +167,9 @@ func (ar *actorResolver) mayTakeOver(aid id.Actor) (may bool) {
 	return may
 }
 
-// giveHandle gives a session a hold on an actor that was found by its name, and reports whether the lookup is answered. It is not answered
-// if the actor has stopped in the meantime, because another actor may have the name by now. For a remote actor only the owner knows that, so
-// such a handle is given only if allowRemote is set.
+// giveHandle gives a session a hold on an actor that was found by its name, and reports whether the lookup is answered.
+// It is not answered if the actor has stopped in the meantime, because another actor may have the name by now. For a
+// remote actor only the owner knows that, so such a handle is given only if allowRemote is set.
 func (ar *actorResolver) giveHandle(s *session, aid id.Actor, r *mobulav1.Reply, allowRemote bool) (answered bool) {
 	ar.loop.locked(func() {
 		a := ar.actors.get(aid)
@@ -176,10 +189,12 @@ func (ar *actorResolver) giveHandle(s *session, aid id.Actor, r *mobulav1.Reply,
 	return answered
 }
 
-// findAtOwner asks an actor's owner for the handle, because a route through the owner survives the loss of the node that runs the actor.
-// If the owner does not answer, it asks the node that runs the actor. asked is false if there was no peer to ask, for
-// example because this node is the owner.
-func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav1.ActorRecord, q *mobulav1.GetActor, r *mobulav1.Reply) (asked bool, err error) {
+// findAtOwner asks an actor's owner for the handle, because a route through the owner survives the loss of the node
+// that runs the actor. If the owner does not answer, it asks the node that runs the actor. asked is false if there was
+// no peer to ask, for example because this node is the owner.
+func (ar *actorResolver) findAtOwner(
+	ctx context.Context, s *session, a *mobulav1.ActorRecord, q *mobulav1.GetActor, r *mobulav1.Reply,
+) (asked bool, err error) {
 	for _, ref := range []*mobulav1.NodeRef{a.GetHome(), a.GetNode()} {
 		node, malformed := id.FromBytes[id.Node](ref.GetNodeId())
 		if malformed != nil || node == ar.id && ref.GetEpoch() != ar.cfg.Epoch {
@@ -198,7 +213,9 @@ func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav
 }
 
 // askNodeForActor asks a peer for the handle of a named actor.
-func (ar *actorResolver) askNodeForActor(ctx context.Context, s *session, node id.Node, q *mobulav1.GetActor, r *mobulav1.Reply) error {
+func (ar *actorResolver) askNodeForActor(
+	ctx context.Context, s *session, node id.Node, q *mobulav1.GetActor, r *mobulav1.Reply,
+) error {
 	opening, cancel := context.WithTimeout(ctx, lookupDialTimeout)
 	defer cancel()
 	l, err := ar.peers.linkForCalls(opening, s.job, node, nil)
@@ -236,10 +253,12 @@ func (ar *actorResolver) onHandleReceived(s *session, l *link, q *mobulav1.GetAc
 		markShared(jobOf(o), s.job, []*ownership.Object{o})
 	}
 	ar.remote.dropTemporaryHolds()
-	ar.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: handle[:]}) // The reply came with a hold.
+	// The reply came with a hold.
+	ar.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: handle[:]})
 }
 
-// onFoundAt records that a peer has returned a handle for a name. If the handle has no link, it is held at that peer from now on.
+// onFoundAt records that a peer has returned a handle for a name. If the handle has no link, it is held at that peer
+// from now on.
 func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.GetActor, found *mobulav1.ActorFound) {
 	b, ok := o.Producer.(*borrowedObject)
 	if !ok {
@@ -261,7 +280,8 @@ func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.
 	}
 }
 
-// found returns the answer to a lookup of the actor. It returns nil for a remote actor that nobody on this node has looked up.
+// found returns the answer to a lookup of the actor. It returns nil for a remote actor that nobody on this node has
+// looked up.
 func (a *actor) found() *mobulav1.ActorFound {
 	if b, ok := a.handle.Producer.(*borrowedObject); ok {
 		return b.found

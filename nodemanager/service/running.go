@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// runningTasks gives a handle to each task that a worker has, so that the worker's frames find their task without a map.
+// runningTasks gives a handle to each task that a worker has, so that the worker's frames find their task without a
+// map.
 //
-// The lower half of a handle is the index of a slot, and the upper half counts the uses of that slot. So a handle is never valid twice,
-// and a late frame for an abandoned task finds nothing.
+// The lower half of a handle is the index of a slot, and the upper half counts the uses of that slot. So a handle is
+// never valid twice, and a late frame for an abandoned task finds nothing.
 type runningTasks struct {
 	table []handleSlot
 	free  []uint32 // the indexes of the empty slots

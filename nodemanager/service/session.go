@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// session is the connection to one driver, worker or peer. The node's lock guards its fields. The connection has its own locks.
+// session is the connection to one driver, worker or peer. The node's lock guards its fields. The connection has its
+// own locks.
 type session struct {
 	id     ownership.Session
 	conn   *wire.Conn // nil for an internal session
@@ -28,9 +29,10 @@ type session struct {
 
 	noDescriptors bool // the client cannot receive descriptors, and this node is portable or simulated
 
-	stopped           *jobStoppedError // set once a driver has been told that its job is stopped
-	failure           string           // the unhandled error with which a driver has closed the session
-	exitStatusUnknown bool             // a driver has closed the session because it exits, and does not know with which status
+	stopped *jobStoppedError // set once a driver has been told that its job is stopped
+	failure string           // the unhandled error with which a driver has closed the session
+	// A driver has closed the session because it exits, and does not know with which status.
+	exitStatusUnknown bool
 
 	templates    []*template     // the templates that the client has registered, by its number minus one
 	callSites    []string        // the call sites that the client has registered, by its number minus one
@@ -48,7 +50,8 @@ type session struct {
 	reconnection *reconnection // nil unless the client is a driver that reconnects
 }
 
-// remoteDriver reports whether the session is that of a driver behind the gateway. Such a driver has no process on this machine.
+// remoteDriver reports whether the session is that of a driver behind the gateway. Such a driver has no process on this
+// machine.
 func (s *session) remoteDriver() bool { return s.pid == 0 && s.worker == nil && s.link == nil }
 
 // begin gives a new session its connection.

@@ -24,13 +24,14 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// helloTimeout is how long a client may take to send Hello. A client that exits is noticed at once, so the limit can allow for an overloaded machine.
+// helloTimeout is how long a client may take to send Hello. A client that exits is noticed at once, so the limit can
+// allow for an overloaded machine.
 const helloTimeout = time.Minute
 
 var errNoHello = errors.New("the process sent no Hello within a minute: is the machine overloaded?")
 
-// sessionServer opens and reads the sessions of drivers, workers and peers. It checks each client's Hello, attaches the session to a job, and
-// then passes the session's frames to Node until the connection closes.
+// sessionServer opens and reads the sessions of drivers, workers and peers. It checks each client's Hello, attaches the
+// session to a job, and then passes the session's frames to Node until the connection closes.
 //
 // Invariants:
 //   - No frame is handled before admit has authenticated the client.
@@ -67,7 +68,8 @@ func refuse(kind mobulav1.ErrorKind, hint, format string, args ...any) error {
 	return &refusal{value: &mobulav1.ErrorValue{Kind: kind, Message: fmt.Sprintf(format, args...), Hint: hint}}
 }
 
-// receive reads Hello from a connection, answers it, and serves the session until it closes. The fields of s say who the client must be.
+// receive reads Hello from a connection, answers it, and serves the session until it closes. The fields of s say who
+// the client must be.
 func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 	conn := wire.NewConn(nc, 0)
 	if ss.cfg.OwnProcess {
@@ -139,7 +141,8 @@ func (ss *sessionServer) hello(s *session) error {
 		return err
 	}
 	ss.welcome(s)
-	if s.link != nil && !ss.jobs.acceptsJobs() { // The peer must not forward tasks over its new link, or calls if this node is about to leave.
+	// The peer must not forward tasks over its new link, or calls if this node is about to leave.
+	if s.link != nil && !ss.jobs.acceptsJobs() {
 		ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, ss.drainer.notice())
 	}
 	if s.link != nil {
@@ -152,14 +155,17 @@ func (ss *sessionServer) hello(s *session) error {
 // admit authenticates a client.
 func (ss *sessionServer) admit(s *session, h *mobulav1.Hello) error {
 	if h.GetProtocolVersion() != wire.ProtocolVersion {
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "build the program with the node's version of Mobula",
-			"the client speaks protocol %d (build %s), the node %d (build %s)", h.GetProtocolVersion(), h.GetBuild(), wire.ProtocolVersion, ss.cfg.Build)
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			"build the program with the node's version of Mobula",
+			"the client speaks protocol %d (build %s), the node %d (build %s)", h.GetProtocolVersion(), h.GetBuild(),
+			wire.ProtocolVersion, ss.cfg.Build)
 	}
 	if s.link != nil && h.GetRole() == mobulav1.Role_ROLE_NODE {
 		return nil // The peer's certificate has authenticated it.
 	}
 	if err := SamePeer(s.conn.NetConn()); err != nil && !ss.cfg.inMemory {
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "run the program as the user who started the node", "%v", err)
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED,
+			"run the program as the user who started the node", "%v", err)
 	}
 	var want []byte
 	switch {
@@ -171,10 +177,12 @@ func (ss *sessionServer) admit(s *session, h *mobulav1.Hello) error {
 	case s.worker == nil && s.link == nil && h.GetRole() == mobulav1.Role_ROLE_DRIVER:
 		want = ss.cfg.Secret
 	default:
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "", "role %v is not for this connection", h.GetRole())
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "",
+			"role %v is not for this connection", h.GetRole())
 	}
 	if len(want) == 0 || subtle.ConstantTimeCompare(want, h.GetSecret()) != 1 {
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "use the address that mobula up printed", "the client's secret does not match the node's")
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "use the address that mobula up printed",
+			"the client's secret does not match the node's")
 	}
 	return nil
 }
@@ -183,15 +191,19 @@ func (ss *sessionServer) admit(s *session, h *mobulav1.Hello) error {
 func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
 	w := s.worker
 	if w.process.Orphaned() { // The worker sent its Hello just before it died.
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the worker cannot be used because %s", workerpool.CauseZygote)
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the worker cannot be used because %s",
+			workerpool.CauseZygote)
 	}
 	if h.GetLanguage() != w.language {
-		err := refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "a %v worker was started, and a %v worker came", w.language, h.GetLanguage())
+		err := refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"a %v worker was started, and a %v worker came", w.language, h.GetLanguage())
 		ss.workers.startFailed(w.job, err)
 		w.refused = true
 		return err
 	}
-	served := w.language != mobulav1.Language_LANGUAGE_GO || w.job.language != w.language || w.job.workers.envs[w.sched.Env()][envExecutable] != "" // Such a worker looks up functions by name.
+	// Such a worker looks up functions by name.
+	served := w.language != mobulav1.Language_LANGUAGE_GO || w.job.language != w.language ||
+		w.job.workers.envs[w.sched.Env()][envExecutable] != ""
 	if stale := staleFunctions(w.job.code.functions, h.GetFunctions()); !served && len(stale) > 0 {
 		err := refuse(mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, "run go generate, build, and start the program again",
 			"the driver's stubs do not match what the worker serves: %s", strings.Join(stale, ", "))
@@ -210,7 +222,8 @@ func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
 	return nil
 }
 
-// staleFunctions lists at most 20 functions that the driver's stubs call, and that the worker lacks or has with another signature.
+// staleFunctions lists at most 20 functions that the driver's stubs call, and that the worker lacks or has with another
+// signature.
 func staleFunctions(want map[string]uint64, have []*mobulav1.FunctionInfo) []string {
 	served := make(map[string]uint64, len(have))
 	for _, f := range have {
@@ -260,15 +273,59 @@ func (ss *sessionServer) welcome(s *session) {
 	_, _ = rand.Read(root[:]) // Read never returns an error.
 	s.flow.grant(s.frameWindow())
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
-		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
-		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
-		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
-		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
+		NodeId: ss.id[:],
+
+		SessionId: uint64(s.id),
+
+		JobId: s.job.id[:],
+
+		IdRoot: root[:],
+
+		Build: ss.cfg.Build,
+
+		Namespace: s.job.namespace,
+		Address:   ss.cfg.Address,
+
+		NodePid:     int32(os.Getpid()),
+		CreditBytes: creditWindow,
+
+		CreditCount: s.flow.grantedCount,
+
+		ItemCreditBytes: lifecycle.ItemWindow,
+		NetworkAddress:  ss.cfg.NetworkAddress,
+
+		ClusterId: ss.cfg.ClusterID,
+
+		BundleSelectors: true,
+
+		SubmitNames: true,
+
+		Priorities: true,
+
+		Adopts:        true,
 		CollectsItems: true,
-		Portable:      !platform.Linux, TimeOptions: true, RetryBackoff: true,
+		Portable:      !platform.Linux,
+
+		TimeOptions: true,
+
+		RetryBackoff: true,
 		Limits: &mobulav1.Limits{
-			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
-			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,
+			FrameBytes: wire.MaxPayload,
+
+			InlineBytes: 100 << 10,
+
+			NameBytes: uint32(ss.limits.name),
+
+			Args:    uint32(ss.limits.args),
+			Returns: ss.limits.returns,
+
+			RefsPerValue: 40_000,
+
+			JobBytes: ss.cfg.JobBytes,
+
+			JobTasks: uint64(ss.cfg.JobTasks),
+
+			StoreBytes: ss.cfg.StoreBytes,
 		},
 	})
 }
@@ -280,7 +337,8 @@ const acceptPause = 100 * time.Millisecond
 func (ss *sessionServer) acceptDrivers(l net.Listener) error {
 	for {
 		nc, err := l.Accept()
-		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) { // The driver stays in the socket's queue until a file is closed.
+		// The driver stays in the socket's queue until a file is closed.
+		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 			time.Sleep(acceptPause)
 			continue
 		}
@@ -293,7 +351,8 @@ func (ss *sessionServer) acceptDrivers(l net.Listener) error {
 		ss.loop.lock()
 		served := ss.loop.goBackground(func() {
 			// A program that looks for a running node connects and closes at once, which gives io.EOF.
-			if err := ss.receive(nc, new(session)); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, io.EOF) {
+			if err := ss.receive(nc, new(session)); err != nil && !errors.Is(err, context.Canceled) &&
+				!errors.Is(err, io.EOF) {
 				ss.log.Warn("session refused", "error", err)
 			}
 		})
@@ -354,7 +413,8 @@ func (ss *sessionServer) handleAll(s *session, in *inbox) error {
 // handleAsEvent takes the lock, handles frames of an inbox, and flushes the frames that they have caused.
 func (ss *sessionServer) handleAsEvent(s *session, in *inbox) error {
 	ss.loop.beginEvent()
-	if s.link != nil && (s.link.peerDead || ss.lease.isOverAt(ss.loop.now())) { // The connection is closed, but frames that were read before may be left.
+	// The connection is closed, but frames that were read before may be left.
+	if s.link != nil && (s.link.peerDead || ss.lease.isOverAt(ss.loop.now())) {
 		ss.loop.unlock()
 		return cmp.Or(s.conn.Err(), errLeaseOver)
 	}
@@ -417,8 +477,8 @@ func (ss *sessionServer) welcomeWorker(p process) {
 	}
 }
 
-// refuseWorker stops a worker whose session was not opened. If the node has refused the session, err becomes the reason why the worker
-// did not start. Otherwise the worker has closed its connection, and its own exit explains more.
+// refuseWorker stops a worker whose session was not opened. If the node has refused the session, err becomes the reason
+// why the worker did not start. Otherwise the worker has closed its connection, and its own exit explains more.
 func (ss *sessionServer) refuseWorker(w *worker, err error) {
 	_, refused := errors.AsType[*refusal](err)
 	_, malformed := errors.AsType[*wire.ProtocolError](err)
@@ -428,7 +488,8 @@ func (ss *sessionServer) refuseWorker(w *worker, err error) {
 	}
 	if !w.refused {
 		w.refused = true
-		ss.workers.startFailed(w.job, errors.New(err.Error())) // The task's error has the kind WORKER_START, whatever the worker was told.
+		// The task's error has the kind WORKER_START, whatever the worker was told.
+		ss.workers.startFailed(w.job, errors.New(err.Error()))
 	}
 	ss.workers.kill(w, err.Error())
 }

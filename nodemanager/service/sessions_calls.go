@@ -9,8 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 )
 
-// A job may come to a node only to call an actor there. The node then does not copy the job's program, and the job does not depend on any
-// one link: it stays while some peer has a link for its calls. Both change when other work arrives. ADR 51 has the reasons.
+// A job may come to a node only to call an actor there. The node then does not copy the job's program, and the job does
+// not depend on any one link: it stays while some peer has a link for its calls. Both change when other work arrives.
+// ADR 51 has the reasons.
 
 // absentProgram is the program of a job, before this node has copied it.
 type absentProgram struct{ hash []byte }
@@ -45,8 +46,9 @@ func (j *job) expectWorkOver(l *link) {
 	}
 }
 
-// useOtherCallLink replaces the closed driver link of a job that has only calls on this node. It reports whether any peer still has a link for
-// calls. The links that this node has opened do not count, because two such nodes would keep the job for ever.
+// useOtherCallLink replaces the closed driver link of a job that has only calls on this node. It reports whether any
+// peer still has a link for calls. The links that this node has opened do not count, because two such nodes would keep
+// the job for ever.
 func (j *job) useOtherCallLink() bool {
 	i := slices.IndexFunc(j.links, func(l *link) bool { return l.bringsCalls && l.session != nil })
 	if i >= 0 {
@@ -55,8 +57,8 @@ func (j *job) useOtherCallLink() bool {
 	return i >= 0
 }
 
-// programNeededError interrupts the frames of a link after a template whose work needs the job's program. The link's reader copies the program
-// without the lock, and then continues.
+// programNeededError interrupts the frames of a link after a template whose work needs the job's program. The link's
+// reader copies the program without the lock, and then continues.
 type programNeededError struct {
 	tmpl    *template
 	program *absentProgram
@@ -76,14 +78,16 @@ func onPeerTemplate(l *link, t *template) error {
 	return nil
 }
 
-// copyProgram copies a program from the peer of a link. If this node cannot store the program, only the template's work fails. The caller must
-// not hold the lock.
+// copyProgram copies a program from the peer of a link. If this node cannot store the program, only the template's work
+// fails. The caller must not hold the lock.
 func (ss *sessionServer) copyProgram(l *link, needed *programNeededError) error {
 	j := l.job
-	executable, err := ss.fetchProgram(l, &mobulav1.Hello{JobId: j.id[:], Address: l.address, Program: j.program, ExecutableHash: needed.program.hash})
+	executable, err := ss.fetchProgram(l,
+		&mobulav1.Hello{JobId: j.id[:], Address: l.address, Program: j.program, ExecutableHash: needed.program.hash})
 	ss.loop.locked(func() {
 		j.receiveProgram(executable)
-		if r, ok := errors.AsType[*refusal](err); ok && r.value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
+		if r, ok := errors.AsType[*refusal](err); ok &&
+			r.value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
 			r.value.Execution, err = mobulav1.Execution_EXECUTION_NOT_EXECUTED, nil
 			needed.tmpl.refuse(r.value)
 		}
@@ -96,9 +100,11 @@ func (ss *sessionServer) fetchProgram(l *link, h *mobulav1.Hello) (*os.File, err
 	executable, err := ss.artifacts.FetchProgram(ss.ctx, l.node, h)
 	switch {
 	case errors.Is(err, artifact.ErrNotStored):
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v", h.GetProgram(), err)
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v",
+			h.GetProgram(), err)
 	case err != nil:
-		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the job's program could not be fetched: %v", err)
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "",
+			"the job's program could not be fetched: %v", err)
 	}
 	return executable, nil
 }

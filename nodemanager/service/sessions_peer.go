@@ -17,7 +17,8 @@ func (ss *sessionServer) serveChannel(ch *channel.Channel) {
 	}
 }
 
-// prepareLink does what must precede the answer to a peer's Hello. It returns the job's program, or nil, and runs without the lock.
+// prepareLink does what must precede the answer to a peer's Hello. It returns the job's program, or nil, and runs
+// without the lock.
 func (ss *sessionServer) prepareLink(l *link, h *mobulav1.Hello) (*os.File, error) {
 	jid, err := id.FromBytes[id.Job](h.GetJobId())
 	if err != nil {

@@ -21,12 +21,24 @@ func TestARefusedClientIsToldWhy(t *testing.T) {
 		change func(*mobulav1.Hello)
 		want   mobulav1.ErrorKind
 	}{
-		"another version": {func(h *mobulav1.Hello) { h.ProtocolVersion++ }, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT},
-		"wrong secret":    {func(h *mobulav1.Hello) { h.Secret = []byte("guess") }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED},
-		"no secret":       {func(h *mobulav1.Hello) { h.Secret = nil }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED},
-		"worker":          {func(h *mobulav1.Hello) { h.Role = mobulav1.Role_ROLE_WORKER }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED},
-		"no role":         {func(h *mobulav1.Hello) { h.Role = 0 }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED},
-		"long namespace":  {func(h *mobulav1.Hello) { h.Namespace = strings.Repeat("x", 257) }, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT},
+		"another version": {
+			func(h *mobulav1.Hello) { h.ProtocolVersion++ }, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+		},
+		"wrong secret": {
+			func(h *mobulav1.Hello) { h.Secret = []byte("guess") }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED,
+		},
+		"no secret": {
+			func(h *mobulav1.Hello) { h.Secret = nil }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED,
+		},
+		"worker": {
+			func(h *mobulav1.Hello) { h.Role = mobulav1.Role_ROLE_WORKER },
+			mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED,
+		},
+		"no role": {func(h *mobulav1.Hello) { h.Role = 0 }, mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED},
+		"long namespace": {
+			func(h *mobulav1.Hello) { h.Namespace = strings.Repeat("x", 257) },
+			mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -46,7 +58,9 @@ func TestARefusedClientIsToldWhy(t *testing.T) {
 
 func TestOnlyAControlPlaneThatCanFailIsGivenUpOnSoon(t *testing.T) {
 	t.Parallel()
-	for want, configs := range map[time.Duration][]Config{localQueryTimeout: {{}}, queryTimeout: {{Persistent: true}, {Network: unreachable{}}}} {
+	for want, configs := range map[time.Duration][]Config{
+		localQueryTimeout: {{}}, queryTimeout: {{Persistent: true}, {Network: unreachable{}}},
+	} {
 		for _, cfg := range configs {
 			if l := newLimits(cfg); l.claim != want || l.answer != want {
 				t.Errorf("with %+v, a name takes %v and a query %v, want %v", cfg, l.claim, l.answer, want)
@@ -88,8 +102,11 @@ func TestADriverThatIsNotTheOwnerDoesNotTakeTheNodeWithIt(t *testing.T) {
 func TestAFirstFrameThatIsNoHelloEndsTheConnection(t *testing.T) {
 	t.Parallel()
 	for name, bytes := range map[string][]byte{
-		"submit": {0, 0, 0, 0, 10, 0, 0, 0}, "huge": {0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0}, "reserved": {0, 0, 0, 0, 1, 0, 1, 0},
-		"garbage": {4, 0, 0, 0, 1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff}, "half": {4, 0, 0, 0, 1, 0, 0, 0, 1},
+		"submit":   {0, 0, 0, 0, 10, 0, 0, 0},
+		"huge":     {0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0},
+		"reserved": {0, 0, 0, 0, 1, 0, 1, 0},
+		"garbage":  {4, 0, 0, 0, 1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff},
+		"half":     {4, 0, 0, 0, 1, 0, 0, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -119,11 +136,13 @@ func TestStaleStubsAreNamed(t *testing.T) {
 		h.Functions = []*mobulav1.FunctionInfo{{Name: "f", Fingerprint: 1}, {Name: "A", Fingerprint: 8}}
 		p.send(h)
 		if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS ||
-			!strings.Contains(r.GetError().GetMessage(), "f (signature changed)") || !strings.Contains(r.GetError().GetMessage(), "A.m (missing)") {
+			!strings.Contains(r.GetError().GetMessage(), "f (signature changed)") ||
+			!strings.Contains(r.GetError().GetMessage(), "A.m (missing)") {
 			t.Errorf("%v", r)
 		}
 	}
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS); !strings.Contains(e.GetMessage(), "A.m (missing)") {
+	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS); !strings.Contains(e.GetMessage(),
+		"A.m (missing)") {
 		t.Errorf("%v", e)
 	}
 	d.goodbye()
@@ -152,7 +171,9 @@ func TestANodeThatDrainsTakesNoNewDrivers(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d := w.driver()
-	w.control.effects <- &mobulav1.Effect{Id: 1, Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: "maintenance"}}}
+	w.control.effects <- &mobulav1.Effect{
+		Id: 1, Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: "maintenance"}},
+	}
 	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
@@ -163,7 +184,8 @@ func TestANodeThatDrainsTakesNoNewDrivers(t *testing.T) {
 	})
 	p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
 	p.send(hello())
-	if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE || !strings.Contains(r.GetError().GetMessage(), "maintenance") {
+	if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE ||
+		!strings.Contains(r.GetError().GetMessage(), "maintenance") {
 		t.Errorf("%v", r)
 	}
 	d.silence() // those that are there go on
@@ -230,23 +252,31 @@ func TestFramesThatBreakTheRulesEndTheSession(t *testing.T) {
 		"template out of turn":  func(d *peer) { d.send(&mobulav1.Template{Id: 2}) },
 		"too many results":      func(d *peer) { d.send(&mobulav1.Template{Id: 1, NumReturns: returnsMax + 1}) },
 		"call site out of turn": func(d *peer) { d.send(&mobulav1.CallSite{Id: 2}) },
-		"long call site":        func(d *peer) { d.send(&mobulav1.CallSite{Id: 1, Location: strings.Repeat("x", 4097)}) },
-		"unknown template":      func(d *peer) { d.submit(1) },
-		"template none":         func(d *peer) { d.submit(0) },
-		"sequence out of turn":  func(d *peer) { d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Sequence = 2 }) },
+		"long call site": func(d *peer) {
+			d.send(&mobulav1.CallSite{Id: 1, Location: strings.Repeat("x", 4097)})
+		},
+		"unknown template": func(d *peer) { d.submit(1) },
+		"template none":    func(d *peer) { d.submit(0) },
+		"sequence out of turn": func(d *peer) {
+			d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Sequence = 2 })
+		},
 		"short task id": func(d *peer) {
 			d.send(&mobulav1.Submit{Sequence: 1, Template: d.template(aFunction), TaskId: make([]byte, 15)})
 		},
 		"long task name": func(d *peer) {
 			d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Name = strings.Repeat("x", 257) })
 		},
-		"task name not in UTF-8": func(d *peer) { d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Name = "\xff" }) },
-		"short object id in put": func(d *peer) { d.send(&mobulav1.Put{ObjectId: make([]byte, 19), Value: value("x")}) },
-		"half an id in hold":     func(d *peer) { d.send(&mobulav1.Hold{ObjectIds: make([]byte, 30)}) },
-		"half an id in release":  func(d *peer) { d.send(&mobulav1.Release{ObjectIds: make([]byte, 30)}) },
-		"half an id in get":      func(d *peer) { d.send(&mobulav1.Get{ObjectIds: make([]byte, 30)}) },
-		"half an id in cancel":   func(d *peer) { d.send(&mobulav1.Cancel{ObjectId: make([]byte, 19)}) },
-		"half an id in kill":     func(d *peer) { d.send(&mobulav1.KillActor{ActorId: make([]byte, 15)}) },
+		"task name not in UTF-8": func(d *peer) {
+			d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Name = "\xff" })
+		},
+		"short object id in put": func(d *peer) {
+			d.send(&mobulav1.Put{ObjectId: make([]byte, 19), Value: value("x")})
+		},
+		"half an id in hold":    func(d *peer) { d.send(&mobulav1.Hold{ObjectIds: make([]byte, 30)}) },
+		"half an id in release": func(d *peer) { d.send(&mobulav1.Release{ObjectIds: make([]byte, 30)}) },
+		"half an id in get":     func(d *peer) { d.send(&mobulav1.Get{ObjectIds: make([]byte, 30)}) },
+		"half an id in cancel":  func(d *peer) { d.send(&mobulav1.Cancel{ObjectId: make([]byte, 19)}) },
+		"half an id in kill":    func(d *peer) { d.send(&mobulav1.KillActor{ActorId: make([]byte, 15)}) },
 		"unknown frame": func(d *peer) {
 			if err := d.conn.Send(mobulav1.FrameKind(99), &mobulav1.Goodbye{}); err != nil {
 				d.t.Fatal(err)

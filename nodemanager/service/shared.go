@@ -26,8 +26,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// shared is what every component may use: the node's configuration and its state machines. Each component embeds a pointer to it.
-// Its fields never change after newShared. The state machines need the node's lock.
+// shared is what every component may use: the node's configuration and its state machines. Each component embeds a
+// pointer to it. Its fields never change after newShared. The state machines need the node's lock.
 type shared struct {
 	cfg     Config // with the defaults filled in
 	id      id.Node
@@ -89,10 +89,50 @@ func newLimits(cfg Config) limits {
 		answer = localQueryTimeout
 	}
 	l := limits{
-		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000, backlog: backlogMax,
-		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
-		barrier: barrierTimeout, transfer: transferTimeout + cfg.ExtraLease, reserve: reserveTimeout, spread: spreadWait, waitCheck: waitCheckInterval,
-		settle: 2 * (lease.Shortest + cfg.ExtraLease), hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
+		name: 256,
+
+		labels: 64,
+
+		templates: 65_535,
+
+		maxCallSite: 4096,
+
+		callSites: 65_535,
+
+		args: 10_000,
+
+		returns: 10_000,
+
+		backlog: backlogMax,
+		claim:   answer,
+
+		answer: answer,
+
+		refusal: refusalLifetime,
+
+		cancel: cancelGrace,
+
+		interrupt: interruptGrace,
+
+		lost:    lostGrace,
+		barrier: barrierTimeout,
+
+		transfer: transferTimeout + cfg.ExtraLease,
+
+		reserve: reserveTimeout,
+
+		spread: spreadWait,
+
+		waitCheck: waitCheckInterval,
+		settle:    2 * (lease.Shortest + cfg.ExtraLease),
+
+		hello: helloTimeout,
+
+		peer: stateapi.PeerTimeout,
+
+		collect: objectstore.DefaultCollectInterval,
+
+		stuck: objectstore.DefaultStuckMax,
 	}
 	if cfg.adjustLimits != nil {
 		cfg.adjustLimits(&l)
@@ -117,8 +157,8 @@ func (sh *shared) directory() string {
 	return os.TempDir()
 }
 
-// sweepResources frees the demands and resource names that no class of the scheduler uses. The caller must not be between the creation
-// of a shape and that of its class.
+// sweepResources frees the demands and resource names that no class of the scheduler uses. The caller must not be
+// between the creation of a shape and that of its class.
 func sweepResources(sh *shared) {
 	if sh.resources.SweepDue() {
 		sh.resources.Sweep(sh.sched.Ledger(), sh.sched.Shapes)
@@ -139,7 +179,8 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	if cfg.ControlPlane == nil {
 		return nil, errors.New("the field ControlPlane is nil")
 	}
-	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20), cfg.Memory.WithDefaults()
+	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20),
+		cfg.Memory.WithDefaults()
 	cfg.Scheduler.MaxStarting = cmp.Or(cfg.Scheduler.MaxStarting, max(startingMin, cfg.CPUs))
 	cfg.Scheduler.MaxWorkers = cmp.Or(cfg.Scheduler.MaxWorkers, cfg.defaultWorkers())
 	cfg.Scheduler.MaxZeroResourceLanes = cmp.Or(cfg.Scheduler.MaxZeroResourceLanes, cfg.Scheduler.MaxWorkers)
@@ -154,20 +195,51 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	}
 	limits := newLimits(cfg)
 	store, err := objectstore.New(objectstore.Config{
-		CapacityBytes: cfg.StoreBytes, DiskBytes: cfg.diskBytes(), CollectInterval: limits.collect, StuckMax: limits.stuck,
+		CapacityBytes:   cfg.StoreBytes,
+		DiskBytes:       cfg.diskBytes(),
+		CollectInterval: limits.collect,
+		StuckMax:        limits.stuck,
 	})
 	if err != nil {
 		return nil, err
 	}
 	cfg.StoreBytes = store.Stats().CapacityBytes
 	return &shared{
-		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
-		nodes:  new(nodeKinds),
-		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store, dialFailures: make(chan id.Node, suspectsMax),
+		cfg: cfg,
+
+		id: cfg.NodeID,
+
+		log: cfg.Logger,
+
+		tracer: cfg.Tracer,
+
+		cpus: max(1, cfg.CPUs),
+
+		labels: nodeLabels(cfg),
+
+		ctx: ctx,
+
+		started: time.Now(),
+		nodes:   new(nodeKinds),
+		limits:  limits,
+
+		dir: ownership.New(newSeed()),
+
+		sched: sched,
+
+		resources: set,
+
+		store: store,
+
+		dialFailures: make(chan id.Node, suspectsMax),
 		lifecycle: lifecycle.New(lifecycle.Config{
-			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
-			FromPeer: func(t *lifecycle.Task) bool { return taskBehind(t).countedByPeer() },
-			Recorded: func(t *lifecycle.Task) bool { return countedInRecord(taskBehind(t)) },
+			Scheduler:         sched,
+			OOMRetry:          oomRetryPolicy(cfg.Memory),
+			LeftoverCallGrace: int64(limits.cancel),
+			StoreBytes:        cfg.StoreBytes,
+			NewExtra:          newExtras,
+			FromPeer:          func(t *lifecycle.Task) bool { return taskBehind(t).countedByPeer() },
+			Recorded:          func(t *lifecycle.Task) bool { return countedInRecord(taskBehind(t)) },
 			Seed: func(t *lifecycle.Task) uint64 {
 				tid := taskBehind(t).idBytes()
 				return binary.LittleEndian.Uint64(tid) + binary.BigEndian.Uint64(tid[8:])

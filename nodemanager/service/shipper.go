@@ -15,11 +15,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 )
 
-// codeShipper copies code that a template names by its path from the driver's node to the node that needs it. That is the Go program of a
-// call from another language, or the directory of a TypeScript module.
+// codeShipper copies code that a template names by its path from the driver's node to the node that needs it. That is
+// the Go program of a call from another language, or the directory of a TypeScript module.
 //
-// The node that needs the code sends the query OfferCode, and gets the hash of the content. It downloads the content only if it does not
-// have it yet. Tasks wait for that as they wait for a runtime environment.
+// The node that needs the code sends the query OfferCode, and gets the hash of the content. It downloads the content
+// only if it does not have it yet. Tasks wait for that as they wait for a runtime environment.
 //
 // Invariant: within a job, a path always stands for the content that it had when the first node asked for it.
 //
@@ -34,10 +34,11 @@ type codeShipper struct {
 
 // shippedCode is a job's part in the shipping of code. All paths that are keys are those of the driver's node.
 type shippedCode struct {
-	hashes      map[string]func() (string, error) // on the driver's node: computes the hash of a path once
-	offered     map[artifact.ProgramKey]string    // on the driver's node: the paths of the programs that peers may download
-	programs    map[string]*os.File               // on other nodes: the downloaded programs
-	directories map[string]string                 // on other nodes: the copies of directories
+	hashes map[string]func() (string, error) // on the driver's node: computes the hash of a path once
+	// On the driver's node: the paths of the programs that peers may download.
+	offered     map[artifact.ProgramKey]string
+	programs    map[string]*os.File // on other nodes: the downloaded programs
+	directories map[string]string   // on other nodes: the copies of directories
 }
 
 func newShippedCode() shippedCode {
@@ -54,9 +55,14 @@ func (cs *codeShipper) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 		cs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
 		return
 	}
-	cs.queries.answerLater(s, q, r, func(context.Context) (err error) { // A large directory may take longer than other queries.
+	// A large directory may take longer than other queries.
+	cs.queries.answerLater(s, q, r, func(context.Context) (err error) {
 		if r.Text, err = cs.hashOf(s.job, q.GetOfferCode()); err != nil {
-			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}
+			r.Error = &mobulav1.ErrorValue{
+				Kind:      mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+				Message:   err.Error(),
+				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			}
 		}
 		return nil
 	})
@@ -124,9 +130,9 @@ func (cs *codeShipper) source(j *job) (from driverNode) {
 	return from
 }
 
-// fetchProgram makes sure that this node has the program that the driver's node has at a path. If this node has the same content at that
-// path, nothing is downloaded. If the driver's node cannot offer the program, or has a build for another processor, this node's own file
-// is used.
+// fetchProgram makes sure that this node has the program that the driver's node has at a path. If this node has the
+// same content at that path, nothing is downloaded. If the driver's node cannot offer the program, or has a build for
+// another processor, this node's own file is used.
 func (cs *codeShipper) fetchProgram(j *job, path string) error {
 	own, ownErr := artifact.HashProgram(path)
 	hash, err := cs.hashOf(j, &mobulav1.OfferCode{Path: path})
@@ -177,9 +183,9 @@ func (cs *codeShipper) fetchDirectory(j *job, path string) error {
 	return nil
 }
 
-// fetchSnapshots copies the snapshots that a remote job's runtime environment names and this node lacks. It asks the driver's node first,
-// because a node in between has only the snapshots that it has needed itself. After the driver's exit that node may be gone, so the job's peers
-// come first.
+// fetchSnapshots copies the snapshots that a remote job's runtime environment names and this node lacks. It asks the
+// driver's node first, because a node in between has only the snapshots that it has needed itself. After the driver's
+// exit that node may be gone, so the job's peers come first.
 func (cs *codeShipper) fetchSnapshots(j *job, environment string) error {
 	var driverLink *link
 	var peers []*link
@@ -188,7 +194,9 @@ func (cs *codeShipper) fetchSnapshots(j *job, environment string) error {
 			peers = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool { return l.session == nil })
 		}
 	})
-	if slices.ContainsFunc(peers, func(l *link) bool { return cs.artifacts.FetchSnapshots(cs.ctx, l.bytes, environment) == nil }) {
+	if slices.ContainsFunc(peers, func(l *link) bool {
+		return cs.artifacts.FetchSnapshots(cs.ctx, l.bytes, environment) == nil
+	}) {
 		return nil
 	}
 	if from := cs.source(j); from.node != driverLink.node {
@@ -201,8 +209,9 @@ func (cs *codeShipper) fetchSnapshots(j *job, environment string) error {
 	return cs.artifacts.FetchSnapshots(cs.ctx, driverLink.bytes, environment)
 }
 
-// missingDirectory returns the directory in which the workers of a TypeScript template start, if it must be copied from the driver's node.
-// That is the case if this node lacks the directory, or the template's module in it. Otherwise it returns "".
+// missingDirectory returns the directory in which the workers of a TypeScript template start, if it must be copied from
+// the driver's node. That is the case if this node lacks the directory, or the template's module in it. Otherwise it
+// returns "".
 func (t *template) missingDirectory() string {
 	j := t.job
 	if t.language != mobulav1.Language_LANGUAGE_TYPESCRIPT || j.driverLink == nil {

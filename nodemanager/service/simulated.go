@@ -12,15 +12,18 @@ type Process = process
 // Processes starts and stops the workers of a node.
 type Processes = processes
 
-// Simulation replaces the worker processes of a node, so that a benchmark or the cluster simulator can run many nodes in one process.
+// Simulation replaces the worker processes of a node, so that a benchmark or the cluster simulator can run many nodes
+// in one process.
 type Simulation struct {
-	// OpenPool returns the node's workers. They call notify without the node's lock: with a nil exit when a worker is ready, and again when
-	// it has exited.
+	// OpenPool returns the node's workers. They call notify without the node's lock: with a nil exit when a worker is
+	// ready, and again when it has exited.
 	OpenPool func(notify func(p Process, exit *workerpool.ExitReason)) Processes
-	// Held is called under the node's lock, with times for which events have held that lock. The times do not overlap. It may be nil.
+	// Held is called under the node's lock, with times for which events have held that lock. The times do not overlap.
+	// It may be nil.
 	Held func(time.Duration)
-	// InMemory says that the node's clients are in this process, and that its connections are not sockets. The node then sends no
-	// descriptors to a client that refuses them, does not check a client's user, and does not sample the machine's load.
+	// InMemory says that the node's clients are in this process, and that its connections are not sockets. The node
+	// then sends no descriptors to a client that refuses them, does not check a client's user, and does not sample the
+	// machine's load.
 	InMemory bool
 }
 
@@ -41,8 +44,8 @@ func (n *Node) Freeze() (thaw func()) {
 	return n.loop.unlock
 }
 
-// timedEffects returns a function that calls apply, and then reports the event's time so far. An event ends by applying its effects, and may do
-// so before, too.
+// timedEffects returns a function that calls apply, and then reports the event's time so far. An event ends by applying
+// its effects, and may do so before, too.
 func timedEffects(loop *eventLoop, apply func(), held func(time.Duration)) func() {
 	reported := int64(0)
 	return func() {

@@ -13,14 +13,15 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// spillback forwards tasks to peers when they would wait on this node, cannot run here, or are better run elsewhere. This node remains the
-// owner of a forwarded task: it keeps the spec, owns the results, and retries the task if the peer is lost.
+// spillback forwards tasks to peers when they would wait on this node, cannot run here, or are better run elsewhere.
+// This node remains the owner of a forwarded task: it keeps the spec, owns the results, and retries the task if the
+// peer is lost.
 //
-// A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others wait on this node,
-// except for a few that wait for their turn on peers that other jobs use (spillback_standby.go).
-// spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and preferences
-// (spillback_preference.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks that wait on a busy peer
-// (spillback_recall.go). Its state is kept in the links, the jobs and the templates.
+// A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others
+// wait on this node, except for a few that wait for their turn on peers that other jobs use (spillback_standby.go).
+// spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and
+// preferences (spillback_preference.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks
+// that wait on a busy peer (spillback_recall.go). Its state is kept in the links, the jobs and the templates.
 //
 // Invariants:
 //   - An unfinished task that is assigned to a peer is either in the link's backlog or in its forwarded map.
@@ -62,7 +63,8 @@ func (sb *spillback) forwardAllExcess(j *job) {
 	}
 }
 
-// templateOf returns the template whose tasks are queued in a class. It returns nil if the job has ended, or the template has another class.
+// templateOf returns the template whose tasks are queued in a class. It returns nil if the job has ended, or the
+// template has another class.
 func templateOf(c *scheduler.Class) *template {
 	j, ok := c.Job().Record.(*job)
 	if !ok || j.Ended() {
@@ -74,8 +76,8 @@ func templateOf(c *scheduler.Class) *template {
 	return nil
 }
 
-// forwardExcess forwards tasks of a class that would wait on this node to peers with free capacity. If that is not enough, it selects more
-// peers.
+// forwardExcess forwards tasks of a class that would wait on this node to peers with free capacity. If that is not
+// enough, it selects more peers.
 func (sb *spillback) forwardExcess(c *scheduler.Class) {
 	t := templateOf(c)
 	if t == nil || sb.cfg.Network == nil || t.routing.undecided {
@@ -110,7 +112,8 @@ func (sb *spillback) forwardExcess(c *scheduler.Class) {
 	sb.findPeers(t, left)
 }
 
-// refill is forwardExcess for one peer that has finished a task or has reported capacity. Its cost does not depend on the number of peers.
+// refill is forwardExcess for one peer that has finished a task or has reported capacity. Its cost does not depend on
+// the number of peers.
 func (sb *spillback) refill(l *link, t *template) {
 	if t.class == nil || t.class.Queued() == 0 || templateOf(t.class) != t || t.routing.undecided {
 		return
@@ -146,13 +149,16 @@ func (sb *spillback) findPeers(t *template, left int) {
 	if left <= 0 || len(t.routing.targets) > 0 && sb.failIfRefused(t, t.routing.targets) {
 		return
 	}
-	// For a remote job, the node looks for more peers only if the task names its nodes, can never run here, or makes no progress here.
-	if c := t.class; t.job.driverLink == nil || len(t.routing.targets) > 0 || c.Infeasible() || c.UnservedFor(sb.loop.now()) >= int64(stalledAfter) {
+	// For a remote job, the node looks for more peers only if the task names its nodes, can never run here, or makes no
+	// progress here.
+	if c := t.class; t.job.driverLink == nil || len(t.routing.targets) > 0 || c.Infeasible() ||
+		c.UnservedFor(sb.loop.now()) >= int64(stalledAfter) {
 		sb.selectNodes(t, left)
 	}
 }
 
-// templateNumber returns the number under which the peer of a link knows a template. It first sends the template if necessary.
+// templateNumber returns the number under which the peer of a link knows a template. It first sends the template if
+// necessary.
 func (sb *spillback) templateNumber(l *link, t *template) uint32 {
 	if number := l.numbers[t]; number != 0 {
 		return number
@@ -167,10 +173,11 @@ func (sb *spillback) templateNumber(l *link, t *template) uint32 {
 	return number
 }
 
-// forward sends a task to the peer of a link, or adds it to the backlog if there is no credit. It also does that if the connection is
-// lost and the link has not ended yet, because a task that was never sent keeps its retries.
+// forward sends a task to the peer of a link, or adds it to the backlog if there is no credit. It also does that if the
+// connection is lost and the link has not ended yet, because a task that was never sent keeps its retries.
 func (sb *spillback) forward(l *link, t *task) {
-	if l.sentCount >= l.mayCount || l.sentBytes+wire.MaxPayload > l.mayBytes || len(l.backlog) > 0 || l.channel != nil && l.channel.ConnectionLost() {
+	if l.sentCount >= l.mayCount || l.sentBytes+wire.MaxPayload > l.mayBytes || len(l.backlog) > 0 ||
+		l.channel != nil && l.channel.ConnectionLost() {
 		l.backlog = append(l.backlog, t)
 		return
 	}
@@ -204,8 +211,10 @@ func (sb *spillback) forward(l *link, t *task) {
 	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_SUBMIT, m)
 	for _, o := range t.refs[:t.Args] {
 		switch x := sb.remote.get(o.ID); {
-		case x != nil && x.link == l && x.held: // Send nothing: the peer has the argument, and this node's hold keeps it there.
-		case o.Value() == nil, o.Value().Residence == ownership.Moved: // The argument is being reconstructed, or must be read back.
+		case x != nil && x.link == l && x.held:
+			// Send nothing: the peer has the argument, and this node's hold keeps it there.
+		case o.Value() == nil, o.Value().Residence == ownership.Moved:
+			// The argument is being reconstructed, or must be read back.
 			sb.dir.Subscribe(o, l.session.id, 0, false)
 		default:
 			sb.remote.sendResult(l.session, o, 0)
@@ -236,7 +245,9 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 	l := s.link
 	e := l.forwarded[m.GetSequence()]
 	if e == nil {
-		return &wire.ProtocolError{Reason: fmt.Sprintf("result of task %d, which was not forwarded to this peer", m.GetSequence())}
+		return &wire.ProtocolError{
+			Reason: fmt.Sprintf("result of task %d, which was not forwarded to this peer", m.GetSequence()),
+		}
 	}
 	if e.stream && m.GetIndex() > 0 {
 		return sb.onItem(l, e, m)
@@ -260,7 +271,8 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 	}
 	if v.Failed {
 		e.task = nil // the remaining results carry the same error
-		if why := m.GetReturned(); why != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		if why := m.GetReturned(); why != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED &&
+			t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 			sb.onCallReturned(t, why, errorvalue.Decode(v.Encoded), sb.loop.now()-e.sent)
 		} else {
 			if len(v.Refs) > 0 { // The peer holds the error until this node has borrowed its stored parts.
@@ -290,7 +302,8 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 	return nil
 }
 
-// discardResult releases a result of an abandoned or failed task. After the last result, it also releases the task's arguments.
+// discardResult releases a result of an abandoned or failed task. After the last result, it also releases the task's
+// arguments.
 func (sb *spillback) discardResult(l *link, e *forwardedTask, m *mobulav1.Result) {
 	v := &sb.scratchValue
 	resetValue(v)
@@ -305,7 +318,8 @@ func (sb *spillback) discardResult(l *link, e *forwardedTask, m *mobulav1.Result
 	}
 }
 
-// onForwardedFailed handles a task that has failed on a peer. If the peer could not start the task, the task is queued here again.
+// onForwardedFailed handles a task that has failed on a peer. If the peer could not start the task, the task is queued
+// here again.
 func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran int64) {
 	l.freeCapacity(t.tmpl)
 	e := errorvalue.Decode(v.Encoded)
@@ -319,14 +333,17 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 	sb.refill(l, t.tmpl)
 }
 
-// declines reports whether an error means that a peer could not start a task, for a reason that may not apply on other nodes.
+// declines reports whether an error means that a peer could not start a task, for a reason that may not apply on other
+// nodes.
 func declines(e *mobulav1.ErrorValue) bool {
 	if e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		return false
 	}
 	switch e.GetKind() {
-	case mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
-		mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT:
+	case mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+		mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
+		mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+		mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT:
 		return true
 	default:
 		return false
@@ -340,7 +357,8 @@ func (sb *spillback) forwardNext(t *template) {
 	}
 }
 
-// abandon stops waiting for a forwarded task. If the peer may still be running the task, its arguments stay held until its results arrive.
+// abandon stops waiting for a forwarded task. If the peer may still be running the task, its arguments stay held until
+// its results arrive.
 func (sb *spillback) abandon(l *link, t *task, run uint64, runs bool) {
 	l.freeCapacity(t.tmpl)
 	e := l.forwarded[run]
@@ -367,15 +385,18 @@ func (sb *spillback) stop(l *link, t *task, force bool) {
 		l.backlog = without(l.backlog, t)
 		l.freeCapacity(t.tmpl)
 		sb.lifecycle.Returned(&t.Task, 0, sb.loop.now())
-		sb.lifecycle.Failed(&t.Task, &mobulav1.ErrorValue{Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}, false, sb.loop.now())
+		sb.lifecycle.Failed(&t.Task, &mobulav1.ErrorValue{Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+			false, sb.loop.now())
 		return
 	}
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		sb.remoteActors.killAt(l, t.id())
 		return
 	}
-	keepsChildren := t.extras().keepsChildren || t.tmpl.job.Driverless() && t.StopsWithDriver() // The peer knows which of them stop with the driver.
-	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: !keepsChildren})
+	// The peer knows which of them stop with the driver.
+	keepsChildren := t.extras().keepsChildren || t.tmpl.job.Driverless() && t.StopsWithDriver()
+	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL,
+		&mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: !keepsChildren})
 }
 
 // nodeLost retries or fails the tasks and actors of a lost peer.
@@ -400,8 +421,8 @@ func (sb *spillback) endJob(j *job) {
 	}
 }
 
-// onItem handles an item of a forwarded stream. The peer keeps the item until this node releases it, so that unread items use up the
-// producer's credit there.
+// onItem handles an item of a forwarded stream. The peer keeps the item until this node releases it, so that unread
+// items use up the producer's credit there.
 func (sb *spillback) onItem(l *link, e *forwardedTask, m *mobulav1.Result) error {
 	if e.task != nil {
 		wanted, err := sb.lifecycle.Item(&l.Executor, &e.task.Task, m.GetIndex(), 0)
@@ -409,7 +430,8 @@ func (sb *spillback) onItem(l *link, e *forwardedTask, m *mobulav1.Result) error
 			return &wire.ProtocolError{Reason: err.Error()}
 		}
 		sb.loop.applyLifecycleEffects()
-		if !sb.reconstruction.readIfReconstruction(e.task, m.GetIndex()) && wanted || sb.reconstruction.awaitsItem(e.task, m.GetIndex()) || collectsItems(e.task) {
+		if !sb.reconstruction.readIfReconstruction(e.task, m.GetIndex()) && wanted ||
+			sb.reconstruction.awaitsItem(e.task, m.GetIndex()) || collectsItems(e.task) {
 			return sb.streams.yield(l.session, e.task.original(), m.GetIndex(), m.GetValue(), wanted)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/standby"
 )
 
-// In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further tasks wait on the
-// node where they were submitted, and go to the first node that has room.
+// In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further
+// tasks wait on the node where they were submitted, and go to the first node that has room.
 
 // remoteCapacity is what this node knows about a peer's capacity for one template.
 type remoteCapacity struct {
@@ -36,15 +36,16 @@ type remoteCapacity struct {
 // refusedTasksMax is how many tasks of a template a peer may send if they only fail on this node.
 const refusedTasksMax = 64
 
-// capacityRequestPause is the delay before a peer without free capacity is asked again. It is shorter than the interval at which the
-// scheduler repeats its Spillback effect.
+// capacityRequestPause is the delay before a peer without free capacity is asked again. It is shorter than the interval
+// at which the scheduler repeats its Spillback effect.
 const capacityRequestPause = 40 * time.Millisecond
 
-// capacityRequestSpacing lengthens that delay for a job with many peers, so that a template causes at most 1,000 requests per second.
+// capacityRequestSpacing lengthens that delay for a job with many peers, so that a template causes at most 1,000
+// requests per second.
 const capacityRequestSpacing = time.Millisecond
 
-// offeredCapacity is the other side of remoteCapacity. It has the peer's number for a template, the count of the peer's unfinished tasks on
-// this node, and the last reported total and concurrency.
+// offeredCapacity is the other side of remoteCapacity. It has the peer's number for a template, the count of the peer's
+// unfinished tasks on this node, and the last reported total and concurrency.
 type offeredCapacity struct {
 	number, taken, reported, concurrent uint32
 
@@ -75,10 +76,12 @@ func (p *remoteCapacity) occupy(own, holds bool) {
 	}
 }
 
-// sendsDespiteDrain reports whether a draining peer gets tasks after all. The tasks of a placement group can run only in their bundle, which moves
-// when the peer has left, and the drain may be waiting for those tasks. So they are sent if the peer has stayed for a while without any of them.
+// sendsDespiteDrain reports whether a draining peer gets tasks after all. The tasks of a placement group can run only
+// in their bundle, which moves when the peer has left, and the drain may be waiting for those tasks. So they are sent
+// if the peer has stayed for a while without any of them.
 func (p *remoteCapacity) sendsDespiteDrain(l *link, t *template, now int64) bool {
-	if t.group == nil || t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || len(t.routing.targets) != 1 || p.taken > 0 || l.IsAboutToLeave() {
+	if t.group == nil || t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || len(t.routing.targets) != 1 ||
+		p.taken > 0 || l.IsAboutToLeave() {
 		p.idleSince = 0
 		return false
 	}
@@ -88,7 +91,8 @@ func (p *remoteCapacity) sendsDespiteDrain(l *link, t *template, now int64) bool
 	return now-p.idleSince >= int64(drainCallWindow)
 }
 
-// capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
+// capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it
+// requests a new report.
 func (sb *spillback) capacityAt(l *link, t *template) int {
 	p := l.capacity[t]
 	if p == nil {
@@ -110,8 +114,9 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 	}
 }
 
-// roomAt is capacityAt with the number of tasks that the peer would start at once. A peer on which the tasks may not run has no room.
-// Nor has a peer with accelerators while a plain node has room, or has not answered the template's first request.
+// roomAt is capacityAt with the number of tasks that the peer would start at once. A peer on which the tasks may not
+// run has no room. Nor has a peer with accelerators while a plain node has room, or has not answered the template's
+// first request.
 func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 	if l.session == nil || len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
 		return scheduler.Room{}
@@ -126,8 +131,9 @@ func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
 }
 
-// inBatches adjusts the result of roomAt for a backlog that is divided among peers. A peer gets a batch only if the tasks can be recalled from it.
-// Tasks that a peer has returned are not batched again: they are probably long, so the next peer would return them too.
+// inBatches adjusts the result of roomAt for a backlog that is divided among peers. A peer gets a batch only if the
+// tasks can be recalled from it. Tasks that a peer has returned are not batched again: they are probably long, so the
+// next peer would return them too.
 func inBatches(room scheduler.Room, l *link, t *template) scheduler.Room {
 	if p := l.capacity[t]; room.Free > 0 && p.concurrent > 0 && t.recallable() && t.routing.unbatched == 0 {
 		return room.InBatches(int(p.taken))
@@ -146,7 +152,8 @@ func (sb *spillback) requestReport(l *link, t *template) {
 	}
 }
 
-// takesAnyBundle reports whether the actors of a template have waited for so long that they may use the bundles which they would rather spare.
+// takesAnyBundle reports whether the actors of a template have waited for so long that they may use the bundles which
+// they would rather spare.
 func (t *template) takesAnyBundle(now int64) bool {
 	return t.group != nil && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.class.Queued() > 0 &&
 		now-taskOf(t.class.First()).Ready >= scheduler.SpareBundlesNs
@@ -225,8 +232,8 @@ func (t *template) notePeerWaits(sched *scheduler.Scheduler, now int64) {
 	}
 }
 
-// reportCapacity tells a peer how many tasks of a template it may have on this node. Without a request, it reports only if the peer uses at
-// most half of the last total and the report has changed.
+// reportCapacity tells a peer how many tasks of a template it may have on this node. Without a request, it reports only
+// if the peer uses at most half of the last total and the report has changed.
 func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 	o := s.link.offered[t]
 	if o == nil || !asked && 2*o.taken > o.reported {
@@ -234,16 +241,20 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 	}
 	if declines(t.refused) {
 		if asked {
-			sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: o.number, Refusal: t.refused})
+			sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY,
+				&mobulav1.Vacancy{Template: o.number, Refusal: t.refused})
 		}
 		return
 	}
-	if total, concurrent := o.capacityFor(t, sb.sched, sb.loop.now()); asked || total != o.reported || concurrent != o.concurrent {
-		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, t.withStandby(o.report(total, concurrent), sb.sched, sb.loop.now()))
+	if total, concurrent := o.capacityFor(t, sb.sched, sb.loop.now()); asked || total != o.reported ||
+		concurrent != o.concurrent {
+		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY,
+			t.withStandby(o.report(total, concurrent), sb.sched, sb.loop.now()))
 	}
 }
 
-// capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same time.
+// capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same
+// time.
 func (o *offeredCapacity) capacityFor(t *template, sched *scheduler.Scheduler, now int64) (total, concurrent uint32) {
 	if t.refused != nil { // The tasks are accepted so that they can fail.
 		return max(o.taken, refusedTasksMax), 0

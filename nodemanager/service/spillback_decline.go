@@ -5,8 +5,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// Reported capacity is not reserved, so an actor or a placement group may take the resources while a forwarded task is on its way. Such a
-// task is not forwarded a second time. It is returned to its owner, where it waits for any node that has room.
+// Reported capacity is not reserved, so an actor or a placement group may take the resources while a forwarded task is
+// on its way. Such a task is not forwarded a second time. It is returned to its owner, where it waits for any node that
+// has room.
 
 // declineQueued returns the queued tasks of a class to the peers that have forwarded them.
 func (sb *spillback) declineQueued(c *scheduler.Class) {
@@ -25,8 +26,8 @@ func (sb *spillback) declineQueued(c *scheduler.Class) {
 	}
 }
 
-// returnable reports whether a forwarded task has had no effect on this node. It must not have run here. If it creates an actor, nothing else on
-// this node may hold the actor's handle.
+// returnable reports whether a forwarded task has had no effect on this node. It must not have run here. If it creates
+// an actor, nothing else on this node may hold the actor's handle.
 func (t *task) returnable() bool {
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		return !t.HasRunHere()
@@ -45,7 +46,9 @@ func (t *task) returnable() bool {
 // decline tells the owner of a forwarded task that the task will not run on this node.
 func (sb *spillback) decline(t *task, why string) {
 	sb.declineWith(t, &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot run the task: " + why, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
+		Message:   "the node cannot run the task: " + why,
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	})
 }
 
@@ -58,8 +61,8 @@ func (sb *spillback) declineWith(t *task, e *mobulav1.ErrorValue) {
 	sb.tasks.fail(t, e)
 }
 
-// onDeclined queues a task again that a peer has not started. If the peer lacked resources, it is asked for a new capacity report later. If
-// it had another reason, it gets no tasks of the template until the refusals expire.
+// onDeclined queues a task again that a peer has not started. If the peer lacked resources, it is asked for a new
+// capacity report later. If it had another reason, it gets no tasks of the template until the refusals expire.
 func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	switch p := l.capacity[t.tmpl]; {
 	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE:
@@ -70,7 +73,8 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 		sb.onRefused(l, t.tmpl, e)
 	default:
 		p.declined = true
-		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
+		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function",
+			t.tmpl.name, "reason", e.GetMessage())
 		sb.expireRefusalsLater(t.tmpl)
 	}
 	sb.lifecycle.Declined(&t.Task, sb.loop.now())

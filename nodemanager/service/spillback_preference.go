@@ -11,11 +11,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// A task may prefer a peer although it could start here. It prefers the peer that stores its large arguments (spillback_locality.go). On a node
-// with accelerators, it also prefers the plain nodes, which have none, so that it does not take the CPUs that work for the accelerators needs.
+// A task may prefer a peer although it could start here. It prefers the peer that stores its large arguments
+// (spillback_locality.go). On a node with accelerators, it also prefers the plain nodes, which have none, so that it
+// does not take the CPUs that work for the accelerators needs.
 //
-// A preferred peer gets the task only if it has reported room. While the link is opening or a report is on its way, the task is deferred: it
-// waits as if it had one more argument. It is scheduled as usual if every preferred peer has reported since then that it is full.
+// A preferred peer gets the task only if it has reported room. While the link is opening or a report is on its way, the
+// task is deferred: it waits as if it had one more argument. It is scheduled as usual if every preferred peer has
+// reported since then that it is full.
 
 const (
 	// deferMax is how long tasks are deferred at most. It allows for a new peer that must fetch the job's program.
@@ -47,7 +49,9 @@ func (k *nodeKinds) onRecord(node id.Node, r *mobulav1.NodeRecord) {
 	delete(k.accelerated, node)
 	switch {
 	case r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE:
-	case slices.ContainsFunc(r.GetResources(), func(q *mobulav1.Quantity) bool { return q.GetUnits() > 0 && accelerator.Is(q.GetName()) }):
+	case slices.ContainsFunc(r.GetResources(), func(q *mobulav1.Quantity) bool {
+		return q.GetUnits() > 0 && accelerator.Is(q.GetName())
+	}):
 		k.accelerated[node] = true
 	default:
 		k.plain[node] = r
@@ -73,7 +77,8 @@ func (p *preference) plainNodes(t *template, k *nodeKinds, sh *shared) map[id.No
 	}
 	p.version, p.plain = k.version, nil
 	shape, strategy := t.class.Spec().Shape, t.options.GetSchedulingStrategy()
-	if shape.Need(resource.CPU) == 0 || strategy.GetSpread() || strategy.GetNodeAffinity() != nil || strategy.GetNodeLabels() != nil || t.groupID() != nil {
+	if shape.Need(resource.CPU) == 0 || strategy.GetSpread() || strategy.GetNodeAffinity() != nil ||
+		strategy.GetNodeLabels() != nil || t.groupID() != nil {
 		return nil
 	}
 	p.plain = make(map[id.Node]string)
@@ -89,7 +94,9 @@ func (p *preference) plainNodes(t *template, k *nodeKinds, sh *shared) map[id.No
 func hasResources(r *mobulav1.NodeRecord, shape *resource.Shape, set *resource.Set) bool {
 	for i := range shape.Len() {
 		c, need := shape.At(i)
-		if !slices.ContainsFunc(r.GetResources(), func(q *mobulav1.Quantity) bool { return q.GetName() == set.Name(c) && q.GetUnits() >= need }) {
+		if !slices.ContainsFunc(r.GetResources(), func(q *mobulav1.Quantity) bool {
+			return q.GetName() == set.Name(c) && q.GetUnits() >= need
+		}) {
 			return false
 		}
 	}
@@ -104,7 +111,8 @@ func labelsOf(r *mobulav1.NodeRecord) map[string]string {
 	return has
 }
 
-// nodesToConnect returns the next plain nodes to which a job should connect. The order begins at this node, so that nodes choose different ones.
+// nodesToConnect returns the next plain nodes to which a job should connect. The order begins at this node, so that
+// nodes choose different ones.
 func (p *preference) nodesToConnect(j *job, self id.Node, now int64) (nodes []id.Node) {
 	if now < p.nextConnect || len(j.links) >= plainLinksMax {
 		return nil
@@ -150,7 +158,8 @@ func (p *preference) take(now int64) (tasks []*task, overdue bool) {
 // keep reverses take for a task that must still wait.
 func (p *preference) keep(t *task) { p.deferred = append(p.deferred, t) }
 
-// awaitsReport reports whether it is not known yet if the peer of a link has had room for a template since some time. Call it after capacityAt.
+// awaitsReport reports whether it is not known yet if the peer of a link has had room for a template since some time.
+// Call it after capacityAt.
 func (l *link) awaitsReport(t *template, since int64) bool {
 	if l.session == nil {
 		return true
@@ -159,7 +168,8 @@ func (l *link) awaitsReport(t *template, since int64) bool {
 	return p.asked && !p.declined && !l.draining && (!p.reported || p.reportedAt < since)
 }
 
-// preferredPeer returns a peer that a task prefers and that has room. If there is none, unknown says that one may still report room.
+// preferredPeer returns a peer that a task prefers and that has room. If there is none, unknown says that one may still
+// report room.
 func (sb *spillback) preferredPeer(t *task, since int64) (l *link, unknown bool) {
 	tmpl := t.tmpl
 	if l = peerWithArguments(t, sb.remote); l != nil {
@@ -227,21 +237,24 @@ func (sb *spillback) forwardOrDefer(t *task) bool {
 	return true
 }
 
-// mayPrefer reports whether a task that is ready, or whose last argument has just been resolved, may go to a peer of its choice.
+// mayPrefer reports whether a task that is ready, or whose last argument has just been resolved, may go to a peer of
+// its choice.
 func mayPrefer(t *task) bool {
 	r, c := &t.tmpl.routing, t.tmpl.class
 	switch {
-	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD || t.ArgFailed || t.Missing() > 1 || t.Executor() != nil || t.Done() || t.tmpl.job.Ended():
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD || t.ArgFailed || t.Missing() > 1 ||
+		t.Executor() != nil || t.Done() || t.tmpl.job.Ended():
 		return false
 	case t.Missing() == 1 && t.Sched.State() != scheduler.Waiting: // An actor may still wait for its name.
 		return false
 	default:
-		return (t.Sched.Class == nil || t.Sched.Class == c) && !c.Spec().LocalOnly && !r.undecided && len(r.targets) == 0 && !r.spread
+		return (t.Sched.Class == nil || t.Sched.Class == c) && !c.Spec().LocalOnly && !r.undecided &&
+			len(r.targets) == 0 && !r.spread
 	}
 }
 
-// resumeDeferred forwards or schedules the deferred tasks of a template, except for those that must still wait. byTimer says that the caller is the
-// timer of these tasks.
+// resumeDeferred forwards or schedules the deferred tasks of a template, except for those that must still wait. byTimer
+// says that the caller is the timer of these tasks.
 func (sb *spillback) resumeDeferred(tmpl *template, byTimer bool) {
 	p, now := &tmpl.routing.preference, sb.loop.now()
 	if len(p.deferred) == 0 || sb.loop.closing() {

@@ -16,8 +16,8 @@ type overloaded struct {
 	runningThere *mobulav1.Execute
 }
 
-// openOverloaded leaves the first node busy. change applies to the function of the two tasks. With timer, the second node reports overdue
-// tasks by itself.
+// openOverloaded leaves the first node busy. change applies to the function of the two tasks. With timer, the second
+// node reports overdue tasks by itself.
 func openOverloaded(t *testing.T, timer bool, change ...func(*mobulav1.Template)) *overloaded {
 	t.Helper()
 	p := &overloaded{pair: new(pair)}
@@ -48,8 +48,8 @@ func openOverloaded(t *testing.T, timer bool, change ...func(*mobulav1.Template)
 	return p
 }
 
-// onlyLink returns the link of a node that has one job with one peer, and the template of the tasks that the peer has forwarded. The caller
-// holds the node's lock.
+// onlyLink returns the link of a node that has one job with one peer, and the template of the tasks that the peer has
+// forwarded. The caller holds the node's lock.
 func onlyLink(n *Node) (l *link, forwarded *template) {
 	for _, j := range n.jobs.byID {
 		l = j.links[0]
@@ -64,7 +64,8 @@ func onlyLink(n *Node) (l *link, forwarded *template) {
 func (p *overloaded) flush(from *world) {
 	var l *link
 	from.locked(func(n *Node) { l, _ = onlyLink(n) })
-	if _, err := from.n.peers.ask(from.t.Context(), l, &mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: new(mobulav1.ResourcesQuery)}}); err != nil {
+	if _, err := from.n.peers.ask(from.t.Context(), l,
+		&mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: new(mobulav1.ResourcesQuery)}}); err != nil {
 		from.t.Fatal(err)
 	}
 }
@@ -157,7 +158,9 @@ func TestATaskIsNotRecalledWhileItsResultIsAwaitedOnThePeer(t *testing.T) {
 	t.Parallel()
 	p := openOverloaded(t, false)
 	reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
-		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]}}
+		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+			NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+		}
 		o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
 	})), inside(p.queued.object(0)))
 	reading := p.far.executes(reader)
@@ -182,7 +185,9 @@ func TestATaskIsNotRecalledWhileItsResultIsAwaitedOnThePeer(t *testing.T) {
 
 func TestATaskThatHasRunIsNotRecalled(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false, options(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryDelayNs = true, new(int64) }))
+	p := openOverloaded(t, false, options(func(o *mobulav1.Options) {
+		o.RetryExceptions, o.RetryDelayNs = true, new(int64)
+	}))
 	p.far.failed(p.runningThere) // Its retry is queued behind the other task.
 	running := p.far.executes(p.queued)
 	p.becomeIdle()
@@ -196,7 +201,10 @@ func TestATaskIsNotRecalledFromTheNodeThatStoresItsArguments(t *testing.T) {
 	t.Parallel()
 	p := openOverloaded(t, false)
 	g := p.far.room(4 << 20)
-	large := must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes}})
+	large := must(&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+		Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
+	})
 	p.far.send(&mobulav1.Done{Handle: p.runningThere.GetHandle(), RunNs: 1000, Results: [][]byte{large}})
 	running := p.far.executes(p.queued)
 	p.d.result(p.long, 0)
@@ -263,7 +271,9 @@ func TestAWaiterOnThePeerGetsTheResultOfADeclinedTask(t *testing.T) {
 	t.Parallel()
 	p := openOverloaded(t, false)
 	reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
-		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]}}
+		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+			NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+		}
 		o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
 	})), inside(p.queued.object(0)))
 	reading := p.far.executes(reader)

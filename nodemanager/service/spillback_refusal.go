@@ -14,14 +14,15 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// A node refuses a template if it has the resources for its tasks but cannot run them, for example because it lacks the interpreter. The
-// tasks then go to other nodes. When every node that could run them has refused, the queued tasks fail with an error that lists the nodes
-// and their reasons. The refusals are then forgotten, so that later tasks try those nodes again.
+// A node refuses a template if it has the resources for its tasks but cannot run them, for example because it lacks the
+// interpreter. The tasks then go to other nodes. When every node that could run them has refused, the queued tasks fail
+// with an error that lists the nodes and their reasons. The refusals are then forgotten, so that later tasks try those
+// nodes again.
 //
 // A refusal also expires, because its cause may pass, and the nodes that have not refused may never have room.
 
-// The refusals of a template last for refusalLifetime. That time doubles with each expiry, up to refusalLifetimeMax. So even nodes that
-// need minutes to refuse have all refused at some point, and the tasks fail.
+// The refusals of a template last for refusalLifetime. That time doubles with each expiry, up to refusalLifetimeMax. So
+// even nodes that need minutes to refuse have all refused at some point, and the tasks fail.
 const refusalLifetime, refusalLifetimeMax = 5 * time.Second, 30 * time.Minute
 
 // refusalExpiry is the timer that forgets the refusals of a template.
@@ -39,20 +40,24 @@ type nodeRefusal struct {
 // refusalsShown is how many nodes an error lists.
 const refusalsShown = 4
 
-// refuses reports whether a peer that has declined a task with this error lacks something that every task of the template needs.
+// refuses reports whether a peer that has declined a task with this error lacks something that every task of the
+// template needs.
 func refuses(e *mobulav1.ErrorValue) bool {
 	k := e.GetKind()
-	return k == mobulav1.ErrorKind_ERROR_KIND_WORKER_START || k == mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV || k == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
+	return k == mobulav1.ErrorKind_ERROR_KIND_WORKER_START || k == mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV ||
+		k == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
 }
 
-// onStartFailed handles a task for which this node could not start a worker. If another node may run the task, it is queued for one.
+// onStartFailed handles a task for which this node could not start a worker. If another node may run the task, it is
+// queued for one.
 func (sb *spillback) onStartFailed(w *task, e *mobulav1.ErrorValue) {
 	t := w.tmpl
 	switch {
 	case w.Done():
 	case w.forwardedHere():
 		sb.declineWith(w, e)
-	case sb.cfg.Network == nil || t.routing.localOnly || t.group != nil || t.refused != nil || e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_WORKER_START:
+	case sb.cfg.Network == nil || t.routing.localOnly || t.group != nil || t.refused != nil ||
+		e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_WORKER_START:
 		sb.tasks.fail(w, e)
 	default:
 		if t.routing.startError == nil {
@@ -72,7 +77,8 @@ func (sb *spillback) onStartFailed(w *task, e *mobulav1.ErrorValue) {
 func (sb *spillback) onRefused(l *link, t *template, e *mobulav1.ErrorValue) {
 	p := l.capacity[t]
 	if !p.declined {
-		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.name, "reason", e.GetMessage())
+		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function",
+			t.name, "reason", e.GetMessage())
 	}
 	p.declined, p.refusal = true, e
 	t.routing.selection.next, t.routing.selection.misses = 0, 0
@@ -133,8 +139,8 @@ func (t *template) refusingPeers() int {
 	return n
 }
 
-// failIfRefused fails the queued tasks of a template if this node cannot run them, and all candidates have refused them. candidates are the
-// peers that have what the tasks ask for. It reports whether the tasks have left their queue.
+// failIfRefused fails the queued tasks of a template if this node cannot run them, and all candidates have refused
+// them. candidates are the peers that have what the tasks ask for. It reports whether the tasks have left their queue.
 func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 	c := t.class
 	if !c.Infeasible() || c.Queued() == 0 || t.routing.undecided {
@@ -187,10 +193,12 @@ func (sb *spillback) forgetRefusals(t *template) {
 	}
 }
 
-// refusedEverywhere returns the error of a task that these nodes have refused. It has the kind and the details of the first refusal.
+// refusedEverywhere returns the error of a task that these nodes have refused. It has the kind and the details of the
+// first refusal.
 func refusedEverywhere(t *template, refusals []nodeRefusal) *mobulav1.ErrorValue {
 	e := proto.CloneOf(refusals[0].why)
-	if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE { // The reason is the task's placement group, not the node that reports it.
+	// The reason is the task's placement group, not the node that reports it.
+	if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE {
 		return e
 	}
 	var reasons []string
@@ -200,6 +208,7 @@ func refusedEverywhere(t *template, refusals []nodeRefusal) *mobulav1.ErrorValue
 	if more := len(refusals) - len(reasons); more > 0 {
 		reasons = slices.Concat(reasons, []string{fmt.Sprintf("%d more nodes cannot run it either", more)})
 	}
-	e.Message, e.Node = fmt.Sprintf("no node can run %s: %s", t.name, strings.Join(reasons, "; ")), refusals[0].node.String()
+	e.Message, e.Node = fmt.Sprintf("no node can run %s: %s", t.name, strings.Join(reasons, "; ")),
+		refusals[0].node.String()
 	return e
 }

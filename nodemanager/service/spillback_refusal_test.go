@@ -26,7 +26,8 @@ func (w *world) failStarts(err error) {
 func openApart(t *testing.T) (here, there *world) {
 	t.Helper()
 	return openTwo(t, onlyThere, func(here, there *Config) {
-		here.Address, there.Address = "unix:"+filepath.Join(t.TempDir(), "socket"), "unix:"+filepath.Join(t.TempDir(), "socket")
+		here.Address, there.Address = "unix:"+filepath.Join(t.TempDir(), "socket"),
+			"unix:"+filepath.Join(t.TempDir(), "socket")
 	})
 }
 
@@ -50,7 +51,9 @@ func TestATaskThatNoNodeCanStartFailsAndNamesTheNodes(t *testing.T) {
 	there.failStarts(errors.New("no interpreter there"))
 	d := here.driver()
 	message := d.failure(d.submit(d.template(aFunction)), mobulav1.ErrorKind_ERROR_KIND_WORKER_START).GetMessage()
-	for _, want := range []string{here.n.id.String(), "no interpreter here", there.n.id.String(), "no interpreter there"} {
+	for _, want := range []string{
+		here.n.id.String(), "no interpreter here", there.n.id.String(), "no interpreter there",
+	} {
 		if !strings.Contains(message, want) {
 			t.Errorf("%q does not say %q", message, want)
 		}
@@ -83,11 +86,13 @@ func TestANodeIsTriedAgainAfterItCouldNotStartAWorker(t *testing.T) {
 
 			c.nodes[failing].failStarts(errors.New("too many open files"))
 			resource := map[string]string{"origin": "pump", "middle": "member"}[failing]
-			task := c.d.submit(c.d.template(aFunction, only(resource), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
+			task := c.d.submit(c.d.template(aFunction, only(resource),
+				options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
 			wait.UntilMet(t, func() (why string) {
 				why = "no refusal has expired"
 				origin.locked(func(n *Node) {
-					if o := n.dir.Lookup(task.object(0)); o != nil && taskOfObject(o).tmpl.routing.refusals.expired > 0 {
+					if o := n.dir.Lookup(task.object(0)); o != nil &&
+						taskOfObject(o).tmpl.routing.refusals.expired > 0 {
 						why = ""
 					}
 				})
@@ -126,7 +131,8 @@ func TestANestedTaskGoesToAThirdNodeWhenAnActorHoldsItsResource(t *testing.T) {
 	third.worker().executes(inner)
 }
 
-// startedProgram returns the downloaded file from which a member starts a worker, or nil if the member uses its own file.
+// startedProgram returns the downloaded file from which a member starts a worker, or nil if the member uses its own
+// file.
 func startedProgram(t *testing.T, membersBuild, driversBuild string) *os.File {
 	t.Helper()
 	here, there := openApart(t)
@@ -141,7 +147,9 @@ func startedProgram(t *testing.T, membersBuild, driversBuild string) *os.File {
 	// The nodes share a file system, so the driver's node is made to offer another file under that path.
 	here.locked(func(n *Node) {
 		for _, j := range n.jobs.byID {
-			j.code.shipped.hashes[path] = func() (string, error) { return n.shipper.offer(j, &mobulav1.OfferCode{Path: driversCopy}) }
+			j.code.shipped.hashes[path] = func() (string, error) {
+				return n.shipper.offer(j, &mobulav1.OfferCode{Path: driversCopy})
+			}
 		}
 	})
 	d.submit(d.template(aFunction, only("far"), func(m *mobulav1.Template) { m.Executable, m.Fingerprint = path, 0 }))
@@ -162,7 +170,8 @@ func TestAProgramThatATemplateNamesIsCopiedToANodeThatLacksIt(t *testing.T) {
 	if started == nil {
 		t.Fatal("the worker is started from the node's own file")
 	}
-	if got, err := io.ReadAll(io.NewSectionReader(started, 0, 1<<20)); err != nil || string(got) != "the driver's build" {
+	if got, err := io.ReadAll(io.NewSectionReader(started, 0, 1<<20)); err != nil ||
+		string(got) != "the driver's build" {
 		t.Errorf("the worker is started from %q, %v", got, err)
 	}
 }
@@ -186,9 +195,12 @@ func TestADirectoryIsCopiedToANodeThatLacksItsModule(t *testing.T) {
 	}
 
 	d = here.driver(inMissing)
-	here.locked(func(n *Node) { // The nodes share a file system, so the driver's node is made to offer another directory under that path.
+	// The nodes share a file system, so the driver's node is made to offer another directory under that path.
+	here.locked(func(n *Node) {
 		j := n.jobs.get(id.Job(d.welcome.GetJobId()))
-		j.code.shipped.hashes[missing] = func() (string, error) { return n.shipper.offer(j, &mobulav1.OfferCode{Path: project, Directory: true}) }
+		j.code.shipped.hashes[missing] = func() (string, error) {
+			return n.shipper.offer(j, &mobulav1.OfferCode{Path: project, Directory: true})
+		}
 	})
 	d.submit(d.template(aFunction, only("far"), square))
 	dir := there.process().spec.Dir
@@ -211,7 +223,10 @@ func TestNoDirectoryIsCopiedForAModuleOutsideIt(t *testing.T) {
 
 func TestPathsInTheCommandOfAWorkerFollowTheCopy(t *testing.T) {
 	t.Parallel()
-	command := []string{"/my app/node", "-r", "/my app/a.js", "--import=/my app/b.js", "-e", `f("file:///my%20app/c.js", "/my app/d.js", "/my apps/e.js")`, "--", "/my app/f"}
+	command := []string{
+		"/my app/node", "-r", "/my app/a.js", "--import=/my app/b.js", "-e",
+		`f("file:///my%20app/c.js", "/my app/d.js", "/my apps/e.js")`, "--", "/my app/f",
+	}
 	want := `/my app/node -r /copy/a.js --import=/copy/b.js -e f("file:///copy/c.js", "/copy/d.js", "/my apps/e.js") -- /my app/f`
 	if got := strings.Join(movePaths(command, "/my app", "/copy"), " "); got != want {
 		t.Errorf("the command is %s", got)

@@ -10,9 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// The nodes on which a template's tasks may run can be decided, or can change, after the tasks were submitted. That happens when a
-// placement group gets its resources, when the job is connected to the nodes for the SPREAD strategy, and when a target node is gone. Until
-// the decision, the tasks wait in a class that the scheduler cannot serve.
+// The nodes on which a template's tasks may run can be decided, or can change, after the tasks were submitted. That
+// happens when a placement group gets its resources, when the job is connected to the nodes for the SPREAD strategy,
+// and when a target node is gone. Until the decision, the tasks wait in a class that the scheduler cannot serve.
 
 // reclassify computes the scheduler class of a template again, and moves the template's queued tasks to it.
 func (sb *spillback) reclassify(t *template) {
@@ -38,7 +38,8 @@ func (sb *spillback) reclassify(t *template) {
 	}
 }
 
-// reroute is reclassify for a template whose placement group has changed. The tasks that wait here or on peers then move at once.
+// reroute is reclassify for a template whose placement group has changed. The tasks that wait here or on peers then
+// move at once.
 func (sb *spillback) reroute(t *template) {
 	sb.reclassify(t)
 	if !t.routing.fromPeer {
@@ -52,8 +53,8 @@ func (sb *spillback) reroute(t *template) {
 	}
 }
 
-// With the SPREAD strategy, tasks go to this node and the job's peers in round-robin order. The first tasks wait until the job is connected
-// to all nodes.
+// With the SPREAD strategy, tasks go to this node and the job's peers in round-robin order. The first tasks wait until
+// the job is connected to all nodes.
 
 const (
 	// spreadNodes is the maximum number of peers over which a job's tasks are spread.
@@ -92,7 +93,8 @@ func (sb *spillback) connectForSpread(j *job) {
 
 // connectAll opens links to all live nodes, and waits for them. It is called without the node's lock.
 func (sb *spillback) connectAll(ctx context.Context, j *job) {
-	resp, err := sb.cfg.ControlPlane.ListRecords(ctx, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}})
+	resp, err := sb.cfg.ControlPlane.ListRecords(ctx,
+		&mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}})
 	if err != nil {
 		sb.log.Debug("cannot list the nodes for the SPREAD strategy", "error", err)
 		return
@@ -101,7 +103,8 @@ func (sb *spillback) connectAll(ctx context.Context, j *job) {
 	sb.loop.locked(func() {
 		for _, r := range resp.GetRecords() {
 			node, err := id.FromBytes[id.Node](r.GetNode().GetRef().GetNodeId())
-			if err != nil || node == sb.id || r.GetNode().GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE || j.Ended() || len(j.links) >= spreadNodes ||
+			if err != nil || node == sb.id || r.GetNode().GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE ||
+				j.Ended() || len(j.links) >= spreadNodes ||
 				slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
 				continue
 			}

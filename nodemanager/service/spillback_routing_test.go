@@ -103,14 +103,18 @@ func TestSpreadTasksRunOnlyOnNodesWithTheirResources(t *testing.T) {
 	there.quiescent()
 }
 
-// PlaceBundles implements mobulav1.ControlPlaneServiceClient. It places bundles in round-robin order, starting with the caller's node.
-func (c *control) PlaceBundles(_ context.Context, r *mobulav1.PlaceBundlesRequest, _ ...grpc.CallOption) (*mobulav1.PlaceBundlesResponse, error) {
+// PlaceBundles implements mobulav1.ControlPlaneServiceClient. It places bundles in round-robin order, starting with the
+// caller's node.
+func (c *control) PlaceBundles(
+	_ context.Context, r *mobulav1.PlaceBundlesRequest, _ ...grpc.CallOption,
+) (*mobulav1.PlaceBundlesResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	nodes := append([]id.Node{id.Node(r.GetFrom().GetNodeId())}, c.others...)
 	resp := new(mobulav1.PlaceBundlesResponse)
 	for i := range r.GetBundles() {
-		resp.Rooms = append(resp.Rooms, &mobulav1.Room{Ref: &mobulav1.NodeRef{NodeId: nodes[i%len(nodes)][:], Epoch: 1}})
+		resp.Rooms = append(resp.Rooms,
+			&mobulav1.Room{Ref: &mobulav1.NodeRef{NodeId: nodes[i%len(nodes)][:], Epoch: 1}})
 	}
 	return resp, nil
 }
@@ -127,7 +131,8 @@ func TestATaskThatFitsNoBundleOfAMultiNodeGroupFails(t *testing.T) {
 	}
 	twoCPUs := options(func(o *mobulav1.Options) { o.NumCpus = new(2 * int64(unit)) })
 	for _, bundle := range []int32{-1, 0, 1} {
-		d.failure(d.submit(d.template(aFunction, inGroup(gid, bundle), twoCPUs)), mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
+		d.failure(d.submit(d.template(aFunction, inGroup(gid, bundle), twoCPUs)),
+			mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
 	}
 }
 
@@ -162,7 +167,8 @@ func TestAMultiNodeGroupRunsTasksOnEachNode(t *testing.T) {
 		t.Errorf("results are %v", got)
 	}
 	info := d.groups(&mobulav1.ListPlacementGroups{})[0]
-	if info.GetState() != groupCreated || len(info.GetBundleNodes()) != 2 || string(info.GetBundleNodes()[1]) != string(there.n.id[:]) {
+	if info.GetState() != groupCreated || len(info.GetBundleNodes()) != 2 ||
+		string(info.GetBundleNodes()[1]) != string(there.n.id[:]) {
 		t.Errorf("%v", info)
 	}
 	d.ungroup(gid)

@@ -15,7 +15,8 @@ import (
 const (
 	// selectTimeout bounds a request to the control plane for nodes with free capacity.
 	selectTimeout = 2 * time.Second
-	// selectPause is the delay between the requests for one template. It doubles up to selectPauseMax while no new node is found.
+	// selectPause is the delay between the requests for one template. It doubles up to selectPauseMax while no new node
+	// is found.
 	selectPause, selectPauseMax = 20 * time.Millisecond, 2 * time.Second
 	// nodeBackoff is how long a job avoids a node that was unreachable or lost.
 	nodeBackoff = time.Second
@@ -23,22 +24,27 @@ const (
 	selectNodesMax = 8
 	// findRoomMax is the most nodes for which a request may ask.
 	findRoomMax = 100
-	// selectionsMax limits the concurrent requests of a job. Further templates try again when they next have excess tasks.
+	// selectionsMax limits the concurrent requests of a job. Further templates try again when they next have excess
+	// tasks.
 	selectionsMax = 8
-	// stalledAfter is how long the tasks of a remote job wait without progress before the node connects to further peers for them. Shorter
-	// waits are left to the job's existing links, so that not every node connects to every other.
+	// stalledAfter is how long the tasks of a remote job wait without progress before the node connects to further
+	// peers for them. Shorter waits are left to the job's existing links, so that not every node connects to every
+	// other.
 	stalledAfter = 500 * time.Millisecond
 )
 
 // nodeSelection is a job's search for nodes that can run the tasks that this node cannot run, or cannot run soon.
 type nodeSelection struct {
-	inFlight         int                                  // outstanding requests to the control plane
-	unplaceable      map[*scheduler.Class]*scheduler.Task // tasks that this node cannot run; the driver is warned if no node can
-	unavailableUntil map[id.Node]int64                    // unreachable nodes, and the time until which they are avoided
-	refusedJob       map[id.Node]*mobulav1.ErrorValue     // nodes that cannot store the job's program, and why
+	inFlight int // outstanding requests to the control plane
+	// tasks that this node cannot run; the driver is warned if no node can
+	unplaceable map[*scheduler.Class]*scheduler.Task
+	// unreachable nodes, and the time until which they are avoided
+	unavailableUntil map[id.Node]int64
+	refusedJob       map[id.Node]*mobulav1.ErrorValue // nodes that cannot store the job's program, and why
 }
 
-// selectionBackoff paces the requests for one template. With a shared backoff, a template that no node can run would delay the others.
+// selectionBackoff paces the requests for one template. With a shared backoff, a template that no node can run would
+// delay the others.
 type selectionBackoff struct {
 	inFlight bool
 	next     int64 // when the control plane may be asked again
@@ -48,14 +54,16 @@ type selectionBackoff struct {
 	candidates []id.Node // the peers that the latest answer has named
 }
 
-// selectNodes asks the control plane for nodes with free capacity for a template, and connects the job to those that it does not use yet.
+// selectNodes asks the control plane for nodes with free capacity for a template, and connects the job to those that it
+// does not use yet.
 func (sb *spillback) selectNodes(t *template, tasks int) {
 	j := t.job
 	if len(t.routing.targets) > 0 {
 		sb.connectTargets(t)
 		return
 	}
-	if j.spillback.selection.inFlight == selectionsMax || t.routing.selection.inFlight || sb.loop.now() < t.routing.selection.next {
+	if j.spillback.selection.inFlight == selectionsMax || t.routing.selection.inFlight ||
+		sb.loop.now() < t.routing.selection.next {
 		return
 	}
 	j.spillback.selection.inFlight++
@@ -69,7 +77,8 @@ func (sb *spillback) selectNodes(t *template, tasks int) {
 		ctx, cancel := context.WithTimeout(sb.ctx, selectTimeout)
 		defer cancel()
 		resp, err := sb.cfg.ControlPlane.FindRoom(ctx, r)
-		unknown := ids != nil && infeasible && err == nil && len(resp.GetRooms()) == 0 && lacksAllNodes(ctx, sb.shared, ids)
+		unknown := ids != nil && infeasible && err == nil && len(resp.GetRooms()) == 0 &&
+			lacksAllNodes(ctx, sb.shared, ids)
 		sb.loop.locked(func() {
 			j.spillback.selection.inFlight--
 			t.routing.selection.inFlight = false
@@ -86,13 +95,14 @@ func (sb *spillback) selectNodes(t *template, tasks int) {
 	})
 }
 
-// onNodesSelected connects a job to the first selectNodesMax new nodes, and to as many more as its tasks can fill. If no node could ever run
-// the template's tasks, it warns the driver.
+// onNodesSelected connects a job to the first selectNodesMax new nodes, and to as many more as its tasks can fill. If
+// no node could ever run the template's tasks, it warns the driver.
 func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.Room, answered bool) {
 	j := t.job
 	t.routing.selection.misses++
 	defer func() {
-		t.routing.selection.next = sb.loop.now() + int64(backoff.Delay(selectPause, selectPauseMax, t.routing.selection.misses))
+		t.routing.selection.next = sb.loop.now() +
+			int64(backoff.Delay(selectPause, selectPauseMax, t.routing.selection.misses))
 	}()
 	if j.Ended() || sb.loop.closing() {
 		return
@@ -118,7 +128,8 @@ func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.R
 			break
 		}
 		node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
-		if err != nil || node == sb.id || sb.loop.now() < j.spillback.selection.unavailableUntil[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
+		if err != nil || node == sb.id || sb.loop.now() < j.spillback.selection.unavailableUntil[node] ||
+			slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
 			continue
 		}
 		t.routing.selection.misses = 0
@@ -130,19 +141,22 @@ func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.R
 	case task == nil:
 	case task.State() == scheduler.Idle: // the task was forwarded or has finished
 		j.spillback.selection.forgetUnplaceable(c)
-	case answered && len(rooms) == 0: // otherwise the task stays listed, because the suitable nodes may be lost before they run it
+	case answered && len(rooms) == 0:
+		// otherwise the task stays listed, because the suitable nodes may be lost before they run it
 		j.spillback.selection.forgetUnplaceable(c)
 		sb.jobs.warnUnplaceable(task)
 	}
 }
 
-// onUnplaceable handles a task that this node can never run. In a cluster, the driver is warned only after a search for other nodes.
+// onUnplaceable handles a task that this node can never run. In a cluster, the driver is warned only after a search for
+// other nodes.
 func (sb *spillback) onUnplaceable(t *scheduler.Task) {
 	w, ok := t.Record.(*task)
 	if ok && w.tmpl.routing.undecided {
 		return
 	}
-	if ok && w.from.link != nil && len(w.tmpl.routing.targets) == 0 { // the owner finds another node, or lets the task wait
+	// The owner finds another node, or lets the task wait.
+	if ok && w.from.link != nil && len(w.tmpl.routing.targets) == 0 {
 		sb.decline(w, sb.jobs.infeasibleReason(t))
 		return
 	}

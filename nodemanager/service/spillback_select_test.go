@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// crowd is a node whose driver has submitted one task for each of many other nodes. The test plays those nodes. The node searches for them
-// only once.
+// crowd is a node whose driver has submitted one task for each of many other nodes. The test plays those nodes. The
+// node searches for them only once.
 type crowd struct {
 	*world
 	network  dialRecorder
@@ -76,7 +76,8 @@ func (c *crowd) report(n *Node, j *job, tmpl *template, tasks, concurrent uint32
 		if l.session == nil {
 			continue
 		}
-		if err := n.spillback.onCapacityReport(l.session, &mobulav1.Vacancy{Template: l.numbers[tmpl], Tasks: tasks, Concurrent: concurrent}); err != nil {
+		if err := n.spillback.onCapacityReport(l.session,
+			&mobulav1.Vacancy{Template: l.numbers[tmpl], Tasks: tasks, Concurrent: concurrent}); err != nil {
 			c.t.Error(err)
 		}
 	}
@@ -140,10 +141,13 @@ func TestTasksOfAMicrosecondGoToOnePeerUntilItReturnsThem(t *testing.T) {
 	c := openThreePeers(t, 80_008)
 	c.submit(100)
 	c.wantTasks(101, 1, 1)
-	recalled := errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Execution: notExecuted})
+	recalled := errorvalue.Encode(&mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Execution: notExecuted,
+	})
 	c.withJob(func(n *Node, j *job, tmpl *template) {
 		for sequence := uint64(101); sequence > 1; sequence-- {
-			if err := n.spillback.onResult(j.links[0].session, &mobulav1.Result{Sequence: sequence, Value: recalled}); err != nil {
+			if err := n.spillback.onResult(j.links[0].session,
+				&mobulav1.Result{Sequence: sequence, Value: recalled}); err != nil {
 				t.Error(err)
 			}
 		}

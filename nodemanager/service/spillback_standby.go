@@ -10,9 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/standby"
 )
 
-// A node on which several jobs or priorities compete accepts standby tasks beyond its free capacity. They wait in its queues, so that its
-// scheduler shares the node as it would among local jobs. Package standby chooses the nodes, and spillback_recall.go moves a standby task
-// if another node can start it sooner.
+// A node on which several jobs or priorities compete accepts standby tasks beyond its free capacity. They wait in its
+// queues, so that its scheduler shares the node as it would among local jobs. Package standby chooses the nodes, and
+// spillback_recall.go moves a standby task if another node can start it sooner.
 
 // offerLifetime is how long an offer stays valid after the next request for a report is due.
 const offerLifetime = 500 * time.Millisecond
@@ -28,14 +28,19 @@ func (t *template) withStandby(m *mobulav1.Vacancy, sched *scheduler.Scheduler, 
 
 // noteOffer records the offer in a peer's capacity report for a job.
 func (p *remoteCapacity) noteOffer(m *mobulav1.Vacancy, j *job, now int64) {
-	p.offer = standby.Offer{Limit: int(m.GetStandbyLimit()), WaitNs: m.GetStandbyWaitNs(), Expires: now + requestPause(j) + int64(offerLifetime)}
+	p.offer = standby.Offer{
+		Limit:   int(m.GetStandbyLimit()),
+		WaitNs:  m.GetStandbyWaitNs(),
+		Expires: now + requestPause(j) + int64(offerLifetime),
+	}
 	p.ahead, p.contested = m.GetAhead(), p.contested || m.GetStandbyWaitNs() > 0 || m.GetStandbyLimit() > 0
 }
 
 // standbyFor returns the room that the peer of a link has for standby tasks of a template.
 func (l *link) standbyFor(t *template, now int64) standby.Node {
 	p := l.capacity[t]
-	if p == nil || p.declined || l.draining || l.session == nil || len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
+	if p == nil || p.declined || l.draining || l.session == nil ||
+		len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
 		return standby.Node{}
 	}
 	return p.offer.Node(int(p.taken), now)
@@ -72,7 +77,8 @@ func (t *template) hasEarlierTurn(busy *link, sched *scheduler.Scheduler, now in
 		slices.ContainsFunc(t.job.links, func(l *link) bool { return l.standbyFor(t, now).Beats(wait) }))
 }
 
-// workAhead says which work starts before the queued tasks of a template, on this node or else on a peer. It returns "" if there is none.
+// workAhead says which work starts before the queued tasks of a template, on this node or else on a peer. It returns ""
+// if there is none.
 func (t *template) workAhead(sched *scheduler.Scheduler, now int64) string {
 	if text := describeAhead(t.class, t.class.Standby(sched, now).Ahead); text != "" {
 		return text
@@ -96,7 +102,8 @@ func describeAhead(c, ahead *scheduler.Class) string {
 	}
 	switch {
 	case ahead.Job() == c.Job():
-		return fmt.Sprintf("work of the same job is ahead with priority %d: %s", ahead.Spec().Priority, className(ahead))
+		return fmt.Sprintf("work of the same job is ahead with priority %d: %s",
+			ahead.Spec().Priority, className(ahead))
 	case ahead.Job().Priority() > c.Job().Priority():
 		return fmt.Sprintf("%s is ahead with priority %d", who, ahead.Job().Priority())
 	default:

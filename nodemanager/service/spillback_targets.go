@@ -12,10 +12,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// A node affinity or a placement group restricts the tasks of a template to some nodes, which are its targets. This file connects to them, and
-// decides what happens if they are gone or unreachable.
+// A node affinity or a placement group restricts the tasks of a template to some nodes, which are its targets. This
+// file connects to them, and decides what happens if they are gone or unreachable.
 
-// outageGap is the pause between two checks after which an outage begins again. While tasks wait, the scheduler causes a check every 50 ms.
+// outageGap is the pause between two checks after which an outage begins again. While tasks wait, the scheduler causes
+// a check every 50 ms.
 const outageGap = 5 * time.Second
 
 // targetOutage measures for how long the tasks of a template have waited without a link to any of their targets.
@@ -37,8 +38,10 @@ func (o *targetOutage) continues(now int64) time.Duration {
 func (sb *spillback) connectTargets(t *template) {
 	j := t.job
 	for _, node := range t.routing.targets {
-		// A link that is still being opened does not count, because its node may be declared dead long before the dial fails.
-		if sb.loop.now() < j.spillback.selection.unavailableUntil[node] || j.isConnectedTo(node) && !j.linkTo(node).draining {
+		// A link that is still being opened does not count, because its node may be declared dead long before the dial
+		// fails.
+		if sb.loop.now() < j.spillback.selection.unavailableUntil[node] ||
+			j.isConnectedTo(node) && !j.linkTo(node).draining {
 			continue
 		}
 		sb.peers.backOff(j, node) // It paces the attempts.
@@ -62,8 +65,9 @@ func (sb *spillback) connectTargets(t *template) {
 	}
 }
 
-// check limits the wait for targets that are alive but unreachable. The limit is longer than a lease, so a target that has failed is declared
-// dead first. Each such wait uses a retry. With a soft affinity, check instead reports that the tasks should run anywhere.
+// check limits the wait for targets that are alive but unreachable. The limit is longer than a lease, so a target that
+// has failed is declared dead first. Each such wait uses a retry. With a soft affinity, check instead reports that the
+// tasks should run anywhere.
 func (o *targetOutage) check(t *template, sh *shared, loop *eventLoop, peers *peerLinks) (anywhere bool) {
 	switch targets, limit := t.routing.targets, dialTimeout+sh.cfg.ExtraLease; {
 	case !t.class.Infeasible() || slices.ContainsFunc(targets, t.job.isConnectedTo):
@@ -73,12 +77,15 @@ func (o *targetOutage) check(t *template, sh *shared, loop *eventLoop, peers *pe
 			}
 		}
 		*o = targetOutage{}
-	case o.continues(loop.now()) < limit, slices.ContainsFunc(targets, func(node id.Node) bool { return peers.whyUnavailable(node) == "" }):
+	case o.continues(loop.now()) < limit, slices.ContainsFunc(targets, func(node id.Node) bool {
+		return peers.whyUnavailable(node) == ""
+	}):
 	case t.options.GetSchedulingStrategy().GetNodeAffinity().GetSoft():
 		return true
 	default:
 		*o = targetOutage{reported: true}
-		why := fmt.Errorf("node %v has tried for %v to connect to node %v, where it must run (%s)", sh.id, limit, targets[0], peers.whyUnavailable(targets[0]))
+		why := fmt.Errorf("node %v has tried for %v to connect to node %v, where it must run (%s)", sh.id, limit,
+			targets[0], peers.whyUnavailable(targets[0]))
 		for _, w := range t.queuedTasks() {
 			sh.lifecycle.Routing().NodesUnreached(&w.Task, unreachedError(w, why), loop.now())
 		}
@@ -103,19 +110,24 @@ func (t *template) queuedTasks() (queued []*task) {
 	return queued
 }
 
-// unreachedError returns the error of a task whose targets are unreachable. For a constructor, it is the error of the actor's calls.
+// unreachedError returns the error of a task whose targets are unreachable. For a constructor, it is the error of the
+// actor's calls.
 func unreachedError(t *task, why error) *mobulav1.ErrorValue {
 	if a := t.actor(); a != nil {
 		return a.Identity().Unreachable(why)
 	}
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: fmt.Sprintf("%s cannot start, because %v", t.tmpl.name, why),
-		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "check the network between these nodes, or raise max_retries to wait longer",
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+
+		Message:   fmt.Sprintf("%s cannot start, because %v", t.tmpl.name, why),
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+
+		Hint: "check the network between these nodes, or raise max_retries to wait longer",
 	}
 }
 
-// targetGone handles a template whose target is dead, draining or unreachable. With a soft affinity its tasks may run anywhere, and otherwise they
-// fail.
+// targetGone handles a template whose target is dead, draining or unreachable. With a soft affinity its tasks may run
+// anywhere, and otherwise they fail.
 func (sb *spillback) targetGone(t *template, gone *noNodeError) {
 	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()
 	switch {

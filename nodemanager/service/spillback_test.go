@@ -64,13 +64,16 @@ func (p port) Dial(ctx context.Context, node id.Node, _, protocol string) (net.C
 	if protocol == ProtocolSession && p.gates != nil {
 		near, far = p.gates[p.node].connect(near), p.gates[node].connect(far)
 	}
-	go func() { _ = p.nodes[node].ServeNode(far, p.node, protocol) }() // the tests check the effects of a closed connection
+	// The tests check the effects of a closed connection.
+	go func() { _ = p.nodes[node].ServeNode(far, p.node, protocol) }()
 	return near, nil
 }
 
-// FindRoom implements mobulav1.ControlPlaneServiceClient. Every other node has room for one task, unless the task needs the resource
-// "nowhere".
-func (c *control) FindRoom(_ context.Context, r *mobulav1.FindRoomRequest, _ ...grpc.CallOption) (*mobulav1.FindRoomResponse, error) {
+// FindRoom implements mobulav1.ControlPlaneServiceClient. Every other node has room for one task, unless the task needs
+// the resource "nowhere".
+func (c *control) FindRoom(
+	_ context.Context, r *mobulav1.FindRoomRequest, _ ...grpc.CallOption,
+) (*mobulav1.FindRoomResponse, error) {
 	resp := new(mobulav1.FindRoomResponse)
 	if slices.ContainsFunc(r.GetDemand(), func(q *mobulav1.Quantity) bool { return q.GetName() == "nowhere" }) {
 		return resp, nil
@@ -107,7 +110,8 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 				c.adjustLimits = extra.adjustLimits
 			}
 			c.Scheduler.OverdueCheckNs = cmp.Or(extra.Scheduler.OverdueCheckNs, c.Scheduler.OverdueCheckNs)
-			c.Scheduler.MaxWorkers, c.Resources.CPUs = extra.Scheduler.MaxWorkers, cmp.Or(extra.Resources.CPUs, c.Resources.CPUs)
+			c.Scheduler.MaxWorkers, c.Resources.CPUs = extra.Scheduler.MaxWorkers,
+				cmp.Or(extra.Resources.CPUs, c.Resources.CPUs)
 			maps.Copy(c.Resources.Custom, extra.Resources.Custom)
 		}, groups.sharedBy)
 	}
@@ -129,7 +133,8 @@ func TestAQueuedTaskSpillsBackToAPeer(t *testing.T) {
 	second := d.submit(f, refs(d.put(value("its argument"))))
 	far := there.worker()
 	e := far.executes(second)
-	if got := text(e.GetResolved()[0].GetValue()); got != "its argument" || string(e.GetArgs()) != string(value("args")) {
+	if got := text(e.GetResolved()[0].GetValue()); got != "its argument" ||
+		string(e.GetArgs()) != string(value("args")) {
 		t.Errorf("executed with %v, argument %q", e, got)
 	}
 	far.done(e, "from the peer")
@@ -309,7 +314,8 @@ func TestTheErrorOfAForwardedTaskNamesItsNode(t *testing.T) {
 	c := p.d.submit(p.function)
 	far := p.there.worker()
 	far.failed(far.executes(c))
-	if e := p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetNode() != (id.Node{2}).String() || e.GetFunction() == "" {
+	if e := p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetNode() != (id.Node{2}).String() ||
+		e.GetFunction() == "" {
 		t.Errorf("%v", e)
 	}
 	p.end()
@@ -353,7 +359,10 @@ func TestATaskIsForwardedToTheNodeThatStoresItsArguments(t *testing.T) {
 	p.near.done(p.running, "there is room here now")
 	p.d.result(p.busy, 0)
 	g := far.room(4 << 20)
-	large := must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes}})
+	large := must(&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+		Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
+	})
 	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{large}})
 	if got := p.d.result(c, 0); got != "ready" {
 		t.Errorf("the driver is told %q", got)
@@ -498,8 +507,9 @@ func (w *world) cut() {
 	})
 }
 
-// loseJobs closes the links of a node, and stops the other nodes until this node has ended its jobs. It ends them because its fake control plane
-// has no record of them. Otherwise a new link could bring work that would end with the job.
+// loseJobs closes the links of a node, and stops the other nodes until this node has ended its jobs. It ends them
+// because its fake control plane has no record of them. Otherwise a new link could bring work that would end with the
+// job.
 func (w *world) loseJobs() {
 	w.t.Helper()
 	for _, other := range w.otherNodes() {
@@ -607,7 +617,8 @@ func TestAPeerWithoutCapacityIsNotAskedAgainAtOnce(t *testing.T) {
 		for _, j := range n.jobs.byID {
 			for tmpl, p := range j.links[0].capacity {
 				p.asked = true
-				if err := n.spillback.onCapacityReport(j.links[0].session, &mobulav1.Vacancy{Template: j.links[0].numbers[tmpl], Tasks: p.taken}); err != nil {
+				if err := n.spillback.onCapacityReport(j.links[0].session,
+					&mobulav1.Vacancy{Template: j.links[0].numbers[tmpl], Tasks: p.taken}); err != nil {
 					t.Error(err)
 				}
 				if p.asked {

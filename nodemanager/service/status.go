@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// nodeStatus describes the node to the control plane: once when it registers, and then in every heartbeat. The agent sends the heartbeats.
+// nodeStatus describes the node to the control plane: once when it registers, and then in every heartbeat. The agent
+// sends the heartbeats.
 type nodeStatus struct {
 	*shared
 	recorder *recorder.Recorder
@@ -25,7 +26,12 @@ func (ns *nodeStatus) load() (free []*mobulav1.Quantity, queued uint32) {
 	l := ns.sched.Ledger()
 	for i := range l.Columns() {
 		if c := columnOf(i); l.Total(c) > 0 {
-			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c), Fractions: partlyUsed(l.FreeDevices(c)), Tasks: taskUsage(ns.sched.TaskUsage(c))})
+			free = append(free, &mobulav1.Quantity{
+				Name:      l.Name(c),
+				Units:     l.Free(c),
+				Fractions: partlyUsed(l.FreeDevices(c)),
+				Tasks:     taskUsage(ns.sched.TaskUsage(c)),
+			})
 		}
 	}
 	waiting := 0
@@ -49,7 +55,11 @@ func (ns *nodeStatus) signalHeartbeat() {
 // register registers this epoch of the node with the control plane.
 func (ns *nodeStatus) register() {
 	m := &mobulav1.RegisterNode{
-		Ref: ns.nodeRef(), Address: cmp.Or(ns.cfg.NetworkAddress, ns.cfg.Address), Hostname: ns.cfg.Hostname, Build: ns.cfg.Build, Pid: int32(ns.cfg.PID),
+		Ref:      ns.nodeRef(),
+		Address:  cmp.Or(ns.cfg.NetworkAddress, ns.cfg.Address),
+		Hostname: ns.cfg.Hostname,
+		Build:    ns.cfg.Build,
+		Pid:      int32(ns.cfg.PID),
 	}
 	l := ns.sched.Ledger()
 	for c := range l.Columns() {
@@ -60,7 +70,8 @@ func (ns *nodeStatus) register() {
 	for _, name := range slices.Sorted(maps.Keys(ns.labels)) {
 		m.Labels = append(m.Labels, &mobulav1.NodeLabel{Name: name, Value: ns.labels[name]})
 	}
-	ns.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { ns.signalHeartbeat() })
+	ns.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}},
+		func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { ns.signalHeartbeat() })
 }
 
 // quantities returns the total and the free amount of each resource, by name.
@@ -74,7 +85,8 @@ func (ns *nodeStatus) quantities() (total, free map[string]int64) {
 	return total, free
 }
 
-// usageJobsMax is for how many jobs a heartbeat says what their tasks hold of a resource. The control plane has the same limit.
+// usageJobsMax is for how many jobs a heartbeat says what their tasks hold of a resource. The control plane has the
+// same limit.
 const usageJobsMax = 16
 
 // taskUsage converts what running tasks hold for a heartbeat.

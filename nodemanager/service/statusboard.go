@@ -21,8 +21,8 @@ const (
 	statusKeyMax, statusBytesMax = 256, 32 << 10
 )
 
-// statusBoard keeps the latest status documents that Serve, Tune, Train and Data have published on this node. They are only in memory, so
-// publishing costs the control plane nothing.
+// statusBoard keeps the latest status documents that Serve, Tune, Train and Data have published on this node. They are
+// only in memory, so publishing costs the control plane nothing.
 //
 // Invariant: it has at most stateapi.StatusesPerLibrary documents of each library, which is 2 MiB in all.
 type statusBoard struct {
@@ -38,7 +38,8 @@ type statusDocument struct {
 	publisher ownership.Session
 }
 
-// publish stores a document, or returns why it is refused. It replaces the document with the same key, or the library's oldest one.
+// publish stores a document, or returns why it is refused. It replaces the document with the same key, or the library's
+// oldest one.
 func (sb *statusBoard) publish(s *session, request []byte) *mobulav1.ErrorValue {
 	m := new(mobulav1.LibraryStatus)
 	var wrong string
@@ -48,16 +49,25 @@ func (sb *statusBoard) publish(s *session, request []byte) *mobulav1.ErrorValue 
 	case !slices.Contains([]string{"serve", "tune", "train", "data"}, m.GetLibrary()):
 		wrong = "the library must be serve, tune, train or data"
 	case len(m.GetKey()) > statusKeyMax || len(m.GetJson()) > statusBytesMax:
-		wrong = fmt.Sprintf("the key has %d bytes and the document %d, but at most %d and %d are allowed", len(m.GetKey()), len(m.GetJson()), statusKeyMax, statusBytesMax)
+		wrong = fmt.Sprintf("the key has %d bytes and the document %d, but at most %d and %d are allowed",
+			len(m.GetKey()), len(m.GetJson()), statusKeyMax, statusBytesMax)
 	case !strings.HasPrefix(m.GetJson(), "{") || !json.Valid([]byte(m.GetJson())):
 		wrong = "the document is not a JSON object"
 	}
 	if wrong != "" {
 		return &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: publishStatus + ": " + wrong, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message:   publishStatus + ": " + wrong,
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
 	}
-	m = &mobulav1.LibraryStatus{Library: m.GetLibrary(), Key: m.GetKey(), Json: m.GetJson(), JobId: slices.Clone(s.job.id[:]), UpdatedUnixNs: time.Now().UnixNano()}
+	m = &mobulav1.LibraryStatus{
+		Library:       m.GetLibrary(),
+		Key:           m.GetKey(),
+		Json:          m.GetJson(),
+		JobId:         slices.Clone(s.job.id[:]),
+		UpdatedUnixNs: time.Now().UnixNano(),
+	}
 	newer := 1
 	for i, d := range slices.Backward(sb.documents) {
 		if d.status.GetLibrary() != m.GetLibrary() {

@@ -23,7 +23,9 @@ func TestStatusDocumentsReplaceEachOtherAndDoNotPileUp(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return d.ask(&mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: publishStatus, Request: request}}}).GetError().GetMessage()
+		return d.ask(&mobulav1.Query{
+			Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: publishStatus, Request: request}},
+		}).GetError().GetMessage()
 	}
 	publish("serve", "", `{"n":1}`)
 	publish("serve", "", `{"n":2}`)
@@ -31,7 +33,9 @@ func TestStatusDocumentsReplaceEachOtherAndDoNotPileUp(t *testing.T) {
 		publish("data", fmt.Sprint(i), "{}")
 	}
 	for want, refusal := range map[string]string{
-		"library must be": publish("other", "", "{}"), "not a JSON object": publish("tune", "", "{"), "at most": publish("tune", "", "{}"+strings.Repeat(" ", statusBytesMax)),
+		"library must be":   publish("other", "", "{}"),
+		"not a JSON object": publish("tune", "", "{"),
+		"at most":           publish("tune", "", "{}"+strings.Repeat(" ", statusBytesMax)),
 	} {
 		if !strings.Contains(refusal, want) {
 			t.Errorf("the refusal is %q, want %q", refusal, want)

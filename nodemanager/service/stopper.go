@@ -12,10 +12,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
-// stopGrace is how long the session of a stopped job stays open, so that a driver that is busy writing can still read why.
+// stopGrace is how long the session of a stopped job stays open, so that a driver that is busy writing can still read
+// why.
 const stopGrace = time.Second
 
-// stopper stops jobs, cancels tasks and kills actors at an operator's request. The affected program gets an error that names the requester.
+// stopper stops jobs, cancels tasks and kills actors at an operator's request. The affected program gets an error that
+// names the requester.
 //
 // Invariant: for each job, task and actor, at most one node acts. All other nodes answer NOT_FOUND.
 type stopper struct {
@@ -49,11 +51,13 @@ func (st *stopper) stop(r *mobulav1.StopRequest) (*mobulav1.StopResponse, error)
 	if err != nil {
 		return nil, err
 	}
-	st.log.Info("work is stopped on request", "name", name, "id", fmt.Sprintf("%x%x%x", r.GetJobId(), r.GetTaskId(), r.GetActorId()), "requester", r.GetRequester())
+	st.log.Info("work is stopped on request", "name", name, "id",
+		fmt.Sprintf("%x%x%x", r.GetJobId(), r.GetTaskId(), r.GetActorId()), "requester", r.GetRequester())
 	return &mobulav1.StopResponse{Name: name}, nil
 }
 
-// stopJob closes the session of a job's driver, if the driver is on this node. The job then ends as if the driver had exited.
+// stopJob closes the session of a job's driver, if the driver is on this node. The job then ends as if the driver had
+// exited.
 func (st *stopper) stopJob(jid id.Job, requester string) (string, error) {
 	j := st.jobs.get(jid)
 	if j == nil || j.driver == nil || j.driverLink != nil || j.driver.stopped != nil {
@@ -61,9 +65,12 @@ func (st *stopper) stopJob(jid id.Job, requester string) (string, error) {
 	}
 	conn, why := j.driver.conn, &jobStoppedError{fmt.Sprintf("job %v was stopped by %s", jid, requester)}
 	j.driver.stopped, j.StopReason = why, why.message
-	st.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: why.message, Error: &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: why.message, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-	}})
+	st.loop.send(j.driver,
+		mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: why.message, Error: &mobulav1.ErrorValue{
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+			Message:   why.message,
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		}})
 	time.AfterFunc(stopGrace, func() { conn.Fail(why) })
 	return j.program, nil
 }
@@ -78,15 +85,20 @@ func (st *stopper) cancelTask(tid id.Task, force bool, requester string) (string
 	case t == nil || t.forwardedHere() || t.latest().Done():
 		return "", status.Errorf(codes.NotFound, "no task %v is waiting or running", tid)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		return "", status.Errorf(codes.FailedPrecondition, "task %v is the constructor of %s, and cannot be cancelled: kill the actor, which has the same id", tid, t.tmpl.name)
+		return "", status.Errorf(codes.FailedPrecondition,
+			"task %v is the constructor of %s, and cannot be cancelled: kill the actor, which has the same id", tid,
+			t.tmpl.name)
 	case force && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
-		return "", status.Errorf(codes.FailedPrecondition, "task %v is a call of an actor, and cannot be cancelled by force: cancel it without force, or kill the actor", tid)
+		return "", status.Errorf(codes.FailedPrecondition,
+			"task %v is a call of an actor, and cannot be cancelled by force: cancel it without force, "+
+				"or kill the actor", tid)
 	}
 	st.tasks.cancel(t.latest(), force, true, "was cancelled by "+requester)
 	return t.tmpl.name, nil
 }
 
-// killActor kills an actor that runs or waits on this node. If its owner is another node, that node learns of it as of any other death.
+// killActor kills an actor that runs or waits on this node. If its owner is another node, that node learns of it as of
+// any other death.
 func (st *stopper) killActor(aid id.Actor, allowRestart bool, requester string) (string, error) {
 	a := st.actors.get(aid)
 	if a == nil || a.Remote() || a.State() == lifecycle.Dead || a.hostedByPeer() {

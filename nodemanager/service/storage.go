@@ -18,8 +18,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/spill"
 )
 
-// storeDriver does the I/O of the object store. The store decides where bytes go and when they are spilled. storeDriver handles the clients'
-// frames about shared memory, passes descriptors to them, and writes, verifies and frees spill files in the background.
+// storeDriver does the I/O of the object store. The store decides where bytes go and when they are spilled. storeDriver
+// handles the clients' frames about shared memory, passes descriptors to them, and writes, verifies and frees spill
+// files in the background.
 //
 // Invariants:
 //   - A session gets the descriptor of a segment before any value that is in the segment.
@@ -82,7 +83,9 @@ func (sd *storeDriver) onFrame(s *session, kind mobulav1.FrameKind, payload []by
 			s.nodeSegments.forgetRequest(m.GetId())
 			return nil
 		}
-		r := objectstore.Request{Session: sid, ID: m.GetId(), Bytes: m.GetBytes(), CallSite: s.callSite(m.GetCallSite())}
+		r := objectstore.Request{
+			Session: sid, ID: m.GetId(), Bytes: m.GetBytes(), CallSite: s.callSite(m.GetCallSite()),
+		}
 		r.TakesFile = m.GetByNode() || m.GetTakesFile() && !s.noDescriptors
 		now := time.Now()
 		if m.GetTimeoutNs() > 0 {
@@ -154,8 +157,8 @@ func (sd *storeDriver) unpinAll(s *session, oid id.Object) {
 	}
 }
 
-// seal adds an object that a client has written to the store, and returns its size. If the object was sealed before, it returns the size of
-// the first copy.
+// seal adds an object that a client has written to the store, and returns its size. If the object was sealed before, it
+// returns the size of the first copy.
 func (sd *storeDriver) seal(s *session, oid id.Object, b *mobulav1.Block) (uint64, error) {
 	meta := objectstore.Meta{}
 	if o := sd.dir.Lookup(oid); o != nil {
@@ -198,7 +201,8 @@ func blockOf(b *mobulav1.Block) segment.Block {
 	return segment.Block{Segment: b.GetSegment(), Offset: b.GetOffset(), Size: b.GetSize()}
 }
 
-// share pins a stored object for a session, and returns the encoded value with its location. If that fails, the session is closed.
+// share pins a stored object for a session, and returns the encoded value with its location. If that fails, the session
+// is closed.
 func (sd *storeDriver) share(s *session, o *ownership.Object) (value []byte, ok bool) {
 	p, err := sd.store.Pin(objectstore.Session(s.id), o.ID)
 	if value, ok = sd.locateFor(s, o, &p, err); ok && p.File && !canRead(s, &p) {
@@ -207,8 +211,8 @@ func (sd *storeDriver) share(s *session, o *ownership.Object) (value []byte, ok 
 	return value, ok
 }
 
-// pinArgument is share for an argument of a task, which stays pinned until the task has returned. It returns nil if the value is spilled and
-// must be verified first.
+// pinArgument is share for an argument of a task, which stays pinned until the task has returned. It returns nil if the
+// value is spilled and must be verified first.
 func (sd *storeDriver) pinArgument(s *session, o *ownership.Object) []byte {
 	p, err := sd.store.PinArg(objectstore.Session(s.id), o.ID)
 	if err == nil && p.File && p.State == objectstore.Unverified {
@@ -223,7 +227,9 @@ func (sd *storeDriver) pinArgument(s *session, o *ownership.Object) []byte {
 }
 
 // locateFor makes sure that a session can map an object's segment, and returns the encoded value with its location.
-func (sd *storeDriver) locateFor(s *session, o *ownership.Object, p *objectstore.Placement, err error) (value []byte, ok bool) {
+func (sd *storeDriver) locateFor(
+	s *session, o *ownership.Object, p *objectstore.Placement, err error,
+) (value []byte, ok bool) {
 	if err != nil {
 		sd.log.Error("stored object cannot be shared", "object", o.ID, "session", s.String(), "error", err)
 		s.conn.Fail(err)
@@ -249,7 +255,8 @@ func (sd *storeDriver) shareSegment(s *session, p *objectstore.Placement) bool {
 		return true
 	}
 	var f *os.File
-	number, err := descriptor.Publish(fileOf(p.Descriptor)) // The store keeps the file open while the session pins an object in it.
+	// The store keeps the file open while the session pins an object in it.
+	number, err := descriptor.Publish(fileOf(p.Descriptor))
 	if err == nil {
 		f, err = wire.Dup(fileOf(p.Descriptor))
 	}
@@ -271,7 +278,9 @@ func (sd *storeDriver) shareSegment(s *session, p *objectstore.Placement) bool {
 
 // placed returns an encoded value with its location in the store.
 func placed(v *ownership.Value, b segment.Block, preferCopy bool) []byte {
-	return appendTo(v.Encoded, &mobulav1.Value{Block: &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size, PreferCopy: preferCopy}})
+	return appendTo(v.Encoded, &mobulav1.Value{
+		Block: &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size, PreferCopy: preferCopy},
+	})
 }
 
 // appendTo returns a copy of an encoded value with the fields of place appended.
@@ -337,8 +346,11 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 		sd.grant(s, e)
 	case objectstore.Refused:
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
-			Kind: fullKind(e.Err), Message: e.Err.Error(), CallSite: e.Err.CallSite,
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "release refs that are not needed, or start the node with a larger store (--store-bytes)",
+			Kind:      fullKind(e.Err),
+			Message:   e.Err.Error(),
+			CallSite:  e.Err.CallSite,
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			Hint:      "release refs that are not needed, or start the node with a larger store (--store-bytes)",
 		}})
 	case objectstore.Freed:
 		sd.sendFreed(s, e.Blocks, e.GiveBack)

@@ -13,8 +13,9 @@ import (
 // blockCopyBytesMax is how much one query may copy. It leaves room for the rest of a frame.
 const blockCopyBytesMax = 512 << 10
 
-// blockCopy returns the function that answers Query.copy_block without the lock. A session may read the segments that the store has shared
-// with it. It may write those that the node has created for it, until it has named them in a value.
+// blockCopy returns the function that answers Query.copy_block without the lock. A session may read the segments that
+// the store has shared with it. It may write those that the node has created for it, until it has named them in a
+// value.
 func blockCopy(store *objectstore.Store, s *session, q *mobulav1.Query, r *mobulav1.Reply) func(context.Context) error {
 	b, data := q.GetCopyBlock(), q.GetBlockData()
 	var f *os.File
@@ -27,7 +28,8 @@ func blockCopy(store *objectstore.Store, s *session, q *mobulav1.Query, r *mobul
 		var err error
 		if r.BlockData, err = copyBlock(f, b, data); err != nil {
 			r.Error = &mobulav1.ErrorValue{
-				Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: fmt.Sprintf("segment %d: %v", b.GetSegment(), err),
+				Kind:      mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE,
+				Message:   fmt.Sprintf("segment %d: %v", b.GetSegment(), err),
 				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 			}
 		}
@@ -35,7 +37,8 @@ func blockCopy(store *objectstore.Store, s *session, q *mobulav1.Query, r *mobul
 	}
 }
 
-// copyBlock writes data to a block, or reads the block if there is no data. It fails if the store has closed the file meanwhile.
+// copyBlock writes data to a block, or reads the block if there is no data. It fails if the store has closed the file
+// meanwhile.
 func copyBlock(f *os.File, b *mobulav1.Block, data []byte) ([]byte, error) {
 	if f == nil {
 		return nil, errors.New("this session may not use it")
@@ -45,7 +48,8 @@ func copyBlock(f *os.File, b *mobulav1.Block, data []byte) ([]byte, error) {
 		return nil, err
 	}
 	offset, size, length := b.GetOffset(), b.GetSize(), uint64(info.Size())
-	if size > blockCopyBytesMax || offset > length || size > length-offset || len(data) > 0 && uint64(len(data)) != size {
+	if size > blockCopyBytesMax || offset > length || size > length-offset ||
+		len(data) > 0 && uint64(len(data)) != size {
 		return nil, fmt.Errorf("a block of %d bytes at %d cannot be copied", size, offset)
 	}
 	if len(data) > 0 {

@@ -20,7 +20,9 @@ func TestABlockIsCopiedOnlyWithinItsSegment(t *testing.T) {
 	if _, err := copyBlock(s.File(), last, []byte("abc")); err != nil {
 		t.Fatal(err)
 	}
-	for _, b := range []*mobulav1.Block{{Offset: length - 2, Size: 3}, {Offset: math.MaxUint64, Size: 3}, {Size: blockCopyBytesMax + 1}} {
+	for _, b := range []*mobulav1.Block{
+		{Offset: length - 2, Size: 3}, {Offset: math.MaxUint64, Size: 3}, {Size: blockCopyBytesMax + 1},
+	} {
 		for _, data := range []string{"", "xyz"} {
 			if _, err := copyBlock(s.File(), b, []byte(data)); err == nil {
 				t.Errorf("block %v with data %q was copied", b, data)

@@ -30,7 +30,8 @@ func (sd *storeDriver) diskError(err error) *objectstore.DiskError {
 	full := errors.Is(err, spill.ErrFull)
 	if full {
 		sd.problems.report(&mobulav1.NodeProblem{
-			Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL, Message: fmt.Sprintf("has a full disk, and cannot spill objects: %v.", err),
+			Kind:    mobulav1.EventKind_EVENT_KIND_DISK_FULL,
+			Message: fmt.Sprintf("has a full disk, and cannot spill objects: %v.", err),
 		})
 	}
 	return &objectstore.DiskError{Full: full, Reason: err.Error()}

@@ -12,10 +12,10 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 )
 
-// A client that cannot create shared memory, such as one on Node.js, asks the node to create a segment for each object. The client opens the
-// segment through the node's descriptor in /proc, and writes it as a file. When the client sends the object, the node seals the segment
-// against further writes. Until then no other client knows the segment. A portable node has no /proc, so it sends the descriptor beside the
-// grant, or else the client writes with blockCopy.
+// A client that cannot create shared memory, such as one on Node.js, asks the node to create a segment for each object.
+// The client opens the segment through the node's descriptor in /proc, and writes it as a file. When the client sends
+// the object, the node seals the segment against further writes. Until then no other client knows the segment. A
+// portable node has no /proc, so it sends the descriptor beside the grant, or else the client writes with blockCopy.
 
 // nodeSegments holds the segments that the node has created for a session, and the session's requests for more.
 type nodeSegments struct {
@@ -64,7 +64,9 @@ func (sd *storeDriver) grant(s *session, e objectstore.Effect) {
 	if err != nil {
 		sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, e.Segment) })
 		sd.sendGrant(s, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_STORE_FULL,
+			Message:   err.Error(),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}}, nil)
 		return
 	}
@@ -100,7 +102,8 @@ func (sd *storeDriver) sendGrant(s *session, g *mobulav1.Grant, f *os.File) {
 	f, err := wire.Dup(f)
 	if err != nil {
 		s.conn.Fail(err)
-	} else if s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_GRANT, g, f) == nil { // The session's reader notices a failure.
+	} else if s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_GRANT, g, f) == nil {
+		// The session's reader notices a failure.
 		sd.loop.markDirty(s)
 	}
 }
@@ -115,8 +118,8 @@ func (sd *storeDriver) finishNodeSegment(s *session, b segment.Block) error {
 	return l.Finish()
 }
 
-// sendFreed tells a writer which of its blocks are free again. A segment that the node created is instead freed together with its object. s is
-// nil if the writer's session has closed.
+// sendFreed tells a writer which of its blocks are free again. A segment that the node created is instead freed
+// together with its object. s is nil if the writer's session has closed.
 func (sd *storeDriver) sendFreed(s *session, blocks []segment.Block, giveBack bool) {
 	if s == nil {
 		return
@@ -141,6 +144,7 @@ func (sd *storeDriver) returnNodeSegment(s *session, number uint32) {
 		return // The store freed the session's segments when the session closed.
 	}
 	if err := sd.store.GiveBack(objectstore.Session(s.id), number); err != nil {
-		sd.log.Error("a segment that the node created could not be freed", "segment", number, "session", s.String(), "error", err)
+		sd.log.Error("a segment that the node created could not be freed", "segment", number, "session",
+			s.String(), "error", err)
 	}
 }

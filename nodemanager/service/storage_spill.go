@@ -27,8 +27,8 @@ func (c *Config) diskBytes() uint64 {
 	}
 }
 
-// spill writes values to a spill file. The store gets the outcome in a later event, even after an immediate error, because its effects are
-// still being applied.
+// spill writes values to a spill file. The store gets the outcome in a later event, even after an immediate error,
+// because its effects are still being applied.
 func (sd *storeDriver) spill(e objectstore.Effect) {
 	source, err := wire.Dup(fileOf(e.Descriptor)) // The segment may be closed during the write.
 	parts := make([]spill.Part, len(e.Moves))
@@ -63,13 +63,14 @@ func (sd *storeDriver) punch(e objectstore.Effect) {
 	}
 	sd.loop.goBackground(func() {
 		if err := f.Punch(e.Blocks); err != nil {
-			sd.log.Debug("disk space will be freed when the spill file is closed", "error", err) // The file may be closed already.
+			// The file may be closed already.
+			sd.log.Debug("disk space will be freed when the spill file is closed", "error", err)
 		}
 	})
 }
 
-// verifySpilled checks a spilled value against its checksum, if that has not been done yet. In that case it returns true, and calls then when
-// the check has finished.
+// verifySpilled checks a spilled value against its checksum, if that has not been done yet. In that case it returns
+// true, and calls then when the check has finished.
 func (sd *storeDriver) verifySpilled(o *ownership.Object, then func()) bool {
 	p, unread := sd.store.Unverified(o.ID)
 	if !unread {
@@ -114,13 +115,15 @@ func unreadable(oid id.Object, state objectstore.FileState) *mobulav1.ErrorValue
 		return e
 	}
 	return &mobulav1.ErrorValue{
-		Kind:    mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
-		Message: fmt.Sprintf("object %v was spilled to disk, and this program cannot read spilled values because it was built with an earlier version of Mobula", oid),
-		Hint:    "build the program with the node's version of Mobula",
+		Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message: fmt.Sprintf("object %v was spilled to disk, and this program cannot read spilled values because it "+
+			"was built with an earlier version of Mobula", oid),
+		Hint: "build the program with the node's version of Mobula",
 	}
 }
 
-// fullKind returns the kind of error for a value that finds no room. It blames the disk if spilling failed because the disk was full.
+// fullKind returns the kind of error for a value that finds no room. It blames the disk if spilling failed because the
+// disk was full.
 func fullKind(e *objectstore.FullError) mobulav1.ErrorKind {
 	if e.DiskErr != nil && e.DiskErr.Full && e.Reason != objectstore.TooLarge {
 		return mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK

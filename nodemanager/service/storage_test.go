@@ -33,7 +33,8 @@ func (p *peer) room(size uint64) *mobulav1.Grant {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	if err := p.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT, &mobulav1.Segment{Segment: g.GetSegment(), Size: g.GetBytes()}, f); err != nil {
+	if err := p.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT,
+		&mobulav1.Segment{Segment: g.GetSegment(), Size: g.GetBytes()}, f); err != nil {
 		p.t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -46,7 +47,9 @@ func (p *peer) room(size uint64) *mobulav1.Grant {
 // stored is a value that lies in a segment.
 func stored(g *mobulav1.Grant, offset uint64, refs ...id.Object) []byte {
 	return must(&mobulav1.Value{
-		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: g.GetSegment(), Offset: offset, Size: 4096}, Refs: packed(refs...),
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+		Block:  &mobulav1.Block{Segment: g.GetSegment(), Offset: offset, Size: 4096},
+		Refs:   packed(refs...),
 	})
 }
 
@@ -211,7 +214,9 @@ func TestARequestThatNeverFitsIsRefused(t *testing.T) {
 	w := open(t)
 	d := w.driver()
 	d.send(&mobulav1.CallSite{Id: 1, Location: "main.go:7"}, &mobulav1.GrantRequest{Id: 1, Bytes: 1 << 40, CallSite: 1})
-	if g := expect[*mobulav1.Grant](d); g.GetId() != 1 || g.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL || g.GetError().GetCallSite() != "main.go:7" {
+	if g := expect[*mobulav1.Grant](d); g.GetId() != 1 ||
+		g.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL ||
+		g.GetError().GetCallSite() != "main.go:7" {
 		t.Errorf("%v", g)
 	}
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 )
 
-// storeClient is a client of the object store within the node. It writes pulled or moved values into segments, and its session pins the
-// values that the node reads.
+// storeClient is a client of the object store within the node. It writes pulled or moved values into segments, and its
+// session pins the values that the node reads.
 //
-// open and effect are called with the node's lock. All other methods may block, so they are called without the lock and take it when they
-// need it.
+// open and effect are called with the node's lock. All other methods may block, so they are called without the lock and
+// take it when they need it.
 type storeClient struct {
 	loop     *eventLoop
 	store    *objectstore.Store
@@ -118,7 +118,8 @@ func (p *storeClient) Announce(g segment.Grant, f *os.File) error {
 func (p *storeClient) GiveBack(number uint32) {
 	p.loop.locked(func() {
 		if err := p.store.GiveBack(p.session, number); err != nil {
-			p.log.Error("cannot return a segment of the node's own values to the store", "segment", number, "error", err)
+			p.log.Error("cannot return a segment of the node's own values to the store", "segment",
+				number, "error", err)
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
-// streamRouter turns the items that a streaming task yields into objects, and passes the reader's progress to the producer. Object 0 of the
-// task is the stream itself. It resolves when the task finishes, to the number of items or to the task's error. Item i, counted from 1, is
-// object i. Credit and backpressure are decided in package lifecycle.
+// streamRouter turns the items that a streaming task yields into objects, and passes the reader's progress to the
+// producer. Object 0 of the task is the stream itself. It resolves when the task finishes, to the number of items or to
+// the task's error. Item i, counted from 1, is object i. Credit and backpressure are decided in package lifecycle.
 //
 // Invariants:
 //   - An item belongs to the original task, even if a reconstruction has yielded it.
@@ -28,15 +28,16 @@ type streamRouter struct {
 	reconstruction itemReconstructor
 }
 
-// remoteItems tracks the items that a peer has yielded, and the borrowed objects that turn out to be local items. remoteObjects implements
-// it.
+// remoteItems tracks the items that a peer has yielded, and the borrowed objects that turn out to be local items.
+// remoteObjects implements it.
 type remoteItems interface {
 	get(key id.Object) *remoteObject
 	release(oid id.Object)
 	trackHeld(l *link, o *ownership.Object)
 }
 
-// itemReconstructor is told about remote items, and takes the items that replace lost ones. The reconstructor implements it.
+// itemReconstructor is told about remote items, and takes the items that replace lost ones. The reconstructor
+// implements it.
 type itemReconstructor interface {
 	readIfReconstruction(t *task, index uint32) bool
 	awaitsItem(t *task, index uint32) bool
@@ -76,7 +77,8 @@ func (sr *streamRouter) onYield(s *session, payload []byte) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	if sr.reconstruction.readIfReconstruction(t, m.GetIndex()) && !sr.reconstruction.awaitsItem(t, m.GetIndex()) && !collectsItems(t) {
+	if sr.reconstruction.readIfReconstruction(t, m.GetIndex()) &&
+		!sr.reconstruction.awaitsItem(t, m.GetIndex()) && !collectsItems(t) {
 		sr.storage.discardValue(s, m.GetValue())
 		return nil
 	}
@@ -91,15 +93,16 @@ func (sr *streamRouter) onSent(t *task) {
 			state = endedReader(t.from)
 		}
 		sr.lifecycle.StreamSent(&t.Task, state)
-		if l := t.forwardedTo(); l != nil && t.Stream().Abandoned() { // The effect may come only after a task with the same id was sent.
+		// The effect may come only after a task with the same id was sent.
+		if l := t.forwardedTo(); l != nil && t.Stream().Abandoned() {
 			sr.forwardProgress(l, t, t.Stream().ReadCount())
 		}
 		sr.loop.applyLifecycleEffects()
 	}
 }
 
-// yield creates the object of an item that session s has sent. If the item is wanted, the task's submitter is notified and gets a hold on
-// it.
+// yield creates the object of an item that session s has sent. If the item is wanted, the task's submitter is notified
+// and gets a hold on it.
 func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte, wanted bool) error {
 	oid := t.id().Object(index)
 	o := sr.dir.Lookup(oid)
@@ -110,7 +113,8 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 			sr.offerItem(t, o, false)
 			return sr.reconstruction.replaceItem(s, x, encoded)
 		}
-		if v := o.Value(); own || v != nil && v.Stored && sr.remote.get(oid) == nil { // in the second case, the value from an earlier run is local
+		// In the second case, the value from an earlier run is local.
+		if v := o.Value(); own || v != nil && v.Stored && sr.remote.get(oid) == nil {
 			sr.storage.discardValue(s, encoded)
 			sr.offerItem(t, o, wanted && !own)
 			return nil
@@ -135,13 +139,15 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 	return nil
 }
 
-// enterItem adds a pending item to the directory. old is the object that has the item's id, or nil. If old is a borrowed object without a
-// local value, it becomes the item, so that its waiters get the new value.
+// enterItem adds a pending item to the directory. old is the object that has the item's id, or nil. If old is a
+// borrowed object without a local value, it becomes the item, so that its waiters get the new value.
 func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
 	x := &item{task: t, object: old}
 	x.recovery.Record = x
 	switch remote := sr.remote.get(oid); {
-	case old != nil && (awaitingOwner(old) || remote != nil && remote.object == old && taskOfObject(old) == nil && (old.Value() == nil || old.Value().Stored)):
+	case old != nil && (awaitingOwner(old) ||
+		remote != nil && remote.object == old && taskOfObject(old) == nil &&
+			(old.Value() == nil || old.Value().Stored)):
 		sr.dir.MarkLost(old)
 		sr.remote.release(oid)
 	default:
@@ -159,8 +165,8 @@ func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object)
 	return x
 }
 
-// offerItem gives the submitter of a stream a hold on a wanted item, and subscribes it to the outcome. A stream that collects its items holds
-// each one itself.
+// offerItem gives the submitter of a stream a hold on a wanted item, and subscribes it to the outcome. A stream that
+// collects its items holds each one itself.
 func (sr *streamRouter) offerItem(t *task, o *ownership.Object, wanted bool) {
 	if collectsItems(t) {
 		t.latest().extend().collect(sr.dir, o)
@@ -191,16 +197,18 @@ func (sr *streamRouter) reportProgress(w *worker, handle, count uint64) {
 	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: handle, Items: count})
 }
 
-// forwardProgress passes a read count to the peer that has a stream. The frame names the stream by its id. It is therefore not sent if the
-// peer has got a later task with that id, because it could stop that task, whose reader would then miss items.
+// forwardProgress passes a read count to the peer that has a stream. The frame names the stream by its id. It is
+// therefore not sent if the peer has got a later task with that id, because it could stop that task, whose reader would
+// then miss items.
 func (sr *streamRouter) forwardProgress(l *link, t *task, count uint64) {
 	if oid := t.id().Object(0); l.latestStreams[t.id()] <= t.Run {
-		sr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: oid[:], Items: count})
+		sr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED,
+			&mobulav1.Consumed{ObjectId: oid[:], Items: count})
 	}
 }
 
-// endedReader says how a session that is no longer open has ended. A link counts like a client, because no node takes over the streams of a
-// lost owner, and an owner that has only lost the link submits them again.
+// endedReader says how a session that is no longer open has ended. A link counts like a client, because no node takes
+// over the streams of a lost owner, and an owner that has only lost the link submits them again.
 func endedReader(s *session) lifecycle.ReaderState {
 	switch {
 	case s.conn == nil:

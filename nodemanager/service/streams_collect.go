@@ -2,9 +2,9 @@ package service
 
 import "github.com/mobula-dev/mobula/nodemanager/ownership"
 
-// The result of a stream with Template.collects_items has the refs of all its items, as for Python's num_returns="dynamic". No client reads such
-// a stream. Each node on the way holds the items until the run has finished, and from then on the result holds them. They are reconstructed like
-// the items of any stream.
+// The result of a stream with Template.collects_items has the refs of all its items, as for Python's
+// num_returns="dynamic". No client reads such a stream. Each node on the way holds the items until the run has
+// finished, and from then on the result holds them. They are reconstructed like the items of any stream.
 
 // collectsItems reports whether a run must hold its items, because its result is still missing.
 func collectsItems(t *task) bool {

@@ -211,8 +211,8 @@ func TestAnInvalidItemClosesTheSession(t *testing.T) {
 // narrow limits the items of a job to 64 KiB.
 func narrow(c *Config) { c.JobBytes = 128 << 10 }
 
-// flood yields items of 32 KiB, starting at index, until the worker's credit is spent. The job's items must then be over their budget. It
-// returns the next index.
+// flood yields items of 32 KiB, starting at index, until the worker's credit is spent. The job's items must then be
+// over their budget. It returns the next index.
 func (p *peer) flood(d *peer, c call, e *mobulav1.Execute, index uint32) uint32 {
 	p.t.Helper()
 	item := strings.Repeat("x", 32<<10)
@@ -327,7 +327,8 @@ func TestAReaderThatWaitsForTheEndLiftsCreditButNotBackpressure(t *testing.T) {
 			t.Parallel()
 			w := open(t, narrow)
 			d, wk := w.pythonDriver()
-			c := d.submit(d.template(aFunction, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
+			c := d.submit(d.template(aFunction, streaming,
+				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
 			e := wk.executes(c)
 			next := wk.flood(d, c, e, 1)
 			stream := c.object(0)
@@ -383,12 +384,14 @@ func TestAnAbandonedStreamContinuesAndItsItemsAreDropped(t *testing.T) {
 			t.Parallel()
 			w := open(t, narrow)
 			d, wk := w.pythonDriver()
-			c := d.submit(d.template(aFunction, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
+			c := d.submit(d.template(aFunction, streaming,
+				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
 			e := wk.executes(c)
 			next := wk.flood(d, c, e, 1)
 			stream := c.object(0)
 			d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: lifecycle.ReadAbandoned + 7})
-			if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != lifecycle.ReadAbandoned {
+			if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() ||
+				m.GetItems() != lifecycle.ReadAbandoned {
 				t.Errorf("%v", m)
 			}
 			for i := range uint32(3) {
@@ -405,7 +408,8 @@ func TestAnAbandonedStreamContinuesAndItsItemsAreDropped(t *testing.T) {
 func TestBackpressureEndsWithTheReader(t *testing.T) {
 	t.Parallel()
 	_, _, wk, other, made := crossing(t)
-	c := other.submit(other.template(aMethod, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(made))
+	c := other.submit(other.template(aMethod, streaming,
+		options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(made))
 	e := wk.executes(c)
 	wk.yield(e, 1, "a")
 	other.result(c, 1)
@@ -428,8 +432,8 @@ func TestAStreamMayBeReadWhileItsWorkerExits(t *testing.T) {
 	d.silence()
 }
 
-// The reader of a stream with backpressure may be ahead of a retry, which starts again at item 1 on a node that has seen none of the
-// items. The producer must still be told after each item that it may continue.
+// The reader of a stream with backpressure may be ahead of a retry, which starts again at item 1 on a node that has
+// seen none of the items. The producer must still be told after each item that it may continue.
 func TestAStreamWithBackpressureResumesAfterItsNodeIsLost(t *testing.T) {
 	t.Parallel()
 	backpressure := func(m *mobulav1.Template) { m.Options.Streaming, m.Options.GeneratorBackpressure = true, 1 }
@@ -447,7 +451,8 @@ func TestAStreamWithBackpressureResumesAfterItsNodeIsLost(t *testing.T) {
 			var actor, c call
 			if kind == "actor call" {
 				actor = d.submit(d.template(anActor, options(farActor), restarts(-1)))
-				c = d.submit(d.template(aMethod, backpressure, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) })), on(actor))
+				c = d.submit(d.template(aMethod, backpressure,
+					options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) })), on(actor))
 			} else {
 				c = d.submit(d.template(aFunction, options(farActor), backpressure))
 			}
@@ -497,13 +502,16 @@ func TestAStreamWithBackpressureResumesAfterItsNodeIsLost(t *testing.T) {
 
 func TestTheStreamOfADetachedActorStopsWhenItsReadersNodeIsLost(t *testing.T) {
 	t.Parallel()
-	for awaited, want := range map[string]uint64{"never": lifecycle.ReadStopped, "queued": lifecycle.ReadAbandoned, "running": lifecycle.ReadAbandoned} {
+	for awaited, want := range map[string]uint64{
+		"never": lifecycle.ReadStopped, "queued": lifecycle.ReadAbandoned, "running": lifecycle.ReadAbandoned,
+	} {
 		t.Run(awaited, func(t *testing.T) {
 			t.Parallel()
 			here, there := openTwo(t, onlyThere)
 			d, _ := here.pythonDriver()
 			actor := d.submit(d.template(anActor, detachedActor, options(farActor)))
-			c := d.submit(d.template(aMethod, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(actor))
+			c := d.submit(d.template(aMethod, streaming,
+				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(actor))
 			stream := c.object(0)
 			awaitEnd := func(when string) {
 				if when == awaited {

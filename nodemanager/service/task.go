@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
-// task is the node's record of one submission. It lives until the task has finished and nobody holds its results. There may be millions of
-// tasks, so fields that few tasks need are in extras, and a test limits the record's size.
+// task is the node's record of one submission. It lives until the task has finished and nobody holds its results. There
+// may be millions of tasks, so fields that few tasks need are in extras, and a test limits the record's size.
 type task struct {
 	lifecycle.Task
 	// first is the object of result 0. It is stored in place, because nearly all tasks have one result.
@@ -37,15 +37,19 @@ type extras struct {
 	deadlockReported bool                // the driver has been warned of the deadlock that the task is in
 	returned         bool                // the task was returned to its owner, and is left out of this node's history
 	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
-	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
-	orphan           *orphanMark         // set once the task's creator has died
-	recorded         bool                // a lineage record has counted a retry of the task
-	groups           []createdGroup      // the groups that the task, or the actor that it constructs, has created
-	collected        []*ownership.Object // the items that a stream holds for its result; see collectsItems
-	submitter        *task               // for the constructor of an actor: the task that its parent handle named, or nil
+	// The deadlock through several nodes that this node reports for the task; it is never changed.
+	clusterDeadlock *mobulav1.Deadlock
+	orphan          *orphanMark         // set once the task's creator has died
+	recorded        bool                // a lineage record has counted a retry of the task
+	groups          []createdGroup      // the groups that the task, or the actor that it constructs, has created
+	collected       []*ownership.Object // the items that a stream holds for its result; see collectsItems
+	// For the constructor of an actor: the task that its parent handle named, or nil.
+	submitter *task
 
-	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost
-	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
+	// shared by a task and its reconstructions; nil until a result is remote or lost
+	recovery *reconstruction.Task
+	// result objects that existed here before a peer forwarded the task; they replace first and more
+	adopted map[uint32]*ownership.Object
 }
 
 // begin sets the fields that every new task needs.
@@ -160,7 +164,8 @@ func (t *task) object() *ownership.Object {
 	return &t.first
 }
 
-// failure returns the value of the first result that is an error, or nil. A generator with several results may fail after its first result.
+// failure returns the value of the first result that is an error, or nil. A generator with several results may fail
+// after its first result.
 func (t *task) failure() *ownership.Value {
 	if v := t.object().Value(); v != nil && v.Failed {
 		return v
@@ -175,8 +180,8 @@ func (t *task) failure() *ownership.Value {
 	return nil
 }
 
-// joinable reports whether a repeated submission can share the task's results: all of them are still held, none has failed, and the task is
-// not being stopped.
+// joinable reports whether a repeated submission can share the task's results: all of them are still held, none has
+// failed, and the task is not being stopped.
 func (t *task) joinable() bool {
 	for o := range t.results {
 		if v := o.Value(); !o.Live() || v != nil && v.Failed || v == nil && t.Stopped() != nil {
@@ -199,7 +204,8 @@ func (t *task) failedArg() *ownership.Object {
 // hasAdopted reports whether a result existed on this node before a peer forwarded the task.
 func (t *task) hasAdopted(o *ownership.Object) bool { return t.extras().adopted[o.ID.Index()] == o }
 
-// beginRun records the number by which the executor knows the task: a handle for a worker, or a sequence number for a peer.
+// beginRun records the number by which the executor knows the task: a handle for a worker, or a sequence number for a
+// peer.
 func (t *task) beginRun(number uint64) { t.Run = number }
 
 // endRun notes that the task's worker no longer has it.

@@ -6,13 +6,16 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// retryMethod is the StateCall that announces a retry. Its request is a TaskAttempts. The answer has an error if the retry must not start.
+// retryMethod is the StateCall that announces a retry. Its request is a TaskAttempts. The answer has an error if the
+// retry must not start.
 const retryMethod = "AnnounceRetry1"
 
-// taskRetries tells the owner of a forwarded function task of each retry before that retry starts. The owner then knows how many retries are
-// left if this node is lost. If the task has a lineage record, the retry also waits until that record counts it.
+// taskRetries tells the owner of a forwarded function task of each retry before that retry starts. The owner then knows
+// how many retries are left if this node is lost. If the task has a lineage record, the retry also waits until that
+// record counts it.
 //
-// An announcement has no time limit of its own: it ends with its answer, or when its link closes. Only clusterRoutes leads to this component.
+// An announcement has no time limit of its own: it ends with its answer, or when its link closes. Only clusterRoutes
+// leads to this component.
 type taskRetries struct {
 	*shared
 	loop    *eventLoop
@@ -52,8 +55,9 @@ func (tr *taskRetries) count(t *task, then func(refusal *mobulav1.ErrorValue)) {
 	}
 }
 
-// askOwner sends the counts of an unfinished task to the peer that has forwarded it. It calls then under the lock, in a later event. Without
-// an answer, the owner may retry the task itself, so the retry is refused unless that peer is known to be gone.
+// askOwner sends the counts of an unfinished task to the peer that has forwarded it. It calls then under the lock, in a
+// later event. Without an answer, the owner may retry the task itself, so the retry is refused unless that peer is
+// known to be gone.
 func (tr *taskRetries) askOwner(t *task, then func(refusal *mobulav1.ErrorValue)) {
 	l, m, spec := t.from.link, tr.lifecycle.Routing().Attempts(&t.Task), new(mobulav1.Submit)
 	if err := spec.UnmarshalVTUnsafe(t.raw); err != nil {
@@ -100,12 +104,15 @@ func (tr *taskRetries) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 // notRetried returns the error of a forwarded task whose retry is refused.
 func notRetried(why string) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "an attempt of the task has failed, and this node does not retry the task because " + why,
-		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Hint: "submit the task again",
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message:   "an attempt of the task has failed, and this node does not retry the task because " + why,
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		Hint:      "submit the task again",
 	}
 }
 
-// countedByPeer reports whether a peer has sent this run of a task, and so counts its attempts. That is not so for a reconstruction.
+// countedByPeer reports whether a peer has sent this run of a task, and so counts its attempts. That is not so for a
+// reconstruction.
 func (t *task) countedByPeer() bool { return t.forwardedHere() && t.original() == t }
 
 // stateQuery returns a query that calls a method of a peer.

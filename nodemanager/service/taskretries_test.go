@@ -25,18 +25,23 @@ func (p *peer) executesAttempt(c call, attempt uint32) *mobulav1.Execute {
 func TestTheOwnerCountsTheRetriesOfAPeer(t *testing.T) {
 	t.Parallel()
 	for name, failOnce := range map[string]func(*world, *peer, *mobulav1.Execute) *peer{
-		"a crash":      func(w *world, far *peer, _ *mobulav1.Execute) *peer { far.crash(); return w.worker() },
-		"an exception": func(_ *world, far *peer, e *mobulav1.Execute) *peer { far.failed(e, "ValueError"); return far },
+		"a crash": func(w *world, far *peer, _ *mobulav1.Execute) *peer { far.crash(); return w.worker() },
+		"an exception": func(_ *world, far *peer, e *mobulav1.Execute) *peer {
+			far.failed(e, "ValueError")
+			return far
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			here, there := openTwo(t, onlyThere)
 			d := here.driver()
-			c := d.submit(d.template(aFunction, only("far"), maxRetries(1), options(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryDelayNs = true, new(int64(0)) })))
+			c := d.submit(d.template(aFunction, only("far"), maxRetries(1),
+				options(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryDelayNs = true, new(int64(0)) })))
 			far := there.worker()
 			failOnce(there, far, far.executesAttempt(c, 1)).executesAttempt(c, 2)
 			there.loseJobs()
-			if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST); !strings.Contains(e.GetHint(), "tried 2 times") {
+			if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST); !strings.Contains(e.GetHint(),
+				"tried 2 times") {
 				t.Errorf("the hint is %q", e.GetHint())
 			}
 		})
@@ -72,7 +77,9 @@ func TestRetriesAndReconstructionsShareTheirLimit(t *testing.T) {
 	there.lose()
 	here.alone()
 	d.get(c.object(0))
-	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
+	if e := errorvalue.Decode(
+		expect[*mobulav1.Result](d).GetValue(),
+	); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
 		t.Errorf("the driver gets %v", e)
 	}
 }

@@ -17,12 +17,13 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// taskTable follows a task from its submission until it has finished: it enters the results, holds the arguments, and passes the task to the
-// lifecycle machine, to its actor or to a peer. It also cancels tasks and enforces their deadlines.
+// taskTable follows a task from its submission until it has finished: it enters the results, holds the arguments, and
+// passes the task to the lifecycle machine, to its actor or to a peer. It also cancels tasks and enforces their
+// deadlines.
 //
 // Invariants:
-//   - finish is called exactly once for every task that enter has accepted. It returns all that the task took: the holds on its arguments, its
-//     share of the job's budget, and its use of the template.
+//   - finish is called exactly once for every task that enter has accepted. It returns all that the task took: the
+//     holds on its arguments, its share of the job's budget, and its use of the template.
 //   - Every result is resolved, to a value or to an error, before finish is called.
 type taskTable struct {
 	*shared
@@ -82,7 +83,8 @@ type lineageRecorder interface {
 	awaitCount(t *task)
 }
 
-// onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation closes the session.
+// onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation
+// closes the session.
 func (ts *taskTable) onSubmit(s *session, t *task, m *mobulav1.Submit) error {
 	if err := s.spend(len(t.raw)); err != nil {
 		return err
@@ -100,9 +102,13 @@ func (ts *taskTable) onSubmit(s *session, t *task, m *mobulav1.Submit) error {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
 	}
 	if name := m.GetName(); len(name) > ts.limits.name || !utf8.ValidString(name) {
-		return &wire.ProtocolError{Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes", len(name), ts.limits.name)}
+		return &wire.ProtocolError{
+			Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes",
+				len(name), ts.limits.name),
+		}
 	}
-	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) { // A stream is never shared, because its items would have to be sent again.
+	// A stream is never shared, because its items would have to be sent again.
+	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) {
 		return nil
 	}
 	t.begin(tid, tmpl, s, ts.loop.now())
@@ -126,8 +132,8 @@ func (ts *taskTable) onSubmit(s *session, t *task, m *mobulav1.Submit) error {
 	return nil
 }
 
-// parentOf checks the handle that a session names as a task's parent. It returns 0 unless the session's worker has that task now. So a parent
-// is always older than its children, and parents form no cycle.
+// parentOf checks the handle that a session names as a task's parent. It returns 0 unless the session's worker has that
+// task now. So a parent is always older than its children, and parents form no cycle.
 func (ts *taskTable) parentOf(s *session, handle uint64) uint64 {
 	if p := ts.running.get(handle); p == nil || s.worker == nil || p.worker() != s.worker {
 		return 0
@@ -150,8 +156,8 @@ func resetSubmit(m *mobulav1.Submit) {
 	m.RefArgs, m.Keywords = refs, keywords
 }
 
-// joinExisting is for a task that its parent submits again in a retry. If the earlier task is joinable, the session gets its results and
-// joinExisting returns true.
+// joinExisting is for a task that its parent submits again in a retry. If the earlier task is joinable, the session
+// gets its results and joinExisting returns true.
 func (ts *taskTable) joinExisting(s *session, tid id.Task, tmpl *template, m *mobulav1.Submit) bool {
 	existing := ts.dir.Lookup(tid.Object(0))
 	if existing == nil {
@@ -204,8 +210,8 @@ func (ts *taskTable) enter(s *session, t *task, sequence uint64) error {
 	return nil
 }
 
-// replace adds an object to the directory. If old is not nil, it is the object that an earlier attempt of the parent created with the same id,
-// and its holds move to the new object.
+// replace adds an object to the directory. If old is not nil, it is the object that an earlier attempt of the parent
+// created with the same id, and its holds move to the new object.
 func (ts *taskTable) replace(old, o *ownership.Object, oid id.Object) error {
 	if old != nil {
 		ts.dir.Supersede(old)
@@ -239,13 +245,15 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 		ts.fail(t, t.tmpl.refused)
 		return
 	}
-	if j := t.tmpl.job; j.Driverless() && !t.OutlivesDriver && t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && !t.Spec.Class.Detached {
+	if j := t.tmpl.job; j.Driverless() && !t.OutlivesDriver &&
+		t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && !t.Spec.Class.Detached {
 		ts.fail(t, j.ExitError())
 		return
 	}
 	if t.parent == 0 && t.submittedByDeadActor(m.GetParent()) {
 		ts.fail(t, &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: t.tmpl.name + " was not started, because the actor that has submitted it had died",
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
+			Message:   t.tmpl.name + " was not started, because the actor that has submitted it had died",
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		})
 		return
@@ -332,17 +340,19 @@ func (ts *taskTable) holdArgs(s *session, t *task, m *mobulav1.Submit) *mobulav1
 	return nil
 }
 
-// schedule forwards a task to a peer if spreading or a preference asks for that. Otherwise it queues the task on this node.
+// schedule forwards a task to a peer if spreading or a preference asks for that. Otherwise it queues the task on this
+// node.
 func (ts *taskTable) schedule(t *task) {
-	if t.tmpl.routing.spread && !t.tmpl.routing.undecided && ts.spillback.forwardBySpread(t) || t.Missing() == 0 && ts.spillback.forwardByPreference(t) {
+	if t.tmpl.routing.spread && !t.tmpl.routing.undecided && ts.spillback.forwardBySpread(t) ||
+		t.Missing() == 0 && ts.spillback.forwardByPreference(t) {
 		return
 	}
 	ts.lifecycle.Schedule(&t.Task, ts.loop.now())
 	ts.loop.applyLifecycleEffects()
 }
 
-// finish releases what a finished task holds, and its share of the job's budget. last is the task's last executor, or nil. ran is how many
-// nanoseconds the task ran there, or 0 if it did not run to completion.
+// finish releases what a finished task holds, and its share of the job's budget. last is the task's last executor, or
+// nil. ran is how many nanoseconds the task ran there, or 0 if it did not run to completion.
 func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.history.add(t, last, ran)
 	ts.activity.onFinished(t)
@@ -414,11 +424,12 @@ func (ts *taskTable) onFailed(t *task, e lifecycle.Effect) {
 	}
 }
 
-// encodeError adds what the node knows about a task to an error, and encodes the error. The error that it is given says only whether the last
-// attempt ran. If an earlier attempt ran, the encoded error says that the task may have executed.
+// encodeError adds what the node knows about a task to an error, and encodes the error. The error that it is given says
+// only whether the last attempt ran. If an earlier attempt ran, the encoded error says that the task may have executed.
 func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
-	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED ||
+		x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
 		if t.HasRunHere() && !t.isForwardedCreation() && !t.extras().returned && !isPeerCall(t) {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
@@ -440,23 +451,27 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	return errorvalue.Encode(d)
 }
 
-// isForwardedCreation reports whether a task is the constructor that an actor's owner has sent to this node. Its errors say only whether it
-// ran here, even if it starts a later incarnation, because the owner must be able to tell that this node has declined it.
+// isForwardedCreation reports whether a task is the constructor that an actor's owner has sent to this node. Its errors
+// say only whether it ran here, even if it starts a later incarnation, because the owner must be able to tell that this
+// node has declined it.
 func (t *task) isForwardedCreation() bool {
-	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (t.actor() == nil || t.actor().creation == t)
+	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR &&
+		(t.actor() == nil || t.actor().creation == t)
 }
 
-// isPeerCall reports whether a task is a call from another node. Its errors say only whether this attempt ran, because the caller's node knows
-// the earlier attempts.
+// isPeerCall reports whether a task is a call from another node. Its errors say only whether this attempt ran, because
+// the caller's node knows the earlier attempts.
 func isPeerCall(t *task) bool {
 	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD
 }
 
-// errorMax is the largest size of an encoded error. The error must fit into a frame together with the frame's other fields.
+// errorMax is the largest size of an encoded error. The error must fit into a frame together with the frame's other
+// fields.
 const errorMax = 512 << 10
 
-// resubmit submits a task again through an internal session. attempt is the number of the new attempt, unless the spec counts later ones, or
-// of the actor's new incarnation. It returns nil if the spec cannot be decoded or its results cannot be entered.
+// resubmit submits a task again through an internal session. attempt is the number of the new attempt, unless the spec
+// counts later ones, or of the actor's new incarnation. It returns nil if the spec cannot be decoded or its results
+// cannot be entered.
 func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt uint32) *task {
 	m := new(mobulav1.Submit)
 	if m.UnmarshalVT(spec) != nil || len(m.GetTaskId()) != id.TaskSize {
@@ -465,7 +480,9 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	t := &task{raw: spec}
 	t.begin(id.Task(m.GetTaskId()), tmpl, s, ts.loop.now())
 	t.OutlivesDriver = m.GetOutlivesDriver() || tmpl.job.Driverless()
-	if t.SetAttempt(max(attempt, m.GetAttempts().GetAttempt()+1)); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
+	if t.SetAttempt(max(attempt,
+		m.GetAttempts().GetAttempt()+1)); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION &&
+		t.MaxRetries() > 0 {
 		t.SetRetries(cmp.Or(m.GetAttempts().GetRetries(), t.MaxRetries()) - 1) // A task without a retry has no record.
 	}
 	if ts.enter(s, t, 0) != nil {

@@ -44,8 +44,8 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 	return nil
 }
 
-// cancel cancels a task. If recursive is set, it also cancels the tasks that the task has submitted. predicate follows the
-// function's name in the error.
+// cancel cancels a task. If recursive is set, it also cancels the tasks that the task has submitted. predicate follows
+// the function's name in the error.
 func (ts *taskTable) cancel(t *task, force, recursive bool, predicate string) {
 	if recursive && t.Run != 0 {
 		parent := t.Run
@@ -65,8 +65,8 @@ func (ts *taskTable) cancel(t *task, force, recursive bool, predicate string) {
 	}, force)
 }
 
-// stop fails a task with an error. A task that has not started fails at once. A running task fails when its worker returns it, or after the
-// grace period.
+// stop fails a task with an error. A task that has not started fails at once. A running task fails when its worker
+// returns it, or after the grace period.
 func (ts *taskTable) stop(t *task, e *mobulav1.ErrorValue, force bool) {
 	ts.lifecycle.Stop(&t.Task, e, force, ts.loop.now())
 	ts.loop.applyLifecycleEffects()
@@ -81,7 +81,8 @@ func (ts *taskTable) interrupt(t *task, e lifecycle.Effect) {
 		ts.lifecycle.Unsendable(&t.Task, t.Stopped(), ts.loop.now())
 		return
 	}
-	ts.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK, &mobulav1.CancelTask{Handle: t.Run, Reason: e.Error.GetMessage()})
+	ts.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK,
+		&mobulav1.CancelTask{Handle: t.Run, Reason: e.Error.GetMessage()})
 	t.stopTimer()
 	if e.Delay > 0 {
 		t.startTimer(time.Duration(e.Delay), func() {

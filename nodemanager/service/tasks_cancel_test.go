@@ -226,7 +226,8 @@ func TestCancellationReachesWhatTheTaskHasSubmitted(t *testing.T) {
 		}
 		got[kind.String()] = true
 		var r mobulav1.Result
-		if kind == mobulav1.FrameKind_FRAME_KIND_RESULT && (r.UnmarshalVT(payload) != nil || r.GetSequence() != child.GetSequence()) {
+		if kind == mobulav1.FrameKind_FRAME_KIND_RESULT &&
+			(r.UnmarshalVT(payload) != nil || r.GetSequence() != child.GetSequence()) {
 			t.Errorf("submission %d ended", r.GetSequence())
 		}
 	}

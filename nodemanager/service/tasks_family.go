@@ -29,8 +29,8 @@ func (ts *taskTable) linkToParent(t *task, w *worker) {
 	}
 }
 
-// unlinkFromParent removes a finished task from its family. The search is short, because a parent either has few unfinished children or
-// its children finish roughly in the order of their submission.
+// unlinkFromParent removes a finished task from its family. The search is short, because a parent either has few
+// unfinished children or its children finish roughly in the order of their submission.
 func (ts *taskTable) unlinkFromParent(t *task) {
 	f := ts.children[t.parent]
 	if f.children = without(f.children, t); len(f.children) > 0 {
@@ -46,7 +46,8 @@ func (ts *taskTable) families() iter.Seq2[uint64, family] { return maps.All(ts.c
 // forgetFamily forgets the children of a dead parent, which may be stopped in any order.
 func (ts *taskTable) forgetFamily(handle uint64) { delete(ts.children, handle) }
 
-// adopt makes an orphan the child of the retry that has joined it. handle is the parent that the retry's session has named.
+// adopt makes an orphan the child of the retry that has joined it. handle is the parent that the retry's session has
+// named.
 func (ts *taskTable) adopt(t *task, s *session, handle uint64) {
 	t.setMark(nil)
 	if t.parent = ts.parentOf(s, handle); t.parent != 0 {
@@ -54,8 +55,8 @@ func (ts *taskTable) adopt(t *task, s *session, handle uint64) {
 	}
 }
 
-// submitsForDetached reports whether the work that a worker submits outlives the driver. parent is the running task that the work has named
-// by the handle, or nil.
+// submitsForDetached reports whether the work that a worker submits outlives the driver. parent is the running task
+// that the work has named by the handle, or nil.
 func (w *worker) submitsForDetached(parent *lifecycle.Task, handle uint64) bool {
 	if parent == nil && w.job.Driverless() { // The work that the driver's exit has stopped may still be running.
 		if stopped := w.abandoned[handle]; stopped != nil {
@@ -71,13 +72,15 @@ func (w *worker) submitsForDetached(parent *lifecycle.Task, handle uint64) bool 
 func (ts *taskTable) runsForDetached(w *worker) bool {
 	// After the driver's exit, a worker without such work may still run the tasks that the exit has stopped.
 	hasStopped := w.job.Driverless() && w.Tasks()+len(w.abandoned) > 0 && !w.HasActorThatOutlivesDriver()
-	return !hasStopped && w.submitsForDetached(nil, 0) || slices.ContainsFunc(ts.running.slots(), func(s handleSlot) bool {
-		return s.task != nil && s.task.worker() == w && !s.task.StopsWithDriver()
-	})
+	return !hasStopped && w.submitsForDetached(nil, 0) ||
+		slices.ContainsFunc(ts.running.slots(), func(s handleSlot) bool {
+			return s.task != nil && s.task.worker() == w && !s.task.StopsWithDriver()
+		})
 }
 
-// submittedByDeadActor reports whether a function task comes from a call that has outlasted its actor in a shared process. Nothing would ever
-// mark that task as an orphan. handle is the parent that the task has named.
+// submittedByDeadActor reports whether a function task comes from a call that has outlasted its actor in a shared
+// process. Nothing would ever mark that task as an orphan. handle is the parent that the task has named.
 func (t *task) submittedByDeadActor(handle uint64) bool {
-	return t.from.worker != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.from.worker.RunsLeftover(handle)
+	return t.from.worker != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION &&
+		t.from.worker.RunsLeftover(handle)
 }

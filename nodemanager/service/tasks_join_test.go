@@ -127,7 +127,8 @@ func TestAFailedArgumentIsTheCauseOfTheFailure(t *testing.T) {
 	wk.failed(wk.executes(arg)) // the other argument is still to come
 	d.failure(arg, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
 	e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
-	if e.GetExecution() != notExecuted || e.GetCause().GetMessage() != "the user's error" || string(e.GetCause().GetTaskId()) != string(arg.TaskId) {
+	if e.GetExecution() != notExecuted || e.GetCause().GetMessage() != "the user's error" ||
+		string(e.GetCause().GetTaskId()) != string(arg.TaskId) {
 		t.Errorf("%v", e)
 	}
 	late := d.submit(f, refs(arg.object(0)))
@@ -163,10 +164,16 @@ func TestAUsersErrorIsRetriedAsTheOptionsSay(t *testing.T) {
 		change   func(*mobulav1.Options)
 		attempts int
 	}{
-		"not":           {func(*mobulav1.Options) {}, 1},
-		"any":           {func(o *mobulav1.Options) { o.RetryExceptions = true }, 4},
-		"of that name":  {func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, []string{"x", "transient"} }, 4},
-		"of other name": {func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, []string{"x"} }, 1},
+		"not": {func(*mobulav1.Options) {}, 1},
+		"any": {func(o *mobulav1.Options) { o.RetryExceptions = true }, 4},
+		"of that name": {
+			func(o *mobulav1.Options) {
+				o.RetryExceptions, o.RetryExceptionNames = true, []string{"x", "transient"}
+			}, 4,
+		},
+		"of other name": {
+			func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, []string{"x"} }, 1,
+		},
 		"none left": {func(o *mobulav1.Options) {
 			zero := int32(0)
 			o.RetryExceptions, o.MaxRetries = true, &zero

@@ -34,7 +34,8 @@ func (ts *taskTable) newReconstruction(t *task) *task {
 	run.extend().name = t.displayName()
 	run.SetAttempt(lineage.Attempt)
 	run.SetRetries(lineage.Retries)
-	run.OutlivesDriver = t.OutlivesDriver || t.tmpl.job.Driverless() // After the driver's exit, only work that outlives it can need the result.
+	// After the driver's exit, only work that outlives it can need the result.
+	run.OutlivesDriver = t.OutlivesDriver || t.tmpl.job.Driverless()
 	run.shareRecovery(t)
 	if t.Stream() != nil {
 		run.extend().Stream = new(lifecycle.Stream)

@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// The functions in this file clean up after a job, a session, a link, an object or a worker. Each one calls several components,
-// and the order of the calls matters.
+// The functions in this file clean up after a job, a session, a link, an object or a worker. Each one calls several
+// components, and the order of the calls matters.
 
 // stopUndetached is called when the driver of a job has exited, and detached actors may keep the job open.
 // It stops all work that does not outlive the driver.
@@ -38,7 +38,8 @@ func (n *Node) endJob(j *job) {
 	if n.router.inUse() {
 		n.peering.endRoutes(n.router, j)
 	}
-	n.remoteActors.sendDeathNotices() // An owner that read the Goodbye first would restart the actor whose death has ended the job.
+	// An owner that read the Goodbye first would restart the actor whose death has ended the job.
+	n.remoteActors.sendDeathNotices()
 	n.spillback.endJob(j)
 	n.groups.removeAllOf(j)
 	n.envs.endJob(j)
@@ -53,7 +54,8 @@ func (n *Node) endJob(j *job) {
 	n.history.onJobEnded(j)
 }
 
-// sessionEnded drops what a closed session held. If it was a driver's session, the job ends. The caller must not hold the lock.
+// sessionEnded drops what a closed session held. If it was a driver's session, the job ends. The caller must not hold
+// the lock.
 func (n *Node) sessionEnded(s *session, err error) {
 	n.loop.locked(func() {
 		n.loop.removeSession(s)
@@ -108,8 +110,8 @@ func (n *Node) sessionEnded(s *session, err error) {
 	})
 }
 
-// linkEnded handles the loss of the link to a peer. The renewal of this node's holds there begins first. Then the forwarded tasks are retried,
-// and the results that were stored on the peer are reconstructed.
+// linkEnded handles the loss of the link to a peer. The renewal of this node's holds there begins first. Then the
+// forwarded tasks are retried, and the results that were stored on the peer are reconstructed.
 func (n *Node) linkEnded(l *link, err error) {
 	j, s := l.job, l.session
 	l.onClosed()
@@ -179,7 +181,8 @@ func (n *Node) objectFreed(o *ownership.Object) {
 	}
 }
 
-// processEvent is called by the worker pool when a process is ready, with a nil exit, and when it has exited. The caller must not hold the lock.
+// processEvent is called by the worker pool when a process is ready, with a nil exit, and when it has exited. The
+// caller must not hold the lock.
 func (n *Node) processEvent(p process, exit *workerpool.ExitReason) {
 	n.loop.locked(func() {
 		e, w := n.envs.builtBy(p.Worker()), n.workers.get(p.Worker())
@@ -218,7 +221,8 @@ func (n *Node) workerEnded(wid id.Worker, exit workerpool.ExitReason) {
 		n.workers.retireOrphans()
 	}
 	if w.Tasks() == 0 && len(w.Actors()) == 0 {
-		n.workers.startFailed(w.job, &startExitError{exit}) // This explains the failure if every worker exits before it gets a task.
+		// This explains the failure if every worker exits before it gets a task.
+		n.workers.startFailed(w.job, &startExitError{exit})
 	}
 	n.activity.onWorkerExited(w)
 	n.lifecycle.ExecutorGone(&w.Executor, n.workers.crashError(w, exit), w.killed != "", n.loop.now())

@@ -89,7 +89,8 @@ func TestTeardownCostDoesNotGrowWithUnrelatedObjects(t *testing.T) {
 			for range 100 {
 				rich.put(value("besides"))
 			}
-			pending := rich.submit(rich.template(aFunction, options(func(o *mobulav1.Options) { o.Resources = map[string]int64{"nowhere": unit} })))
+			pending := rich.submit(rich.template(aFunction,
+				options(func(o *mobulav1.Options) { o.Resources = map[string]int64{"nowhere": unit} })))
 			rich.warning()
 			rich.put(value("what could begin a cycle", pending.object(0)))
 			rich.silence()
@@ -114,7 +115,8 @@ func (w *world) unfinishedAgrees() {
 			}
 		}
 		for o := range n.dir.All() {
-			if t, ok := o.Producer.(*task); ok && o == &t.first && t.Spec.Kind == lifecycle.Function && !t.Done() && !listed[t] {
+			if t, ok := o.Producer.(*task); ok && o == &t.first && t.Spec.Kind == lifecycle.Function &&
+				!t.Done() && !listed[t] {
 				missing = append(missing, t)
 			}
 		}

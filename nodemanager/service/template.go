@@ -30,14 +30,16 @@ func firstRetryDelay(o *mobulav1.Options) int64 {
 const durationMax = int64(365 * 24 * time.Hour)
 
 const (
-	// returnsMax is the largest number of results that is not a protocol violation. If a call has more results than limits.returns, each result
-	// resolves to an error that says so.
+	// returnsMax is the largest number of results that is not a protocol violation. If a call has more results than
+	// limits.returns, each result resolves to an error that says so.
 	returnsMax = 1 << 20
-	// descriptionMax is the largest size of a class's description. A template must fit into one frame together with its other fields.
+	// descriptionMax is the largest size of a class's description. A template must fit into one frame together with its
+	// other fields.
 	descriptionMax = 768 << 10
 )
 
-// template is what many calls have in common: the function, its code and its options. A client sends it once per session.
+// template is what many calls have in common: the function, its code and its options. A client sends it once per
+// session.
 type template struct {
 	job      *job
 	key      string // the template's key in job.templates
@@ -47,11 +49,12 @@ type template struct {
 	kind     mobulav1.TemplateKind
 	name     string
 	language mobulav1.Language
-	code     *ownership.Object // the definition, held while the template is used; nil if the name says where the code is
-	options  *mobulav1.Options
-	returns  uint32
-	retries  int32
-	refused  *mobulav1.ErrorValue // set if the options cannot be honoured; every call then fails with this error
+	// The definition, held while the template is used; nil if the name says where the code is.
+	code    *ownership.Object
+	options *mobulav1.Options
+	returns uint32
+	retries int32
+	refused *mobulav1.ErrorValue // set if the options cannot be honoured; every call then fails with this error
 
 	class     *scheduler.Class // the scheduler's queue for its tasks; nil for a method
 	env       *environment     // the runtime environment of its workers; nil if nothing must be set up

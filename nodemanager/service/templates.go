@@ -11,13 +11,16 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// templateTable registers the templates of a job. It validates their options, and turns the options into a class of the scheduler.
+// templateTable registers the templates of a job. It validates their options, and turns the options into a class of the
+// scheduler.
 //
 // Invariants:
 //   - A job has one template for each distinct content, which its sessions share.
-//   - A template and its code live as long as they are used: by a session that has registered the template, by an unfinished task, by a living
-//     actor or by retained lineage. So a program may define new functions and classes without end.
-//   - An option that cannot be honoured never closes the session. It sets template.refused, and every call fails with that error.
+//   - A template and its code live as long as they are used: by a session that has registered the template, by an
+//     unfinished task, by a living actor or by retained lineage. So a program may define new functions and classes
+//     without end.
+//   - An option that cannot be honoured never closes the session. It sets template.refused, and every call fails with
+//     that error.
 type templateTable struct {
 	*shared
 	loop      *eventLoop
@@ -49,7 +52,9 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 	at := int(m.GetId()) - 1
 	if m.GetName() == "" && m.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_UNSPECIFIED {
 		if at < 0 || at >= len(s.templates) || s.templates[at] == nil {
-			return &wire.ProtocolError{Reason: fmt.Sprintf("template %d is unregistered, but was not registered", m.GetId())}
+			return &wire.ProtocolError{
+				Reason: fmt.Sprintf("template %d is unregistered, but was not registered", m.GetId()),
+			}
 		}
 		if s.link != nil {
 			s.link.endOffer(s.templates[at])
@@ -61,7 +66,8 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 	switch {
 	case at < 0 || at > len(s.templates) || at < len(s.templates) && s.templates[at] != nil:
 		return &wire.ProtocolError{Reason: fmt.Sprintf("template %d after %d", m.GetId(), len(s.templates))}
-	case at >= tp.limits.templates && s.link == nil: // A peer registers the templates of all of its sessions and unfinished tasks.
+	case at >= tp.limits.templates && s.link == nil:
+		// A peer registers the templates of all of its sessions and unfinished tasks.
 		return &wire.ProtocolError{Reason: fmt.Sprintf("more than %d templates", tp.limits.templates)}
 	case max(m.GetNumReturns(), uint32(max(0, m.GetOptions().GetNumReturns()))) > returnsMax:
 		return &wire.ProtocolError{Reason: fmt.Sprintf("%d results", m.GetNumReturns())}
@@ -103,7 +109,8 @@ func (tp *templateTable) sessionGone(s *session) {
 // retain adds one use of a template. The caller must release it.
 func (*templateTable) retain(t *template) { t.uses++ }
 
-// release drops one use of a template. After the last use, the template and its code are freed on this node, in its workers and on its peers.
+// release drops one use of a template. After the last use, the template and its code are freed on this node, in its
+// workers and on its peers.
 func (tp *templateTable) release(t *template) {
 	if t.uses--; t.uses > 0 {
 		return
@@ -151,7 +158,8 @@ func (tp *templateTable) intern(s *session, m *mobulav1.Template) *template {
 		panic("invariant: encode a template: " + err.Error())
 	}
 	if s.link != nil {
-		key = append(key, "\x00away"...) // A peer's template is a separate one, because its tasks are not forwarded again.
+		// A peer's template is a separate one, because its tasks are not forwarded again.
+		key = append(key, "\x00away"...)
 		// A peer may have two equal templates, one of which it relays. Each needs its own capacity reports.
 		for s.link.offered[j.templates.byKey[string(key)]] != nil {
 			key = append(key, 0)
@@ -167,7 +175,15 @@ func (tp *templateTable) intern(s *session, m *mobulav1.Template) *template {
 		o = new(mobulav1.Options)
 	}
 	t := &template{
-		job: j, key: string(key), number: m.Id, frame: m, kind: m.GetKind(), name: m.GetName(), returns: max(m.GetNumReturns(), 1), options: o, language: m.GetLanguage(),
+		job:      j,
+		key:      string(key),
+		number:   m.Id,
+		frame:    m,
+		kind:     m.GetKind(),
+		name:     m.GetName(),
+		returns:  max(m.GetNumReturns(), 1),
+		options:  o,
+		language: m.GetLanguage(),
 	}
 	t.routing.localOnly, t.routing.fromPeer = s.link != nil, s.link != nil
 	switch {
@@ -214,7 +230,9 @@ func (tp *templateTable) holdCode(s *session, t *template) *mobulav1.ErrorValue 
 	oid, err := id.ObjectFromBytes(definition)
 	if err != nil {
 		return &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the definition of " + t.name + ": " + err.Error(), Function: t.name,
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			Message:   "the definition of " + t.name + ": " + err.Error(),
+			Function:  t.name,
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
 	}

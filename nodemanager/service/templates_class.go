@@ -39,10 +39,13 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 		return refusedResources(t, err)
 	}
 	variables := t.environment()
-	spec := scheduler.Spec{Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(variables), Actor: actor}
+	spec := scheduler.Spec{
+		Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(variables), Actor: actor,
+	}
 	spec.Imports, spec.Priority = importsKey(t), o.GetPriority()
 	ownDevices := shape.HasDevices() && o.GetIsolation() != mobulav1.Isolation_ISOLATION_SHARED
-	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || ownDevices || t.language != mobulav1.Language_LANGUAGE_GO {
+	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || ownDevices ||
+		t.language != mobulav1.Language_LANGUAGE_GO {
 		spec.Kind = scheduler.Isolated
 		spec.NeedsPermits = t.retries == 0     // If the process dies, the node must know which tasks had started.
 		spec.NoPipeline = o.GetMaxCalls() == 1 // The worker exits before it reaches a second task.
@@ -87,11 +90,21 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 	return nil
 }
 
-// lifecycleSpec returns what the lifecycle machine needs to know about a template. All other fields of the template must be set.
+// lifecycleSpec returns what the lifecycle machine needs to know about a template. All other fields of the template
+// must be set.
 func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	o := t.options
-	s := lifecycle.Spec{Name: t.name, Kind: lifecycle.Function, Job: &t.job.Job, Queue: t.class, Retries: t.retries, Grace: int64(l.cancel), Backpressure: o.GetGeneratorBackpressure() > 0}
-	s.RetryDelay, s.RetryDelayMax, s.RetryOverrun = firstRetryDelay(o), o.GetRetryDelayMaxNs(), t.retriable(timeLimitErrors)
+	s := lifecycle.Spec{
+		Name:         t.name,
+		Kind:         lifecycle.Function,
+		Job:          &t.job.Job,
+		Queue:        t.class,
+		Retries:      t.retries,
+		Grace:        int64(l.cancel),
+		Backpressure: o.GetGeneratorBackpressure() > 0,
+	}
+	s.RetryDelay, s.RetryDelayMax, s.RetryOverrun = firstRetryDelay(o), o.GetRetryDelayMaxNs(),
+		t.retriable(timeLimitErrors)
 	python := t.language == mobulav1.Language_LANGUAGE_PYTHON
 	if python {
 		s.Grace = int64(l.interrupt)
@@ -103,10 +116,18 @@ func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		s.Kind = lifecycle.Creation
 		s.Class = lifecycle.Class{
-			Restarts: o.GetMaxRestarts(), CallRetries: o.GetMaxTaskRetries(), OutOfOrder: o.GetAllowOutOfOrderExecution(),
-			Detached: o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
-			Limited:  o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0, PendingMax: o.GetMaxPendingCalls(), Capacity: t.capacity(),
-			Grouped: python && len(o.GetConcurrencyGroups()) > 0,
+			Restarts: o.GetMaxRestarts(),
+
+			CallRetries: o.GetMaxTaskRetries(),
+
+			OutOfOrder: o.GetAllowOutOfOrderExecution(),
+			Detached:   o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
+			Limited:    o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0,
+
+			PendingMax: o.GetMaxPendingCalls(),
+
+			Capacity: t.capacity(),
+			Grouped:  python && len(o.GetConcurrencyGroups()) > 0,
 		}
 	}
 	return s
@@ -121,8 +142,8 @@ func (t *template) capacity() int {
 	return most
 }
 
-// A node with accelerators has a resource that is named after their type. A task that asks for the type takes so little of that resource that
-// it never limits how many tasks run.
+// A node with accelerators has a resource that is named after their type. A task that asks for the type takes so little
+// of that resource that it never limits how many tasks run.
 const (
 	acceleratorPrefix = "accelerator_type:"
 	acceleratorUnits  = unit / 1000
@@ -131,7 +152,9 @@ const (
 // refusedResources returns the error of a call that asks for an invalid amount of a resource.
 func refusedResources(t *template, err error) *mobulav1.ErrorValue {
 	e := &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Function: t.name, Message: fmt.Sprintf("%s asks for invalid resources: %v", t.name, err),
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+		Function:  t.name,
+		Message:   fmt.Sprintf("%s asks for invalid resources: %v", t.name, err),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 	if r, ok := errors.AsType[*resource.Error](err); ok {

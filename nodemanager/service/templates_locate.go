@@ -16,18 +16,20 @@ func noLabel(label, expression string) string {
 	return fmt.Sprintf("no node has a label %s that is %s", label, expression)
 }
 
-// locate decides on which nodes a template's tasks run. It returns an error if they can never run. Tasks that ask for a missing label wait,
-// because a node with that label may join.
+// locate decides on which nodes a template's tasks run. It returns an error if they can never run. Tasks that ask for a
+// missing label wait, because a node with that label may join.
 func (tp *templateTable) locate(t *template, spec *scheduler.Spec) *mobulav1.ErrorValue {
 	o := t.options
 	t.routing.beginDecision()
-	if ids := t.wantedNodeIDs(); ids != nil && tp.cfg.Network == nil && !slices.Contains(ids, tp.labels[rayNodeIDLabel]) && !slices.Contains(ids, tp.labels[nodeIDLabel]) {
+	if ids := t.wantedNodeIDs(); ids != nil && tp.cfg.Network == nil &&
+		!slices.Contains(ids, tp.labels[rayNodeIDLabel]) && !slices.Contains(ids, tp.labels[nodeIDLabel]) {
 		return t.unknownNodes(ids)
 	}
 	if t.routing.noNode != nil {
 		return t.routing.noNode
 	}
-	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
+	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" &&
+		!labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
 		spec.UnmetConstraint = noLabel(label, expression)
 	}
 	switch k := o.GetSchedulingStrategy().GetKind().(type) {

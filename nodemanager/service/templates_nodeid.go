@@ -12,13 +12,15 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// Work waits for a missing label, because a node with that label may join. But nobody can know the id of a node before it has joined, so work
-// that asks only for unknown ids fails. Work for a dead node waits, because that node may start again.
+// Work waits for a missing label, because a node with that label may join. But nobody can know the id of a node before
+// it has joined, so work that asks only for unknown ids fails. Work for a dead node waits, because that node may start
+// again.
 
 // The labels whose value is the node's id.
 const rayNodeIDLabel, nodeIDLabel = "ray.io/node-id", "mobula.dev/node-id"
 
-// wantedNodeIDs returns the ids of which the node of a template's tasks must have one. It returns nil if nodes with other ids may run the tasks.
+// wantedNodeIDs returns the ids of which the node of a template's tasks must have one. It returns nil if nodes with
+// other ids may run the tasks.
 func (t *template) wantedNodeIDs() []string {
 	o := t.options
 	conditions := o.GetSchedulingStrategy().GetNodeLabels().GetHard()
@@ -36,13 +38,16 @@ func (t *template) wantedNodeIDs() []string {
 // unknownNodes returns the error for tasks that ask for ids which no node has.
 func (t *template) unknownNodes(ids []string) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Function: t.name, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		Message: fmt.Sprintf("%s can never run: there is no node with the id %s", t.name, strings.Join(ids, " or ")),
-		Hint:    "select the id of a node of this cluster",
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
+		Function:  t.name,
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Message:   fmt.Sprintf("%s can never run: there is no node with the id %s", t.name, strings.Join(ids, " or ")),
+		Hint:      "select the id of a node of this cluster",
 	}
 }
 
-// lacksAllNodes reports whether the control plane has answered that it has a record of none of these nodes. It runs without the lock.
+// lacksAllNodes reports whether the control plane has answered that it has a record of none of these nodes. It runs
+// without the lock.
 func lacksAllNodes(ctx context.Context, sh *shared, ids []string) bool {
 	r := new(mobulav1.GetRecordsRequest)
 	for _, text := range ids {
@@ -54,5 +59,6 @@ func lacksAllNodes(ctx context.Context, sh *shared, ids []string) bool {
 		return true
 	}
 	resp, err := sh.cfg.ControlPlane.GetRecords(ctx, r)
-	return err == nil && !slices.ContainsFunc(resp.GetRecords(), func(r *mobulav1.Record) bool { return r.GetNode() != nil })
+	return err == nil && !slices.ContainsFunc(resp.GetRecords(),
+		func(r *mobulav1.Record) bool { return r.GetNode() != nil })
 }

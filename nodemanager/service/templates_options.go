@@ -25,7 +25,8 @@ func (tp *templateTable) validate(t *template, j *job) string {
 	case o.GetMaxConcurrency() < 0 || o.GetMaxCalls() < 0 || o.GetGeneratorBackpressure() < 0:
 		return "max_concurrency, max_calls or generator_backpressure is negative"
 	case o.GetNumReturns() < 0 || t.returns > tp.limits.returns:
-		return fmt.Sprintf("num_returns is %d; it can be 0 to %d: return more as a list or as a stream", cmp.Or(o.GetNumReturns(), int32(t.returns)), tp.limits.returns)
+		return fmt.Sprintf("num_returns is %d; it can be 0 to %d: return more as a list or as a stream",
+			cmp.Or(o.GetNumReturns(), int32(t.returns)), tp.limits.returns)
 	case o.GetGeneratorBackpressure() > 0 && !o.GetStreaming():
 		return "generator_backpressure needs streaming"
 	case t.kind < mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || t.kind > mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
@@ -34,7 +35,8 @@ func (tp *templateTable) validate(t *template, j *job) string {
 		return "work that uses a GPU needs its own process, so its isolation cannot be shared"
 	case min(o.GetTimeLimitNs(), o.GetRetryDelayNs()) < 0 || max(o.GetTimeLimitNs(), o.GetRetryDelayNs()) > durationMax:
 		return "time_limit or retry_delay is negative, or longer than 365 days"
-	case o.GetRetryDelayMaxNs() != 0 && (o.GetRetryDelayMaxNs() < firstRetryDelay(o) || o.GetRetryDelayMaxNs() > durationMax):
+	case o.GetRetryDelayMaxNs() != 0 &&
+		(o.GetRetryDelayMaxNs() < firstRetryDelay(o) || o.GetRetryDelayMaxNs() > durationMax):
 		return "retry_delay_max must be from retry_delay, which is one second by default, to 365 days"
 	case o.GetRetryDelayMaxNs() != 0 && firstRetryDelay(o) == 0:
 		return "retry_delay_max needs a retry_delay above zero, because each pause doubles the one before"
@@ -58,7 +60,10 @@ func (tp *templateTable) validate(t *template, j *job) string {
 	}
 	for name, limit := range o.GetConcurrencyGroups() {
 		if name == "" || len(name) > tp.limits.name || limit < 1 {
-			return fmt.Sprintf("concurrency group %q runs %d calls; it needs a name of 1 to %d bytes and at least one call", name, limit, tp.limits.name)
+			return fmt.Sprintf(
+				"concurrency group %q runs %d calls; it needs a name of 1 to %d bytes and at least one call", name,
+				limit, tp.limits.name,
+			)
 		}
 	}
 	for name := range o.GetResources() {
@@ -90,7 +95,8 @@ func invalidPriority(priority int32) string {
 	return ""
 }
 
-// envVarMax is the largest size of a variable's name and value that Linux passes to a process: MAX_ARG_STRLEN, less "=" and the final zero.
+// envVarMax is the largest size of a variable's name and value that Linux passes to a process: MAX_ARG_STRLEN, less "="
+// and the final zero.
 const envVarMax = 128<<10 - 2
 
 // invalidEnv says what is wrong with the environment variables for workers. It returns "" if they are valid.
@@ -98,10 +104,12 @@ func invalidEnv(env map[string]string) string {
 	for name, value := range env {
 		switch {
 		case len(name)+len(value) > envVarMax && name != envRuntime: // See splitRuntimeEnv.
-			return fmt.Sprintf("environment variable %s has %d bytes; the system's limit is %d, including the name", name, len(value), envVarMax)
+			return fmt.Sprintf("environment variable %s has %d bytes; the system's limit is %d, including the name",
+				name, len(value), envVarMax)
 		case name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(value, 0):
 			return fmt.Sprintf("environment variable %q is malformed", name)
-		case takeover.Reserved(name), name == guard.EnvMark, name == envLanguage, name == envExecutable, name == envSource:
+		case takeover.Reserved(name), name == guard.EnvMark, name == envLanguage,
+			name == envExecutable, name == envSource:
 			return fmt.Sprintf("environment variable %s is reserved", name)
 		}
 	}
@@ -165,11 +173,14 @@ func misplaced(kind mobulav1.TemplateKind, o *mobulav1.Options) []string {
 		{"max_restarts", o.MaxRestarts != nil}, {"max_pending_calls", o.MaxPendingCalls != nil},
 		{"max_concurrency", o.GetMaxConcurrency() != 0}, {"namespace", o.GetNamespace() != ""},
 		{"get_if_exists", o.GetGetIfExists()}, {"allow_out_of_order_execution", o.GetAllowOutOfOrderExecution()},
-		{"concurrency_groups", len(o.GetConcurrencyGroups()) > 0}, {"lifetime=detached", o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED},
+		{"concurrency_groups", len(o.GetConcurrencyGroups()) > 0}, {
+			"lifetime=detached", o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
+		},
 	}
 	streams := []option{{"streaming", o.GetStreaming()}, {"generator_backpressure", o.GetGeneratorBackpressure() != 0}}
 	returns := option{"num_returns", o.NumReturns != nil}
-	maxCalls, group := option{"max_calls", o.GetMaxCalls() != 0}, option{"concurrency_group", o.GetConcurrencyGroup() != ""}
+	maxCalls, group := option{"max_calls", o.GetMaxCalls() != 0},
+		option{"concurrency_group", o.GetConcurrencyGroup() != ""}
 	tasks := []option{{"max_retries", o.MaxRetries != nil}, {"time_limit", o.GetTimeLimitNs() != 0}}
 	retryDelay := option{"retry_delay", o.RetryDelayNs != nil}
 	backoff := option{"retry_delay_max", o.GetRetryDelayMaxNs() != 0}

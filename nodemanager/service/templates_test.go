@@ -80,7 +80,8 @@ func TestAnActorKeepsItsTemplate(t *testing.T) {
 	w := open(t)
 	d := w.driver()
 	code := d.put(value("code"))
-	a := d.template(anActor, func(m *mobulav1.Template) { m.Definition = code[:] }, options(func(o *mobulav1.Options) { o.MaxRestarts = new(int32(1)) }))
+	a := d.template(anActor, func(m *mobulav1.Template) { m.Definition = code[:] },
+		options(func(o *mobulav1.Options) { o.MaxRestarts = new(int32(1)) }))
 	d.release(code)
 	c := d.submit(a)
 	d.forgets(a)

@@ -7,9 +7,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// timeLimitErrors are the names under which retry_exception_names may list an exceeded time limit: the name for all languages, and the
-// names of Python's exception and its base classes.
-var timeLimitErrors = []string{"mobula.TimeLimitExceeded", "mobula.exceptions.TimeLimitExceededError", "mobula.exceptions.RayError", "builtins.Exception"}
+// timeLimitErrors are the names under which retry_exception_names may list an exceeded time limit: the name for all
+// languages, and the names of Python's exception and its base classes.
+var timeLimitErrors = []string{
+	"mobula.TimeLimitExceeded", "mobula.exceptions.TimeLimitExceededError", "mobula.exceptions.RayError",
+	"builtins.Exception",
+}
 
 // timeLimiter measures the running time of the tasks that have a time limit, on the node whose worker runs them.
 //
@@ -42,12 +45,14 @@ func (tl *timeLimiter) expire(t *task, limit time.Duration) {
 	w := t.worker()
 	w.process.Served() // The kill must not count as a failed start.
 	tl.lifecycle.Overran(&t.Task, &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Pid: w.pid(),
-		Message: fmt.Sprintf("%s exceeded its time limit of %v", t.tmpl.name, limit),
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED,
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		Pid:       w.pid(),
+		Message:   fmt.Sprintf("%s exceeded its time limit of %v", t.tmpl.name, limit),
 	}, tl.loop.now())
 	tl.loop.applyLifecycleEffects()
 }
 
-// timeLimitGuard is a malformed environment variable that version 0.2.0 has added to the lineage record of a template with a time limit. A
-// replay removes it.
+// timeLimitGuard is a malformed environment variable that version 0.2.0 has added to the lineage record of a template
+// with a time limit. A replay removes it.
 const timeLimitGuard = "time_limit=needs a newer node"

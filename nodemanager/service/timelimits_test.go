@@ -72,9 +72,13 @@ func TestAForwardedTaskIsRetriedAfterItsTimeLimit(t *testing.T) {
 func TestInvalidDurationsAreRefused(t *testing.T) {
 	t.Parallel()
 	w := open(t)
-	sharing := options(func(o *mobulav1.Options) { o.TimeLimitNs, o.Isolation = 1, mobulav1.Isolation_ISOLATION_SHARED })
-	for i, change := range []func(*mobulav1.Template){timeLimit(-1), timeLimit(1 << 62), retryDelay(-1), retryDelay(1 << 62), sharing,
-		retryDelayMax(-1), retryDelayMax(time.Millisecond), retryDelayMax(1 << 62)} {
+	sharing := options(func(o *mobulav1.Options) {
+		o.TimeLimitNs, o.Isolation = 1, mobulav1.Isolation_ISOLATION_SHARED
+	})
+	for i, change := range []func(*mobulav1.Template){
+		timeLimit(-1), timeLimit(1 << 62), retryDelay(-1), retryDelay(1 << 62), sharing,
+		retryDelayMax(-1), retryDelayMax(time.Millisecond), retryDelayMax(1 << 62),
+	} {
 		if w.refusalOf(t, aFunction, change) == "" {
 			t.Errorf("case %d is accepted", i)
 		}
@@ -120,7 +124,8 @@ func TestRetriesBackOff(t *testing.T) {
 func TestABackoffThatCannotGrowIsRefused(t *testing.T) {
 	t.Parallel()
 	d := open(t).driver()
-	d.failure(d.submit(d.template(aFunction, retryDelay(0), retryDelayMax(time.Second))), mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
+	d.failure(d.submit(d.template(aFunction, retryDelay(0), retryDelayMax(time.Second))),
+		mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
 }
 
 func TestPausedCallsKeepTheirOrder(t *testing.T) {

@@ -8,10 +8,11 @@ import (
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
-// taskTracer emits the span for the time that a task waits on this node, in its queue or in a worker. It does nothing while tracing is off.
+// taskTracer emits the span for the time that a task waits on this node, in its queue or in a worker. It does nothing
+// while tracing is off.
 //
-// A worker says only in its Done when it began a task, so the span stays open while the task has its handle. If the worker does not say it,
-// the node estimates that time from the order of the worker's tasks.
+// A worker says only in its Done when it began a task, so the span stays open while the task has its handle. If the
+// worker does not say it, the node estimates that time from the order of the worker's tasks.
 type taskTracer struct {
 	*shared
 	loop    *eventLoop
@@ -117,7 +118,12 @@ func (tt *taskTracer) queueSpan(t *task, traceparent, tracestate string) *teleme
 	start := tt.started.UnixNano()
 	s := &tt.scratchSpan
 	*s = telemetry.Span{
-		Op: telemetry.Queue, Traceparent: traceparent, Tracestate: tracestate, Start: start + t.submitted, ArgsReady: start + t.Ready, End: start + tt.loop.now(),
+		Op:          telemetry.Queue,
+		Traceparent: traceparent,
+		Tracestate:  tracestate,
+		Start:       start + t.submitted,
+		ArgsReady:   start + t.Ready,
+		End:         start + tt.loop.now(),
 		Attributes: telemetry.Attributes{
 			Function: t.tmpl.name, Name: t.displayName(), Task: t.id(), Job: t.tmpl.job.id, Attempt: t.Attempt(),
 			CallSite: t.from.callSite(t.first.CallSite),

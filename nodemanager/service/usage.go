@@ -15,8 +15,8 @@ import (
 // spillEventInterval is the least time between two events about spilling.
 const spillEventInterval = time.Minute
 
-// usageSampler samples the node's use once a second, and measures its workers on request. It reads the system's files without the node's
-// lock. run, watchGPUs and report take that lock, and the other methods need it.
+// usageSampler samples the node's use once a second, and measures its workers on request. It reads the system's files
+// without the node's lock. run, watchGPUs and report take that lock, and the other methods need it.
 type usageSampler struct {
 	*shared
 	loop     *eventLoop
@@ -81,21 +81,35 @@ func (us *usageSampler) sample(r usageReading, unixS int64) {
 	l, store, elapsed := us.sched.Ledger(), us.store.Stats(), time.Duration(r.at-before.at).Seconds()
 	reserved := func(c resource.Column) float64 { return float64(l.Total(c)-l.Free(c)) / unit }
 	us.series.Add(activity.Sample{
-		UnixS: unixS, CPUsUsed: min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs), CPUsReserved: reserved(resource.CPU),
-		GPUsReserved: reserved(resource.GPU), MemoryBytes: float64(r.memory.Used), StoreBytes: float64(store.ObjectBytes),
-		SpilledBytes: float64(store.DiskBytes), TasksPerSecond: float64(r.returned-before.returned) / elapsed,
-		GPUsUsed: us.gpus.Busy, GPUMemoryBytes: us.gpus.MemoryBytes,
+		UnixS: unixS,
+
+		CPUsUsed: min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs),
+
+		CPUsReserved: reserved(resource.CPU),
+		GPUsReserved: reserved(resource.GPU),
+
+		MemoryBytes: float64(r.memory.Used),
+
+		StoreBytes:   float64(store.ObjectBytes),
+		SpilledBytes: float64(store.DiskBytes),
+
+		TasksPerSecond: float64(r.returned-before.returned) / elapsed,
+		GPUsUsed:       us.gpus.Busy,
+
+		GPUMemoryBytes: us.gpus.MemoryBytes,
 	})
 	us.reportSpilling(store.SpilledBytes)
 }
 
-// reportSpilling adds an event if the total of spilled bytes has grown since the latest event, unless that event is too recent.
+// reportSpilling adds an event if the total of spilled bytes has grown since the latest event, unless that event is too
+// recent.
 func (us *usageSampler) reportSpilling(total uint64) {
 	if total > us.spillReported && us.loop.now() >= us.nextSpillReport {
 		spilled := total - us.spillReported
 		us.spillReported, us.nextSpillReport = total, us.loop.now()+int64(spillEventInterval)
 		us.events.addNodeWarning(mobulav1.EventKind_EVENT_KIND_SPILLING,
-			fmt.Sprintf("node spilled %.1f MiB to disk, because its object store of %.0f MiB was full", float64(spilled)/(1<<20), float64(us.cfg.StoreBytes)/(1<<20)))
+			fmt.Sprintf("node spilled %.1f MiB to disk, because its object store of %.0f MiB was full",
+				float64(spilled)/(1<<20), float64(us.cfg.StoreBytes)/(1<<20)))
 	}
 }
 
@@ -103,9 +117,17 @@ func (us *usageSampler) reportSpilling(total uint64) {
 func (us *usageSampler) report(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage {
 	us.loop.lock()
 	u := &mobulav1.NodeUsage{
-		NodeId: bytes.Clone(us.id[:]), Cpus: us.previous.cpu.CPUs, Gpus: float64(us.sched.Ledger().Total(resource.GPU)) / unit,
-		MemoryCapacityBytes: float64(us.previous.memory.Total), StoreCapacityBytes: float64(us.cfg.StoreBytes),
-		CpusOffered: new(float64(us.sched.Ledger().Total(resource.CPU)) / unit), GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,
+		NodeId: bytes.Clone(us.id[:]),
+
+		Cpus: us.previous.cpu.CPUs,
+
+		Gpus:                float64(us.sched.Ledger().Total(resource.GPU)) / unit,
+		MemoryCapacityBytes: float64(us.previous.memory.Total),
+
+		StoreCapacityBytes: float64(us.cfg.StoreBytes),
+		CpusOffered:        new(float64(us.sched.Ledger().Total(resource.CPU)) / unit),
+
+		GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,
 	}
 	us.series.Fill(u, r.GetByMinute(), r.GetAfterUnixNs())
 	us.loop.unlock()
@@ -126,7 +148,8 @@ func (us *usageSampler) measureWorkers() []*mobulav1.WorkerUsage {
 			if !known {
 				before.at = w.started
 			}
-			rows, readings[wid] = append(rows, &mobulav1.WorkerUsage{WorkerId: bytes.Clone(wid[:]), Pid: w.pid()}), before
+			rows, readings[wid] = append(rows, &mobulav1.WorkerUsage{WorkerId: bytes.Clone(wid[:]), Pid: w.pid()}),
+				before
 		}
 	}
 	us.loop.unlock()
@@ -136,7 +159,11 @@ func (us *usageSampler) measureWorkers() []*mobulav1.WorkerUsage {
 		wid := id.Worker(row.WorkerId)
 		// The system counts CPU time in steps of 10 ms, so a rate over a shorter time would be too coarse.
 		if before := readings[wid]; time.Since(before.at) >= time.Second/2 {
-			readings[wid] = processReading{at: time.Now(), cpu: use.CPU, cpusUsed: max(0, (use.CPU-before.cpu).Seconds()/time.Since(before.at).Seconds())}
+			readings[wid] = processReading{
+				at:       time.Now(),
+				cpu:      use.CPU,
+				cpusUsed: max(0, (use.CPU-before.cpu).Seconds()/time.Since(before.at).Seconds()),
+			}
 		}
 		row.CpusUsed, row.MemoryBytes = readings[wid].cpusUsed, use.Memory
 	}

@@ -9,13 +9,15 @@ import (
 )
 
 const (
-	// gpuInterval is the pause between two readings of the GPUs, and gpuRetryInterval the pause after a reading that has failed.
+	// gpuInterval is the pause between two readings of the GPUs, and gpuRetryInterval the pause after a reading that
+	// has failed.
 	gpuInterval, gpuRetryInterval = 5 * time.Second, time.Minute
 	// gpuTimeout limits a reading. It takes seconds if the driver has to initialize a GPU.
 	gpuTimeout = time.Minute
 )
 
-// GPUMonitor knows the program that reports the load of the node's GPUs. The node runs that program, because it must know all its children.
+// GPUMonitor knows the program that reports the load of the node's GPUs. The node runs that program, because it must
+// know all its children.
 type GPUMonitor interface {
 	// Command returns the program's path and its arguments.
 	Command() (path string, args []string)
@@ -23,8 +25,8 @@ type GPUMonitor interface {
 	Parse(output []byte) (activity.GPULoad, bool)
 }
 
-// watchGPUs reads the load of the GPUs until the node closes. It gives up if the program hangs, because a process that waits for a broken
-// GPU driver cannot be killed, and such processes would pile up.
+// watchGPUs reads the load of the GPUs until the node closes. It gives up if the program hangs, because a process that
+// waits for a broken GPU driver cannot be killed, and such processes would pile up.
 func (us *usageSampler) watchGPUs(pool processes) {
 	path, args := us.cfg.GPUMonitor.Command()
 	for {

@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// nodeWatcher follows the control plane's table of nodes. When a node is declared dead, it closes the links to that node, warns the
-// drivers, and starts the renewal of holds. It is needed because an idle connection to a machine that
+// nodeWatcher follows the control plane's table of nodes. When a node is declared dead, it closes the links to that
+// node, warns the drivers, and starts the renewal of holds. It is needed because an idle connection to a machine that
 // is frozen or disconnected can stay open indefinitely.
 //
 // It has no state. run and watch run on one background goroutine, without the lock.
@@ -100,7 +100,8 @@ func (nw *nodeWatcher) warnDrivers(r *mobulav1.NodeRecord) {
 	}
 	for _, j := range nw.jobs.all() {
 		if j.driverLink == nil && j.driver != nil {
-			nw.jobs.tellDriver(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(), r.GetCause().GetMessage()))
+			nw.jobs.tellDriver(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(),
+				r.GetCause().GetMessage()))
 		}
 	}
 }

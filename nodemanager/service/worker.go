@@ -41,12 +41,14 @@ type worker struct {
 	hosted        hostedActor // the latest actor that it has hosted, by which that actor's logs are found
 	// oomKilled says that the node killed the worker because memory was short.
 	oomKilled bool
-	// constructed is the actor of an isolated worker whose latest task was a constructor. actorKilled says that this actor was killed.
+	// constructed is the actor of an isolated worker whose latest task was a constructor. actorKilled says that this
+	// actor was killed.
 	constructed *actor
 	actorKilled bool
 	// submitsWithoutParent says that the worker has submitted something outside its tasks.
 	submitsWithoutParent bool
-	lanes                []*activity.Lane // its rows in the task stream, by the numbers of its lanes; nil for a lane that has run nothing
+	// Its rows in the task stream, by the numbers of its lanes; nil for a lane that has run nothing.
+	lanes []*activity.Lane
 }
 
 // pid returns the process id, or 0 if the process has not started.

@@ -19,12 +19,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// workerTable starts and stops worker processes when the scheduler asks for that. It knows how to start a worker of each language, and turns
-// the exit of a process into an error for the tasks that it ran.
+// workerTable starts and stops worker processes when the scheduler asks for that. It knows how to start a worker of
+// each language, and turns the exit of a process into an error for the tasks that it ran.
 //
 // Invariants:
-//   - A worker is in the table from start until its start has failed or Node.workerEnded has run. The scheduler is told of exactly one of the
-//     two.
+//   - A worker is in the table from start until its start has failed or Node.workerEnded has run. The scheduler is told
+//     of exactly one of the two.
 //   - A kill or stop that is requested before the process exists is applied as soon as the process has started.
 type workerTable struct {
 	*shared
@@ -36,7 +36,8 @@ type workerTable struct {
 	byID        map[id.Worker]*worker
 	exits       []workerExit                    // recently exited workers for listings, the newest last
 	startErrors map[id.Job]*mobulav1.ErrorValue // why the last worker of each job failed to start
-	awaited     map[id.Worker]chan struct{}     // each is closed when its worker has exited; nil unless awaitExits waits
+	// Each is closed when its worker has exited; nil unless awaitExits waits.
+	awaited map[id.Worker]chan struct{}
 }
 
 // environmentSetup sets up a job's own runtime environment before the job's first task.
@@ -60,7 +61,16 @@ func (wt *workerTable) values() iter.Seq[*worker] { return maps.Values(wt.byID) 
 // start starts a process for the scheduler's worker, in the background.
 func (wt *workerTable) start(sw *scheduler.Worker) {
 	j, _ := sw.Job().Record.(*job)
-	w := &worker{job: j, sched: sw, isolated: sw.Kind() == scheduler.Isolated, language: workerLanguage(j, sw.Env()), revoking: make(map[uint32]*scheduler.Lane), abandoned: make(map[uint64]*task), abandonedRefs: make(map[uint64]abandonedRefs), started: time.Now()}
+	w := &worker{
+		job:           j,
+		sched:         sw,
+		isolated:      sw.Kind() == scheduler.Isolated,
+		language:      workerLanguage(j, sw.Env()),
+		revoking:      make(map[uint32]*scheduler.Lane),
+		abandoned:     make(map[uint64]*task),
+		abandonedRefs: make(map[uint64]abandonedRefs),
+		started:       time.Now(),
+	}
 	_, _ = rand.Read(w.id[:]) // Read never returns an error.
 	sw.Record, w.Record = w, w
 	w.Init(sw, w.isolated)
@@ -79,7 +89,9 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 		wt.loop.locked(func() {
 			if j.workers.launchError = err; err != nil {
 				delete(wt.byID, w.id)
-				if !errors.Is(err, workerpool.ErrClosed) && wt.ctx.Err() == nil && !j.Ended() && wt.startErrors[j.id] == nil { // Log it once per job, and not during a shutdown.
+				// Log it once per job, and not during a shutdown.
+				if !errors.Is(err, workerpool.ErrClosed) && wt.ctx.Err() == nil && !j.Ended() &&
+					wt.startErrors[j.id] == nil {
 					wt.log.Warn("worker could not be started", "job", j.id, "error", err)
 				}
 				wt.startFailed(j, err)
@@ -97,8 +109,8 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 	})
 }
 
-// launch starts a process. If the job's workers are in a crash loop, it first waits as long as the pool demands. The caller must not hold the
-// lock.
+// launch starts a process. If the job's workers are in a crash loop, it first waits as long as the pool demands. The
+// caller must not hold the lock.
 func (wt *workerTable) launch(spec workerpool.Spec) (process, error) {
 	for {
 		p, err := wt.pool.Start(wt.ctx, spec)
@@ -126,7 +138,8 @@ func (wt *workerTable) crashError(w *worker, exit workerpool.ExitReason) *mobula
 	if w.killed != "" {
 		e.Message = "the node killed the worker: " + w.killed
 	} else if w.overflowed {
-		e.Message = "the node closed the worker's session because too many frames were waiting for the worker to read them"
+		e.Message = "the node closed the worker's session because too many frames were waiting for the worker " +
+			"to read them"
 	}
 	return e
 }
@@ -148,8 +161,9 @@ func (wt *workerTable) onLeaving(w *worker) {
 	wt.killSoon(w)
 }
 
-// retireOrphans gives no more work to the workers whose zygote is lost. Their exits are reported one at a time. Without this step, the work of
-// the first worker could move to the second, and one failure would cost it two retries or restarts.
+// retireOrphans gives no more work to the workers whose zygote is lost. Their exits are reported one at a time. Without
+// this step, the work of the first worker could move to the second, and one failure would cost it two retries or
+// restarts.
 func (wt *workerTable) retireOrphans() {
 	for _, wid := range wt.sortedIDs() {
 		if w := wt.byID[wid]; w.ready && w.process.Orphaned() {
@@ -288,7 +302,8 @@ func workerpoolCause(w *worker) workerpool.Cause {
 // lostGrace is how long a process may take to exit by itself after its session has closed.
 const lostGrace = time.Second
 
-// killSoon stops a worker that has not exited after lostGrace. It waits because the process's own exit status explains more than a kill.
+// killSoon stops a worker that has not exited after lostGrace. It waits because the process's own exit status explains
+// more than a kill.
 func (wt *workerTable) killSoon(w *worker) {
 	time.AfterFunc(wt.limits.lost, func() {
 		wt.loop.lock()
@@ -296,7 +311,8 @@ func (wt *workerTable) killSoon(w *worker) {
 		if wt.loop.closing() || wt.byID[w.id] != w {
 			return
 		}
-		if err := wt.pool.Stop(w.id, w.stopGrace(), workerpoolCause(w)); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
+		if err := wt.pool.Stop(w.id, w.stopGrace(), workerpoolCause(w)); err != nil &&
+			!errors.Is(err, workerpool.ErrNotRunning) {
 			wt.log.Error("worker without a session could not be stopped", "pid", w.pid(), "error", err)
 		}
 	})
@@ -312,8 +328,8 @@ func (wt *workerTable) recentlyExited(wid id.Worker) *worker {
 	return nil
 }
 
-// oomError returns the error for the work of a process that the node or the kernel killed because memory was short. It returns nil for any
-// other exit.
+// oomError returns the error for the work of a process that the node or the kernel killed because memory was short. It
+// returns nil for any other exit.
 func (wt *workerTable) oomError(w *worker, exit workerpool.ExitReason) *mobulav1.ErrorValue {
 	kernel := exit.Kind == workerpool.OOMSuspected
 	if !w.oomKilled && !kernel {

@@ -92,7 +92,8 @@ func TestATaskThatUsesUpItsRetriesTellsWhy(t *testing.T) {
 		wk.crash()
 	}
 	e := d.failure(c, crashed)
-	if e.GetExecution() != mayHave || e.GetAttempt() != 2 || e.GetStack() != "its last line\n" || e.GetFunction() != "f" {
+	if e.GetExecution() != mayHave || e.GetAttempt() != 2 || e.GetStack() != "its last line\n" ||
+		e.GetFunction() != "f" {
 		t.Errorf("%v", e)
 	}
 }
@@ -140,7 +141,8 @@ func TestAProcessThatDiesAloneIsToBlameForThoseItDiedBeside(t *testing.T) {
 	}
 }
 
-// A process that has lost its session is about to end. Nothing may be sent to it, and nothing may be lost or charged because of it.
+// A process that has lost its session is about to end. Nothing may be sent to it, and nothing may be lost or charged
+// because of it.
 func TestWorkThatComesWhenAWorkersSessionHasEndedRunsElsewhere(t *testing.T) {
 	t.Parallel()
 	w := open(t)
@@ -200,7 +202,9 @@ func TestCallsThatComeWhenAnActorsSessionHasEndedFailOrWait(t *testing.T) {
 
 func TestTheLossOfAZygoteCostsAnActorOneRestart(t *testing.T) {
 	t.Parallel()
-	lost := workerpool.ExitReason{Kind: workerpool.Killed, Cause: workerpool.CauseZygote, Signal: syscall.SIGKILL, Code: -1}
+	lost := workerpool.ExitReason{
+		Kind: workerpool.Killed, Cause: workerpool.CauseZygote, Signal: syscall.SIGKILL, Code: -1,
+	}
 	for _, other := range []string{"idle", "starting"} {
 		t.Run("another worker is "+other, func(t *testing.T) {
 			t.Parallel()
@@ -214,7 +218,8 @@ func TestTheLossOfAZygoteCostsAnActorOneRestart(t *testing.T) {
 			first := w.worker()
 			first.done(first.executes(made), "made")
 			d.result(made, 0)
-			short := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
+			short := d.submit(d.template(aFunction,
+				options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
 			second := w.process()
 			session := second.peer(w)
 			if other == "idle" {
@@ -291,7 +296,8 @@ func TestATaskSaysWhyItsWorkersWereRefused(t *testing.T) {
 			for range 3 {
 				greet(w, w.process())
 			}
-			if e := d.outcome(c); !strings.Contains(e.GetMessage(), want) || e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
+			if e := d.outcome(c); !strings.Contains(e.GetMessage(), want) ||
+				e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
 				t.Errorf("the error is %v", e)
 			}
 		})
@@ -349,9 +355,15 @@ func TestAMalformedOutcomeEndsTheWorkerAndFailsTheTask(t *testing.T) {
 	t.Parallel()
 	for name, results := range map[string][][]byte{
 		"too many results": {value("a"), value("b")}, "no result": nil, "no value": {{0xff}}, "an empty value": {{}},
-		"somebody else's block": {must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: 9, Size: 64}})},
+		"somebody else's block": {
+			must(&mobulav1.Value{
+				Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: 9, Size: 64},
+			}),
+		},
 	} {
-		for kind, template := range map[string]mobulav1.TemplateKind{"task": aFunction, "actor": anActor, "method": aMethod} {
+		for kind, template := range map[string]mobulav1.TemplateKind{
+			"task": aFunction, "actor": anActor, "method": aMethod,
+		} {
 			t.Run(name+" of a "+kind, func(t *testing.T) {
 				t.Parallel()
 				w := open(t)

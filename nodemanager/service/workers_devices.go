@@ -14,8 +14,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// envSharedGPUs lets the actors of a placement group see each other's GPUs, as NCCL needs. Its value is the group's id in hexadecimal, a colon,
-// and the first bundle that takes part. It names the group because the actors' own tasks and actors inherit the variable.
+// envSharedGPUs lets the actors of a placement group see each other's GPUs, as NCCL needs. Its value is the group's id
+// in hexadecimal, a colon, and the first bundle that takes part. It names the group because the actors' own tasks and
+// actors inherit the variable.
 const envSharedGPUs = "MOBULA_SHARED_GPUS"
 
 // deviceGrants returns the devices of a new worker, by resource. vars are the worker's variables.
@@ -35,7 +36,8 @@ func deviceGrants(w *worker, node *resource.Ledger, vars map[string]string) map[
 	return grants
 }
 
-// sharedGPUs returns the GPUs of this node that a value of envSharedGPUs shows to a class, or nil if the value does not apply to it.
+// sharedGPUs returns the GPUs of this node that a value of envSharedGPUs shows to a class, or nil if the value does not
+// apply to it.
 func sharedGPUs(j *job, spec scheduler.Spec, value string) []uint32 {
 	group, bundle, _ := strings.Cut(value, ":")
 	first, err := strconv.Atoi(bundle)
@@ -47,9 +49,12 @@ func sharedGPUs(j *job, spec scheduler.Spec, value string) []uint32 {
 	return spec.Pool.DevicesFrom(first).Indexes(resource.GPU)
 }
 
-// restrictDevices adds to vars the variables that give a process its devices. It returns the value of Execute.gpus for that process: the
-// positions of its GPUs in the CUDA_VISIBLE_DEVICES with which it starts. Workers of earlier versions select their GPUs by those positions.
-func restrictDevices(vars map[string]string, gpuVariable string, grants map[string]accelerator.Grant) (gpus []uint32, err error) {
+// restrictDevices adds to vars the variables that give a process its devices. It returns the value of Execute.gpus for
+// that process: the positions of its GPUs in the CUDA_VISIBLE_DEVICES with which it starts. Workers of earlier versions
+// select their GPUs by those positions.
+func restrictDevices(
+	vars map[string]string, gpuVariable string, grants map[string]accelerator.Grant,
+) (gpus []uint32, err error) {
 	inherited := accelerator.Environment{GPUVariable: gpuVariable, Get: func(name string) string {
 		if value, set := vars[name]; set {
 			return value

@@ -12,7 +12,8 @@ import (
 const (
 	// workerStopGrace is how long a worker may take to exit after it has been asked to.
 	workerStopGrace = 2 * time.Second
-	// cleanUpGrace replaces workerStopGrace for a worker that runs the user's clean-up code. It is also the time for writing coverage data.
+	// cleanUpGrace replaces workerStopGrace for a worker that runs the user's clean-up code. It is also the time for
+	// writing coverage data.
 	cleanUpGrace = 5 * time.Second
 	// spanFlushGrace is how long workers may take to export their spans when the node closes.
 	spanFlushGrace = time.Second
@@ -40,8 +41,8 @@ func (wt *workerTable) shutdownGrace(w *worker) time.Duration {
 	}
 }
 
-// awaitExits asks the workers of a closing node to exit, and waits for each for its grace period. A worker that is killed closes no actors,
-// exports no spans and writes no coverage data. The caller must not hold the lock.
+// awaitExits asks the workers of a closing node to exit, and waits for each for its grace period. A worker that is
+// killed closes no actors, exports no spans and writes no coverage data. The caller must not hold the lock.
 func (wt *workerTable) awaitExits() {
 	type exit struct {
 		gone  chan struct{}
@@ -60,7 +61,8 @@ func (wt *workerTable) awaitExits() {
 		wt.awaited[wid] = make(chan struct{})
 		exits, open = append(exits, exit{wt.awaited[wid], grace}), append(open, w.session)
 		if w.cleansUp {
-			_ = wt.pool.Stop(wid, grace, workerpool.CauseShutdown) // It records why the worker exits. The worker may have exited already.
+			// It records why the worker exits. The worker may have exited already.
+			_ = wt.pool.Stop(wid, grace, workerpool.CauseShutdown)
 		}
 	}
 	wt.loop.unlock()

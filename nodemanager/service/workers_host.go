@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// envAway tells mobula._runtime_env that the job comes from another node, so the driver's paths may mean other files here.
+	// envAway tells mobula._runtime_env that the job comes from another node, so the driver's paths may mean other
+	// files here.
 	envAway = "MOBULA_RUNTIME_AWAY"
 	// envVersion tells it the minor version of a Python driver.
 	envVersion = "MOBULA_RUNTIME_PYTHON"
 )
 
-// jobHost has what a job's workers use on this node if it lacks the driver's interpreter or directory. The pool decides that when it starts a
-// process, because the decision needs the disk.
+// jobHost has what a job's workers use on this node if it lacks the driver's interpreter or directory. The pool decides
+// that when it starts a process, because the decision needs the disk.
 type jobHost struct {
 	version           string // of the driver's language; empty in the stored spec of an earlier version
 	away              bool   // the job comes from another node, or from the spec of a durable actor
@@ -35,7 +36,9 @@ func (h *jobHost) choosePython(spec *workerpool.Spec, r *runtimeEnv) {
 		choice = &h.anyPython
 	}
 	if *choice == nil {
-		*choice = &interpreter.Choice{Driver: spec.Path, Version: h.version, Local: !h.away, AnyVersion: r.hasInterpreter()}
+		*choice = &interpreter.Choice{
+			Driver: spec.Path, Version: h.version, Local: !h.away, AnyVersion: r.hasInterpreter(),
+		}
 	}
 	spec.Python = *choice
 	if r.changes() {
@@ -55,7 +58,8 @@ func scratchOf(j *job, nodeDir string) *workdir.Scratch {
 	return h.scratch
 }
 
-// otherNodeJS returns a remark for the error of a worker that could not start, if this node lacks the Node.js of the job's driver.
+// otherNodeJS returns a remark for the error of a worker that could not start, if this node lacks the Node.js of the
+// job's driver.
 func otherNodeJS(j *job) string {
 	if j.language != mobulav1.Language_LANGUAGE_TYPESCRIPT || len(j.workers.args) == 0 {
 		return ""
@@ -67,7 +71,8 @@ func otherNodeJS(j *job) string {
 		j.workers.host.version, j.workers.args[0], findProgram(j.workers.env, true, envNode, "node"))
 }
 
-// checkInterpreter returns an error if this node has no interpreter for a durable actor. The caller must not hold the lock.
+// checkInterpreter returns an error if this node has no interpreter for a durable actor. The caller must not hold the
+// lock.
 func (o *ownerlessActor) checkInterpreter(ctx context.Context, start interpreter.Starter) error {
 	args, vars := o.hello.GetWorkerArgs(), o.hello.GetWorkerEnv()
 	if len(args) == 0 {
@@ -81,8 +86,14 @@ func (o *ownerlessActor) checkInterpreter(ctx context.Context, start interpreter
 	case language == mobulav1.Language_LANGUAGE_PYTHON:
 		ofJob, _ := parseRuntimeEnv(vars[envRuntime]) // The restart reports a malformed environment.
 		own, _ := parseRuntimeEnv(o.template.GetOptions().GetRuntimeEnv())
-		choice := interpreter.Choice{Driver: args[0], Version: o.hello.GetLanguageVersion(), AnyVersion: ofJob.hasInterpreter() || own.hasInterpreter()}
-		_, err = choice.Choose(ctx, start, func() []string { return append(os.Environ(), "PYTHONPATH="+vars["PYTHONPATH"]) })
+		choice := interpreter.Choice{
+			Driver:     args[0],
+			Version:    o.hello.GetLanguageVersion(),
+			AnyVersion: ofJob.hasInterpreter() || own.hasInterpreter(),
+		}
+		_, err = choice.Choose(ctx, start, func() []string {
+			return append(os.Environ(), "PYTHONPATH="+vars["PYTHONPATH"])
+		})
 	}
 	return err
 }

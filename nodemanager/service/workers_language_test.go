@@ -15,10 +15,13 @@ func TestAGoDriverCallsPythonFunctions(t *testing.T) {
 	d := w.driver(func(h *mobulav1.Hello) {
 		h.WorkingDir, h.WorkerEnv = "/work", map[string]string{envInterpreter: "/opt/python", "PYTHONPATH": "/lib"}
 	})
-	c := d.submit(d.template(aFunction, inPython, func(m *mobulav1.Template) { m.Name, m.Portable = "package.function", true }))
+	c := d.submit(d.template(aFunction, inPython, func(m *mobulav1.Template) {
+		m.Name, m.Portable = "package.function", true
+	}))
 	wk := w.pythonWorker()
 	s := wk.process.spec
-	if want := []string{"/opt/python", "-P", "-m", "mobula._zygote"}; !s.Fork || !s.Isolated || s.Path != "/opt/python" || !slices.Equal(s.Args, want) {
+	if want := []string{"/opt/python", "-P", "-m", "mobula._zygote"}; !s.Fork || !s.Isolated ||
+		s.Path != "/opt/python" || !slices.Equal(s.Args, want) {
 		t.Errorf("started as %+v", s)
 	}
 	if s.Env[envPath] != "/work" || s.Env["PYTHONPATH"] != "/lib" || s.Env["GOMAXPROCS"] != "" {
@@ -51,8 +54,10 @@ func TestWorkersInNodeJSAreStartedAsTheirDriverSays(t *testing.T) {
 		args     []string
 		want     []string
 	}{
-		"a driver in Node.js":          {mobulav1.Language_LANGUAGE_TYPESCRIPT, own, own},
-		"one that does not say how":    {mobulav1.Language_LANGUAGE_TYPESCRIPT, nil, []string{"/opt/node", "-e", serveNode}},
+		"a driver in Node.js": {mobulav1.Language_LANGUAGE_TYPESCRIPT, own, own},
+		"one that does not say how": {
+			mobulav1.Language_LANGUAGE_TYPESCRIPT, nil, []string{"/opt/node", "-e", serveNode},
+		},
 		"a driver of another language": {mobulav1.Language_LANGUAGE_GO, nil, []string{"/opt/node", "-e", serveNode}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -64,7 +69,8 @@ func TestWorkersInNodeJSAreStartedAsTheirDriverSays(t *testing.T) {
 			})
 			call := d.submit(d.template(aFunction, inTypeScript))
 			wk := w.workerIn(mobulav1.Language_LANGUAGE_TYPESCRIPT)
-			if s := wk.process.spec; s.Fork || !s.Isolated || s.Path != c.want[0] || !slices.Equal(s.Args, c.want) || s.Dir != "/work" {
+			if s := wk.process.spec; s.Fork || !s.Isolated || s.Path != c.want[0] ||
+				!slices.Equal(s.Args, c.want) || s.Dir != "/work" {
 				t.Errorf("started as %+v", s)
 			}
 			wk.done(wk.executes(call), "squared")
@@ -84,10 +90,13 @@ func TestWorkersInNodeJSStartWhereTheirRuntimeEnvironmentSays(t *testing.T) {
 	in := func(env string) func(*mobulav1.Template) {
 		return func(m *mobulav1.Template) { m.Options.RuntimeEnv = env }
 	}
-	for _, env := range []string{`{"pip": ["numpy"]}`, `{"working_dir": "file:///tools.zip"}`, `{"py_modules": ["file:///tools"]}`} {
+	for _, env := range []string{
+		`{"pip": ["numpy"]}`, `{"working_dir": "file:///tools.zip"}`, `{"py_modules": ["file:///tools"]}`,
+	} {
 		d.failure(d.submit(d.template(aFunction, inTypeScript, in(env))), mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
 	}
-	c := d.submit(d.template(aFunction, inTypeScript, in(`{"working_dir": "file:///tools", "env_vars": {"COLOUR": "blue"}}`)))
+	c := d.submit(d.template(aFunction, inTypeScript,
+		in(`{"working_dir": "file:///tools", "env_vars": {"COLOUR": "blue"}}`)))
 	wk := w.workerIn(mobulav1.Language_LANGUAGE_TYPESCRIPT)
 	if s := wk.process.spec; s.Dir != "/tools" || s.Env["COLOUR"] != "blue" {
 		t.Errorf("started in %q with %v", s.Dir, s.Env)
@@ -114,7 +123,8 @@ func TestAPythonDriverCallsGoFunctions(t *testing.T) {
 	var wk *peer
 	for wk == nil {
 		if x := w.process(); x.spec.Path == "/bin/sh" {
-			if x.spec.Fork || x.spec.Isolated || !slices.Equal(x.spec.Args, []string{"sh"}) || x.spec.Env["GOMAXPROCS"] != "1" {
+			if x.spec.Fork || x.spec.Isolated || !slices.Equal(x.spec.Args, []string{"sh"}) ||
+				x.spec.Env["GOMAXPROCS"] != "1" {
 				t.Errorf("started as %+v", x.spec)
 			}
 			wk = x.peer(w)

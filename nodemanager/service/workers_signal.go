@@ -16,8 +16,8 @@ type urgentFrames struct {
 	unwritten atomic.Int32
 }
 
-// send queues a frame, and signals the worker once the frame is written. Earlier frames may fill the socket, so the worker is also
-// signalled repeatedly until then, or until the connection fails.
+// send queues a frame, and signals the worker once the frame is written. Earlier frames may fill the socket, so the
+// worker is also signalled repeatedly until then, or until the connection fails.
 func (u *urgentFrames) send(conn *wire.Conn, p process, kind mobulav1.FrameKind, m wire.Message) error {
 	if u.unwritten.Add(1) == 1 {
 		u.signalLater(conn, p)

@@ -8,12 +8,15 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// submitIsolated opens a node with some cores, and submits tasks that each need a process and have no retry. The node has a CPU for each.
+// submitIsolated opens a node with some cores, and submits tasks that each need a process and have no retry. The node
+// has a CPU for each.
 func submitIsolated(t *testing.T, cores, tasks int) (w *world, d *peer, calls []call) {
 	t.Helper()
 	w = open(t, func(c *Config) { c.CPUs, c.Resources.CPUs, c.Scheduler.StartBackoffNs = cores, int64(tasks)*unit, 1 })
 	d = w.driver()
-	f := d.template(aFunction, atMostOnce, options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+	f := d.template(aFunction, atMostOnce, options(func(o *mobulav1.Options) {
+		o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS
+	}))
 	for range tasks {
 		calls = append(calls, d.submit(f))
 	}

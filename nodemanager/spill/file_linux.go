@@ -23,7 +23,9 @@ func createUnnamed(dir string) (*os.File, error) {
 
 // reopen opens a file again with other flags. The file need not have a name.
 func reopen(f *os.File, flag int) (*os.File, error) {
-	return descriptor.Get(f, func(fd int) (*os.File, error) { return os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), flag, 0) })
+	return descriptor.Get(f, func(fd int) (*os.File, error) {
+		return os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), flag, 0)
+	})
 }
 
 func readOnly(f *os.File) (*os.File, error) { return reopen(f, os.O_RDONLY) }
@@ -35,8 +37,8 @@ func OnDisk(dir string) bool {
 	return unix.Statfs(dir, &fs) == nil && fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC
 }
 
-// allocate reserves disk space before anything is written, so that a full disk fails at once. It does nothing on file systems that do
-// not support this.
+// allocate reserves disk space before anything is written, so that a full disk fails at once. It does nothing on file
+// systems that do not support this.
 func allocate(f *os.File, length uint64) error {
 	err := descriptor.Use(f, func(fd int) error { return unix.Fallocate(fd, 0, 0, int64(length)) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINTR) {
@@ -63,5 +65,6 @@ func flush(f *os.File) {
 
 // readAhead asks the kernel to prefetch a range of the file.
 func readAhead(f *os.File, offset, n uint64) {
-	_ = descriptor.Use(f, func(fd int) error { return unix.Fadvise(fd, int64(offset), int64(n), unix.FADV_WILLNEED) }) // It is only advice.
+	// It is only advice.
+	_ = descriptor.Use(f, func(fd int) error { return unix.Fadvise(fd, int64(offset), int64(n), unix.FADV_WILLNEED) })
 }

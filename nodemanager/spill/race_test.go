@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// The node punches holes into a file on another goroutine, while the store may close that file. The next file gets the same descriptor
-// number, and must stay intact.
+// The node punches holes into a file on another goroutine, while the store may close that file. The next file gets the
+// same descriptor number, and must stay intact.
 func TestPunchOfAClosedFileLeavesOthersAlone(t *testing.T) {
 	t.Parallel()
 	rounds := long.Size(400, 5000)

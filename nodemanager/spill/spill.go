@@ -1,8 +1,8 @@
 // Package spill writes values to disk when the object store has no space for them.
 //
-// Values that are spilled together share one file. As in a shared memory segment, each value starts on its own page, and readers map the
-// file. The file has no name. It disappears when the last process that has it open closes it or dies, and other programs cannot truncate
-// or delete it by name.
+// Values that are spilled together share one file. As in a shared memory segment, each value starts on its own page,
+// and readers map the file. The file has no name. It disappears when the last process that has it open closes it or
+// dies, and other programs cannot truncate or delete it by name.
 package spill
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// reserve returns how much of a disk is left free, because a full disk harms every program on the machine. It is 5 %, but at most 1 GiB,
-// so that a large disk that is mostly full can still be used.
+// reserve returns how much of a disk is left free, because a full disk harms every program on the machine. It is 5 %,
+// but at most 1 GiB, so that a large disk that is mostly full can still be used.
 func reserve(total uint64) uint64 { return min(total/20, 1<<30) }
 
 // ErrFull means that the disk has no space for the values.
@@ -57,8 +57,8 @@ var (
 // pieceBytes fits into a core's cache, so the checksum and the copy read each byte from memory only once.
 const pieceBytes = 256 << 10
 
-// Write copies parts of a source into a new file of the given length. It returns the file and the checksum of each part. The error wraps
-// ErrFull if the disk has too little space beyond its reserve.
+// Write copies parts of a source into a new file of the given length. It returns the file and the checksum of each
+// part. The error wraps ErrFull if the disk has too little space beyond its reserve.
 func (d *Dir) Write(source io.ReaderAt, length uint64, parts []Part) (*File, []uint32, error) {
 	f, err := d.create(length)
 	if err != nil {
@@ -74,7 +74,8 @@ func (d *Dir) Write(source io.ReaderAt, length uint64, parts []Part) (*File, []u
 	return nil, nil, errors.Join(fmt.Errorf("spill values to %s: %w", d.path, wrapFull(err)), f.Close())
 }
 
-// Create returns an empty file of the given length that a client may write. The error wraps ErrFull if the disk has too little space.
+// Create returns an empty file of the given length that a client may write. The error wraps ErrFull if the disk has too
+// little space.
 func (d *Dir) Create(length uint64) (*os.File, error) {
 	f, err := d.create(length)
 	if err != nil {
@@ -83,8 +84,9 @@ func (d *Dir) Create(length uint64) (*os.File, error) {
 	return f, nil
 }
 
-// StartWriteback starts writing a file to disk, so that the kernel can soon drop it from the page cache. It blocks while the disk is
-// busy, so nothing may wait for it. A concurrent call returns at once and leaves its file for the kernel to write later.
+// StartWriteback starts writing a file to disk, so that the kernel can soon drop it from the page cache. It blocks
+// while the disk is busy, so nothing may wait for it. A concurrent call returns at once and leaves its file for the
+// kernel to write later.
 func (d *Dir) StartWriteback(f *File) {
 	if d.writeback.TryLock() {
 		defer d.writeback.Unlock()
@@ -101,7 +103,8 @@ func (d *Dir) create(length uint64) (*os.File, error) {
 		return nil, err
 	}
 	if least := reserve(total); free < length+least {
-		return nil, fmt.Errorf("%w: it has %d bytes free, %d are needed, and %d must stay free", ErrFull, free, length, least)
+		return nil, fmt.Errorf("%w: it has %d bytes free, %d are needed, and %d must stay free", ErrFull,
+			free, length, least)
 	}
 	f, err := createUnnamed(d.path)
 	if err != nil {

@@ -30,7 +30,8 @@ func TestValuesAreReadBackFromAnUnnamedFile(t *testing.T) {
 	}
 	for i, p := range parts {
 		got := make([]byte, p.To.Size)
-		if _, err := f.Descriptor().ReadAt(got, int64(p.To.Offset)); err != nil || !bytes.Equal(got, source[p.From.Offset:p.From.End()]) {
+		if _, err := f.Descriptor().ReadAt(got, int64(p.To.Offset)); err != nil ||
+			!bytes.Equal(got, source[p.From.Offset:p.From.End()]) {
 			t.Errorf("part %d is not what was written: %v", i, err)
 		}
 		if ok, err := f.Intact(p.To, sums[i]); !ok || err != nil {

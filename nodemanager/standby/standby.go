@@ -1,11 +1,12 @@
-// Package standby decides on which busy nodes the tasks of one template wait for their turn, and when their owner recalls them.
+// Package standby decides on which busy nodes the tasks of one template wait for their turn, and when their owner
+// recalls them.
 //
-// A node on which several jobs or priorities compete makes an Offer to each owner. The owner sends it standby tasks only if no node can
-// start them at once. The package is pure: times are nanoseconds that the caller passes in.
+// A node on which several jobs or priorities compete makes an Offer to each owner. The owner sends it standby tasks
+// only if no node can start them at once. The package is pure: times are nanoseconds that the caller passes in.
 package standby
 
-// A task that moves loses its worker and its reservation, and the expected waits are rough. So it moves only if that divides its wait by
-// moveFactor, and saves moveGainNs in addition.
+// A task that moves loses its worker and its reservation, and the expected waits are rough. So it moves only if that
+// divides its wait by moveFactor, and saves moveGainNs in addition.
 const moveFactor, moveGainNs = 4, 1_000_000_000
 
 // Offer is what a peer has last said about standby tasks. The zero Offer accepts none.
@@ -39,8 +40,8 @@ func (n Node) Beats(waitNs int64) bool {
 	return n.Room > 0 && n.WaitNs < (waitNs-moveGainNs)/moveFactor
 }
 
-// Refill returns how many tasks of a backlog the node gets when the room of the other peers is not known. If the backlog may be too short
-// for all peers, the node gets none, and Assign must choose.
+// Refill returns how many tasks of a backlog the node gets when the room of the other peers is not known. If the
+// backlog may be too short for all peers, the node gets none, and Assign must choose.
 func (n Node) Refill(backlog, peers int, owner Node) int {
 	if backlog-owner.Room < n.Room*peers {
 		return 0
@@ -48,8 +49,9 @@ func (n Node) Refill(backlog, peers int, owner Node) int {
 	return n.Room
 }
 
-// Assign returns how many tasks of a backlog each peer gets. The owner keeps the tasks for its own turns, unless a peer beats it. The peers
-// get equal numbers as far as they have room, and the remainder goes to those with the shortest waits.
+// Assign returns how many tasks of a backlog each peer gets. The owner keeps the tasks for its own turns, unless a peer
+// beats it. The peers get equal numbers as far as they have room, and the remainder goes to those with the shortest
+// waits.
 func Assign(backlog int, owner Node, peers []Node) []int {
 	counts, kept := make([]int, len(peers)), owner.Room
 	var open []int // the peers that have room, the shortest wait first

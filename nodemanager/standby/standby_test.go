@@ -8,10 +8,13 @@ import (
 )
 
 var anyNode = rapid.Custom(func(t *rapid.T) Node {
-	return Node{Room: rapid.IntRange(0, 6).Draw(t, "room"), WaitNs: rapid.Int64Range(0, 20).Draw(t, "wait") * moveGainNs / 2}
+	return Node{
+		Room: rapid.IntRange(0, 6).Draw(t, "room"), WaitNs: rapid.Int64Range(0, 20).Draw(t, "wait") * moveGainNs / 2,
+	}
 })
 
-// assignOneByOne is the model of Assign. Each task goes to the peer with the fewest tasks, and among those with the shortest wait.
+// assignOneByOne is the model of Assign. Each task goes to the peer with the fewest tasks, and among those with the
+// shortest wait.
 func assignOneByOne(backlog int, owner Node, peers []Node) []int {
 	if !slices.ContainsFunc(peers, func(p Node) bool { return p.Beats(owner.WaitNs) }) {
 		backlog -= owner.Room
@@ -20,7 +23,8 @@ func assignOneByOne(backlog int, owner Node, peers []Node) []int {
 	for range backlog {
 		best := -1
 		for i, p := range peers {
-			if counts[i] < p.Room && (best < 0 || counts[i] < counts[best] || counts[i] == counts[best] && p.WaitNs < peers[best].WaitNs) {
+			if counts[i] < p.Room &&
+				(best < 0 || counts[i] < counts[best] || counts[i] == counts[best] && p.WaitNs < peers[best].WaitNs) {
 				best = i
 			}
 		}
@@ -34,7 +38,8 @@ func assignOneByOne(backlog int, owner Node, peers []Node) []int {
 func TestAssignAgreesWithTheModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		backlog, owner, peers := rapid.IntRange(0, 40).Draw(t, "backlog"), anyNode.Draw(t, "owner"), rapid.SliceOfN(anyNode, 0, 6).Draw(t, "peers")
+		backlog, owner, peers := rapid.IntRange(0, 40).Draw(t, "backlog"), anyNode.Draw(t, "owner"),
+			rapid.SliceOfN(anyNode, 0, 6).Draw(t, "peers")
 		want := assignOneByOne(backlog, owner, peers)
 		if got := Assign(backlog, owner, peers); !slices.Equal(got, want) {
 			t.Fatalf("got %v, want %v", got, want)

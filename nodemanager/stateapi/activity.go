@@ -23,8 +23,8 @@ const (
 	pixelsDefault, pixelsMax = 1000, 4000
 )
 
-// ActivitySource provides one node's part of the answers of ActivityService. Its methods take the node's lock, and the caller owns what they
-// return. A nil job means all jobs. Errors are gRPC status errors.
+// ActivitySource provides one node's part of the answers of ActivityService. Its methods take the node's lock, and the
+// caller owns what they return. A nil job means all jobs. Errors are gRPC status errors.
 type ActivitySource interface {
 	// Progress returns the shares of jobs, for activity.Merge. The shares of all jobs are brief.
 	Progress(ctx context.Context, job *id.Job) ([]*mobulav1.JobProgress, error)
@@ -40,7 +40,8 @@ type ActivitySource interface {
 	Usage(*mobulav1.GetUsageRequest) *mobulav1.NodeUsage
 }
 
-// activityServer implements mobulav1.ActivityServiceServer. For SCOPE_CLUSTER, it merges this node's share with those of the peers.
+// activityServer implements mobulav1.ActivityServiceServer. For SCOPE_CLUSTER, it merges this node's share with those
+// of the peers.
 type activityServer struct {
 	mobulav1.UnimplementedActivityServiceServer
 	state *Server
@@ -51,7 +52,9 @@ func (s *Server) Activity() mobulav1.ActivityServiceServer { return &activitySer
 
 // withPeers returns this node's share, followed by the shares of the peers if the scope is the cluster.
 func withPeers[A any](
-	ctx context.Context, n *Node, scope mobulav1.Scope, own *A, ask func(context.Context, mobulav1.ActivityServiceClient) (*A, error),
+	ctx context.Context, n *Node, scope mobulav1.Scope, own *A, ask func(
+		context.Context, mobulav1.ActivityServiceClient,
+	) (*A, error),
 ) ([]*A, *mobulav1.Coverage) {
 	shares := []*A{own}
 	if scope != scopeCluster {
@@ -80,7 +83,9 @@ func (s *activityServer) attachedWithJob(filter []byte) (*Node, *id.Job, error) 
 }
 
 // GetProgress implements mobulav1.ActivityServiceServer.
-func (s *activityServer) GetProgress(ctx context.Context, r *mobulav1.GetProgressRequest) (*mobulav1.GetProgressResponse, error) {
+func (s *activityServer) GetProgress(
+	ctx context.Context, r *mobulav1.GetProgressRequest,
+) (*mobulav1.GetProgressResponse, error) {
 	n, job, err := s.attachedWithJob(r.GetJobId())
 	if err != nil {
 		return nil, err
@@ -89,12 +94,14 @@ func (s *activityServer) GetProgress(ctx context.Context, r *mobulav1.GetProgres
 	if own.Jobs, err = n.Activity.Progress(ctx, job); err != nil {
 		return nil, err
 	}
-	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetProgressResponse, error) {
-		return c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: scopeShare, JobId: r.GetJobId()})
-	})
+	shares, coverage := withPeers(ctx, n, r.GetScope(),
+		own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetProgressResponse, error) {
+			return c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: scopeShare, JobId: r.GetJobId()})
+		})
 	resp := &mobulav1.GetProgressResponse{UnixNs: time.Now().UnixNano(), Coverage: coverage}
 	for _, share := range shares {
-		resp.Jobs, resp.JobsOmitted = append(resp.Jobs, share.GetJobs()...), max(resp.JobsOmitted, share.GetJobsOmitted())
+		resp.Jobs, resp.JobsOmitted = append(resp.Jobs, share.GetJobs()...),
+			max(resp.JobsOmitted, share.GetJobsOmitted())
 	}
 	if r.GetScope() == scopeShare {
 		activity.SortJobs(resp.Jobs)
@@ -108,7 +115,9 @@ func (s *activityServer) GetProgress(ctx context.Context, r *mobulav1.GetProgres
 }
 
 // GetTaskStream implements mobulav1.ActivityServiceServer.
-func (s *activityServer) GetTaskStream(ctx context.Context, r *mobulav1.GetTaskStreamRequest) (*mobulav1.GetTaskStreamResponse, error) {
+func (s *activityServer) GetTaskStream(
+	ctx context.Context, r *mobulav1.GetTaskStreamRequest,
+) (*mobulav1.GetTaskStreamResponse, error) {
 	n, job, err := s.attachedWithJob(r.GetJobId())
 	from, to, pixels := r.GetFromUnixNs(), r.GetToUnixNs(), cmp.Or(r.GetPixels(), pixelsDefault)
 	switch {
@@ -124,9 +133,12 @@ func (s *activityServer) GetTaskStream(ctx context.Context, r *mobulav1.GetTaskS
 	spans, forgotten := n.Activity.Spans(*job, from, to, pixels)
 	own := activity.Picture(n.ID, spans, from, to, pixels)
 	own.TasksOmitted += forgotten
-	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetTaskStreamResponse, error) {
-		return c.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{Scope: scopeShare, JobId: job[:], FromUnixNs: from, ToUnixNs: to, Pixels: pixels})
-	})
+	shares, coverage := withPeers(ctx, n, r.GetScope(),
+		own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetTaskStreamResponse, error) {
+			return c.GetTaskStream(ctx, &mobulav1.GetTaskStreamRequest{
+				Scope: scopeShare, JobId: job[:], FromUnixNs: from, ToUnixNs: to, Pixels: pixels,
+			})
+		})
 	resp := own
 	if len(shares) > 1 {
 		resp = activity.MergePictures(shares, pixels)
@@ -136,20 +148,27 @@ func (s *activityServer) GetTaskStream(ctx context.Context, r *mobulav1.GetTaskS
 }
 
 // GetUsage implements mobulav1.ActivityServiceServer.
-func (s *activityServer) GetUsage(ctx context.Context, r *mobulav1.GetUsageRequest) (*mobulav1.GetUsageResponse, error) {
+func (s *activityServer) GetUsage(
+	ctx context.Context, r *mobulav1.GetUsageRequest,
+) (*mobulav1.GetUsageResponse, error) {
 	n, err := s.state.attached()
 	if err != nil {
 		return nil, err
 	}
 	own := &mobulav1.GetUsageResponse{Nodes: []*mobulav1.NodeUsage{n.Activity.Usage(r)}}
-	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetUsageResponse, error) {
-		return c.GetUsage(ctx, &mobulav1.GetUsageRequest{Scope: scopeShare, ByMinute: r.GetByMinute(), AfterUnixNs: r.GetAfterUnixNs(), Workers: r.GetWorkers()})
-	})
+	shares, coverage := withPeers(ctx, n, r.GetScope(),
+		own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetUsageResponse, error) {
+			return c.GetUsage(ctx, &mobulav1.GetUsageRequest{
+				Scope: scopeShare, ByMinute: r.GetByMinute(), AfterUnixNs: r.GetAfterUnixNs(), Workers: r.GetWorkers(),
+			})
+		})
 	resp := &mobulav1.GetUsageResponse{Coverage: coverage}
 	for _, share := range shares {
 		resp.Nodes = append(resp.Nodes, share.GetNodes()...)
 	}
-	slices.SortFunc(resp.Nodes, func(a, b *mobulav1.NodeUsage) int { return bytes.Compare(a.GetNodeId(), b.GetNodeId()) })
+	slices.SortFunc(resp.Nodes, func(a, b *mobulav1.NodeUsage) int {
+		return bytes.Compare(a.GetNodeId(), b.GetNodeId())
+	})
 	return resp, nil
 }
 
@@ -161,18 +180,21 @@ func (s *activityServer) GetTask(ctx context.Context, r *mobulav1.GetTaskRequest
 	}
 	tid, err := id.FromBytes[id.Task](r.GetTaskId())
 	if err != nil {
-		return nil, status.Errorf(codes.InvalidArgument, "task id has %d bytes, want %d", len(r.GetTaskId()), id.TaskSize)
+		return nil, status.Errorf(codes.InvalidArgument, "task id has %d bytes, want %d",
+			len(r.GetTaskId()), id.TaskSize)
 	}
 	own := n.Activity.Task(tid)
 	if r.GetScope() == scopeShare {
 		return own, nil
 	}
-	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetTaskResponse, error) {
-		return c.GetTask(ctx, &mobulav1.GetTaskRequest{Scope: scopeShare, TaskId: tid[:]})
-	})
+	shares, coverage := withPeers(ctx, n, r.GetScope(),
+		own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetTaskResponse, error) {
+			return c.GetTask(ctx, &mobulav1.GetTaskRequest{Scope: scopeShare, TaskId: tid[:]})
+		})
 	resp := activity.MergeTask(shares)
 	if resp.GetTask() == nil {
-		return nil, status.Errorf(codes.NotFound, "task %v is not known: it never existed, or it is no longer among the tasks that a node remembers%s",
+		return nil, status.Errorf(codes.NotFound,
+			"task %v is not known: it never existed, or it is no longer among the tasks that a node remembers%s",
 			tid, missingNodesText(coverage))
 	}
 	resp.Coverage = coverage

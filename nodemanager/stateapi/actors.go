@@ -10,14 +10,16 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// ListActors implements mobulav1.NodeServiceServer. The oldest actor comes first, unless the request asks for the newest.
+// ListActors implements mobulav1.NodeServiceServer. The oldest actor comes first, unless the request asks for the
+// newest.
 func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) (*mobulav1.ListActorsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
 	}
 	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
-	if err := cmp.Or(err, checkJob(r.GetJobId()), checkText("class", r.GetClass()), checkID("actor", r.GetActorId(), id.TaskSize)); err != nil {
+	if err := cmp.Or(err, checkJob(r.GetJobId()), checkText("class", r.GetClass()),
+		checkID("actor", r.GetActorId(), id.TaskSize)); err != nil {
 		return nil, err
 	}
 	ids, err := idSet("actor", r.GetActorIds())
@@ -26,7 +28,8 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 	}
 	add := func(a Actor) {
 		if (len(ids) == 0 || ids[string(a.ID)]) && matches(r.GetActorId(), a.ID) && matches(r.GetJobId(), a.JobID) &&
-			(r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_UNSPECIFIED || r.GetStatus() == a.Status) && strings.Contains(a.Class, r.GetClass()) {
+			(r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_UNSPECIFIED || r.GetStatus() == a.Status) &&
+			strings.Contains(a.Class, r.GetClass()) {
 			list.add(timeKey(a.CreatedUnixNs, r.GetNewestFirst()), a.ID, a.Item)
 		}
 	}
@@ -38,23 +41,31 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 		}
 	}, list.trim)
 	if err == nil && r.GetScope() != scopeShare { // for a share, the calling node reads the control plane itself
-		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}, r.GetJobId(), func(records []*mobulav1.Record) {
-			for _, record := range records {
-				a := record.GetActor()
-				if aid, err := id.FromBytes[id.Actor](a.GetActorId()); err == nil && !local[aid] {
-					a.Spec = nil
-					entry := Entry{ID: a.GetActorId(), JobID: a.GetJobId(), Item: &mobulav1.ActorInfo{Record: a}}
-					add(Actor{Entry: entry, Class: a.GetClass(), Status: a.GetStatus(), CreatedUnixNs: a.GetCreatedUnixNs()})
+		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS},
+			r.GetJobId(), func(records []*mobulav1.Record) {
+				for _, record := range records {
+					a := record.GetActor()
+					if aid, err := id.FromBytes[id.Actor](a.GetActorId()); err == nil && !local[aid] {
+						a.Spec = nil
+						entry := Entry{ID: a.GetActorId(), JobID: a.GetJobId(), Item: &mobulav1.ActorInfo{Record: a}}
+						add(Actor{
+							Entry:         entry,
+							Class:         a.GetClass(),
+							Status:        a.GetStatus(),
+							CreatedUnixNs: a.GetCreatedUnixNs(),
+						})
+					}
 				}
-			}
-			list.trim()
-		})
+				list.trim()
+			})
 	}
 	if err != nil {
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	resp := &mobulav1.ListActorsResponse{Actors: typed[*mobulav1.ActorInfo](rows), Total: list.total, NextPageToken: next}
+	resp := &mobulav1.ListActorsResponse{
+		Actors: typed[*mobulav1.ActorInfo](rows), Total: list.total, NextPageToken: next,
+	}
 	if err == nil && r.GetScope() == scopeCluster {
 		resp.Coverage = n.completeActors(ctx, resp.GetActors())
 	}
@@ -91,7 +102,8 @@ func (n *Node) completeActors(ctx context.Context, rows []*mobulav1.ActorInfo) *
 // mergeActor merges a peer's row for the same actor into row.
 func mergeActor(row, other *mobulav1.ActorInfo) {
 	row.WaitingCalls += other.GetWaitingCalls()
-	if r := other.GetRecord(); len(r.GetWorkerId()) > 0 && r.GetIncarnation() >= row.GetRecord().GetIncarnation() { // the actor runs on that peer
+	// The actor runs on that peer.
+	if r := other.GetRecord(); len(r.GetWorkerId()) > 0 && r.GetIncarnation() >= row.GetRecord().GetIncarnation() {
 		row.RunningCalls = other.GetRunningCalls()
 		row.Record.Node, row.Record.WorkerId, row.Record.Pid = r.GetNode(), r.GetWorkerId(), r.GetPid()
 		// The report that the actor is alive may have reached the control plane before the actor's creation did.
@@ -99,7 +111,8 @@ func mergeActor(row, other *mobulav1.ActorInfo) {
 			row.Record.Status = r.GetStatus()
 		}
 	}
-	row.CallSite, row.RuntimeEnv = cmp.Or(row.GetCallSite(), other.GetCallSite()), cmp.Or(row.GetRuntimeEnv(), other.GetRuntimeEnv())
+	row.CallSite, row.RuntimeEnv = cmp.Or(row.GetCallSite(), other.GetCallSite()),
+		cmp.Or(row.GetRuntimeEnv(), other.GetRuntimeEnv())
 	if row.Labels == nil {
 		row.Labels = other.GetLabels()
 	}

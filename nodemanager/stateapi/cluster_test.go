@@ -20,7 +20,9 @@ type clock struct {
 	calls     int
 }
 
-func (c *clock) GetClock(context.Context, *mobulav1.GetClockRequest, ...grpc.CallOption) (*mobulav1.GetClockResponse, error) {
+func (c *clock) GetClock(
+	context.Context, *mobulav1.GetClockRequest, ...grpc.CallOption,
+) (*mobulav1.GetClockResponse, error) {
 	time.Sleep(c.request)
 	now := time.Now().Add(c.ahead).UnixNano()
 	time.Sleep(c.responses[c.calls%len(c.responses)])
@@ -37,8 +39,13 @@ func TestClocksOfNodesAreComparedByTheShortestRoundTrip(t *testing.T) {
 	}{
 		"equal clocks":               {clock{request: ms, responses: []time.Duration{ms}}, 0, 0},
 		"an offset within the error": {clock{ahead: ms, request: ms, responses: []time.Duration{ms, 9 * ms}}, 0, 0},
-		"a clock that is ahead":      {clock{ahead: time.Minute, request: ms, responses: []time.Duration{50 * ms, 3 * ms, 20 * ms}}, time.Minute, ms},
-		"a clock that is behind":     {clock{ahead: -time.Hour, request: 2 * ms, responses: []time.Duration{2 * ms}}, -time.Hour, 0},
+		"a clock that is ahead": {
+			clock{ahead: time.Minute, request: ms, responses: []time.Duration{50 * ms, 3 * ms, 20 * ms}}, time.Minute,
+			ms,
+		},
+		"a clock that is behind": {
+			clock{ahead: -time.Hour, request: 2 * ms, responses: []time.Duration{2 * ms}}, -time.Hour, 0,
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ahead, err := (&peer{NodeServiceClient: &c.clock, timeout: PeerTimeout}).clockAhead(t.Context())
@@ -53,11 +60,14 @@ func TestOnlyTheNodeThatRunsAnActorSetsItsStatus(t *testing.T) {
 	t.Parallel()
 	const pending, alive = mobulav1.ActorStatus_ACTOR_STATUS_PENDING, mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
 	row := &mobulav1.ActorInfo{Record: &mobulav1.ActorRecord{Status: pending}}
-	mergeActor(row, &mobulav1.ActorInfo{Record: &mobulav1.ActorRecord{Status: alive}}) // from a node that only calls the actor
+	// From a node that only calls the actor.
+	mergeActor(row, &mobulav1.ActorInfo{Record: &mobulav1.ActorRecord{Status: alive}})
 	if got := row.GetRecord().GetStatus(); got != pending {
 		t.Errorf("a node that does not run the actor sets its status to %v", got)
 	}
-	mergeActor(row, &mobulav1.ActorInfo{Record: &mobulav1.ActorRecord{Status: alive, WorkerId: []byte("worker"), Pid: 7}})
+	mergeActor(row, &mobulav1.ActorInfo{
+		Record: &mobulav1.ActorRecord{Status: alive, WorkerId: []byte("worker"), Pid: 7},
+	})
 	if got := row.GetRecord(); got.GetStatus() != alive || got.GetPid() != 7 {
 		t.Errorf("%v", got)
 	}

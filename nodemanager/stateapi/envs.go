@@ -10,8 +10,11 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// ListRuntimeEnvs implements mobulav1.NodeServiceServer. The environments of the newest job come first. The list has only one page.
-func (s *Server) ListRuntimeEnvs(ctx context.Context, r *mobulav1.ListRuntimeEnvsRequest) (*mobulav1.ListRuntimeEnvsResponse, error) {
+// ListRuntimeEnvs implements mobulav1.NodeServiceServer. The environments of the newest job come first. The list has
+// only one page.
+func (s *Server) ListRuntimeEnvs(
+	ctx context.Context, r *mobulav1.ListRuntimeEnvsRequest,
+) (*mobulav1.ListRuntimeEnvsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
@@ -54,10 +57,12 @@ func (n *Node) addPeerEnvs(ctx context.Context, resp *mobulav1.ListRuntimeEnvsRe
 		defer mu.Unlock()
 		resp.Total += share.GetTotal()
 		rankJobs(share.GetRuntimeEnvs())
-		resp.RuntimeEnvs = firstRows(limit, append(resp.RuntimeEnvs, share.GetRuntimeEnvs()...), func(a, b *mobulav1.RuntimeEnvInfo) int {
-			return cmp.Or(cmp.Compare(rank[string(a.GetJobId())], rank[string(b.GetJobId())]), strings.Compare(a.GetRuntimeEnv(), b.GetRuntimeEnv()),
-				bytes.Compare(a.GetNodeId(), b.GetNodeId()))
-		})
+		resp.RuntimeEnvs = firstRows(limit,
+			append(resp.RuntimeEnvs, share.GetRuntimeEnvs()...), func(a, b *mobulav1.RuntimeEnvInfo) int {
+				return cmp.Or(cmp.Compare(rank[string(a.GetJobId())], rank[string(b.GetJobId())]),
+					strings.Compare(a.GetRuntimeEnv(), b.GetRuntimeEnv()),
+					bytes.Compare(a.GetNodeId(), b.GetNodeId()))
+			})
 		return err
 	})
 }

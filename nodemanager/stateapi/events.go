@@ -13,8 +13,8 @@ import (
 
 // ListEvents implements mobulav1.NodeServiceServer. The newest event comes first. The list has only one page.
 //
-// Each node keeps its recent warnings. The other events are derived from each node's recently exited workers, dead actors and groups of
-// failed tasks, and from the control plane's records of jobs and nodes.
+// Each node keeps its recent warnings. The other events are derived from each node's recently exited workers, dead
+// actors and groups of failed tasks, and from the control plane's records of jobs and nodes.
 func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) (*mobulav1.ListEventsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
@@ -46,12 +46,13 @@ func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) 
 		if len(r.GetJobId()) > 0 && table != mobulav1.Table_TABLE_JOBS {
 			continue // The events of nodes have no job.
 		}
-		err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: table, Id: r.GetJobId()}, nil, func(records []*mobulav1.Record) {
-			for _, record := range records {
-				events(record, add)
-			}
-			list.trim()
-		})
+		err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: table, Id: r.GetJobId()},
+			nil, func(records []*mobulav1.Record) {
+				for _, record := range records {
+					events(record, add)
+				}
+				list.trim()
+			})
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +72,9 @@ func eventPasses(r *mobulav1.ListEventsRequest, e *mobulav1.EventInfo) bool {
 }
 
 // addPeerEvents adds the events of the peers to a response.
-func (n *Node) addPeerEvents(ctx context.Context, r *mobulav1.ListEventsRequest, resp *mobulav1.ListEventsResponse, limit int) {
+func (n *Node) addPeerEvents(
+	ctx context.Context, r *mobulav1.ListEventsRequest, resp *mobulav1.ListEventsResponse, limit int,
+) {
 	q := proto.CloneOf(r)
 	q.Scope, q.Limit = scopeShare, uint32(limit)
 	var mu sync.Mutex
@@ -96,8 +99,14 @@ func (all submissions) jobEvents(record *mobulav1.Record, add func(*mobulav1.Eve
 	j := row.GetRecord()
 	event := func(at int64, expected bool, message string) {
 		add(&mobulav1.EventInfo{
-			UnixNs: at, Source: mobulav1.EventSource_EVENT_SOURCE_JOB, Severity: Severity(expected), Id: j.GetJobId(), JobId: j.GetJobId(), Pid: j.GetPid(),
-			Message: Shorten(message), NodeId: j.GetNode().GetNodeId(),
+			UnixNs:   at,
+			Source:   mobulav1.EventSource_EVENT_SOURCE_JOB,
+			Severity: Severity(expected),
+			Id:       j.GetJobId(),
+			JobId:    j.GetJobId(),
+			Pid:      j.GetPid(),
+			Message:  Shorten(message),
+			NodeId:   j.GetNode().GetNodeId(),
 		})
 	}
 	event(j.GetStartedUnixNs(), true, "job started: "+j.GetProgram())
@@ -113,10 +122,16 @@ func nodeEvents(record *mobulav1.Record, add func(*mobulav1.EventInfo)) {
 	n := record.GetNode()
 	event := func(at int64, expected bool, message string) {
 		add(&mobulav1.EventInfo{
-			UnixNs: at, Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Severity: Severity(expected), Id: n.GetRef().GetNodeId(), Pid: n.GetPid(), Message: message,
-			NodeId: n.GetRef().GetNodeId(),
+			UnixNs:   at,
+			Source:   mobulav1.EventSource_EVENT_SOURCE_NODE,
+			Severity: Severity(expected),
+			Id:       n.GetRef().GetNodeId(),
+			Pid:      n.GetPid(),
+			Message:  message,
+			NodeId:   n.GetRef().GetNodeId(),
 		})
 	}
 	event(n.GetRegisteredUnixNs(), true, "node started on "+n.GetHostname())
-	event(n.GetEndedUnixNs(), n.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED, Shorten("node stopped: "+n.GetCause().GetMessage()))
+	event(n.GetEndedUnixNs(), n.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED,
+		Shorten("node stopped: "+n.GetCause().GetMessage()))
 }

@@ -31,7 +31,8 @@ type Explanation struct {
 
 // Referral is a place in an explanation where a peer knows more.
 type Referral struct {
-	// Line is the index at which the peer's lines are inserted. Depth is the indentation level of the line above that index.
+	// Line is the index at which the peer's lines are inserted. Depth is the indentation level of the line above that
+	// index.
 	Line, Depth int
 	// Node is the peer, and ID is the actor or the object that it should explain.
 	Node id.Node
@@ -45,7 +46,8 @@ func (s *Server) Explain(ctx context.Context, r *mobulav1.ExplainRequest) (*mobu
 		return nil, err
 	}
 	if size := len(r.GetId()); size != id.TaskSize && size != id.ObjectSize {
-		return nil, status.Errorf(codes.InvalidArgument, "id has %d bytes, want %d for a task or an actor, or %d for an object", size, id.TaskSize, id.ObjectSize)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"id has %d bytes, want %d for a task or an actor, or %d for an object", size, id.TaskSize, id.ObjectSize)
 	}
 	e := n.Explain(r.GetId(), r.GetScope() == scopeShare)
 	switch {
@@ -60,12 +62,13 @@ func (s *Server) Explain(ctx context.Context, r *mobulav1.ExplainRequest) (*mobu
 	case r.GetScope() == scopeCluster && r.GetHops() == 0 && n.Peers.inCluster():
 		return n.Peers.explainAtOwner(ctx, r.GetId())
 	default:
-		return nil, status.Errorf(codes.NotFound, "the node does not know %x: it never existed here, or nothing refers to it any more", r.GetId())
+		return nil, status.Errorf(codes.NotFound,
+			"the node does not know %x: it never existed here, or nothing refers to it any more", r.GetId())
 	}
 }
 
-// clusterDeadlock describes the deadlock through several nodes that a task is in or waits for, if there is one. A node describes a deadlock
-// among its own tasks by itself.
+// clusterDeadlock describes the deadlock through several nodes that a task is in or waits for, if there is one. A node
+// describes a deadlock among its own tasks by itself.
 func (n *Node) clusterDeadlock(ctx context.Context, task id.Task) []string {
 	graph, inTime := n.Peers.CollectWaits(ctx, []id.Task{task}, n.Activity.WaitGraph)
 	if cycle := graph.Deadlock(task); inTime && activity.SpansNodes(cycle) {
@@ -74,8 +77,8 @@ func (n *Node) clusterDeadlock(ctx context.Context, task id.Task) []string {
 	return nil
 }
 
-// Expand returns the text of an explanation, with the answer of a peer inserted at each referral. hops is the number of nodes that the
-// explanation has passed, including this one.
+// Expand returns the text of an explanation, with the answer of a peer inserted at each referral. hops is the number of
+// nodes that the explanation has passed, including this one.
 func (ps *Peers) Expand(ctx context.Context, e Explanation, hops uint32) string {
 	return ps.expand(ctx, e, hops).GetText()
 }
@@ -112,7 +115,8 @@ func (ps *Peers) askReferrals(ctx context.Context, referrals []Referral, hops ui
 			if r.Node != p.id {
 				continue
 			}
-			if answers[i], err = p.Explain(ctx, &mobulav1.ExplainRequest{Id: r.ID, Scope: scopeCluster, Hops: hops}); err != nil {
+			if answers[i], err = p.Explain(ctx,
+				&mobulav1.ExplainRequest{Id: r.ID, Scope: scopeCluster, Hops: hops}); err != nil {
 				answers[i] = &mobulav1.ExplainResponse{Text: "that node gave no details: " + p.describe(err)}
 			}
 		}
@@ -121,7 +125,8 @@ func (ps *Peers) askReferrals(ctx context.Context, referrals []Referral, hops ui
 	return answers
 }
 
-// stepsOf returns the steps of a peer's answer. If the peer gave no details, they are derived from the text that says why.
+// stepsOf returns the steps of a peer's answer. If the peer gave no details, they are derived from the text that says
+// why.
 func stepsOf(answer *mobulav1.ExplainResponse, peer id.Node) []*mobulav1.ExplanationStep {
 	steps := answer.GetSteps()
 	if len(steps) == 0 {
@@ -151,12 +156,16 @@ func (ps *Peers) explainAtOwner(ctx context.Context, subject []byte) (*mobulav1.
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			found = &mobulav1.ExplainResponse{Text: fmt.Sprintf("at node %v:\n%s", p.id, resp.GetText()), Steps: stepsOf(resp, p.id)}
+			found = &mobulav1.ExplainResponse{
+				Text: fmt.Sprintf("at node %v:\n%s", p.id, resp.GetText()), Steps: stepsOf(resp, p.id),
+			}
 		}
 		return err
 	})
 	if found == nil {
-		return nil, status.Errorf(codes.NotFound, "no node knows %x: it never existed, or nothing refers to it any more%s", subject, missingNodesText(coverage))
+		return nil, status.Errorf(codes.NotFound,
+			"no node knows %x: it never existed, or nothing refers to it any more%s", subject,
+			missingNodesText(coverage))
 	}
 	return found, nil
 }

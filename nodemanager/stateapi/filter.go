@@ -26,7 +26,8 @@ func checkJob(filter []byte) error { return checkID("job", filter, len(id.Job{})
 // checkText rejects a text that is longer than any name.
 func checkText(field, text string) error {
 	if len(text) > filterMax {
-		return status.Errorf(codes.InvalidArgument, "%s has %d bytes, but at most %d are allowed", field, len(text), filterMax)
+		return status.Errorf(codes.InvalidArgument, "%s has %d bytes, but at most %d are allowed", field,
+			len(text), filterMax)
 	}
 	return nil
 }
@@ -34,7 +35,8 @@ func checkText(field, text string) error {
 // idSet validates the task or actor ids of a request, and returns them as a set.
 func idSet(what string, ids [][]byte) (map[string]bool, error) {
 	if len(ids) > limitMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the request has %d %s ids, but at most %d are allowed", len(ids), what, limitMax)
+		return nil, status.Errorf(codes.InvalidArgument, "the request has %d %s ids, but at most %d are allowed",
+			len(ids), what, limitMax)
 	}
 	set := make(map[string]bool, len(ids))
 	for _, b := range ids {

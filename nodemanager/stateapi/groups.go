@@ -10,7 +10,9 @@ import (
 )
 
 // ListPlacementGroups implements mobulav1.NodeServiceServer. Groups are ordered by id.
-func (s *Server) ListPlacementGroups(ctx context.Context, r *mobulav1.ListPlacementGroupsRequest) (*mobulav1.ListPlacementGroupsResponse, error) {
+func (s *Server) ListPlacementGroups(
+	ctx context.Context, r *mobulav1.ListPlacementGroupsRequest,
+) (*mobulav1.ListPlacementGroupsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
@@ -23,7 +25,8 @@ func (s *Server) ListPlacementGroups(ctx context.Context, r *mobulav1.ListPlacem
 		return nil, err
 	}
 	err = n.Source.Groups(ctx, func(g Group) {
-		if matches(r.GetJobId(), g.JobID) && matches(r.GetPlacementGroupId(), g.ID) && (r.GetScope() != scopeShare || !g.OwnedByPeer) &&
+		if matches(r.GetJobId(), g.JobID) && matches(r.GetPlacementGroupId(), g.ID) &&
+			(r.GetScope() != scopeShare || !g.OwnedByPeer) &&
 			(r.GetState() == mobulav1.PlacementGroupInfo_STATE_UNSPECIFIED || r.GetState() == g.State) {
 			list.add(0, g.ID, g.Item)
 		}
@@ -32,10 +35,14 @@ func (s *Server) ListPlacementGroups(ctx context.Context, r *mobulav1.ListPlacem
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	return &mobulav1.ListPlacementGroupsResponse{Groups: typed[*mobulav1.PlacementGroupRow](rows), Total: list.total, NextPageToken: next}, err
+	return &mobulav1.ListPlacementGroupsResponse{
+		Groups: typed[*mobulav1.PlacementGroupRow](rows), Total: list.total, NextPageToken: next,
+	}, err
 }
 
-func (s *Server) clusterGroups(ctx context.Context, n *Node, r *mobulav1.ListPlacementGroupsRequest) (*mobulav1.ListPlacementGroupsResponse, error) {
+func (s *Server) clusterGroups(
+	ctx context.Context, n *Node, r *mobulav1.ListPlacementGroupsRequest,
+) (*mobulav1.ListPlacementGroupsResponse, error) {
 	q := proto.CloneOf(r)
 	q.Scope = scopeShare
 	m := &merger[*mobulav1.ListPlacementGroupsResponse, *mobulav1.PlacementGroupRow]{
@@ -47,5 +54,7 @@ func (s *Server) clusterGroups(ctx context.Context, n *Node, r *mobulav1.ListPla
 		return nil, err
 	}
 	rows, next := m.page()
-	return &mobulav1.ListPlacementGroupsResponse{Groups: rows, Total: m.total, NextPageToken: next, Coverage: coverage}, nil
+	return &mobulav1.ListPlacementGroupsResponse{
+		Groups: rows, Total: m.total, NextPageToken: next, Coverage: coverage,
+	}, nil
 }

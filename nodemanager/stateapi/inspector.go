@@ -17,19 +17,22 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Inspector implements mobulav1.InspectServiceServer. Each call asks the peers for their own part, and merges the parts.
+// Inspector implements mobulav1.InspectServiceServer. Each call asks the peers for their own part, and merges the
+// parts.
 type Inspector struct {
 	mobulav1.UnimplementedInspectServiceServer
 	server   *Server
 	sampling chan struct{} // has an element for each call that samples this node's workers
 }
 
-// InspectSource is what an Inspector reads from the node. Its methods are called without the node's lock, with validated requests.
+// InspectSource is what an Inspector reads from the node. Its methods are called without the node's lock, with
+// validated requests.
 type InspectSource interface {
-	// Memory sums the node's objects. The lists are complete, and in no order. See addRemoteValues for the groups without objects.
+	// Memory sums the node's objects. The lists are complete, and in no order. See addRemoteValues for the groups
+	// without objects.
 	Memory(ctx context.Context, job []byte) (*mobulav1.SummarizeMemoryResponse, error)
-	// ActorWorkers returns the live and the recently exited workers that have hosted an actor, each with the Unix time in nanoseconds
-	// from which its output may be the actor's.
+	// ActorWorkers returns the live and the recently exited workers that have hosted an actor, each with the Unix time
+	// in nanoseconds from which its output may be the actor's.
 	ActorWorkers(actor id.Actor) map[id.Worker]int64
 	// SampleTargets returns the workers that a request selects, the most relevant first.
 	SampleTargets(r *mobulav1.SampleStacksRequest) []SampleTarget
@@ -54,7 +57,8 @@ type fanOut struct {
 	takes time.Duration // how long each node needs, besides the time that a peer may take to answer
 }
 
-// collect returns the answers of the selected nodes. own answers for this node. ask has the peers answer, which must not pass the call on.
+// collect returns the answers of the selected nodes. own answers for this node. ask has the peers answer, which must
+// not pass the call on.
 func collect[A any](
 	ctx context.Context, n *Node, to fanOut, own func() (A, error), ask func(context.Context, *peer) (A, error),
 ) ([]part[A], *mobulav1.Coverage, error) {
@@ -112,12 +116,14 @@ func checkLimit(limit uint32) (int, error) {
 	return cmp.Or(int(limit), limitDefault), nil
 }
 
-// StatusesPerLibrary is how many status documents of one library are kept. The limit is per library, so that many short Data executions do not
-// displace the status of Serve.
+// StatusesPerLibrary is how many status documents of one library are kept. The limit is per library, so that many short
+// Data executions do not displace the status of Serve.
 const StatusesPerLibrary = 16
 
 // ListLibraries implements mobulav1.InspectServiceServer.
-func (in *Inspector) ListLibraries(ctx context.Context, r *mobulav1.ListLibrariesRequest) (*mobulav1.ListLibrariesResponse, error) {
+func (in *Inspector) ListLibraries(
+	ctx context.Context, r *mobulav1.ListLibrariesRequest,
+) (*mobulav1.ListLibrariesResponse, error) {
 	n, err := in.server.attached()
 	if err := cmp.Or(err, checkJob(r.GetJobId())); err != nil {
 		return nil, err
@@ -126,15 +132,20 @@ func (in *Inspector) ListLibraries(ctx context.Context, r *mobulav1.ListLibrarie
 		func() (*mobulav1.ListLibrariesResponse, error) {
 			return &mobulav1.ListLibrariesResponse{Statuses: n.Statuses()}, nil
 		},
-		with(mobulav1.InspectServiceClient.ListLibraries, &mobulav1.ListLibrariesRequest{JobId: r.GetJobId(), Local: true}))
+		with(mobulav1.InspectServiceClient.ListLibraries,
+			&mobulav1.ListLibrariesRequest{JobId: r.GetJobId(), Local: true}))
 	var all []*mobulav1.LibraryStatus
 	for _, p := range parts {
 		all = append(all, p.answer.GetStatuses()...)
 	}
-	slices.SortFunc(all, func(a, b *mobulav1.LibraryStatus) int { return cmp.Compare(b.GetUpdatedUnixNs(), a.GetUpdatedUnixNs()) })
+	slices.SortFunc(all, func(a, b *mobulav1.LibraryStatus) int {
+		return cmp.Compare(b.GetUpdatedUnixNs(), a.GetUpdatedUnixNs())
+	})
 	resp, kept := &mobulav1.ListLibrariesResponse{Coverage: coverage}, make(map[string]int)
 	for _, s := range all {
-		superseded := slices.ContainsFunc(resp.Statuses, func(newer *mobulav1.LibraryStatus) bool { return SameStatus(s, newer) }) // Its actor has moved.
+		// Its actor has moved.
+		superseded := slices.ContainsFunc(resp.Statuses,
+			func(newer *mobulav1.LibraryStatus) bool { return SameStatus(s, newer) })
 		if matches(r.GetJobId(), s.GetJobId()) && !superseded && kept[s.GetLibrary()] < StatusesPerLibrary {
 			kept[s.GetLibrary()]++
 			resp.Statuses = append(resp.Statuses, s)
@@ -148,8 +159,8 @@ func SameStatus(a, b *mobulav1.LibraryStatus) bool {
 	return a.GetLibrary() == b.GetLibrary() && a.GetKey() == b.GetKey() && bytes.Equal(a.GetJobId(), b.GetJobId())
 }
 
-// Stop implements mobulav1.InspectServiceServer. Exactly one node acts: the driver's node for a job, the owner for a task, and the host for
-// an actor.
+// Stop implements mobulav1.InspectServiceServer. Exactly one node acts: the driver's node for a job, the owner for a
+// task, and the host for an actor.
 func (in *Inspector) Stop(ctx context.Context, r *mobulav1.StopRequest) (*mobulav1.StopResponse, error) {
 	n, err := in.server.attached()
 	if err := cmp.Or(err, checkStop(r)); err != nil {
@@ -176,14 +187,16 @@ func (in *Inspector) Stop(ctx context.Context, r *mobulav1.StopRequest) (*mobula
 		return nil
 	})
 	if status.Code(outcome) == codes.NotFound && len(coverage.GetMissing()) > 0 {
-		return nil, status.Error(codes.Unavailable, "it is not known whether the work was stopped"+missingNodesText(coverage))
+		return nil, status.Error(codes.Unavailable,
+			"it is not known whether the work was stopped"+missingNodesText(coverage))
 	}
 	return resp, outcome
 }
 
 // checkStop validates a request to stop work.
 func checkStop(r *mobulav1.StopRequest) error {
-	err := cmp.Or(checkJob(r.GetJobId()), checkID("task", r.GetTaskId(), id.TaskSize), checkID("actor", r.GetActorId(), id.TaskSize),
+	err := cmp.Or(checkJob(r.GetJobId()), checkID("task", r.GetTaskId(), id.TaskSize),
+		checkID("actor", r.GetActorId(), id.TaskSize),
 		checkText("requester", r.GetRequester()))
 	switch {
 	case err != nil:

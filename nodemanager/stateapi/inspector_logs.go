@@ -27,13 +27,14 @@ const (
 	cursorEntrySize = 16 + 8
 )
 
-// logCursor has, for each node, the time up to which its lines have been returned. Each time is on its own node's clock, so no line is lost or
-// repeated if the clocks differ.
+// logCursor has, for each node, the time up to which its lines have been returned. Each time is on its own node's
+// clock, so no line is lost or repeated if the clocks differ.
 type logCursor map[id.Node]int64
 
 func parseCursor(b []byte) (logCursor, error) {
 	if len(b)%cursorEntrySize != 0 || len(b) > limitMax*cursorEntrySize {
-		return nil, status.Errorf(codes.InvalidArgument, "the cursor of %d bytes is not valid: pass the cursor of the previous answer", len(b))
+		return nil, status.Errorf(codes.InvalidArgument,
+			"the cursor of %d bytes is not valid: pass the cursor of the previous answer", len(b))
 	}
 	c := make(logCursor)
 	for e := range slices.Chunk(b, cursorEntrySize) {
@@ -51,7 +52,9 @@ func (c logCursor) encode() []byte {
 }
 
 // SearchLogs implements mobulav1.InspectServiceServer.
-func (in *Inspector) SearchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest) (*mobulav1.SearchLogsResponse, error) {
+func (in *Inspector) SearchLogs(
+	ctx context.Context, r *mobulav1.SearchLogsRequest,
+) (*mobulav1.SearchLogsResponse, error) {
 	n, err := in.server.attachedWithLogs()
 	limit, badLimit := checkLimit(r.GetLimit())
 	cursor, badCursor := parseCursor(r.GetCursor())
@@ -91,12 +94,16 @@ type selection interface {
 }
 
 func checkSelection(r selection) error {
-	return cmp.Or(checkJob(r.GetJobId()), checkID("node", r.GetNodeId(), len(id.Node{})), checkID("worker", r.GetWorkerId(), len(id.Worker{})),
-		checkID("actor", r.GetActorId(), id.TaskSize), checkID("task", r.GetTaskId(), id.TaskSize), checkText("function", r.GetFunction()))
+	return cmp.Or(checkJob(r.GetJobId()), checkID("node", r.GetNodeId(), len(id.Node{})),
+		checkID("worker", r.GetWorkerId(), len(id.Worker{})),
+		checkID("actor", r.GetActorId(), id.TaskSize), checkID("task", r.GetTaskId(), id.TaskSize),
+		checkText("function", r.GetFunction()))
 }
 
 // mergeLines merges the answers of the nodes, and advances the cursor past the lines that it returns.
-func mergeLines(parts []part[*mobulav1.SearchLogsResponse], cursor logCursor, limit int, tail bool) *mobulav1.SearchLogsResponse {
+func mergeLines(
+	parts []part[*mobulav1.SearchLogsResponse], cursor logCursor, limit int, tail bool,
+) *mobulav1.SearchLogsResponse {
 	resp := new(mobulav1.SearchLogsResponse)
 	complete := int64(math.MaxInt64) // All nodes have returned their lines up to this time.
 	for _, p := range parts {
@@ -111,7 +118,8 @@ func mergeLines(parts []part[*mobulav1.SearchLogsResponse], cursor logCursor, li
 		slices.Reverse(resp.Lines)
 	}
 	kept, size := 0, 0
-	for ; kept < min(limit, len(resp.Lines)) && size < logTextBytes && (tail || resp.Lines[kept].GetUnixNs() <= complete); kept++ {
+	for ; kept < min(limit, len(resp.Lines)) && size < logTextBytes &&
+		(tail || resp.Lines[kept].GetUnixNs() <= complete); kept++ {
 		size += len(resp.Lines[kept].GetText())
 	}
 	for _, l := range resp.Lines[kept:] {
@@ -127,7 +135,9 @@ func mergeLines(parts []part[*mobulav1.SearchLogsResponse], cursor logCursor, li
 }
 
 // searchLogs searches this node's logs for lines after a time.
-func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, after int64, limit int) (*mobulav1.SearchLogsResponse, error) {
+func (n *Node) searchLogs(
+	ctx context.Context, r *mobulav1.SearchLogsRequest, after int64, limit int,
+) (*mobulav1.SearchLogsResponse, error) {
 	var hosts map[id.Worker]int64
 	if len(r.GetActorId()) > 0 {
 		hosts = n.Inspect.ActorWorkers(id.Actor(r.GetActorId()))
@@ -136,10 +146,17 @@ func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, af
 		Log: func(name string) (int64, bool) {
 			w, _, stream := parseLogName(name)
 			since, isHost := hosts[w]
-			return since, stream != 0 && cmp.Or(r.GetStream(), stream) == stream && matches(r.GetWorkerId(), w[:]) && (len(r.GetActorId()) == 0 || isHost)
+			return since, stream != 0 && cmp.Or(r.GetStream(), stream) == stream && matches(r.GetWorkerId(), w[:]) &&
+				(len(r.GetActorId()) == 0 || isHost)
 		},
-		Job: hex.EncodeToString(r.GetJobId()), Task: hex.EncodeToString(r.GetTaskId()), Text: r.GetText(), Source: sourceOf(r.GetFunction()),
-		After: after, Newest: r.GetTail(), Lines: limit, Bytes: logTextBytes,
+		Job:    hex.EncodeToString(r.GetJobId()),
+		Task:   hex.EncodeToString(r.GetTaskId()),
+		Text:   r.GetText(),
+		Source: sourceOf(r.GetFunction()),
+		After:  after,
+		Newest: r.GetTail(),
+		Lines:  limit,
+		Bytes:  logTextBytes,
 	})
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
@@ -148,7 +165,13 @@ func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, af
 	for _, l := range found.Lines {
 		w, pid, stream := parseLogName(l.Log)
 		line := &mobulav1.LogLine{
-			UnixNs: l.Time, Text: validText(l.Text), Function: validText(l.Source), Stream: stream, NodeId: n.ID[:], WorkerId: w[:], Pid: pid,
+			UnixNs:   l.Time,
+			Text:     validText(l.Text),
+			Function: validText(l.Source),
+			Stream:   stream,
+			NodeId:   n.ID[:],
+			WorkerId: w[:],
+			Pid:      pid,
 		}
 		line.JobId, _ = hex.DecodeString(l.Job) // The node has written both ids.
 		line.TaskId, _ = hex.DecodeString(l.Task)
@@ -157,14 +180,16 @@ func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, af
 	return resp, nil
 }
 
-// sourceOf returns the test for the name by which a worker attributes the output of a function. A method prints under the name of its class.
+// sourceOf returns the test for the name by which a worker attributes the output of a function. A method prints under
+// the name of its class.
 func sourceOf(function string) func(string) bool {
 	name := shortName(function)
 	class := shortName(strings.TrimSuffix(function, "."+name))
 	return func(source string) bool { return strings.Contains(source, name) || source == class }
 }
 
-// shortName returns the last part of a function's name. Workers attribute their output, and name their frames, without the module.
+// shortName returns the last part of a function's name. Workers attribute their output, and name their frames, without
+// the module.
 func shortName(function string) string { return function[strings.LastIndexByte(function, '.')+1:] }
 
 // validText makes a text fit for a protobuf string.

@@ -11,7 +11,9 @@ import (
 )
 
 // SummarizeMemory implements mobulav1.InspectServiceServer. An object is counted by its owner.
-func (in *Inspector) SummarizeMemory(ctx context.Context, r *mobulav1.SummarizeMemoryRequest) (*mobulav1.SummarizeMemoryResponse, error) {
+func (in *Inspector) SummarizeMemory(
+	ctx context.Context, r *mobulav1.SummarizeMemoryRequest,
+) (*mobulav1.SummarizeMemoryResponse, error) {
 	n, err := in.server.attached()
 	limit, badLimit := checkLimit(r.GetLimit())
 	if err := cmp.Or(err, badLimit, checkJob(r.GetJobId())); err != nil {
@@ -19,7 +21,8 @@ func (in *Inspector) SummarizeMemory(ctx context.Context, r *mobulav1.SummarizeM
 	}
 	parts, coverage, err := collect(ctx, n, fanOut{local: r.GetLocal()},
 		func() (*mobulav1.SummarizeMemoryResponse, error) { return n.Inspect.Memory(ctx, r.GetJobId()) },
-		with(mobulav1.InspectServiceClient.SummarizeMemory, &mobulav1.SummarizeMemoryRequest{JobId: r.GetJobId(), Limit: limitMax, Local: true}))
+		with(mobulav1.InspectServiceClient.SummarizeMemory,
+			&mobulav1.SummarizeMemoryRequest{JobId: r.GetJobId(), Limit: limitMax, Local: true}))
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +30,8 @@ func (in *Inspector) SummarizeMemory(ctx context.Context, r *mobulav1.SummarizeM
 	var remote []*mobulav1.MemoryGroup
 	for _, p := range parts {
 		addGroup(resp.Total, p.answer.GetTotal())
-		resp.Holders, resp.Truncated = append(resp.Holders, p.answer.GetHolders()...), resp.Truncated || p.answer.GetTruncated()
+		resp.Holders, resp.Truncated = append(resp.Holders, p.answer.GetHolders()...),
+			resp.Truncated || p.answer.GetTruncated()
 		for _, g := range p.answer.GetCallSites() {
 			if g.GetObjects() == 0 && !r.GetLocal() {
 				remote = append(remote, g)
@@ -39,7 +43,8 @@ func (in *Inspector) SummarizeMemory(ctx context.Context, r *mobulav1.SummarizeM
 	resp.CallSites, resp.Holders = mergeGroups(resp.CallSites), mergeGroups(resp.Holders)
 	addRemoteValues(resp.CallSites, remote)
 	resp.Truncated = resp.Truncated || max(len(resp.CallSites), len(resp.Holders)) > limit
-	resp.CallSites, resp.Holders = resp.CallSites[:min(limit, len(resp.CallSites))], resp.Holders[:min(limit, len(resp.Holders))]
+	resp.CallSites, resp.Holders = resp.CallSites[:min(limit, len(resp.CallSites))],
+		resp.Holders[:min(limit, len(resp.Holders))]
 	return resp, nil
 }
 
@@ -55,7 +60,10 @@ func addGroup(sum, g *mobulav1.MemoryGroup) {
 func mergeGroups(groups []*mobulav1.MemoryGroup) []*mobulav1.MemoryGroup {
 	byKey := make(map[string]*mobulav1.MemoryGroup, len(groups))
 	for _, g := range groups {
-		key := strings.Join([]string{g.GetCallSite(), g.GetFunction(), g.GetHolder(), string(g.GetJobId()), string(g.GetNodeId()), string(g.GetWorkerId())}, "\x00")
+		key := strings.Join([]string{
+			g.GetCallSite(), g.GetFunction(), g.GetHolder(), string(g.GetJobId()), string(g.GetNodeId()),
+			string(g.GetWorkerId()),
+		}, "\x00")
 		if sum := byKey[key]; sum != nil {
 			addGroup(sum, g)
 		} else {
@@ -66,12 +74,15 @@ func mergeGroups(groups []*mobulav1.MemoryGroup) []*mobulav1.MemoryGroup {
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		groups = append(groups, byKey[key])
 	}
-	slices.SortStableFunc(groups, func(a, b *mobulav1.MemoryGroup) int { return cmp.Compare(b.GetSizeBytes(), a.GetSizeBytes()) })
+	slices.SortStableFunc(groups, func(a, b *mobulav1.MemoryGroup) int {
+		return cmp.Compare(b.GetSizeBytes(), a.GetSizeBytes())
+	})
 	return groups
 }
 
-// addRemoteValues adds what is spilled and pinned on other nodes than the owners. Such a node knows the function of a result, but not its
-// call site. It reports a group without objects, which is shared out among the call sites of that function.
+// addRemoteValues adds what is spilled and pinned on other nodes than the owners. Such a node knows the function of a
+// result, but not its call site. It reports a group without objects, which is shared out among the call sites of that
+// function.
 func addRemoteValues(sites, remote []*mobulav1.MemoryGroup) {
 	left := make(map[string]*mobulav1.MemoryGroup)
 	for _, g := range mergeGroups(remote) {
@@ -79,7 +90,8 @@ func addRemoteValues(sites, remote []*mobulav1.MemoryGroup) {
 	}
 	for _, site := range sites {
 		if g := left[string(site.GetJobId())+site.GetFunction()]; g != nil {
-			disk, pinned := min(g.DiskBytes, site.StoredBytes-site.DiskBytes), min(g.PinnedBytes, site.StoredBytes-site.PinnedBytes)
+			disk, pinned := min(g.DiskBytes, site.StoredBytes-site.DiskBytes),
+				min(g.PinnedBytes, site.StoredBytes-site.PinnedBytes)
 			site.DiskBytes, site.PinnedBytes = site.DiskBytes+disk, site.PinnedBytes+pinned
 			g.DiskBytes, g.PinnedBytes = g.DiskBytes-disk, g.PinnedBytes-pinned
 		}

@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	// pprofTimeout is how long a worker may take beyond the duration of its profile. A heap profile needs a garbage collection.
+	// pprofTimeout is how long a worker may take beyond the duration of its profile. A heap profile needs a garbage
+	// collection.
 	pprofTimeout = 8 * time.Second
-	// pprofNodeBytes limits the profiles of one node's workers, and pprofAnswerBytes those of all nodes. Both are below gRPC's limits.
+	// pprofNodeBytes limits the profiles of one node's workers, and pprofAnswerBytes those of all nodes. Both are below
+	// gRPC's limits.
 	pprofNodeBytes, pprofAnswerBytes = 12 << 20, 48 << 20
 )
 
@@ -31,7 +33,8 @@ func wantsPprof(r *mobulav1.SampleStacksRequest) bool {
 // checkPprof checks that the duration fits the kind of profile.
 func checkPprof(r *mobulav1.SampleStacksRequest) error {
 	kind, timed := r.GetPprof(), r.GetDurationMs() > 0
-	if !wantsPprof(r) || kind == mobulav1.PprofKind_PPROF_KIND_CPU && timed || kind == mobulav1.PprofKind_PPROF_KIND_HEAP && !timed {
+	if !wantsPprof(r) || kind == mobulav1.PprofKind_PPROF_KIND_CPU && timed ||
+		kind == mobulav1.PprofKind_PPROF_KIND_HEAP && !timed {
 		return nil
 	}
 	return status.Error(codes.InvalidArgument, "pprof must be CPU with a duration, or HEAP without one")
@@ -46,8 +49,12 @@ func patience(r *mobulav1.SampleStacksRequest) time.Duration {
 }
 
 // readPprof returns the CPU profiles of the Go workers among the targets, or their heap profiles if cpu is 0.
-func readPprof(ctx context.Context, node id.Node, targets []SampleTarget, cpu time.Duration) (*mobulav1.SampleStacksResponse, error) {
-	targets = slices.DeleteFunc(targets, func(t SampleTarget) bool { return t.Language != mobulav1.Language_LANGUAGE_GO })
+func readPprof(
+	ctx context.Context, node id.Node, targets []SampleTarget, cpu time.Duration,
+) (*mobulav1.SampleStacksResponse, error) {
+	targets = slices.DeleteFunc(targets, func(t SampleTarget) bool {
+		return t.Language != mobulav1.Language_LANGUAGE_GO
+	})
 	resp := &mobulav1.SampleStacksResponse{Truncated: len(targets) > sampledWorkersMax}
 	limited, cancel := context.WithTimeout(ctx, cpu+pprofTimeout)
 	defer cancel()
@@ -59,7 +66,8 @@ func readPprof(ctx context.Context, node id.Node, targets []SampleTarget, cpu ti
 			var err error
 			switch row.Pprof, err = stacks.ReadPprof(limited, t.Worker, cpu); {
 			case errors.Is(err, stacks.ErrUnsupported):
-				row.Error = "The worker gives no profile: it has just exited, or its program uses an older version of Mobula."
+				row.Error = "The worker gives no profile: it has just exited, " +
+					"or its program uses an older version of Mobula."
 			case errors.Is(err, io.EOF):
 				row.Error = "The worker exited during the profile."
 			case err != nil:

@@ -23,15 +23,19 @@ import (
 )
 
 const (
-	// sampledWorkersMax is how many workers of a node one call samples, and samplingCallsMax is how many such calls run at a time.
+	// sampledWorkersMax is how many workers of a node one call samples, and samplingCallsMax is how many such calls run
+	// at a time.
 	sampledWorkersMax, samplingCallsMax = 64, 8
 	// profileMax is the longest profile.
 	profileMax = time.Minute
-	// sampleInterval is the mean pause between two samples of a worker. With many workers, the node takes one sample per sampleSpacing.
+	// sampleInterval is the mean pause between two samples of a worker. With many workers, the node takes one sample
+	// per sampleSpacing.
 	sampleInterval, sampleSpacing = 10 * time.Millisecond, time.Millisecond
-	// samplePauseFactor makes the pause that much longer than the sample took, so a profile costs a worker at most 5 % of its time.
+	// samplePauseFactor makes the pause that much longer than the sample took, so a profile costs a worker at most 5 %
+	// of its time.
 	samplePauseFactor = 20
-	// answerTimeout is how long a worker may take to answer, and blockedTimeout is the time for stacks.ReadBlocked after that.
+	// answerTimeout is how long a worker may take to answer, and blockedTimeout is the time for stacks.ReadBlocked
+	// after that.
 	answerTimeout, blockedTimeout = 2 * time.Second, 2 * time.Second
 	// stacksBytes limits the current stacks in an answer, and a profile.
 	stacksBytes = 2 << 20
@@ -45,25 +49,31 @@ type SampleTarget struct {
 }
 
 // SampleStacks implements mobulav1.InspectServiceServer.
-func (in *Inspector) SampleStacks(ctx context.Context, r *mobulav1.SampleStacksRequest) (*mobulav1.SampleStacksResponse, error) {
+func (in *Inspector) SampleStacks(
+	ctx context.Context, r *mobulav1.SampleStacksRequest,
+) (*mobulav1.SampleStacksResponse, error) {
 	n, err := in.server.attached()
 	if err := cmp.Or(err, checkSelection(r), checkPprof(r)); err != nil {
 		return nil, err
 	}
 	duration := time.Duration(r.GetDurationMs()) * time.Millisecond
 	if duration > profileMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the duration is %v, but at most %v is allowed", duration, profileMax)
+		return nil, status.Errorf(codes.InvalidArgument, "the duration is %v, but at most %v is allowed",
+			duration, profileMax)
 	}
 	q := proto.CloneOf(r)
 	q.Local = true
-	parts, coverage, err := collect(ctx, n, fanOut{local: r.GetLocal(), node: r.GetNodeId(), takes: duration + patience(r)},
+	parts, coverage, err := collect(ctx, n, fanOut{
+		local: r.GetLocal(), node: r.GetNodeId(), takes: duration + patience(r),
+	},
 		func() (*mobulav1.SampleStacksResponse, error) { return in.sampleWorkers(ctx, n, r, duration) },
 		with(mobulav1.InspectServiceClient.SampleStacks, q))
 	if err != nil {
 		return nil, err
 	}
 	resp := mergeStacks(parts)
-	if resp.Coverage = coverage; len(resp.Workers) == 0 && !r.GetLocal() && len(r.GetWorkerId())+len(r.GetTaskId())+len(r.GetActorId()) > 0 {
+	if resp.Coverage = coverage; len(resp.Workers) == 0 && !r.GetLocal() &&
+		len(r.GetWorkerId())+len(r.GetTaskId())+len(r.GetActorId()) > 0 {
 		return nil, status.Error(codes.NotFound, "no such worker, task or actor is running"+missingNodesText(coverage))
 	}
 	return resp, nil
@@ -72,10 +82,13 @@ func (in *Inspector) SampleStacks(ctx context.Context, r *mobulav1.SampleStacksR
 // mergeStacks merges the answers of the nodes, within the limits of one answer.
 func mergeStacks(parts []part[*mobulav1.SampleStacksResponse]) *mobulav1.SampleStacksResponse {
 	resp, p := new(mobulav1.SampleStacksResponse), new(profile)
-	smallsort.Func(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int { return slices.Compare(a.node[:], b.node[:]) })
+	smallsort.Func(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int {
+		return slices.Compare(a.node[:], b.node[:])
+	})
 	size := 0
 	for _, part := range parts {
-		resp.Workers, resp.Truncated = append(resp.Workers, part.answer.GetWorkers()...), resp.Truncated || part.answer.GetTruncated()
+		resp.Workers, resp.Truncated = append(resp.Workers, part.answer.GetWorkers()...),
+			resp.Truncated || part.answer.GetTruncated()
 		for _, s := range part.answer.GetProfile() {
 			p.add(s.GetFrames(), time.Duration(s.GetWallNs()))
 		}
@@ -94,12 +107,15 @@ func mergeStacks(parts []part[*mobulav1.SampleStacksResponse]) *mobulav1.SampleS
 }
 
 // sampleWorkers samples the selected workers of this node, all at the same time.
-func (in *Inspector) sampleWorkers(ctx context.Context, n *Node, r *mobulav1.SampleStacksRequest, duration time.Duration) (*mobulav1.SampleStacksResponse, error) {
+func (in *Inspector) sampleWorkers(
+	ctx context.Context, n *Node, r *mobulav1.SampleStacksRequest, duration time.Duration,
+) (*mobulav1.SampleStacksResponse, error) {
 	select {
 	case in.sampling <- struct{}{}:
 		defer func() { <-in.sampling }()
 	default:
-		return nil, status.Errorf(codes.ResourceExhausted, "%d profiles are being taken on the node: try again when one has finished", samplingCallsMax)
+		return nil, status.Errorf(codes.ResourceExhausted,
+			"%d profiles are being taken on the node: try again when one has finished", samplingCallsMax)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +129,12 @@ func (in *Inspector) sampleWorkers(ctx context.Context, n *Node, r *mobulav1.Sam
 	p, samplers := new(profile), make([]*sampler, len(targets))
 	var running sync.WaitGroup
 	for i, t := range targets {
-		s := &sampler{target: t, task: hex.EncodeToString(r.GetTaskId()), function: r.GetFunction(), interval: max(sampleInterval, sampleSpacing*time.Duration(len(targets)))}
+		s := &sampler{
+			target:   t,
+			task:     hex.EncodeToString(r.GetTaskId()),
+			function: r.GetFunction(),
+			interval: max(sampleInterval, sampleSpacing*time.Duration(len(targets))),
+		}
 		s.row = &mobulav1.SampledWorker{WorkerId: t.Worker[:], NodeId: n.ID[:], Pid: t.PID}
 		samplers[i] = s
 		running.Go(func() { s.run(ctx, duration, p) })
@@ -144,7 +165,8 @@ func (s *sampler) run(ctx context.Context, duration time.Duration, p *profile) {
 	var err error
 	switch {
 	case s.target.Language != mobulav1.Language_LANGUAGE_GO && s.target.Language != mobulav1.Language_LANGUAGE_PYTHON:
-		s.row.Error = "Only Go and Python workers give stacks. To debug a TypeScript worker, use the inspector of Node.js."
+		s.row.Error = "Only Go and Python workers give stacks. To debug a TypeScript worker, " +
+			"use the inspector of Node.js."
 	case duration == 0:
 		err = s.current(ctx)
 	default:
@@ -171,15 +193,18 @@ func (s *sampler) current(ctx context.Context) error {
 		stack.TaskId, _ = hex.DecodeString(t.Task) // A thread with a malformed id has no task.
 		s.row.Stacks = append(s.row.Stacks, stack)
 	}
-	slices.SortStableFunc(s.row.Stacks, func(a, b *mobulav1.Stack) int { return min(len(b.GetFunction()), 1) - min(len(a.GetFunction()), 1) })
+	slices.SortStableFunc(s.row.Stacks, func(a, b *mobulav1.Stack) int {
+		return min(len(b.GetFunction()), 1) - min(len(a.GetFunction()), 1)
+	})
 	if len(s.row.Stacks) == 0 && s.task != "" {
-		s.row.Error = "The task is not running at the moment: it waits for its turn in this worker, or it has just finished."
+		s.row.Error = "The task is not running at the moment: it waits for its turn in this worker, " +
+			"or it has just finished."
 	}
 	return nil
 }
 
-// profile samples the worker for a duration. A sample stands for the time since the one before it, so a call that keeps the worker from
-// answering counts with its whole length.
+// profile samples the worker for a duration. A sample stands for the time since the one before it, so a call that keeps
+// the worker from answering counts with its whole length.
 func (s *sampler) profile(ctx context.Context, duration time.Duration, p *profile) error {
 	last, seen := time.Now(), false
 	for end := last.Add(duration); last.Before(end); {
@@ -198,7 +223,8 @@ func (s *sampler) profile(ctx context.Context, duration time.Duration, p *profil
 			return nil // The task has finished.
 		}
 		seen = len(snapshot.Threads) > 0
-		pause := max(s.interval/2+rand.N(s.interval), samplePauseFactor*snapshot.Cost) //nolint:gosec // It only keeps samples out of step with loops.
+		//nolint:gosec // It only keeps samples out of step with loops.
+		pause := max(s.interval/2+rand.N(s.interval), samplePauseFactor*snapshot.Cost)
 		select {
 		case <-time.After(min(pause, time.Until(end))):
 		case <-ctx.Done():

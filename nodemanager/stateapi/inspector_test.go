@@ -22,7 +22,8 @@ func TestPagesOfMergedLogsHaveEveryLineOnceAndInOrder(t *testing.T) {
 			var parts []part[*mobulav1.SearchLogsResponse]
 			for i, own := range times {
 				node := id.Node{byte(i)}
-				through, answer := min(30, cursor[node]+rapid.Int64Range(1, 30).Draw(t, "searched")), new(mobulav1.SearchLogsResponse)
+				through, answer := min(30, cursor[node]+rapid.Int64Range(1, 30).Draw(t, "searched")),
+					new(mobulav1.SearchLogsResponse)
 				for _, at := range own {
 					if cursor[node] < at && at <= through {
 						answer.Lines = append(answer.Lines, &mobulav1.LogLine{UnixNs: at, NodeId: node[:]})
@@ -45,7 +46,10 @@ func TestPagesOfMergedLogsHaveEveryLineOnceAndInOrder(t *testing.T) {
 
 func TestWhatAPeerHasSpilledCountsForTheCallSitesOfTheFunction(t *testing.T) {
 	t.Parallel()
-	sites := []*mobulav1.MemoryGroup{{Function: "f", StoredBytes: 10, DiskBytes: 4}, {Function: "g", StoredBytes: 9}, {Function: "f", StoredBytes: 8}}
+	sites := []*mobulav1.MemoryGroup{
+		{Function: "f", StoredBytes: 10, DiskBytes: 4}, {Function: "g", StoredBytes: 9},
+		{Function: "f", StoredBytes: 8},
+	}
 	addRemoteValues(sites, []*mobulav1.MemoryGroup{{Function: "f", DiskBytes: 5}, {Function: "f", DiskBytes: 3}})
 	if sites[0].GetDiskBytes() != 10 || sites[1].GetDiskBytes() != 0 || sites[2].GetDiskBytes() != 2 {
 		t.Errorf("the call sites are %v", sites)
@@ -58,7 +62,8 @@ func TestAFullProfileKeepsAllItsTime(t *testing.T) {
 	for _, letter := range "abcab" {
 		p.add([]string{strings.Repeat(string(letter), stacksBytes/2)}, time.Second)
 	}
-	if all := p.folded(); !p.truncated || len(all) != 3 || all[0].GetWallNs() != 2e9 || all[2].GetFrames()[0] != otherStacks || all[2].GetWallNs() != 1e9 {
+	if all := p.folded(); !p.truncated || len(all) != 3 || all[0].GetWallNs() != 2e9 ||
+		all[2].GetFrames()[0] != otherStacks || all[2].GetWallNs() != 1e9 {
 		t.Errorf("the profile has %d stacks, and truncated is %v", len(all), p.truncated)
 	}
 }
@@ -66,7 +71,8 @@ func TestAFullProfileKeepsAllItsTime(t *testing.T) {
 func TestAWorkerThatGivesNoStacksSaysWhy(t *testing.T) {
 	t.Parallel()
 	for language, want := range map[mobulav1.Language]string{
-		mobulav1.Language_LANGUAGE_PYTHON: "older version of Mobula", mobulav1.Language_LANGUAGE_TYPESCRIPT: "Only Go and Python",
+		mobulav1.Language_LANGUAGE_PYTHON:     "older version of Mobula",
+		mobulav1.Language_LANGUAGE_TYPESCRIPT: "Only Go and Python",
 	} {
 		s := &sampler{target: SampleTarget{Language: language}, row: new(mobulav1.SampledWorker)}
 		if s.run(t.Context(), time.Minute, new(profile)); !strings.Contains(s.row.GetError(), want) {
@@ -79,8 +85,14 @@ func TestARequestToStopMustBeUnambiguous(t *testing.T) {
 	t.Parallel()
 	x := make([]byte, 16)
 	for want, r := range map[string]*mobulav1.StopRequest{
-		"exactly one": {JobId: x, TaskId: x, Requester: "a"}, "must name the requester": {JobId: x}, "want 16": {ActorId: x[:3], Requester: "a"},
-		"only to a task": {ActorId: x, Force: true, Requester: "a"}, "only to an actor": {TaskId: x, AllowRestart: true, Requester: "a"},
+		"exactly one": {JobId: x, TaskId: x, Requester: "a"},
+
+		"must name the requester": {JobId: x},
+
+		"want 16":        {ActorId: x[:3], Requester: "a"},
+		"only to a task": {ActorId: x, Force: true, Requester: "a"},
+
+		"only to an actor": {TaskId: x, AllowRestart: true, Requester: "a"},
 	} {
 		if err := checkStop(r); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", r, err, want)

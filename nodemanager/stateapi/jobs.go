@@ -49,28 +49,32 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 		add(j.Info)
 	}, list.trim)
 	if err == nil && r.GetScope() != scopeShare { // for a share, the calling node reads the control plane itself
-		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: r.GetJobId()}, nil, func(records []*mobulav1.Record) {
-			for _, record := range records {
-				if jid, err := id.FromBytes[id.Job](record.GetJob().GetJobId()); err == nil && !local[jid] {
-					row := cmp.Or(ended[jid], new(mobulav1.JobInfo))
-					row.Record = record.GetJob()
-					add(row)
+		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: r.GetJobId()},
+			nil, func(records []*mobulav1.Record) {
+				for _, record := range records {
+					if jid, err := id.FromBytes[id.Job](record.GetJob().GetJobId()); err == nil && !local[jid] {
+						row := cmp.Or(ended[jid], new(mobulav1.JobInfo))
+						row.Record = record.GetJob()
+						add(row)
+					}
 				}
-			}
-		})
+			})
 	}
 	if err != nil {
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	resp := &mobulav1.ListJobsResponse{Jobs: typed[*mobulav1.JobInfo](rows), Total: list.total, NextPageToken: next, Hidden: hidden}
+	resp := &mobulav1.ListJobsResponse{
+		Jobs: typed[*mobulav1.JobInfo](rows), Total: list.total, NextPageToken: next, Hidden: hidden,
+	}
 	if err == nil && r.GetScope() == scopeCluster {
 		resp.Coverage, err = s.sumJobs(ctx, n, resp.GetJobs())
 	}
 	return resp, err
 }
 
-// submissionsFor returns the submissions. For a share it returns none, because the calling node reads the control plane itself.
+// submissionsFor returns the submissions. For a share it returns none, because the calling node reads the control plane
+// itself.
 func (s *Server) submissionsFor(ctx context.Context, n *Node, scope mobulav1.Scope) (submissions, error) {
 	if scope == scopeShare {
 		return submissions{}, nil
@@ -91,7 +95,8 @@ func (s *Server) sumJobs(ctx context.Context, n *Node, rows []*mobulav1.JobInfo)
 		defer mu.Unlock()
 		for _, j := range share.GetJobs() {
 			if row := byID[string(j.GetRecord().GetJobId())]; row != nil {
-				row.Tasks, row.Workers, row.InlineBytes = row.Tasks+j.GetTasks(), row.Workers+j.GetWorkers(), row.InlineBytes+j.GetInlineBytes()
+				row.Tasks, row.Workers, row.InlineBytes = row.Tasks+j.GetTasks(), row.Workers+j.GetWorkers(),
+					row.InlineBytes+j.GetInlineBytes()
 			}
 		}
 		return err

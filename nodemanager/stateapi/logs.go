@@ -49,7 +49,12 @@ func (s *Server) ListLogs(ctx context.Context, r *mobulav1.ListLogsRequest) (*mo
 	}
 	for _, f := range found {
 		resp.Files = append(resp.Files, &mobulav1.LogFile{
-			Name: f.Name, SizeBytes: uint64(f.Size), ModifiedUnixNs: f.Modified.UnixNano(), Live: f.Live, Kind: n.Source.LogKind(f.Name), NodeId: bytes.Clone(n.ID[:]),
+			Name:           f.Name,
+			SizeBytes:      uint64(f.Size),
+			ModifiedUnixNs: f.Modified.UnixNano(),
+			Live:           f.Live,
+			Kind:           n.Source.LogKind(f.Name),
+			NodeId:         bytes.Clone(n.ID[:]),
 		})
 	}
 	if r.GetScope() == scopeCluster && len(r.GetNodeId()) == 0 {
@@ -88,7 +93,8 @@ func (s *Server) ReadLog(ctx context.Context, r *mobulav1.ReadLogRequest) (*mobu
 func (s *Server) attachedWithLogs() (*Node, error) {
 	n, err := s.attached()
 	if err == nil && n.Logs == nil {
-		return nil, status.Error(codes.FailedPrecondition, "this node keeps no logs: it runs inside a program's unit test")
+		return nil, status.Error(codes.FailedPrecondition,
+			"this node keeps no logs: it runs inside a program's unit test")
 	}
 	return n, err
 }
@@ -96,7 +102,8 @@ func (s *Server) attachedWithLogs() (*Node, error) {
 // readLog reads a page of one of this node's logs.
 func (n *Node) readLog(r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, error) {
 	name, alive, err := n.logName(r)
-	if code := status.Code(err); r.GetPid() != 0 && len(r.GetTaskId()) > 0 && (code == codes.NotFound || code == codes.FailedPrecondition) {
+	if code := status.Code(err); r.GetPid() != 0 && len(r.GetTaskId()) > 0 &&
+		(code == codes.NotFound || code == codes.FailedPrecondition) {
 		task := r.GetTaskId()
 		r = proto.CloneOf(r)
 		r.TaskId = nil
@@ -125,22 +132,33 @@ func (n *Node) readLog(r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, e
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	return &mobulav1.ReadLogResponse{
-		Name: name, Data: page.Data, NextOffset: page.Next, Inside: page.Inside, LostBytes: page.Lost, End: page.End, Live: page.Live,
+		Name:       name,
+		Data:       page.Data,
+		NextOffset: page.Next,
+		Inside:     page.Inside,
+		LostBytes:  page.Lost,
+		End:        page.End,
+		Live:       page.Live,
 	}, nil
 }
 
-// logName validates a request. It returns the name of the log that the request selects, and whether the log's worker is alive.
+// logName validates a request. It returns the name of the log that the request selects, and whether the log's worker is
+// alive.
 func (n *Node) logName(r *mobulav1.ReadLogRequest) (name string, alive bool, err error) {
 	selectors := 0
-	for _, set := range []bool{r.GetName() != "", len(r.GetWorkerId()) > 0, len(r.GetActorId()) > 0, len(r.GetTaskId()) > 0, r.GetPid() != 0} {
+	for _, set := range []bool{
+		r.GetName() != "", len(r.GetWorkerId()) > 0, len(r.GetActorId()) > 0, len(r.GetTaskId()) > 0, r.GetPid() != 0,
+	} {
 		if set {
 			selectors++
 		}
 	}
 	if selectors != 1 && (selectors != 2 || r.GetName() == "" && r.GetPid() == 0 || len(r.GetTaskId()) == 0) {
-		return "", false, status.Error(codes.InvalidArgument, "no log was selected: give one of a file name, a worker, an actor, a task or a pid")
+		return "", false, status.Error(codes.InvalidArgument,
+			"no log was selected: give one of a file name, a worker, an actor, a task or a pid")
 	}
-	err = cmp.Or(checkID("worker", r.GetWorkerId(), len(id.Worker{})), checkID("actor", r.GetActorId(), id.TaskSize), checkID("task", r.GetTaskId(), id.TaskSize))
+	err = cmp.Or(checkID("worker", r.GetWorkerId(), len(id.Worker{})), checkID("actor", r.GetActorId(), id.TaskSize),
+		checkID("task", r.GetTaskId(), id.TaskSize))
 	if err != nil {
 		return "", false, err
 	}
@@ -192,8 +210,11 @@ func logIsElsewhere(err error) bool {
 	return status.Code(err) == codes.NotFound || status.Code(err) == codes.FailedPrecondition
 }
 
-// readPeerLog asks all peers for a log that this node lacks. notFound is this node's error, which is returned if no peer has a better answer.
-func (n *Node) readPeerLog(ctx context.Context, q *mobulav1.ReadLogRequest, notFound error) (*mobulav1.ReadLogResponse, error) {
+// readPeerLog asks all peers for a log that this node lacks. notFound is this node's error, which is returned if no
+// peer has a better answer.
+func (n *Node) readPeerLog(
+	ctx context.Context, q *mobulav1.ReadLogRequest, notFound error,
+) (*mobulav1.ReadLogResponse, error) {
 	var mu sync.Mutex
 	var found *mobulav1.ReadLogResponse
 	coverage := n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
@@ -211,7 +232,8 @@ func (n *Node) readPeerLog(ctx context.Context, q *mobulav1.ReadLogRequest, notF
 		return nil
 	})
 	if found == nil {
-		return nil, status.Error(status.Code(notFound), status.Convert(notFound).Message()+missingNodesText(coverage)+n.deadNodesHint(ctx))
+		return nil, status.Error(status.Code(notFound),
+			status.Convert(notFound).Message()+missingNodesText(coverage)+n.deadNodesHint(ctx))
 	}
 	return found, nil
 }
@@ -224,20 +246,24 @@ func (n *Node) withDeadNodesHint(ctx context.Context, err error) error {
 	return status.Error(codes.NotFound, status.Convert(err).Message()+n.deadNodesHint(ctx))
 }
 
-// deadNodesHint returns a line that names the most recently dead nodes, whose logs no live node has. It returns "" if there are none.
+// deadNodesHint returns a line that names the most recently dead nodes, whose logs no live node has. It returns "" if
+// there are none.
 func (n *Node) deadNodesHint(ctx context.Context) string {
 	var dead []*mobulav1.NodeRecord
-	err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, r := range records {
-			if r.GetNode().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
-				dead = append(dead, r.GetNode())
+	err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES},
+		nil, func(records []*mobulav1.Record) {
+			for _, r := range records {
+				if r.GetNode().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
+					dead = append(dead, r.GetNode())
+				}
 			}
-		}
-	})
+		})
 	if err != nil || len(dead) == 0 {
 		return "" // the caller's error matters more than this one
 	}
-	slices.SortFunc(dead, func(a, b *mobulav1.NodeRecord) int { return cmp.Compare(b.GetEndedUnixNs(), a.GetEndedUnixNs()) })
+	slices.SortFunc(dead, func(a, b *mobulav1.NodeRecord) int {
+		return cmp.Compare(b.GetEndedUnixNs(), a.GetEndedUnixNs())
+	})
 	text := "\nLogs of nodes that have stopped are on their machines, in their directories:"
 	for i, r := range dead {
 		if i == deadNodesHintMax {

@@ -24,7 +24,8 @@ type merger[A listResponse, R proto.Message] struct {
 	mu    sync.Mutex // guards the fields below
 	list  *shortlist
 	total uint64
-	end   *candidate // the earliest end of a share that did not fit on one page, after which rows may be missing; nil if all shares fit
+	// The earliest end of a share that did not fit on one page, after which rows may be missing; nil if all shares fit.
+	end *candidate
 }
 
 // add adds the share of one node.
@@ -44,7 +45,8 @@ func (m *merger[A, R]) add(share A) {
 	m.list.trim()
 }
 
-// page returns the merged rows, once all shares have been added. If more rows are within the limit, next is the token for them.
+// page returns the merged rows, once all shares have been added. If more rows are within the limit, next is the token
+// for them.
 func (m *merger[A, R]) page() (rows []R, next []byte) {
 	m.list.cut()
 	size := 0
@@ -68,7 +70,9 @@ func (m *merger[A, R]) page() (rows []R, next []byte) {
 // gather adds the shares of all nodes to a merger. It calls local for this node's share, and remote for each peer's.
 func gather[Q interface{ GetLimit() uint32 }, A listResponse, R proto.Message](
 	ctx context.Context, peers *Peers, m *merger[A, R], q Q,
-	local func(context.Context, Q) (A, error), remote func(mobulav1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (A, error),
+	local func(
+		context.Context, Q,
+	) (A, error), remote func(mobulav1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (A, error),
 ) (*mobulav1.Coverage, error) {
 	var err error
 	if m.list, err = newShortlist(q.GetLimit(), nil); err != nil {

@@ -12,7 +12,9 @@ import (
 )
 
 // shareOf returns the response of a node that has these workers, if a page has room for that many rows.
-func shareOf(t *rapid.T, workers []*mobulav1.WorkerInfo, limit uint32, token []byte, room int) *mobulav1.ListWorkersResponse {
+func shareOf(
+	t *rapid.T, workers []*mobulav1.WorkerInfo, limit uint32, token []byte, room int,
+) *mobulav1.ListWorkersResponse {
 	list, err := newShortlist(limit, token)
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +29,8 @@ func shareOf(t *rapid.T, workers []*mobulav1.WorkerInfo, limit uint32, token []b
 			a.NextPageToken = list.kept[i-1].token()
 			break
 		}
-		a.Workers = append(a.Workers, c.item.(*mobulav1.WorkerInfo)) //nolint:forcetypeassert,errcheck // they were added above
+		//nolint:forcetypeassert,errcheck // they were added above
+		a.Workers = append(a.Workers, c.item.(*mobulav1.WorkerInfo))
 	}
 	return a
 }
@@ -38,11 +41,16 @@ func TestPagesOfAllNodesHaveEachRowOnceInOrder(t *testing.T) {
 		nodes := make([][]*mobulav1.WorkerInfo, rapid.IntRange(1, 4).Draw(t, "nodes"))
 		var all []*mobulav1.WorkerInfo
 		for i := range rapid.IntRange(0, 30).Draw(t, "workers") {
-			w := &mobulav1.WorkerInfo{WorkerId: binary.BigEndian.AppendUint64(nil, uint64(i)), StartedUnixNs: rapid.Int64Range(0, 9).Draw(t, "started")}
+			w := &mobulav1.WorkerInfo{
+				WorkerId:      binary.BigEndian.AppendUint64(nil, uint64(i)),
+				StartedUnixNs: rapid.Int64Range(0, 9).Draw(t, "started"),
+			}
 			at := rapid.IntRange(0, len(nodes)-1).Draw(t, "node")
 			nodes[at], all = append(nodes[at], w), append(all, w)
 		}
-		slices.SortStableFunc(all, func(a, b *mobulav1.WorkerInfo) int { return cmp.Compare(a.GetStartedUnixNs(), b.GetStartedUnixNs()) })
+		slices.SortStableFunc(all, func(a, b *mobulav1.WorkerInfo) int {
+			return cmp.Compare(a.GetStartedUnixNs(), b.GetStartedUnixNs())
+		})
 		limit := rapid.IntRange(1, 35).Draw(t, "limit")
 		var got []*mobulav1.WorkerInfo
 		var token []byte

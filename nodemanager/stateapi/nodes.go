@@ -36,13 +36,15 @@ func (s *Server) ListNodes(ctx context.Context, r *mobulav1.ListNodesRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, record := range records {
-			if node := record.GetNode(); !bytes.Equal(node.GetRef().GetNodeId(), n.ID[:]) {
-				list.add(-node.GetRegisteredUnixNs(), node.GetRef().GetNodeId(), peerRow(node, loads[id.Node(node.GetRef().GetNodeId())]))
+	err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES},
+		nil, func(records []*mobulav1.Record) {
+			for _, record := range records {
+				if node := record.GetNode(); !bytes.Equal(node.GetRef().GetNodeId(), n.ID[:]) {
+					list.add(-node.GetRegisteredUnixNs(), node.GetRef().GetNodeId(),
+						peerRow(node, loads[id.Node(node.GetRef().GetNodeId())]))
+				}
 			}
-		}
-	})
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +63,8 @@ func (s *Server) addSettings(row *mobulav1.NodeInfo) {
 	}
 }
 
-// loads asks the control plane for the load in each node's last heartbeat. A node that is not in a cluster sends no heartbeats.
+// loads asks the control plane for the load in each node's last heartbeat. A node that is not in a cluster sends no
+// heartbeats.
 func (n *Node) loads(ctx context.Context) (map[id.Node]*mobulav1.NodeLoad, error) {
 	if !n.Peers.inCluster() {
 		return nil, nil
@@ -79,7 +82,8 @@ func (n *Node) loads(ctx context.Context) (map[id.Node]*mobulav1.NodeLoad, error
 	return loads, nil
 }
 
-// peerRow describes a peer by its record and its last heartbeat. A new leader has no heartbeat yet, and the row then shows no free resources.
+// peerRow describes a peer by its record and its last heartbeat. A new leader has no heartbeat yet, and the row then
+// shows no free resources.
 func peerRow(record *mobulav1.NodeRecord, last *mobulav1.NodeLoad) *mobulav1.NodeInfo {
 	info := &mobulav1.NodeInfo{Record: record}
 	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
@@ -95,7 +99,8 @@ func peerRow(record *mobulav1.NodeRecord, last *mobulav1.NodeLoad) *mobulav1.Nod
 	}
 	for _, q := range record.GetResources() {
 		if q.GetUnits() > 0 {
-			info.Resources = append(info.Resources, &mobulav1.ResourceUse{Name: q.GetName(), Total: q.GetUnits(), Free: free[q.GetName()]})
+			info.Resources = append(info.Resources,
+				&mobulav1.ResourceUse{Name: q.GetName(), Total: q.GetUnits(), Free: free[q.GetName()]})
 		}
 	}
 	slices.SortStableFunc(info.Resources, func(a, b *mobulav1.ResourceUse) int {
@@ -112,7 +117,8 @@ func resourceRank(name string) int {
 	return 3
 }
 
-// completeNodes asks each listed peer for its current resources and the use of its object store. If clocks is set, it also reads its clock.
+// completeNodes asks each listed peer for its current resources and the use of its object store. If clocks is set, it
+// also reads its clock.
 func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clocks bool) *mobulav1.Coverage {
 	byID := make(map[string]*mobulav1.NodeInfo)
 	for _, row := range rows {
@@ -138,8 +144,8 @@ func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clo
 	})
 }
 
-// clockAhead measures how far the peer's clock is ahead of this node's, in nanoseconds. The peer reads its clock at some point during the
-// round trip, so an offset of at most half the round trip is reported as 0.
+// clockAhead measures how far the peer's clock is ahead of this node's, in nanoseconds. The peer reads its clock at
+// some point during the round trip, so an offset of at most half the round trip is reported as 0.
 func (p *peer) clockAhead(ctx context.Context) (int64, error) {
 	ahead, best := int64(0), time.Duration(math.MaxInt64)
 	for range clockSamples {

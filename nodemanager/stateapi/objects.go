@@ -17,7 +17,9 @@ import (
 )
 
 // ListObjects implements mobulav1.NodeServiceServer. The largest object comes first.
-func (s *Server) ListObjects(ctx context.Context, r *mobulav1.ListObjectsRequest) (*mobulav1.ListObjectsResponse, error) {
+func (s *Server) ListObjects(
+	ctx context.Context, r *mobulav1.ListObjectsRequest,
+) (*mobulav1.ListObjectsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
@@ -33,8 +35,10 @@ func (s *Server) ListObjects(ctx context.Context, r *mobulav1.ListObjectsRequest
 		return nil, err
 	}
 	err = n.Source.Objects(ctx, func(o Object) {
-		if matches(r.GetObjectId(), o.ID) && matches(r.GetJobId(), o.JobID) && (r.GetScope() != scopeShare || !o.OwnedByPeer) &&
-			(r.GetState() == mobulav1.ObjectState_OBJECT_STATE_UNSPECIFIED || r.GetState() == o.State) && o.SizeBytes >= r.GetMinSizeBytes() {
+		if matches(r.GetObjectId(), o.ID) && matches(r.GetJobId(), o.JobID) &&
+			(r.GetScope() != scopeShare || !o.OwnedByPeer) &&
+			(r.GetState() == mobulav1.ObjectState_OBJECT_STATE_UNSPECIFIED || r.GetState() == o.State) &&
+			o.SizeBytes >= r.GetMinSizeBytes() {
 			list.add(largestFirst(o.SizeBytes), o.ID, o.Item)
 		}
 	}, list.trim)
@@ -42,10 +46,14 @@ func (s *Server) ListObjects(ctx context.Context, r *mobulav1.ListObjectsRequest
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	return &mobulav1.ListObjectsResponse{Objects: typed[*mobulav1.ObjectInfo](rows), Total: list.total, NextPageToken: next}, err
+	return &mobulav1.ListObjectsResponse{
+		Objects: typed[*mobulav1.ObjectInfo](rows), Total: list.total, NextPageToken: next,
+	}, err
 }
 
-func (s *Server) clusterObjects(ctx context.Context, n *Node, r *mobulav1.ListObjectsRequest) (*mobulav1.ListObjectsResponse, error) {
+func (s *Server) clusterObjects(
+	ctx context.Context, n *Node, r *mobulav1.ListObjectsRequest,
+) (*mobulav1.ListObjectsResponse, error) {
 	q := proto.CloneOf(r)
 	q.Scope = scopeShare
 	m := &merger[*mobulav1.ListObjectsResponse, *mobulav1.ObjectInfo]{
@@ -60,8 +68,8 @@ func (s *Server) clusterObjects(ctx context.Context, n *Node, r *mobulav1.ListOb
 	return &mobulav1.ListObjectsResponse{Objects: rows, Total: m.total, NextPageToken: next, Coverage: coverage}, nil
 }
 
-// listCopies returns the row of one object, with the nodes that have a copy. Each node answers from its own store, because an owner does
-// not learn when a copy is freed.
+// listCopies returns the row of one object, with the nodes that have a copy. Each node answers from its own store,
+// because an owner does not learn when a copy is freed.
 func listCopies(ctx context.Context, n *Node, r *mobulav1.ListObjectsRequest) (*mobulav1.ListObjectsResponse, error) {
 	oid, err := id.ObjectFromBytes(r.GetObjectId())
 	if err != nil {

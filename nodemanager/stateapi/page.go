@@ -72,7 +72,8 @@ func newShortlist(limit uint32, token []byte) (*shortlist, error) {
 	l := &shortlist{limit: cmp.Or(int(limit), limitDefault)}
 	if len(token) > 0 {
 		if len(token) != tokenSize {
-			return nil, status.Errorf(codes.InvalidArgument, "page token has %d bytes, want %d: pass the token of the previous page", len(token), tokenSize)
+			return nil, status.Errorf(codes.InvalidArgument,
+				"page token has %d bytes, want %d: pass the token of the previous page", len(token), tokenSize)
 		}
 		after := candidateOf(token)
 		l.after = &after
@@ -93,7 +94,8 @@ func (l *shortlist) add(key int64, id []byte, item any) {
 	}
 }
 
-// trim calls cut when the shortlist has grown to twice its limit. Sorting is slow, so scans call trim while they do not hold the node's lock.
+// trim calls cut when the shortlist has grown to twice its limit. Sorting is slow, so scans call trim while they do not
+// hold the node's lock.
 func (l *shortlist) trim() {
 	if len(l.kept) >= 2*l.limit {
 		l.cut()
@@ -113,7 +115,8 @@ func (l *shortlist) cut() {
 	}
 }
 
-// page builds the rows of a shortlist, and skips items that no longer exist. If the rows do not fit on one page, next is the token for the rest.
+// page builds the rows of a shortlist, and skips items that no longer exist. If the rows do not fit on one page, next
+// is the token for the rest.
 func (n *Node) page(ctx context.Context, l *shortlist) (rows []proto.Message, next []byte, err error) {
 	l.cut()
 	n.Loop.Lock()

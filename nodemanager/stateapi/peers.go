@@ -61,9 +61,14 @@ type peer struct {
 	dialErr  atomic.Pointer[error] // the outcome of the last attempt to connect
 }
 
-// NewPeers returns the peers of the node self. dial is nil if the node is not in a cluster. The connections close when ctx is cancelled.
-func NewPeers(ctx context.Context, self id.Node, dial Dialer, timeout time.Duration, r *recorder.Recorder, loop Loop) *Peers {
-	return &Peers{ctx: ctx, self: self, dial: dial, timeout: timeout, recorder: r, loop: loop, open: make(map[id.Node]*peer)}
+// NewPeers returns the peers of the node self. dial is nil if the node is not in a cluster. The connections close when
+// ctx is cancelled.
+func NewPeers(
+	ctx context.Context, self id.Node, dial Dialer, timeout time.Duration, r *recorder.Recorder, loop Loop,
+) *Peers {
+	return &Peers{
+		ctx: ctx, self: self, dial: dial, timeout: timeout, recorder: r, loop: loop, open: make(map[id.Node]*peer),
+	}
 }
 
 // inCluster reports whether the node can have peers.
@@ -78,7 +83,12 @@ func (ps *Peers) askAll(ctx context.Context, ask func(context.Context, *peer) er
 func (ps *Peers) askEach(ctx context.Context, atOnce int, ask func(context.Context, *peer) error) *mobulav1.Coverage {
 	all, err := ps.live(ctx)
 	if err != nil {
-		return &mobulav1.Coverage{Nodes: 1, Missing: []*mobulav1.MissingNode{{Reason: "the other nodes could not be listed: " + status.Convert(err).Message()}}}
+		return &mobulav1.Coverage{
+			Nodes: 1,
+			Missing: []*mobulav1.MissingNode{
+				{Reason: "the other nodes could not be listed: " + status.Convert(err).Message()},
+			},
+		}
 	}
 	missing := make([]*mobulav1.MissingNode, len(all))
 	slots := make(chan struct{}, atOnce)
@@ -93,10 +103,14 @@ func (ps *Peers) askEach(ctx context.Context, atOnce int, ask func(context.Conte
 		})
 	}
 	calls.Wait()
-	return &mobulav1.Coverage{Nodes: uint32(len(all) + 1), Missing: slices.DeleteFunc(missing, func(m *mobulav1.MissingNode) bool { return m == nil })}
+	return &mobulav1.Coverage{
+		Nodes:   uint32(len(all) + 1),
+		Missing: slices.DeleteFunc(missing, func(m *mobulav1.MissingNode) bool { return m == nil }),
+	}
 }
 
-// askOne calls ask for the peer with an id. If the peer does not answer and has restarted at another address, askOne tries that address.
+// askOne calls ask for the peer with an id. If the peer does not answer and has restarted at another address, askOne
+// tries that address.
 func (ps *Peers) askOne(ctx context.Context, node []byte, ask func(context.Context, *peer) error) error {
 	p := ps.cached(node)
 	var unreachable error
@@ -132,15 +146,16 @@ func (ps *Peers) live(ctx context.Context) ([]*peer, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.timeout)
 	defer cancel()
 	addresses := make(map[id.Node]string)
-	err := ps.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, record := range records {
-			r := record.GetNode()
-			node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
-			if err == nil && node != ps.self && r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
-				addresses[node] = r.GetAddress()
+	err := ps.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES},
+		nil, func(records []*mobulav1.Record) {
+			for _, record := range records {
+				r := record.GetNode()
+				node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
+				if err == nil && node != ps.self && r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
+					addresses[node] = r.GetAddress()
+				}
 			}
-		}
-	})
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +219,9 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the Dialer has authenticated the peer
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: ps.timeout,
+			Backoff: backoff.Config{
+				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
+			}, MinConnectTimeout: ps.timeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(peerResponseMax)), grpc.WithIdleTimeout(peerIdleTimeout),
 	)

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// residentBytes returns the resident memory of this process, or 0 if it cannot be read. It omits shared memory, because the object
-// store reports its own pages.
+// residentBytes returns the resident memory of this process, or 0 if it cannot be read. It omits shared memory, because
+// the object store reports its own pages.
 func residentBytes() uint64 {
 	text, err := os.ReadFile("/proc/self/status")
 	if err != nil {

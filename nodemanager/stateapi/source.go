@@ -13,11 +13,13 @@ import (
 
 // Source provides the rows of one node. Only Row is called under the node's lock.
 //
-// The methods with a visit function scan the node's records. They may call visit under the node's lock, so visit must be quick. They release
-// the lock after every few records, and then call pause unless it is nil. They return a gRPC status error if ctx is done.
+// The methods with a visit function scan the node's records. They may call visit under the node's lock, so visit must
+// be quick. They release the lock after every few records, and then call pause unless it is nil. They return a gRPC
+// status error if ctx is done.
 //
-// A node may have millions of tasks or objects, so most scans report only the fields that filter and order a list, and an opaque Item. The
-// server calls Row only for the items that it returns. The ids in those reports are borrowed: visit must not change them.
+// A node may have millions of tasks or objects, so most scans report only the fields that filter and order a list, and
+// an opaque Item. The server calls Row only for the items that it returns. The ids in those reports are borrowed: visit
+// must not change them.
 type Source interface {
 	// Status counts the node's jobs, actors, workers, tasks and objects.
 	Status(ctx context.Context) (*mobulav1.GetStatusResponse, error)
@@ -26,30 +28,35 @@ type Source interface {
 
 	// Tasks visits the unfinished and the recently finished tasks.
 	Tasks(ctx context.Context, visit func(Task), pause func()) error
-	// Actors visits the live and the recently dead actors that the node knows better than the control plane does. It may visit an actor twice.
+	// Actors visits the live and the recently dead actors that the node knows better than the control plane does. It
+	// may visit an actor twice.
 	Actors(ctx context.Context, visit func(Actor), pause func()) error
 	// Workers visits the live and the recently exited workers.
 	Workers(ctx context.Context, visit func(Worker), pause func()) error
 	// Objects visits the objects that the node owns or borrows.
 	Objects(ctx context.Context, visit func(Object), pause func()) error
-	// Copy returns the row of an object that the node knows or has a cached copy of, and otherwise nil. The row names this node exactly if
-	// the value is inline or in this node's store.
+	// Copy returns the row of an object that the node knows or has a cached copy of, and otherwise nil. The row names
+	// this node exactly if the value is inline or in this node's store.
 	Copy(oid id.Object) *mobulav1.ObjectInfo
 	// Groups visits the placement groups.
 	Groups(ctx context.Context, visit func(Group), pause func()) error
 	// Jobs visits the running jobs.
 	Jobs(ctx context.Context, visit func(Job), pause func()) error
 	// RuntimeEnvs visits the runtime environments of each running job. The job's own environment comes first.
-	RuntimeEnvs(ctx context.Context, visit func(jobStartedUnixNs int64, envs []*mobulav1.RuntimeEnvInfo), pause func()) error
+	RuntimeEnvs(
+		ctx context.Context, visit func(jobStartedUnixNs int64, envs []*mobulav1.RuntimeEnvInfo), pause func(),
+	) error
 	// Events visits an event for each recent exit of a worker, each recent death of an actor, and each recent warning.
 	Events(ctx context.Context, visit func(*mobulav1.EventInfo), pause func()) error
 	// Row builds the row of an Item that a scan has reported. It returns nil if the item no longer exists.
 	Row(item any) proto.Message
 
-	// WorkerLog returns the name of a log file of the worker that a validated request selects, and whether that worker is alive. The name is
-	// empty if the request has a worker id or a pid that the node does not know. Errors are gRPC status errors.
+	// WorkerLog returns the name of a log file of the worker that a validated request selects, and whether that worker
+	// is alive. The name is empty if the request has a worker id or a pid that the node does not know. Errors are gRPC
+	// status errors.
 	WorkerLog(r *mobulav1.ReadLogRequest, stream workerpool.Stream) (name string, alive bool, err error)
-	// LogKind returns the kind of the log file with that name: "worker_out", "worker_err", "runtime_env_setup" or "node".
+	// LogKind returns the kind of the log file with that name: "worker_out", "worker_err", "runtime_env_setup" or
+	// "node".
 	LogKind(name string) string
 }
 

@@ -1,17 +1,20 @@
-// Package stateapi serves a node's state API: the gRPC service behind "mobula list", "mobula logs", "mobula explain" and "mobula drain".
-// It validates requests, filters and pages rows, and merges the rows of all nodes. It reads this node's rows through Source.
+// Package stateapi serves a node's state API: the gRPC service behind "mobula list", "mobula logs", "mobula explain"
+// and "mobula drain". It validates requests, filters and pages rows, and merges the rows of all nodes. It reads this
+// node's rows through Source.
 //
-// Any node answers for the whole cluster. It asks each peer for the peer's share (SCOPE_SHARE), and merges the answers. A task, an object or a
-// placement group is in the share of its owner, and a worker is in the share of its node. Actors, jobs and nodes come from the control plane,
-// and the nodes add the details that only they know.
+// Any node answers for the whole cluster. It asks each peer for the peer's share (SCOPE_SHARE), and merges the answers.
+// A task, an object or a placement group is in the share of its owner, and a worker is in the share of its node.
+// Actors, jobs and nodes come from the control plane, and the nodes add the details that only they know.
 //
 // Invariants:
-//   - Rows are ordered by a key and then by id. All nodes use the same order, so one page token continues a list on all of them.
+//   - Rows are ordered by a key and then by id. All nodes use the same order, so one page token continues a list on all
+//     of them.
 //   - A peer that does not answer in time is named in the answer's Coverage. It does not fail the request.
 //   - A list is not a snapshot: the node keeps running while its records are read.
 //
-// Locking: all methods may be called from any goroutine, without the node's lock. A request holds that lock only for a few records at a time,
-// and never while it waits for a peer or the control plane. Peers.mu is taken before the node's lock.
+// Locking: all methods may be called from any goroutine, without the node's lock. A request holds that lock only for a
+// few records at a time, and never while it waits for a peer or the control plane. Peers.mu is taken before the node's
+// lock.
 package stateapi
 
 import (
@@ -48,9 +51,11 @@ var ErrUnknownMethod = errors.New("unknown method")
 
 // Config is what a Server needs from the process that runs the node.
 type Config struct {
-	// Shutdown starts to stop the process, and returns at once. It is nil if the node belongs to a driver and stops with that driver.
+	// Shutdown starts to stop the process, and returns at once. It is nil if the node belongs to a driver and stops
+	// with that driver.
 	Shutdown func(reason string)
-	// MayLeave returns an error if the cluster cannot continue without this node. It is nil if the node is not in a cluster.
+	// MayLeave returns an error if the cluster cannot continue without this node. It is nil if the node is not in a
+	// cluster.
 	MayLeave func(context.Context) error
 	// ControlDir is the directory of the control plane's data. It is empty if that data is kept in memory.
 	ControlDir string
@@ -59,7 +64,8 @@ type Config struct {
 // Loop is the node's event loop. Lock and Unlock take and release the node's lock.
 type Loop interface {
 	sync.Locker
-	// Go runs f on a goroutine that the node waits for when it closes. It returns false if the node is closing. It needs the node's lock.
+	// Go runs f on a goroutine that the node waits for when it closes. It returns false if the node is closing. It
+	// needs the node's lock.
 	Go(f func()) bool
 }
 
@@ -93,8 +99,8 @@ type Node struct {
 	Stop func(*mobulav1.StopRequest) (*mobulav1.StopResponse, error)
 }
 
-// Server implements mobulav1.NodeServiceServer. It is created before the node, because one gRPC server serves both the state API and the
-// control plane that the node needs in order to start.
+// Server implements mobulav1.NodeServiceServer. It is created before the node, because one gRPC server serves both the
+// state API and the control plane that the node needs in order to start.
 type Server struct {
 	mobulav1.UnimplementedNodeServiceServer
 	cfg  Config
@@ -132,7 +138,8 @@ func (s *Server) Call(ctx context.Context, method string, request []byte) (proto
 	if i < 0 || method == "Shutdown" {
 		return nil, ErrUnknownMethod
 	}
-	decode := func(m any) error { return proto.Unmarshal(request, m.(proto.Message)) } //nolint:forcetypeassert,errcheck // all requests are messages
+	//nolint:forcetypeassert,errcheck // all requests are messages
+	decode := func(m any) error { return proto.Unmarshal(request, m.(proto.Message)) }
 	resp, err := methods[i].Handler(s, ctx, decode, nil)
 	if err != nil {
 		return nil, err
@@ -190,7 +197,8 @@ func (s *Server) Drain(ctx context.Context, r *mobulav1.DrainRequest) (*mobulav1
 		})
 		return resp, err
 	case s.cfg.MayLeave == nil:
-		return nil, status.Error(codes.FailedPrecondition, `this node runs the control plane of its cluster, and cannot leave it: "mobula down" stops both`)
+		return nil, status.Error(codes.FailedPrecondition,
+			`this node runs the control plane of its cluster, and cannot leave it: "mobula down" stops both`)
 	case s.cfg.Shutdown == nil:
 		return nil, ownedByDriverError()
 	}
@@ -214,5 +222,6 @@ func (s *Server) attached() (*Node, error) {
 }
 
 func ownedByDriverError() error {
-	return status.Error(codes.FailedPrecondition, "this node belongs to the driver that started it, and stops when that driver exits")
+	return status.Error(codes.FailedPrecondition,
+		"this node belongs to the driver that started it, and stops when that driver exits")
 }

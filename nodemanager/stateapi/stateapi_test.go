@@ -28,12 +28,18 @@ func (*fakeLoop) Go(func()) bool { return false }
 type fakeSource struct{ Source }
 
 func (fakeSource) Row(item any) proto.Message {
-	return &mobulav1.TaskInfo{SubmittedUnixNs: item.(int64), Error: strings.Repeat("x", pageBytes/4)} //nolint:forcetypeassert,errcheck // the test adds only keys
+	//nolint:forcetypeassert,errcheck // the test adds only keys
+	return &mobulav1.TaskInfo{SubmittedUnixNs: item.(int64), Error: strings.Repeat("x", pageBytes/4)}
 }
 
 // fakeNode returns a node without peers, which knows no ids.
 func fakeNode() *Node {
-	return &Node{Loop: new(fakeLoop), Source: fakeSource{}, Peers: new(Peers), Explain: func([]byte, bool) Explanation { return Explanation{} }}
+	return &Node{
+		Loop:    new(fakeLoop),
+		Source:  fakeSource{},
+		Peers:   new(Peers),
+		Explain: func([]byte, bool) Explanation { return Explanation{} },
+	}
 }
 
 func TestShortlistKeepsWhatSortingAllWouldKeep(t *testing.T) {
@@ -150,7 +156,8 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := s.Explain(t.Context(), &mobulav1.ExplainRequest{Id: make([]byte, id.ObjectSize)}); status.Code(err) != codes.NotFound {
+	if _, err := s.Explain(t.Context(),
+		&mobulav1.ExplainRequest{Id: make([]byte, id.ObjectSize)}); status.Code(err) != codes.NotFound {
 		t.Errorf("unknown object: %v", err)
 	}
 	if _, err := s.Shutdown(t.Context(), &mobulav1.ShutdownRequest{}); status.Code(err) != codes.FailedPrecondition {

@@ -34,10 +34,12 @@ type submission struct {
 	} `json:"earlier_attempts"`
 }
 
-// submissions finds a submission by its job's id in hexadecimal, and by the namespace of its supervisor. It is never changed.
+// submissions finds a submission by its job's id in hexadecimal, and by the namespace of its supervisor. It is never
+// changed.
 type submissions map[string]*submission
 
-// submissionCache reads the submissions from the control plane, and decodes only those that have changed. Its zero value is ready.
+// submissionCache reads the submissions from the control plane, and decodes only those that have changed. Its zero
+// value is ready.
 type submissionCache struct {
 	mu   sync.Mutex // guards last
 	last submissions
@@ -81,15 +83,19 @@ func submissionKey(id string) *mobulav1.RecordKey {
 }
 
 // read adds the submissions with some keys.
-func (all submissions) read(ctx context.Context, control mobulav1.ControlPlaneServiceClient, keys []*mobulav1.RecordKey) error {
+func (all submissions) read(
+	ctx context.Context, control mobulav1.ControlPlaneServiceClient, keys []*mobulav1.RecordKey,
+) error {
 	for i := 0; i < len(keys); i += submissionsPerRead {
-		found, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: keys[i:min(len(keys), i+submissionsPerRead)]})
+		found, err := control.GetRecords(ctx,
+			&mobulav1.GetRecordsRequest{Keys: keys[i:min(len(keys), i+submissionsPerRead)]})
 		if err != nil {
 			return controlError(err)
 		}
 		for _, r := range found.GetRecords() {
 			s := &submission{id: r.GetKey().GetKey(), version: r.GetKey().GetVersion()}
-			if json.Unmarshal(r.GetKey().GetValue(), s) == nil { // Otherwise it was just deleted, or the Jobs API reports that it is corrupt.
+			// Otherwise it was just deleted, or the Jobs API reports that it is corrupt.
+			if json.Unmarshal(r.GetKey().GetValue(), s) == nil {
 				all.add(s)
 			}
 		}
@@ -107,12 +113,14 @@ func (all submissions) add(s *submission) {
 	}
 }
 
-// describe completes the row of a job. A driver may close its session normally before its command fails, and only the submission knows that.
+// describe completes the row of a job. A driver may close its session normally before its command fails, and only the
+// submission knows that.
 func (all submissions) describe(row *mobulav1.JobInfo) {
 	j := row.GetRecord()
 	row.Internal = keyspace.IsReserved(j.GetNamespace())
 	s := all[hex.EncodeToString(j.GetJobId())]
-	if own := all[j.GetNamespace()]; row.Internal && own != nil && j.GetStartedUnixNs()/1e6 >= own.StartMS { // An id may be used again.
+	// An id may be used again.
+	if own := all[j.GetNamespace()]; row.Internal && own != nil && j.GetStartedUnixNs()/1e6 >= own.StartMS {
 		s = own
 	}
 	if s == nil {

@@ -21,7 +21,8 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 		return nil, err
 	}
 	if r.GetScope() == scopeCluster {
-		return s.clusterTasks(ctx, n, r, isUnfinished(r.GetState()) && len(r.GetParentTaskId()) == 0) // Only the owner knows the parent.
+		// Only the owner knows the parent.
+		return s.clusterTasks(ctx, n, r, isUnfinished(r.GetState()) && len(r.GetParentTaskId()) == 0)
 	}
 	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
 	if err := cmp.Or(err, checkTaskFilters(r)); err != nil {
@@ -44,7 +45,11 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 	}
 	rows, next, err := n.page(ctx, list)
 	return &mobulav1.ListTasksResponse{
-		Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next, KnowsAllFilters: true, ByExecutor: r.GetByExecutor(),
+		Tasks:           typed[*mobulav1.TaskInfo](rows),
+		Total:           list.total,
+		NextPageToken:   next,
+		KnowsAllFilters: true,
+		ByExecutor:      r.GetByExecutor(),
 	}, err
 }
 
@@ -60,7 +65,8 @@ func isUnfinished(state mobulav1.TaskState) bool {
 	return state >= mobulav1.TaskState_TASK_STATE_WAITING && state <= mobulav1.TaskState_TASK_STATE_BLOCKED
 }
 
-// tieBreaker returns the bytes that order tasks with the same time. Tasks that are submitted together have the same time, and rising ids.
+// tieBreaker returns the bytes that order tasks with the same time. Tasks that are submitted together have the same
+// time, and rising ids.
 func tieBreaker(task []byte, newestFirst bool) (tie id.Task) {
 	copy(tie[:], task)
 	if newestFirst {
@@ -72,7 +78,8 @@ func tieBreaker(task []byte, newestFirst bool) (tie id.Task) {
 }
 
 func checkTaskFilters(r *mobulav1.ListTasksRequest) error {
-	return cmp.Or(checkJob(r.GetJobId()), checkText("function", r.GetFunction()), checkID("task", r.GetTaskId(), id.TaskSize),
+	return cmp.Or(checkJob(r.GetJobId()), checkText("function", r.GetFunction()),
+		checkID("task", r.GetTaskId(), id.TaskSize),
 		checkID("actor", r.GetActorId(), id.TaskSize), checkID("parent task", r.GetParentTaskId(), id.TaskSize),
 		checkID("node", r.GetNodeId(), len(id.Node{})), checkID("worker", r.GetWorkerId(), len(id.Worker{})))
 }
@@ -80,13 +87,17 @@ func checkTaskFilters(r *mobulav1.ListTasksRequest) error {
 // passes reports whether a task passes the filters of a request.
 func (t *Task) passes(r *mobulav1.ListTasksRequest) bool {
 	return matches(r.GetTaskId(), t.ID) && matches(r.GetJobId(), t.JobID) && matches(r.GetActorId(), t.ActorID) &&
-		matches(r.GetParentTaskId(), t.ParentID) && matches(r.GetNodeId(), t.NodeID) && matches(r.GetWorkerId(), t.WorkerID) &&
+		matches(r.GetParentTaskId(), t.ParentID) && matches(r.GetNodeId(), t.NodeID) &&
+		matches(r.GetWorkerId(), t.WorkerID) &&
 		(r.GetSubmittedAfterUnixNs() == 0 || t.SubmittedUnixNs > r.GetSubmittedAfterUnixNs()) &&
-		(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) && strings.Contains(t.Function, r.GetFunction())
+		(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) &&
+		strings.Contains(t.Function, r.GetFunction())
 }
 
 // clusterTasks merges the tasks of all nodes.
-func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest, byExecutor bool) (*mobulav1.ListTasksResponse, error) {
+func (s *Server) clusterTasks(
+	ctx context.Context, n *Node, r *mobulav1.ListTasksRequest, byExecutor bool,
+) (*mobulav1.ListTasksResponse, error) {
 	q := proto.CloneOf(r)
 	q.Scope, q.TaskIds, q.ByExecutor = scopeShare, nil, byExecutor
 	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
@@ -106,11 +117,16 @@ func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTask
 	} else {
 		s.completeForwardedTasks(ctx, n, rows, r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED, coverage)
 	}
-	return &mobulav1.ListTasksResponse{Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage, KnowsAllFilters: true}, nil
+	return &mobulav1.ListTasksResponse{
+		Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage, KnowsAllFilters: true,
+	}, nil
 }
 
-// completeFromOwners adds what only the owner of a forwarded task knows. If the owner does not answer, the row stays as it is.
-func (s *Server) completeFromOwners(ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, coverage *mobulav1.Coverage) {
+// completeFromOwners adds what only the owner of a forwarded task knows. If the owner does not answer, the row stays as
+// it is.
+func (s *Server) completeFromOwners(
+	ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, coverage *mobulav1.Coverage,
+) {
 	if len(rows) == 0 || coverage.GetNodes() < 2 {
 		return
 	}
@@ -124,7 +140,8 @@ func (s *Server) completeFromOwners(ctx context.Context, n *Node, rows []*mobula
 		defer mu.Unlock()
 		for _, t := range resp.GetTasks() {
 			if row := byID[string(t.GetTaskId())]; row != nil && t.GetEndedUnixNs() == 0 {
-				row.CallSite, row.SubmittedUnixNs = cmp.Or(row.CallSite, t.GetCallSite()), min(row.SubmittedUnixNs, t.GetSubmittedUnixNs())
+				row.CallSite, row.SubmittedUnixNs = cmp.Or(row.CallSite, t.GetCallSite()),
+					min(row.SubmittedUnixNs, t.GetSubmittedUnixNs())
 				if len(row.ParentTaskId) == 0 {
 					row.ParentTaskId = t.GetParentTaskId()
 				}
@@ -143,10 +160,12 @@ func (s *Server) completeFromOwners(ctx context.Context, n *Node, rows []*mobula
 	})
 }
 
-// completeForwardedTasks asks the nodes that execute forwarded tasks for each task's worker, start time and end time. If withStates is set, it
-// also takes the task's state from that node, because an owner reports every forwarded task as running. It skips the nodes that coverage lists
-// as missing. If a node does not answer, its rows stay as they are.
-func (s *Server) completeForwardedTasks(ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, withStates bool, coverage *mobulav1.Coverage) {
+// completeForwardedTasks asks the nodes that execute forwarded tasks for each task's worker, start time and end time.
+// If withStates is set, it also takes the task's state from that node, because an owner reports every forwarded task as
+// running. It skips the nodes that coverage lists as missing. If a node does not answer, its rows stay as they are.
+func (s *Server) completeForwardedTasks(
+	ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, withStates bool, coverage *mobulav1.Coverage,
+) {
 	forwarded := make(map[id.Node][][]byte)
 	byID := make(map[string]*mobulav1.TaskInfo)
 	for _, t := range rows {
@@ -173,7 +192,8 @@ func (s *Server) completeForwardedTasks(ctx context.Context, n *Node, rows []*mo
 		return err
 	}
 	if ids := forwarded[n.ID]; ids != nil {
-		_ = complete(s.ListTasks(ctx, &mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax})) // the details are optional
+		// The details are optional.
+		_ = complete(s.ListTasks(ctx, &mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax}))
 		delete(forwarded, n.ID)
 	}
 	for _, m := range coverage.GetMissing() {
@@ -186,14 +206,17 @@ func (s *Server) completeForwardedTasks(ctx context.Context, n *Node, rows []*mo
 	}
 	n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
 		if ids := forwarded[p.id]; ids != nil {
-			return complete(p.ListTasks(ctx, &mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax}))
+			return complete(p.ListTasks(ctx,
+				&mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax}))
 		}
 		return nil
 	})
 }
 
 // SummarizeTasks implements mobulav1.NodeServiceServer.
-func (s *Server) SummarizeTasks(ctx context.Context, r *mobulav1.SummarizeTasksRequest) (*mobulav1.SummarizeTasksResponse, error) {
+func (s *Server) SummarizeTasks(
+	ctx context.Context, r *mobulav1.SummarizeTasksRequest,
+) (*mobulav1.SummarizeTasksResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
@@ -202,7 +225,9 @@ func (s *Server) SummarizeTasks(ctx context.Context, r *mobulav1.SummarizeTasksR
 }
 
 // summarizeTasks counts the tasks of a scope.
-func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecutor bool) (*mobulav1.SummarizeTasksResponse, error) {
+func (n *Node) summarizeTasks(
+	ctx context.Context, scope mobulav1.Scope, byExecutor bool,
+) (*mobulav1.SummarizeTasksResponse, error) {
 	counts := make(map[summaryKey]uint64)
 	err := n.Source.Tasks(ctx, func(t Task) {
 		if scope == scopeNode || t.inShare(byExecutor) {
@@ -216,7 +241,8 @@ func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecu
 	if scope == scopeCluster {
 		var mu sync.Mutex
 		resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
-			share, err := p.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{Scope: scopeShare, ByExecutor: byExecutor})
+			share, err := p.SummarizeTasks(ctx,
+				&mobulav1.SummarizeTasksRequest{Scope: scopeShare, ByExecutor: byExecutor})
 			mu.Lock()
 			defer mu.Unlock()
 			for _, row := range share.GetRows() {
@@ -227,10 +253,12 @@ func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecu
 	}
 	for k, count := range counts {
 		resp.Total += count
-		resp.Rows = append(resp.Rows, &mobulav1.TaskSummary{Function: k.function, Kind: k.kind, State: k.state, Count: count})
+		resp.Rows = append(resp.Rows,
+			&mobulav1.TaskSummary{Function: k.function, Kind: k.kind, State: k.state, Count: count})
 	}
 	slices.SortFunc(resp.Rows, func(a, b *mobulav1.TaskSummary) int {
-		return cmp.Or(cmp.Compare(a.GetFunction(), b.GetFunction()), cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetState(), b.GetState()))
+		return cmp.Or(cmp.Compare(a.GetFunction(), b.GetFunction()), cmp.Compare(a.GetKind(), b.GetKind()),
+			cmp.Compare(a.GetState(), b.GetState()))
 	})
 	resp.Rows = resp.Rows[:min(len(resp.Rows), limitMax)]
 	return resp, nil

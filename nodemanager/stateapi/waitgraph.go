@@ -17,7 +17,9 @@ const waitHopsMax = 32
 const WaitTick = 2 * time.Second
 
 // GetWaitGraph implements mobulav1.ActivityServiceServer.
-func (s *activityServer) GetWaitGraph(_ context.Context, r *mobulav1.GetWaitGraphRequest) (*mobulav1.GetWaitGraphResponse, error) {
+func (s *activityServer) GetWaitGraph(
+	_ context.Context, r *mobulav1.GetWaitGraphRequest,
+) (*mobulav1.GetWaitGraphResponse, error) {
 	n, err := s.state.attached()
 	if err != nil {
 		return nil, err
@@ -32,11 +34,14 @@ func (s *activityServer) GetWaitGraph(_ context.Context, r *mobulav1.GetWaitGrap
 	return &mobulav1.GetWaitGraphResponse{Tasks: n.Activity.WaitGraph(roots)}, nil
 }
 
-// CollectWaits collects the graph of waits that begins at some tasks of this node. local returns this node's part. Only the peers that the
-// waits lead to are asked. If a peer does not answer, its tasks are left out, and so count as proceeding.
+// CollectWaits collects the graph of waits that begins at some tasks of this node. local returns this node's part. Only
+// the peers that the waits lead to are asked. If a peer does not answer, its tasks are left out, and so count as
+// proceeding.
 //
 // inTime is false if the collection took WaitTick or longer. A cycle in such a graph may never have existed.
-func (ps *Peers) CollectWaits(ctx context.Context, roots []id.Task, local func([]id.Task) []*mobulav1.WaitingTask) (_ *activity.WaitGraph, inTime bool) {
+func (ps *Peers) CollectWaits(
+	ctx context.Context, roots []id.Task, local func([]id.Task) []*mobulav1.WaitingTask,
+) (_ *activity.WaitGraph, inTime bool) {
 	ctx, cancel := context.WithTimeout(ctx, WaitTick)
 	defer cancel()
 	graph, questions := new(activity.WaitGraph), map[id.Node][]id.Task{ps.self: roots}

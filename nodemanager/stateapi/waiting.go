@@ -15,18 +15,22 @@ import (
 // Waiting is a group of tasks that wait on one node.
 type Waiting struct {
 	Group *mobulav1.WaitingGroup
-	// Demand is set if the tasks wait for resources that another node could offer. It has only the fields that restrict where they run.
+	// Demand is set if the tasks wait for resources that another node could offer. It has only the fields that restrict
+	// where they run.
 	Demand *mobulav1.Demand
 	// Constraint describes a condition on the node that this node does not meet. It is empty if there is none.
 	Constraint string
-	// Needs is set if the reason INFEASIBLE holds only for this node. It says what another node must have to run the tasks.
+	// Needs is set if the reason INFEASIBLE holds only for this node. It says what another node must have to run the
+	// tasks.
 	Needs *mobulav1.FindRoomRequest
 	// Ahead says which work of another job or priority starts first. It may be empty.
 	Ahead string
 }
 
 // GetWaiting implements mobulav1.ActivityServiceServer.
-func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingRequest) (*mobulav1.GetWaitingResponse, error) {
+func (s *activityServer) GetWaiting(
+	ctx context.Context, r *mobulav1.GetWaitingRequest,
+) (*mobulav1.GetWaitingResponse, error) {
 	n, job, err := s.attachedWithJob(r.GetJobId())
 	if err != nil {
 		return nil, err
@@ -50,14 +54,16 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 		}
 		own.Groups = append(own.Groups, g)
 		if d := w.Demand; d != nil {
-			d.Resources, d.Count, d.SinceUnixNs, d.Constraint = g.GetResources(), g.GetCount(), g.GetSinceUnixNs(), w.Constraint
+			d.Resources, d.Count, d.SinceUnixNs, d.Constraint = g.GetResources(), g.GetCount(),
+				g.GetSinceUnixNs(), w.Constraint
 			d.Infeasible = g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
 			own.Demands = append(own.Demands, d)
 		}
 	}
-	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetWaitingResponse, error) {
-		return c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: scopeShare, JobId: r.GetJobId()})
-	})
+	shares, coverage := withPeers(ctx, n, r.GetScope(),
+		own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetWaitingResponse, error) {
+			return c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: scopeShare, JobId: r.GetJobId()})
+		})
 	resp := activity.MergeWaiting(shares)
 	resp.UnixNs, resp.Coverage = time.Now().UnixNano(), coverage
 	if r.GetScope() == scopeCluster && job == nil {
@@ -66,8 +72,8 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 	return resp, nil
 }
 
-// autoscalerStatus returns the recent report of the cluster's autoscaler, or nil. The rest of an answer must not depend on the control plane,
-// so the read is stale, and a failure only leaves the report out.
+// autoscalerStatus returns the recent report of the cluster's autoscaler, or nil. The rest of an answer must not depend
+// on the control plane, so the read is stale, and a failure only leaves the report out.
 func (n *Node) autoscalerStatus(ctx context.Context) *mobulav1.AutoscalerStatus {
 	if !n.Peers.inCluster() {
 		return nil
@@ -83,20 +89,23 @@ func (n *Node) autoscalerStatus(ctx context.Context) *mobulav1.AutoscalerStatus 
 
 // workingNodes asks the control plane for the nodes that take new work.
 func (n *Node) workingNodes(ctx context.Context) ([]*mobulav1.NodeRecord, error) {
-	ctx, cancel := context.WithTimeout(ctx, n.Peers.timeout/2) // A peer that has asked for this node's share must still get it in time.
+	// A peer that has asked for this node's share must still get it in time.
+	ctx, cancel := context.WithTimeout(ctx, n.Peers.timeout/2)
 	defer cancel()
 	var nodes []*mobulav1.NodeRecord
-	err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, record := range records {
-			if node := record.GetNode(); node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
-				nodes = append(nodes, node)
+	err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES},
+		nil, func(records []*mobulav1.Record) {
+			for _, record := range records {
+				if node := record.GetNode(); node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
+					nodes = append(nodes, node)
+				}
 			}
-		}
-	})
+		})
 	return nodes, err
 }
 
-// checkAgainst corrects the reason of tasks that this node cannot run, if another node can run them or if that is not known.
+// checkAgainst corrects the reason of tasks that this node cannot run, if another node can run them or if that is not
+// known.
 func (w *Waiting) checkAgainst(nodes []*mobulav1.NodeRecord, err error) {
 	switch {
 	case err != nil:
@@ -122,6 +131,9 @@ func canRun(node *mobulav1.NodeRecord, needs *mobulav1.FindRoomRequest) bool {
 	for _, label := range node.GetLabels() {
 		has[label.GetName()] = label.GetValue()
 	}
-	unmet := slices.ContainsFunc(needs.GetLabels(), func(l *mobulav1.NodeLabel) bool { return !labels.Meets(has, l.GetName(), l.GetValue()) })
-	return matches(needs.GetNodeId(), node.GetRef().GetNodeId()) && (!unmet || labels.MeetsAny(has, needs.GetFallbacks()))
+	unmet := slices.ContainsFunc(needs.GetLabels(), func(l *mobulav1.NodeLabel) bool {
+		return !labels.Meets(has, l.GetName(), l.GetValue())
+	})
+	return matches(needs.GetNodeId(), node.GetRef().GetNodeId()) &&
+		(!unmet || labels.MeetsAny(has, needs.GetFallbacks()))
 }

@@ -11,7 +11,9 @@ import (
 )
 
 // ListWorkers implements mobulav1.NodeServiceServer. The oldest worker comes first.
-func (s *Server) ListWorkers(ctx context.Context, r *mobulav1.ListWorkersRequest) (*mobulav1.ListWorkersResponse, error) {
+func (s *Server) ListWorkers(
+	ctx context.Context, r *mobulav1.ListWorkersRequest,
+) (*mobulav1.ListWorkersResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
@@ -24,7 +26,8 @@ func (s *Server) ListWorkers(ctx context.Context, r *mobulav1.ListWorkersRequest
 		return nil, err
 	}
 	err = n.Source.Workers(ctx, func(w Worker) {
-		if matches(r.GetWorkerId(), w.ID) && matches(r.GetJobId(), w.JobID) && (r.GetState() == mobulav1.WorkerState_WORKER_STATE_UNSPECIFIED || r.GetState() == w.State) {
+		if matches(r.GetWorkerId(), w.ID) && matches(r.GetJobId(), w.JobID) &&
+			(r.GetState() == mobulav1.WorkerState_WORKER_STATE_UNSPECIFIED || r.GetState() == w.State) {
 			list.add(w.StartedUnixNs, w.ID, w.Item)
 		}
 	}, list.trim)
@@ -32,10 +35,14 @@ func (s *Server) ListWorkers(ctx context.Context, r *mobulav1.ListWorkersRequest
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	return &mobulav1.ListWorkersResponse{Workers: typed[*mobulav1.WorkerInfo](rows), Total: list.total, NextPageToken: next}, err
+	return &mobulav1.ListWorkersResponse{
+		Workers: typed[*mobulav1.WorkerInfo](rows), Total: list.total, NextPageToken: next,
+	}, err
 }
 
-func (s *Server) clusterWorkers(ctx context.Context, n *Node, r *mobulav1.ListWorkersRequest) (*mobulav1.ListWorkersResponse, error) {
+func (s *Server) clusterWorkers(
+	ctx context.Context, n *Node, r *mobulav1.ListWorkersRequest,
+) (*mobulav1.ListWorkersResponse, error) {
 	q := proto.CloneOf(r)
 	q.Scope = scopeShare
 	m := &merger[*mobulav1.ListWorkersResponse, *mobulav1.WorkerInfo]{

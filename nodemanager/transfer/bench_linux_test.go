@@ -35,14 +35,16 @@ const benchBytes = 1 << 30
 // otherVariable makes TestOtherProcess the other node of the benchmark; it names the file with the certificate of both.
 const otherVariable = "MOBULA_TRANSFER_BENCH"
 
-// BenchmarkGigabyte copies a value between two processes over loopback in three ways, one after another in each round, so that what else the machine
-// does hits all of them: over two plain connections, over two of TLS, and with Fetch. It reports their medians, and the processor time of both processes for
-// a gigabyte, which says more on a machine that others use. The cipher's part is beside them.
+// BenchmarkGigabyte copies a value between two processes over loopback in three ways, one after another in each round,
+// so that what else the machine does hits all of them: over two plain connections, over two of TLS, and with Fetch. It
+// reports their medians, and the processor time of both processes for a gigabyte, which says more on a machine that
+// others use. The cipher's part is beside them.
 //
 //	go test -run - -bench Gigabyte -benchtime 10x ./nodemanager/transfer
 func BenchmarkGigabyte(b *testing.B) {
 	addrs, cfg, pid := otherProcess(b)
-	to, err := unix.Mmap(-1, 0, benchBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_ANON|unix.MAP_POPULATE)
+	to, err := unix.Mmap(-1, 0, benchBytes, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_SHARED|unix.MAP_ANON|unix.MAP_POPULATE)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -95,7 +97,8 @@ func processorTime(b *testing.B, pid int) time.Duration {
 	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &own); err != nil {
 		b.Fatal(err)
 	}
-	if err := unix.ClockGettime(int32(^pid<<3|2), &other); err != nil { // the clock of a process, see clock_getcpuclockid(3)
+	// The clock of a process, see clock_getcpuclockid(3).
+	if err := unix.ClockGettime(int32(^pid<<3|2), &other); err != nil {
 		b.Fatal(err)
 	}
 	return time.Duration(own.Nano() + other.Nano())

@@ -29,7 +29,8 @@ type Config struct {
 	Connections int
 	// IdleAfter is how long an unused connection is kept; 0 means 30 seconds.
 	IdleAfter time.Duration
-	// Outage is how long a request is repeated after the remote node has first been silent or unreachable. Such attempts do not count as failures.
+	// Outage is how long a request is repeated after the remote node has first been silent or unreachable. Such
+	// attempts do not count as failures.
 	Outage time.Duration
 }
 
@@ -61,8 +62,8 @@ type Client struct {
 	closed bool
 }
 
-// NewClient returns a Client that opens connections with dial. The remote node must call Serve on each of them. dial must return when
-// its context is cancelled.
+// NewClient returns a Client that opens connections with dial. The remote node must call Serve on each of them. dial
+// must return when its context is cancelled.
 func NewClient(dial func(context.Context) (net.Conn, error), cfg Config) *Client {
 	cfg = cfg.withDefaults()
 	c := &Client{dial: dial, cfg: cfg, slots: make(chan struct{}, cfg.Connections)}
@@ -112,8 +113,9 @@ func (c *Client) begin(ctx context.Context) (_ context.Context, end func()) {
 	}
 }
 
-// withConn calls do with a connection. If the connection breaks, it retries with another one, up to failuresMax attempts. needed is ctx
-// or a context derived from it. If only needed is cancelled, withConn starts nothing new and returns nil.
+// withConn calls do with a connection. If the connection breaks, it retries with another one, up to failuresMax
+// attempts. needed is ctx or a context derived from it. If only needed is cancelled, withConn starts nothing new and
+// returns nil.
 func (c *Client) withConn(ctx, needed context.Context, do func(*conn) error) error {
 	var silent outage
 	for failures := 0; ; {
@@ -154,7 +156,10 @@ type outage struct{ since time.Time }
 
 // tolerates reports whether an error may be due to an outage that has lasted for less than limit.
 func (o *outage) tolerates(err error, limit time.Duration) bool {
-	for _, silent := range []error{ErrStalled, context.DeadlineExceeded, os.ErrDeadlineExceeded, syscall.ETIMEDOUT, syscall.EHOSTUNREACH, syscall.ENETUNREACH} {
+	for _, silent := range []error{
+		ErrStalled, context.DeadlineExceeded, os.ErrDeadlineExceeded, syscall.ETIMEDOUT, syscall.EHOSTUNREACH,
+		syscall.ENETUNREACH,
+	} {
 		if !errors.Is(err, silent) {
 			continue
 		}
@@ -190,8 +195,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// try calls do with a connection, and keeps the connection if it is still usable afterwards. stale means that the connection had been
-// idle and has received nothing since.
+// try calls do with a connection, and keeps the connection if it is still usable afterwards. stale means that the
+// connection had been idle and has received nothing since.
 func (c *Client) try(ctx, needed context.Context, do func(*conn) error) (stale bool, err error) {
 	cn, err := c.open(needed)
 	if err != nil {

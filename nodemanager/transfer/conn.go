@@ -19,9 +19,11 @@ func (e *brokenError) Unwrap() error { return e.cause }
 // conn is a connection of a Client. One goroutine uses it at a time.
 type conn struct {
 	nc net.Conn
-	// unanswered counts the requests whose answers have not been read completely. A connection with such requests cannot be reused.
+	// unanswered counts the requests whose answers have not been read completely. A connection with such requests
+	// cannot be reused.
 	unanswered int
-	// reused means that the connection was idle and has received nothing since. The remote node may have closed it long ago.
+	// reused means that the connection was idle and has received nothing since. The remote node may have closed it long
+	// ago.
 	reused bool
 	// deadlineSetAt is when the read deadline was last set.
 	deadlineSetAt time.Time
@@ -29,8 +31,8 @@ type conn struct {
 	idle *time.Timer
 }
 
-// begin arranges for the connection to be closed when ctx is cancelled, even during a read or write. The returned function undoes this,
-// and reports whether the connection is still open.
+// begin arranges for the connection to be closed when ctx is cancelled, even during a read or write. The returned
+// function undoes this, and reports whether the connection is still open.
 func (c *conn) begin(ctx context.Context) (end func() bool) {
 	return context.AfterFunc(ctx, func() { hangUp(c.nc) })
 }
@@ -49,8 +51,8 @@ func (c *conn) ask(r request) error {
 	return nil
 }
 
-// receive reads the answer to the oldest request, and reads the bytes of a range into to. It returns the size from the answer and, even
-// after an error, the number of bytes received.
+// receive reads the answer to the oldest request, and reads the bytes of a range into to. It returns the size from the
+// answer and, even after an error, the number of bytes received.
 func (c *conn) receive(r request, to []byte) (size int64, got int, err error) {
 	var b [answerBytes]byte
 	if _, err := c.fill(b[:]); err != nil {
@@ -73,8 +75,8 @@ func (c *conn) receive(r request, to []byte) (size int64, got int, err error) {
 	return a.size, got, a.err(r.size)
 }
 
-// fill reads until b is full. It fails if nothing arrives for stallTimeout. It extends the deadline periodically, not for every TLS
-// record.
+// fill reads until b is full. It fails if nothing arrives for stallTimeout. It extends the deadline periodically, not
+// for every TLS record.
 func (c *conn) fill(b []byte) (got int, err error) {
 	for got < len(b) {
 		if now := time.Now(); now.Sub(c.deadlineSetAt) > stallTimeout/20 {

@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// Download is data that this node is receiving. It records which bytes have arrived, so that Client.Resume can continue from another
-// node, and so that those bytes can be served to other nodes meanwhile. Its methods may be called from any goroutine.
+// Download is data that this node is receiving. It records which bytes have arrived, so that Client.Resume can continue
+// from another node, and so that those bytes can be served to other nodes meanwhile. Its methods may be called from any
+// goroutine.
 type Download struct {
 	size     int64
 	received *atomic.Uint64

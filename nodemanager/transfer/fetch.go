@@ -11,20 +11,21 @@ import (
 	"time"
 )
 
-// rangeBytes is the length of a range. A range takes much longer than a round trip, but a caller that waits for a connection still waits
-// only milliseconds.
+// rangeBytes is the length of a range. A range takes much longer than a round trip, but a caller that waits for a
+// connection still waits only milliseconds.
 const rangeBytes = 4 << 20
 
-// Fetch reads all of the data that key names into to, which must have exactly the data's length. Data longer than one range is read over
-// several connections in parallel. After Fetch returns, with or without an error, nothing writes to the buffer.
+// Fetch reads all of the data that key names into to, which must have exactly the data's length. Data longer than one
+// range is read over several connections in parallel. After Fetch returns, with or without an error, nothing writes to
+// the buffer.
 func (c *Client) Fetch(ctx context.Context, key Key, to []byte) error {
 	d := NewDownload(int64(len(to)), new(atomic.Uint64))
 	d.Into(to)
 	return c.Resume(ctx, key, d)
 }
 
-// Resume is like Fetch, but reads only the bytes that a download lacks. The caller must know that the remote node has the same data as the
-// earlier sources of the download.
+// Resume is like Fetch, but reads only the bytes that a download lacks. The caller must know that the remote node has
+// the same data as the earlier sources of the download.
 func (c *Client) Resume(ctx context.Context, key Key, d *Download) error {
 	ctx, end := c.begin(ctx)
 	defer end()
@@ -66,7 +67,8 @@ type fetch struct {
 	complete context.CancelFunc
 
 	mu sync.Mutex // guards the fields below
-	// wanted lists the ranges that are neither received nor in flight, in order. A node that is still receiving gets them in that order too.
+	// wanted lists the ranges that are neither received nor in flight, in order. A node that is still receiving gets
+	// them in that order too.
 	wanted []byteRange
 	// progress is when the fetch began, or when the latest range arrived.
 	progress time.Time
@@ -84,8 +86,8 @@ func newFetch(c *Client, key Key, d *Download) *fetch {
 	return f
 }
 
-// work reads ranges until none is left to take. Each worker is responsible for the ranges that it has in flight, even if its connection
-// breaks.
+// work reads ranges until none is left to take. Each worker is responsible for the ranges that it has in flight, even
+// if its connection breaks.
 func (f *fetch) work(ctx, needed context.Context) error {
 	for f.left() > 0 {
 		if err := f.client.withConn(ctx, needed, f.read); err != nil {
@@ -95,8 +97,9 @@ func (f *fetch) work(ctx, needed context.Context) error {
 	return nil
 }
 
-// read reads ranges over a connection until none is left, another caller waits for a connection, or the remote node does not have a
-// range yet. In the last case it gives up the connection too, because the remote node may be waiting for another fetch of this client.
+// read reads ranges over a connection until none is left, another caller waits for a connection, or the remote node
+// does not have a range yet. In the last case it gives up the connection too, because the remote node may be waiting
+// for another fetch of this client.
 func (f *fetch) read(cn *conn) error {
 	var asked []byteRange // the next range is requested while the current one arrives
 	defer func() { f.requeue(asked) }()
@@ -170,7 +173,9 @@ func (f *fetch) requeue(s []byteRange) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, r := range s {
-		i, _ := slices.BinarySearchFunc(f.wanted, r, func(a, b byteRange) int { return cmp.Compare(a.offset, b.offset) })
+		i, _ := slices.BinarySearchFunc(f.wanted, r, func(a, b byteRange) int {
+			return cmp.Compare(a.offset, b.offset)
+		})
 		f.wanted = slices.Insert(f.wanted, i, r)
 	}
 }

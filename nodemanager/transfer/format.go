@@ -60,7 +60,8 @@ func (r request) encode(b *[requestBytes]byte) {
 // decodeRequest decodes a request and checks that its range is within its size. An error wraps errMalformed.
 func decodeRequest(b *[requestBytes]byte) (request, error) {
 	r := request{op: op(b[0]), key: Key{Kind: Kind(b[1]), ID: [20]byte(b[4:24])}}
-	offset, length, size := binary.LittleEndian.Uint64(b[24:]), binary.LittleEndian.Uint64(b[32:]), binary.LittleEndian.Uint64(b[40:])
+	offset, length, size := binary.LittleEndian.Uint64(b[24:]), binary.LittleEndian.Uint64(b[32:]),
+		binary.LittleEndian.Uint64(b[40:])
 	if stamp := uint32(length >> 32); stamp != 0 && (r.op == askStamped || r.op == askRelayed) {
 		r.op, r.key.Stamp, r.key.Relay, length = askRange, stamp, r.op == askRelayed, uint64(uint32(length))
 	}
@@ -113,11 +114,13 @@ func (a answer) appendTo(b []byte) []byte {
 	return append(b, reason...)
 }
 
-// decodeAnswer decodes an answer's header, and returns the length of the reason that follows. An error wraps errMalformed.
+// decodeAnswer decodes an answer's header, and returns the length of the reason that follows. An error wraps
+// errMalformed.
 func decodeAnswer(b *[answerBytes]byte) (a answer, reason int, err error) {
 	a.status = status(b[0])
 	n, size := binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
-	if a.status < statusOK || a.status > statusNotYet || b[1]|b[2]|b[3] != 0 || n > reasonMax || size > sizeMax || a.status == statusOK && n != 0 {
+	if a.status < statusOK || a.status > statusNotYet || b[1]|b[2]|b[3] != 0 || n > reasonMax || size > sizeMax ||
+		a.status == statusOK && n != 0 {
 		return a, 0, fmt.Errorf("%w answer: %x", errMalformed, b[:])
 	}
 	a.size = int64(size)

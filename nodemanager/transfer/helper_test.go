@@ -51,8 +51,12 @@ func trusting(t testing.TB, own tls.Certificate) *tls.Config {
 	pool := x509.NewCertPool()
 	pool.AddCert(cert)
 	return &tls.Config{
-		Certificates: []tls.Certificate{own}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		ServerName: "node", MinVersion: tls.VersionTLS13,
+		Certificates: []tls.Certificate{own},
+		RootCAs:      pool,
+		ClientCAs:    pool,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		ServerName:   "node",
+		MinVersion:   tls.VersionTLS13,
 	}
 }
 

@@ -24,9 +24,10 @@ type sealedPiece [answerBytes + pieceBytes + pieceBytes/64]byte
 
 var sealedPieces = sync.Pool{New: func() any { return new(sealedPiece) }}
 
-// Serve answers a remote node's requests until the connection ends, and then closes it. It calls find for each request, one at a time.
-// The context of find is cancelled when the client must get an answer, and find then returns the context's cause. Serve returns an error
-// for a fault of the remote node or of a source, and nil if the connection simply ended.
+// Serve answers a remote node's requests until the connection ends, and then closes it. It calls find for each request,
+// one at a time. The context of find is cancelled when the client must get an answer, and find then returns the
+// context's cause. Serve returns an error for a fault of the remote node or of a source, and nil if the connection
+// simply ended.
 func Serve(nc net.Conn, find func(context.Context, Key) (Source, error)) error {
 	s := server{nc: nc, find: find, queue: tlsbatch.Of(nc)}
 	for {
@@ -40,14 +41,15 @@ func Serve(nc net.Conn, find func(context.Context, Key) (Source, error)) error {
 	}
 }
 
-// isDisconnect reports whether an error only means that the connection has ended, because the remote node died, closed it or abandoned
-// its request.
+// isDisconnect reports whether an error only means that the connection has ended, because the remote node died, closed
+// it or abandoned its request.
 func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// hangUp closes a connection at once. The Close method of TLS would first send an alert, which blocks if the peer is not reading.
+// hangUp closes a connection at once. The Close method of TLS would first send an alert, which blocks if the peer is
+// not reading.
 func hangUp(nc net.Conn) {
 	if t, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		_ = t.NetConn().Close() // the connection is unusable even if this fails
@@ -55,13 +57,13 @@ func hangUp(nc net.Conn) {
 	_ = nc.Close()
 }
 
-// server answers the requests on one connection. It reads the next request only after it has answered the previous one, so it queues
-// none itself.
+// server answers the requests on one connection. It reads the next request only after it has answered the previous one,
+// so it queues none itself.
 type server struct {
 	nc   net.Conn
 	find func(context.Context, Key) (Source, error)
-	// queue is the transport underneath nc, or nil. It sends many TLS records in one system call instead of one call per 16 KiB, which saves
-	// 5 to 15% of the CPU time of a large transfer.
+	// queue is the transport underneath nc, or nil. It sends many TLS records in one system call instead of one call
+	// per 16 KiB, which saves 5 to 15% of the CPU time of a large transfer.
 	queue *tlsbatch.Queue
 }
 
@@ -148,8 +150,8 @@ func writeAll(w io.Writer, b []byte) error {
 	return err
 }
 
-// send answers with a range. It reads the first piece before it sends the header, so that an unreadable source causes an error answer
-// instead of a broken connection.
+// send answers with a range. It reads the first piece before it sends the header, so that an unreadable source causes
+// an error answer instead of a broken connection.
 func (s *server) send(r request, source Source) error {
 	p, _ := pieces.Get().(*piece)
 	defer pieces.Put(p)

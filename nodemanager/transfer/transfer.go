@@ -1,15 +1,16 @@
 // Package transfer copies large objects, and the executables and directory snapshots of jobs, from one node to another.
 //
-// It deals only with connections, keys, files and memory. It does not know who needs an object or for how long. A node calls Serve on
-// every transfer connection that another node opens, and has one Client for each node that it reads from. The connections use crypto/tls
-// and carry nothing else, so a large value never delays a message.
+// It deals only with connections, keys, files and memory. It does not know who needs an object or for how long. A node
+// calls Serve on every transfer connection that another node opens, and has one Client for each node that it reads
+// from. The connections use crypto/tls and carry nothing else, so a large value never delays a message.
 //
-// On a fast network, the TLS cipher limits a transfer: encrypting and decrypting take more CPU time than sending and receiving.
-// BenchmarkGigabyte measures both.
+// On a fast network, the TLS cipher limits a transfer: encrypting and decrypting take more CPU time than sending and
+// receiving. BenchmarkGigabyte measures both.
 //
 // # Format
 //
-// The node that opened the connection sends requests, and the remote node answers them in order. Numbers are little-endian.
+// The node that opened the connection sends requests, and the remote node answers them in order. Numbers are
+// little-endian.
 //
 //	request  0  op        1: get the length, 2: send a range, 3: send a range of a stamped object, 4: like 3, and relay it
 //	         1  kind      1: an object, 2: the executable of a job, 3: a snapshot
@@ -28,8 +29,8 @@
 //
 // The server closes the connection after a malformed request, and when a source fails in the middle of a range.
 //
-// With ops 3 and 4, the server may itself still be receiving the object. If the range does not arrive there soon, the server answers
-// "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
+// With ops 3 and 4, the server may itself still be receiving the object. If the range does not arrive there soon, the
+// server answers "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
 package transfer
 
 import (
@@ -43,11 +44,11 @@ import (
 const (
 	// stallTimeout is how long a remote node may go without sending or accepting data while a transfer waits for it.
 	stallTimeout = 10 * time.Second
-	// notYetAfter is how long a server waits for a range of a stamped object before it answers "not yet". The request occupies one of the
-	// client's few connections for that time.
+	// notYetAfter is how long a server waits for a range of a stamped object before it answers "not yet". The request
+	// occupies one of the client's few connections for that time.
 	notYetAfter = 100 * time.Millisecond
-	// notYetMax is how long a client accepts only that answer before it returns ErrNotYet, so that its caller can look for a better source.
-	// It is short, because an outdated list of copies can make two nodes wait for each other.
+	// notYetMax is how long a client accepts only that answer before it returns ErrNotYet, so that its caller can look
+	// for a better source. It is short, because an outdated list of copies can make two nodes wait for each other.
 	notYetMax = 5 * time.Second
 	// idleMax is how long a server keeps an unused connection open. It is longer than a Client keeps one.
 	idleMax = 5 * time.Minute
@@ -56,12 +57,13 @@ const (
 )
 
 var (
-	// ErrGone means that the remote node no longer has the data. The find function of Serve may return an error that wraps it.
+	// ErrGone means that the remote node no longer has the data. The find function of Serve may return an error that
+	// wraps it.
 	ErrGone = errors.New("the remote node no longer has the data")
 	// ErrSize means that the data does not have the expected length.
 	ErrSize = errors.New("the data has a different length on the remote node")
-	// ErrRefused means that the remote node has the data but cannot send it, or does not understand the request. The error includes the
-	// remote node's reason.
+	// ErrRefused means that the remote node has the data but cannot send it, or does not understand the request. The
+	// error includes the remote node's reason.
 	ErrRefused = errors.New("the remote node cannot send the data")
 	// ErrDisconnected means that connections to the remote node repeatedly broke or could not be opened.
 	ErrDisconnected = errors.New("the connection to the remote node failed")
@@ -81,7 +83,8 @@ const (
 	KindObject Kind = 1
 	// KindExecutable: the executable of a job; ID is the job's id, padded with zeros.
 	KindExecutable Kind = 2
-	// KindSnapshot: an archive of a directory that a job sends to its workers; ID is the hash that names it, padded with zeros.
+	// KindSnapshot: an archive of a directory that a job sends to its workers; ID is the hash that names it, padded
+	// with zeros.
 	KindSnapshot Kind = 3
 )
 
@@ -97,8 +100,8 @@ func (k Kind) String() string {
 type Key struct {
 	Kind Kind
 	ID   [20]byte
-	// Stamp identifies the bytes of an object, which may have had other values under the same id. If it is 0, the remote node sends the
-	// value that it has.
+	// Stamp identifies the bytes of an object, which may have had other values under the same id. If it is 0, the
+	// remote node sends the value that it has.
 	Stamp uint32
 	// Relay asks the remote node to pull a stamped object that it does not have. Without a stamp, it always does that.
 	Relay bool

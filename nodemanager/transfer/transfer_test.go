@@ -45,7 +45,8 @@ func TestFetchReadsEveryByte(t *testing.T) {
 		if !bytes.Equal(to, all[before:before+size]) {
 			t.Errorf("%d bytes are others than those that were sent", size)
 		}
-		if got, err := c.Size(t.Context(), Key{Kind: KindExecutable, ID: [20]byte{byte(i)}}); err != nil || got != int64(size) {
+		if got, err := c.Size(t.Context(), Key{Kind: KindExecutable, ID: [20]byte{byte(i)}}); err != nil ||
+			got != int64(size) {
 			t.Errorf("length is %d, want %d: %v", got, size, err)
 		}
 	}
@@ -118,7 +119,8 @@ func TestMalformedRequestEndsTheConnectionWithAReason(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, err := io.ReadAll(nc)
-	if err != nil || len(all) < answerBytes || status(all[0]) != statusMalformed || !strings.Contains(string(all), "asks for 7") {
+	if err != nil || len(all) < answerBytes || status(all[0]) != statusMalformed ||
+		!strings.Contains(string(all), "asks for 7") {
 		t.Errorf("the answer is %q, %v", all, err)
 	}
 	if err := <-n.errs; !errors.Is(err, errMalformed) {
@@ -160,7 +162,8 @@ func TestMissingBytesAreFetchedOverAnotherConnection(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Error("bytes are others than those that were sent")
 		}
-		if n := asked.Load(); n < 7 || n > 9 { // six ranges, the one that broke off, and the one that was asked for behind it
+		// six ranges, the one that broke off, and the one that was asked for behind it
+		if n := asked.Load(); n < 7 || n > 9 {
 			t.Errorf("%d connections: %d ranges were asked for", connections, n)
 		}
 	}
@@ -202,7 +205,8 @@ func TestFetchGivesUpWhenNoConnectionLasts(t *testing.T) {
 		}, Config{})
 		defer c.Close() //nolint:errcheck // it returns none
 		err := c.Fetch(t.Context(), object(0), make([]byte, 8))
-		if !errors.Is(err, ErrDisconnected) || !strings.Contains(err.Error(), "nobody listens") || dials != failuresMax {
+		if !errors.Is(err, ErrDisconnected) || !strings.Contains(err.Error(), "nobody listens") ||
+			dials != failuresMax {
 			t.Errorf("after %d connections: %v", dials, err)
 		}
 	})
@@ -345,7 +349,8 @@ func TestARequestOutlastsAnOutageUpToItsLimit(t *testing.T) {
 			}, Config{Outage: 25 * time.Second})
 			defer c.Close() //nolint:errcheck // it returns none
 			got := make([]byte, len(value))
-			if err := c.Fetch(t.Context(), object(0), got); !errors.Is(err, want) || err == nil && !bytes.Equal(got, value) {
+			if err := c.Fetch(t.Context(), object(0), got); !errors.Is(err, want) ||
+				err == nil && !bytes.Equal(got, value) {
 				t.Errorf("after an outage of %v: %v, %v", outage, got, err)
 			}
 		})

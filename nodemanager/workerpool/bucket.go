@@ -19,7 +19,8 @@ func (b *bucket) empty(now time.Time) bool {
 	return b.tokens <= 0
 }
 
-// take takes n tokens if the bucket has at least one. The count may become negative, so that a line longer than the burst can pass.
+// take takes n tokens if the bucket has at least one. The count may become negative, so that a line longer than the
+// burst can pass.
 func (b *bucket) take(n int64, now time.Time) bool {
 	if b.empty(now) {
 		return false

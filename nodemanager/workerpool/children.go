@@ -6,12 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// children is the set of processes that the pool has forked and not yet reaped. Code that kills or reaps other children of this process
-// holds mu, so that a process that is being forked or was just reaped is never mistaken for an orphan.
+// children is the set of processes that the pool has forked and not yet reaped. Code that kills or reaps other children
+// of this process holds mu, so that a process that is being forked or was just reaped is never mistaken for an orphan.
 type children struct {
 	mu   sync.Mutex
 	pids map[int]bool // guarded by mu
-	// tools counts the programs of StartTool by their PIDs. Package exec reaps them, so a PID may be reused before its entry is removed.
+	// tools counts the programs of StartTool by their PIDs. Package exec reaps them, so a PID may be reused before its
+	// entry is removed.
 	tools map[int]int // guarded by mu
 }
 

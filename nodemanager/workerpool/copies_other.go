@@ -16,8 +16,9 @@ import (
 
 const copyPattern = "mobula-executable-*"
 
-// executableCopies gives open executables a path, because this system cannot start a program by its descriptor. The original path will not
-// do: "go run" deletes it, and the next build replaces it. A copy is removed when its last worker has exited.
+// executableCopies gives open executables a path, because this system cannot start a program by its descriptor. The
+// original path will not do: "go run" deletes it, and the next build replaces it. A copy is removed when its last
+// worker has exited.
 type executableCopies struct {
 	dir string
 
@@ -41,7 +42,8 @@ func newExecutableCopies(dir string) *executableCopies {
 	return &executableCopies{dir: dir, copies: make(map[*os.File]*executableCopy)}
 }
 
-// use sets the path of a spec that has an executable. Call release when the worker has exited. then is called by release, or after an error.
+// use sets the path of a spec that has an executable. Call release when the worker has exited. then is called by
+// release, or after an error.
 func (e *executableCopies) use(spec *Spec, then func()) (release func(), err error) {
 	f := spec.Executable
 	if f == nil {
@@ -78,7 +80,8 @@ func (e *executableCopies) release(f *os.File) {
 }
 
 func copyExecutable(from *os.File, dir string) (string, error) {
-	syscall.ForkLock.RLock() // A child that inherited the writable descriptor would make the file busy until its own exec.
+	// A child that inherited the writable descriptor would make the file busy until its own exec.
+	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	to, err := os.CreateTemp(dir, copyPattern)
 	if err != nil {

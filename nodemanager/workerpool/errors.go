@@ -34,5 +34,6 @@ type BackoffError struct {
 }
 
 func (e *BackoffError) Error() string {
-	return fmt.Sprintf("%d workers of job %v crashed in a row: the next may start in %v", e.Crashes, e.Job, e.RetryAfter.Round(time.Millisecond))
+	return fmt.Sprintf("%d workers of job %v crashed in a row: the next may start in %v", e.Crashes, e.Job,
+		e.RetryAfter.Round(time.Millisecond))
 }

@@ -13,12 +13,13 @@ import (
 // ExitKind classifies the exit of a worker.
 type ExitKind uint8
 
-// The exit kinds. The zero value means that the exit status was lost. A worker that the node asked to stop counts as Killed, whether it
-// exited on request or was forced, unless it crashed while stopping.
+// The exit kinds. The zero value means that the exit status was lost. A worker that the node asked to stop counts as
+// Killed, whether it exited on request or was forced, unless it crashed while stopping.
 const (
 	// Clean: the worker exited on its own with code 0.
 	Clean ExitKind = iota + 1
-	// UserExit: the worker exited with another code, from os.Exit, log.Fatal, or a panic or fatal error of the Go runtime (code 2).
+	// UserExit: the worker exited with another code, from os.Exit, log.Fatal, or a panic or fatal error of the Go
+	// runtime (code 2).
 	UserExit
 	// Signaled: the worker was killed by a signal that the node did not send.
 	Signaled
@@ -26,8 +27,8 @@ const (
 	TakeoverFailed
 	// Killed: the node stopped or killed the worker; ExitReason.Cause says why.
 	Killed
-	// OOMSuspected: the worker got a SIGKILL that the node did not send, and the kernel counted an out-of-memory kill. The count is that of
-	// the node's cgroup, or of the machine if the cgroup has none.
+	// OOMSuspected: the worker got a SIGKILL that the node did not send, and the kernel counted an out-of-memory kill.
+	// The count is that of the node's cgroup, or of the machine if the cgroup has none.
 	OOMSuspected
 )
 
@@ -77,7 +78,8 @@ type ExitReason struct {
 	Cause Cause
 	// Err is set when Kind is TakeoverFailed.
 	Err error
-	// LastLines is the output that best explains the exit: the start of the runtime's crash report, if any, followed by the last lines.
+	// LastLines is the output that best explains the exit: the start of the runtime's crash report, if any, followed by
+	// the last lines.
 	LastLines []string
 	// Started and Ended are set for every kind.
 	Started, Ended time.Time
@@ -95,10 +97,12 @@ func (r ExitReason) String() string {
 	case Killed:
 		return fmt.Sprintf("the node stopped the worker because %s (%s)", r.Cause, r.how())
 	case OOMSuspected:
-		return "the worker was killed by SIGKILL, probably by the kernel for lack of memory: the kernel has just counted such a kill"
+		return "the worker was killed by SIGKILL, probably by the kernel for lack of memory: the kernel has just " +
+			"counted such a kill"
 	case Signaled:
 		if r.Signal == syscall.SIGKILL {
-			return "the worker was killed by SIGKILL, which the node did not send: by the kernel for lack of memory, or by another process"
+			return "the worker was killed by SIGKILL, which the node did not send: by the kernel for lack of " +
+				"memory, or by another process"
 		}
 		return fmt.Sprintf("the worker was killed by %s (%s)%s", unix.SignalName(r.Signal), r.Signal, r.headline())
 	default:
@@ -140,7 +144,8 @@ type exitFacts struct {
 	oomCounted  func() bool
 }
 
-// classify derives the exit reason from a wait status. It calls oomCounted only if the exit could be an out-of-memory kill.
+// classify derives the exit reason from a wait status. It calls oomCounted only if the exit could be an out-of-memory
+// kill.
 func classify(status unix.WaitStatus, e exitFacts) ExitReason {
 	r := ExitReason{Code: -1}
 	if status.Signaled() {
@@ -167,5 +172,6 @@ func classify(status unix.WaitStatus, e exitFacts) ExitReason {
 	return r
 }
 
-// crash reports whether the exit counts against the job, which means that the worker failed and the node did not stop it.
+// crash reports whether the exit counts against the job, which means that the worker failed and the node did not stop
+// it.
 func (r ExitReason) crash() bool { return r.Kind != Clean && r.Kind != Killed }

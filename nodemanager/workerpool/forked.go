@@ -14,8 +14,8 @@ type forked struct {
 	exited chan unix.WaitStatus
 }
 
-// awaitExit waits until the worker has exited, and returns a function that reaps it. Until that function is called, the PID cannot be
-// reused.
+// awaitExit waits until the worker has exited, and returns a function that reaps it. Until that function is called, the
+// PID cannot be reused.
 func (c *forked) awaitExit() (reap func() (unix.WaitStatus, error)) {
 	z := c.zygote
 	select {
@@ -38,7 +38,8 @@ func (c *forked) awaitExit() (reap func() (unix.WaitStatus, error)) {
 		defer c.onReaped()
 		var status unix.WaitStatus
 		if _, err := wait4(c.pid, &status); err != nil {
-			return unix.WaitStatus(unix.SIGKILL), nil // Another process inherited the worker, so the signal must have killed it.
+			// Another process inherited the worker, so the signal must have killed it.
+			return unix.WaitStatus(unix.SIGKILL), nil
 		}
 		return status, nil
 	}
@@ -49,7 +50,8 @@ func (c *forked) reaper(status unix.WaitStatus) func() (unix.WaitStatus, error) 
 	return func() (unix.WaitStatus, error) {
 		defer c.onReaped()
 		if err := c.zygote.write(zygoteMessage{Op: opReap, PID: c.pid}, nil); err != nil {
-			_, _ = wait4(c.pid, nil) // The worker is now a child of this process, or will become one and be reaped as an orphan.
+			// The worker is now a child of this process, or will become one and be reaped as an orphan.
+			_, _ = wait4(c.pid, nil)
 		}
 		return status, nil
 	}

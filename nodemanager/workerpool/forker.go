@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// forker runs functions on one thread for as long as the pool is open. Children forked on that thread get their parent-death signal when
-// the thread exits, which happens when this process exits or stop is called.
+// forker runs functions on one thread for as long as the pool is open. Children forked on that thread get their
+// parent-death signal when the thread exits, which happens when this process exits or stop is called.
 type forker struct {
 	work     chan func()
 	stopOnce sync.Once
@@ -29,8 +29,8 @@ func (f *forker) run() {
 	}
 }
 
-// do runs fn on the thread and waits for it. Once fn has started, do waits for it even if ctx is cancelled. It must not be called after
-// stop.
+// do runs fn on the thread and waits for it. Once fn has started, do waits for it even if ctx is cancelled. It must not
+// be called after stop.
 func (f *forker) do(ctx context.Context, fn func()) error {
 	done := make(chan struct{})
 	select {

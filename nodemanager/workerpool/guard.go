@@ -24,9 +24,9 @@ const (
 	guardWriteLimit  = 100 * time.Millisecond
 )
 
-// guardLink runs the pool's guard process, restarts it, and sends it the workers' process groups. The guard is started when the first
-// worker is ready, so that it does not delay the first result, and is then sent all existing groups. If the workers get a lease earlier,
-// the guard is started then.
+// guardLink runs the pool's guard process, restarts it, and sends it the workers' process groups. The guard is started
+// when the first worker is ready, so that it does not delay the first result, and is then sent all existing groups. If
+// the workers get a lease earlier, the guard is started then.
 type guardLink struct {
 	pool     string
 	exe      *os.File // this process's executable; nil if there is no /proc
@@ -54,8 +54,16 @@ type guardLink struct {
 
 func newGuardLink(p *Pool) (*guardLink, error) {
 	g := &guardLink{
-		pool: p.name, null: p.null, forker: p.forker, children: p.children, timeout: p.cfg.TakeoverTimeout, logger: p.cfg.Logger,
-		needed: make(chan struct{}), closed: make(chan struct{}), done: make(chan struct{}), groups: make(map[int]bool),
+		pool:     p.name,
+		null:     p.null,
+		forker:   p.forker,
+		children: p.children,
+		timeout:  p.cfg.TakeoverTimeout,
+		logger:   p.cfg.Logger,
+		needed:   make(chan struct{}),
+		closed:   make(chan struct{}),
+		done:     make(chan struct{}),
+		groups:   make(map[int]bool),
 	}
 	var err error
 	if platform.Linux {
@@ -96,8 +104,8 @@ func (g *guardLink) lease(until guard.Moment) {
 	g.send(guard.Lease, int(until))
 }
 
-// SetExitNotice makes the guard send a token to some servers if this process dies, once all workers are gone. Close cancels that. It has no
-// effect without Config.OwnProcess.
+// SetExitNotice makes the guard send a token to some servers if this process dies, once all workers are gone. Close
+// cancels that. It has no effect without Config.OwnProcess.
 func (p *Pool) SetExitNotice(token string, servers []string) {
 	if g := p.guard; g != nil {
 		g.mu.Lock()
@@ -144,8 +152,8 @@ func (g *guardLink) write(records []byte) {
 	}
 }
 
-// writeWithin writes b, and waits at most limit for room in the socket. It first writes without a deadline, because a deadline also fails a
-// write for which there is room if this process is stalled in between.
+// writeWithin writes b, and waits at most limit for room in the socket. It first writes without a deadline, because a
+// deadline also fails a write for which there is room if this process is stalled in between.
 func writeWithin(conn *net.UnixConn, b []byte, limit time.Duration) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -191,7 +199,8 @@ func (g *guardLink) run() {
 		case <-time.After(guardRestart):
 		}
 	}
-	g.logger.Error("there is no guard process: if this node is killed, subprocesses of its workers may keep running", "failures", guardFailuresMax)
+	g.logger.Error("there is no guard process: if this node is killed, subprocesses of its workers may keep running",
+		"failures", guardFailuresMax)
 }
 
 // runOnce starts a guard and waits for it to exit.
@@ -226,10 +235,11 @@ func (g *guardLink) start() (int, *takeover.Starter, error) {
 	prog := program{
 		executable: g.exe,
 		path:       g.path,
-		args:       []string{os.Args[0], "mobula-guard"}, // Shown by ps. A program that does not take over should reject it as unknown.
-		env:        append(takeover.Environ(os.Environ()), append(starter.Env(), "GOMAXPROCS=1")...),
-		dir:        "/",
-		files:      []*os.File{g.null, g.null, g.null, starter.File()},
+		// Shown by ps. A program that does not take over should reject it as unknown.
+		args:  []string{os.Args[0], "mobula-guard"},
+		env:   append(takeover.Environ(os.Environ()), append(starter.Env(), "GOMAXPROCS=1")...),
+		dir:   "/",
+		files: []*os.File{g.null, g.null, g.null, starter.File()},
 	}
 	var pid int
 	g.mu.Lock()

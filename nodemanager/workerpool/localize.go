@@ -9,11 +9,13 @@ import (
 	"github.com/mobula-dev/mobula/internal/workdir"
 )
 
-// localize replaces the interpreter and the directory of a spec if this machine lacks them. Unless it fails, the caller must call release
-// when the process has exited or has not started.
+// localize replaces the interpreter and the directory of a spec if this machine lacks them. Unless it fails, the caller
+// must call release when the process has exited or has not started.
 func (p *Pool) localize(ctx context.Context, spec *Spec) (release func(), err error) {
 	if spec.Python != nil {
-		path, err := spec.Python.Choose(ctx, p.StartTool, func() []string { return environment(os.Environ(), p.cfg.InheritEnv, *spec, "") })
+		path, err := spec.Python.Choose(ctx, p.StartTool, func() []string {
+			return environment(os.Environ(), p.cfg.InheritEnv, *spec, "")
+		})
 		if err != nil {
 			return nil, err
 		}

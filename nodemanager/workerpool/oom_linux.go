@@ -14,8 +14,8 @@ import (
 	"sync"
 )
 
-// oomCounter detects out-of-memory kills in this process's cgroup. The count covers the whole cgroup, so it makes an out-of-memory kill
-// of a given worker probable but not certain.
+// oomCounter detects out-of-memory kills in this process's cgroup. The count covers the whole cgroup, so it makes an
+// out-of-memory kill of a given worker probable but not certain.
 type oomCounter struct {
 	file string // empty if the kernel provides no count
 
@@ -29,7 +29,8 @@ func newOOMCounter() *oomCounter {
 	return c
 }
 
-// claim reports whether the kernel has counted a kill that is not yet attributed to a worker, and marks it as attributed.
+// claim reports whether the kernel has counted a kill that is not yet attributed to a worker, and marks it as
+// attributed.
 func (c *oomCounter) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,9 +64,9 @@ func parseOOMKills(b []byte) (int64, bool) {
 	return 0, false
 }
 
-// oomFile finds the file that counts the out-of-memory kills in this process's cgroup. The cgroup's path is relative to the host, but in
-// a container the mount starts at the container's own cgroup. So the full path is tried first, and then the root of the mount. If no
-// cgroup has a count, the machine's count is used.
+// oomFile finds the file that counts the out-of-memory kills in this process's cgroup. The cgroup's path is relative to
+// the host, but in a container the mount starts at the container's own cgroup. So the full path is tried first, and
+// then the root of the mount. If no cgroup has a count, the machine's count is used.
 func oomFile(root fs.FS) string {
 	if file := groupOOMFile(root); file != "" {
 		return file

@@ -14,13 +14,15 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// orphans manages the subprocesses of workers whose parents have exited. This process is the subreaper, so it becomes their parent. An
-// orphan is reaped when it exits, and killed when the worker that it descends from has exited. If the orphan has left its group and
-// session and cleared its environment, its worker is unknown, and it is killed when no worker remains.
+// orphans manages the subprocesses of workers whose parents have exited. This process is the subreaper, so it becomes
+// their parent. An orphan is reaped when it exits, and killed when the worker that it descends from has exited. If the
+// orphan has left its group and session and cleared its environment, its worker is unknown, and it is killed when no
+// worker remains.
 type orphans struct {
 	pool     string
 	children *children
-	// alive reports whether the worker with the given hexadecimal id is running. For "" it reports whether any worker is running.
+	// alive reports whether the worker with the given hexadecimal id is running. For "" it reports whether any worker
+	// is running.
 	alive func(worker string) bool
 	kick  chan struct{} // capacity 1
 }
@@ -61,7 +63,8 @@ func (o *orphans) requestSweep() {
 	}
 }
 
-// sweep reaps the orphans that have exited and kills those whose worker has exited. It returns how many running orphans it found.
+// sweep reaps the orphans that have exited and kills those whose worker has exited. It returns how many running orphans
+// it found.
 func (o *orphans) sweep() int {
 	procs, err := guard.Children()
 	if err != nil {
@@ -76,9 +79,9 @@ func (o *orphans) sweep() int {
 	return seen
 }
 
-// reapOrKill reaps or kills one child if it is an orphan, and reports whether it found a running orphan. It checks the process again
-// under the lock. Only then is the PID certain to name the same process, because an orphan's PID becomes free only when it is reaped
-// here.
+// reapOrKill reaps or kills one child if it is an orphan, and reports whether it found a running orphan. It checks the
+// process again under the lock. Only then is the PID certain to name the same process, because an orphan's PID becomes
+// free only when it is reaped here.
 func (o *orphans) reapOrKill(self, pid int) bool {
 	worker, _ := guard.Mark(pid, o.pool)
 	workerExited := !o.alive(worker)

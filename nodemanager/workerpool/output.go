@@ -23,16 +23,17 @@ import (
 const (
 	// lineCost is charged for each line in addition to its length, so that empty lines are not free.
 	lineCost = 64
-	// muteFor is how long a stream is muted once it exceeds its limit, so that there is one notice per interval instead of one per line.
+	// muteFor is how long a stream is muted once it exceeds its limit, so that there is one notice per interval instead
+	// of one per line.
 	muteFor   = time.Second
 	readBytes = 64 << 10 // the size of a pipe
 )
 
-// capture splits one output stream of a worker into lines and forwards them within the limits. One goroutine uses it, except that
-// readPending may be called from others.
+// capture splits one output stream of a worker into lines and forwards them within the limits. One goroutine uses it,
+// except that readPending may be called from others.
 //
-// A worker that exceeds the limit is never slowed down, because that would stall its tasks. The excess is read and discarded, and a
-// notice says how much was dropped. The tail still receives the last lines and any crash report.
+// A worker that exceeds the limit is never slowed down, because that would stall its tasks. The excess is read and
+// discarded, and a notice says how much was dropped. The tail still receives the last lines and any crash report.
 type capture struct {
 	mu     sync.Mutex // held while a chunk is read and forwarded; guards the fields below
 	limits OutputLimits
@@ -162,8 +163,8 @@ func (c *capture) feed(chunk []byte, now time.Time) {
 	c.flush()
 }
 
-// skip drops the lines of a muted chunk in bulk, and returns only the last lines, which the tail needs. Processing a gigabyte line by
-// line would cost the node a core.
+// skip drops the lines of a muted chunk in bulk, and returns only the last lines, which the tail needs. Processing a
+// gigabyte line by line would cost the node a core.
 func (c *capture) skip(chunk []byte) []byte {
 	keep := bytes.LastIndexByte(chunk, '\n')
 	for range tailLines {
@@ -222,8 +223,8 @@ func (c *capture) endLine(now time.Time) {
 	c.partial, c.cut = c.partial[:0], 0
 }
 
-// sourceMark starts a line in which a worker announces the source of the following output. The line holds the source's name, a separator
-// and the task's id. Such lines are not shown to users.
+// sourceMark starts a line in which a worker announces the source of the following output. The line holds the source's
+// name, a separator and the task's id. Such lines are not shown to users.
 var sourceMark = []byte(wire.SourceMark)
 
 // source identifies the code that writes to a stream.
@@ -263,15 +264,16 @@ func (c *capture) line(b []byte, cut int64, now time.Time) {
 	c.droppedBytes += size + 1
 }
 
-// shortened marks the start of a line that was too long, and may reuse its memory. The start of a JSON object is wrapped in another object,
-// so that the output stays valid JSON.
+// shortened marks the start of a line that was too long, and may reuse its memory. The start of a JSON object is
+// wrapped in another object, so that the output stays valid JSON.
 func shortened(start []byte, cut int64) []byte {
 	if !bytes.HasPrefix(start, []byte(`{"`)) {
 		return fmt.Appendf(wholeRunes(start), " … [%d bytes cut]", cut)
 	}
 	kept := wholeRunes(start[:len(start)/8]) // A byte takes up to six in a JSON string.
 	quoted, _ := json.Marshal(string(kept))  //nolint:errchkjson // Every string can be encoded.
-	return fmt.Appendf(nil, `{"level":"WARN","msg":"mobula: a JSON line was too long","bytes":%d,"start":%s}`, int64(len(start))+cut, quoted)
+	return fmt.Appendf(nil, `{"level":"WARN","msg":"mobula: a JSON line was too long","bytes":%d,"start":%s}`,
+		int64(len(start))+cut, quoted)
 }
 
 // wholeRunes removes an incomplete UTF-8 character from the end of a truncated line.
@@ -328,7 +330,8 @@ func (c *capture) put(line []byte) {
 	c.batch = logdir.AppendLine(c.batch, line)
 }
 
-// flush writes the batched lines to the file. A write error does not stop the capture, because the disk may have space again later.
+// flush writes the batched lines to the file. A write error does not stop the capture, because the disk may have space
+// again later.
 func (c *capture) flush() {
 	if len(c.batch) == 0 {
 		return

@@ -25,7 +25,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// envOwner makes the test's program the owner of a pool, as a node is: it can be killed, and its children are all the pool's.
+// envOwner makes the test's program the owner of a pool, as a node is: it can be killed, and its children are all the
+// pool's.
 const envOwner = "WORKERPOOL_TEST_OWNER"
 
 // fatal is the testing.TB of an owner process: it ends that.
@@ -310,7 +311,8 @@ func TestWorkersOfAStoppedNodeAreKilledWhenTheLeaseExpires(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.resume()
-	if f := o.readFacts(); !strings.Contains(f.Reason, "the lease of the node's workers has expired") || len(f.Children) > 0 {
+	if f := o.readFacts(); !strings.Contains(f.Reason, "the lease of the node's workers has expired") ||
+		len(f.Children) > 0 {
 		t.Errorf("a worker that is started then: %s; children after Close: %+v", f.Reason, f.Children)
 	}
 }
@@ -393,7 +395,8 @@ func TestKernelsOutOfMemoryKillIsSuspected(t *testing.T) {
 	}
 }
 
-// memoryGroup makes a memory group below this process's and returns its directory and the name of the file with its limit.
+// memoryGroup makes a memory group below this process's and returns its directory and the name of the file with its
+// limit.
 func memoryGroup(t *testing.T) (dir, limit string) {
 	t.Helper()
 	file := oomFile(os.DirFS("/"))
@@ -407,7 +410,8 @@ func memoryGroup(t *testing.T) (dir, limit string) {
 	if filepath.Base(file) == "memory.oom_control" {
 		limit = "memory.limit_in_bytes"
 	}
-	dir, err := os.MkdirTemp(filepath.Dir(file), "mobula-test-") //nolint:usetesting // A memory group lies where the kernel has them.
+	//nolint:usetesting // A memory group lies where the kernel has them.
+	dir, err := os.MkdirTemp(filepath.Dir(file), "mobula-test-")
 	if err != nil {
 		t.Skipf("no memory group can be made here: %v", err)
 	}
@@ -425,20 +429,39 @@ func memoryGroup(t *testing.T) (dir, limit string) {
 
 func TestOOMCounterIsFoundInBothHierarchies(t *testing.T) {
 	t.Parallel()
-	v2, v1 := &fstest.MapFile{Data: []byte("low 0\noom 3\noom_kill 2\n")}, &fstest.MapFile{Data: []byte("oom_kill_disable 0\nunder_oom 0\noom_kill 5\n")}
+	v2, v1 := &fstest.MapFile{Data: []byte("low 0\noom 3\noom_kill 2\n")},
+		&fstest.MapFile{Data: []byte("oom_kill_disable 0\nunder_oom 0\noom_kill 5\n")}
 	groups := func(s string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(s)} }
 	for name, c := range map[string]struct {
 		files fstest.MapFS
 		want  string
 	}{
-		"v2":              {fstest.MapFS{"proc/self/cgroup": groups("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.events": v2}, "/sys/fs/cgroup/a/b/memory.events"},
-		"v2 in container": {fstest.MapFS{"proc/self/cgroup": groups("0::/a/b\n"), "sys/fs/cgroup/memory.events": v2}, "/sys/fs/cgroup/memory.events"},
-		"v1": {fstest.MapFS{"proc/self/cgroup": groups("5:cpu:/\n4:memory,hugetlb:/x:y\n0::/\n"), "sys/fs/cgroup/memory/x:y/memory.oom_control": v1},
+		"v2": {
+			fstest.MapFS{"proc/self/cgroup": groups("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.events": v2},
+			"/sys/fs/cgroup/a/b/memory.events",
+		},
+		"v2 in container": {
+			fstest.MapFS{"proc/self/cgroup": groups("0::/a/b\n"), "sys/fs/cgroup/memory.events": v2},
+			"/sys/fs/cgroup/memory.events",
+		},
+		"v1": {fstest.MapFS{
+			"proc/self/cgroup": groups("5:cpu:/\n4:memory,hugetlb:/x:y\n0::/\n"),
+			"sys/fs/cgroup/memory/x:y/memory.oom_control": v1,
+		},
 			"/sys/fs/cgroup/memory/x:y/memory.oom_control"},
-		"v1 without counts": {fstest.MapFS{"proc/self/cgroup": groups("4:memory:/\n"), "sys/fs/cgroup/memory/memory.oom_control": groups("under_oom 0\n")}, ""},
-		"machine":           {fstest.MapFS{"proc/self/cgroup": groups("0::/\n"), "proc/vmstat": groups("pgfault 1\noom_kill 0\n")}, "/proc/vmstat"},
-		"nothing":           {fstest.MapFS{}, ""},
-		"garbage":           {fstest.MapFS{"proc/self/cgroup": groups("x\n::\n4:memory:/../..\n")}, ""},
+		"v1 without counts": {
+			fstest.MapFS{
+				"proc/self/cgroup":                        groups("4:memory:/\n"),
+				"sys/fs/cgroup/memory/memory.oom_control": groups("under_oom 0\n"),
+			}, "",
+		},
+		"machine": {
+			fstest.MapFS{
+				"proc/self/cgroup": groups("0::/\n"), "proc/vmstat": groups("pgfault 1\noom_kill 0\n"),
+			}, "/proc/vmstat",
+		},
+		"nothing": {fstest.MapFS{}, ""},
+		"garbage": {fstest.MapFS{"proc/self/cgroup": groups("x\n::\n4:memory:/../..\n")}, ""},
 	} {
 		if got := oomFile(c.files); got != c.want {
 			t.Errorf("%s: file = %q, want %q", name, got, c.want)

@@ -37,16 +37,18 @@ type Pool struct {
 	running  sync.WaitGroup // goroutines that run until the pool closes: notify, guard and orphans
 	watchers sync.WaitGroup // one for each process, from admit to its last event
 
-	// events never blocks a sender. A process sends at most two events, and keeps its slot until its Exited event has been received.
+	// events never blocks a sender. A process sends at most two events, and keeps its slot until its Exited event has
+	// been received.
 	events chan Event
 
 	closeOnce sync.Once
 	closeErr  error
 
-	mu          sync.Mutex
-	closed      bool                   // guarded by mu
-	slots       int                    // number of processes whose last event has not been received; guarded by mu
-	procs       map[id.Worker]*Process // workers that are not reaped yet; the value is nil until the fork; guarded by mu
+	mu     sync.Mutex
+	closed bool // guarded by mu
+	slots  int  // number of processes whose last event has not been received; guarded by mu
+	// workers that are not reaped yet; the value is nil until the fork; guarded by mu
+	procs       map[id.Worker]*Process
 	crashLoops  map[id.Job]*crashLoop  // jobs whose last worker crashed; guarded by mu
 	zygoteSlots map[string]*zygoteSlot // by zygoteKey; guarded by mu
 	zygotes     map[id.Worker]*zygote  // zygotes that have not exited, by their own ids; guarded by mu
@@ -64,11 +66,17 @@ func Open(cfg Config) (*Pool, error) {
 	}
 	secret := takeover.NewSecret() // Only its randomness is used.
 	p := &Pool{
-		cfg: cfg, name: fmt.Sprintf("%x", secret[:8]), null: null,
-		children: &children{pids: make(map[int]bool), tools: make(map[int]int)}, oom: newOOMCounter(), copies: newExecutableCopies(cfg.Dir),
-		events: make(chan Event, 2*cfg.ProcessesMax),
-		procs:  make(map[id.Worker]*Process), crashLoops: make(map[id.Job]*crashLoop),
-		zygoteSlots: make(map[string]*zygoteSlot), zygotes: make(map[id.Worker]*zygote),
+		cfg:         cfg,
+		name:        fmt.Sprintf("%x", secret[:8]),
+		null:        null,
+		children:    &children{pids: make(map[int]bool), tools: make(map[int]int)},
+		oom:         newOOMCounter(),
+		copies:      newExecutableCopies(cfg.Dir),
+		events:      make(chan Event, 2*cfg.ProcessesMax),
+		procs:       make(map[id.Worker]*Process),
+		crashLoops:  make(map[id.Job]*crashLoop),
+		zygoteSlots: make(map[string]*zygoteSlot),
+		zygotes:     make(map[id.Worker]*zygote),
 	}
 	p.forker = newForker()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -100,9 +108,9 @@ func (p *Pool) initOwnProcess(ctx context.Context) error {
 	return nil
 }
 
-// Start starts a worker and returns once its process exists. A Ready event follows when the worker has taken over its role, and an
-// Exited event when it has exited. An error means that no worker was started. It wraps *LimitError, *BackoffError, *ZygoteError,
-// ErrRunning, ErrClosed or an error of the system.
+// Start starts a worker and returns once its process exists. A Ready event follows when the worker has taken over its
+// role, and an Exited event when it has exited. An error means that no worker was started. It wraps *LimitError,
+// *BackoffError, *ZygoteError, ErrRunning, ErrClosed or an error of the system.
 func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if err := spec.validate(); err != nil {
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
@@ -155,11 +163,11 @@ func (p *Pool) startLocalized(ctx context.Context, spec Spec) (*Process, error) 
 	return pr, nil
 }
 
-// Lease prepares a lease for all workers that expires d after the call, and returns a function that grants it. The two steps let the
-// caller confirm the lease with a request in between.
+// Lease prepares a lease for all workers that expires d after the call, and returns a function that grants it. The two
+// steps let the caller confirm the lease with a request in between.
 //
-// If the lease expires before a new one is granted, all workers are killed, even if this process is stopped or hangs. While the lease is
-// expired, no worker runs and Start waits. Leases have no effect without Config.OwnProcess.
+// If the lease expires before a new one is granted, all workers are killed, even if this process is stopped or hangs.
+// While the lease is expired, no worker runs and Start waits. Leases have no effect without Config.OwnProcess.
 func (p *Pool) Lease(d time.Duration) (renew func()) {
 	until := guard.In(d)
 	return func() {
@@ -193,8 +201,8 @@ func (p *Pool) admit(spec Spec) error {
 	return nil
 }
 
-// watch is the goroutine of one process. Before it sends the Exited event, it frees the worker's id and records any crash backoff, so
-// the receiver can rely on both.
+// watch is the goroutine of one process. Before it sends the Exited event, it frees the worker's id and records any
+// crash backoff, so the receiver can rely on both.
 func (p *Pool) watch(pr *Process, release func()) {
 	defer p.watchers.Done()
 	defer release()
@@ -231,11 +239,12 @@ func (p *Pool) recordExit(pr *Process, r ExitReason, backoff func(int) time.Dura
 	}
 }
 
-// Served records that a worker has done the work that it was started for. A later crash then does not count toward its job's backoff.
+// Served records that a worker has done the work that it was started for. A later crash then does not count toward its
+// job's backoff.
 func (pr *Process) Served() { pr.served.Store(true) }
 
-// Orphaned reports whether the zygote that forked the process is lost. Such a process is about to die. When the exit of one worker is reported
-// with CauseZygote, Orphaned is true for all workers of that zygote.
+// Orphaned reports whether the zygote that forked the process is lost. Such a process is about to die. When the exit of
+// one worker is reported with CauseZygote, Orphaned is true for all workers of that zygote.
 func (pr *Process) Orphaned() bool { return pr.forked.orphaned() }
 
 // Forget deletes the pool's state for a finished job. Each of the job's zygotes exits after its last worker.
@@ -249,8 +258,8 @@ func (p *Pool) Forget(job id.Job) {
 	}
 }
 
-// Stop sends SIGTERM to the worker process alone, and kills its process group after the grace period. It does not wait; the Exited event
-// reports the exit.
+// Stop sends SIGTERM to the worker process alone, and kills its process group after the grace period. It does not wait;
+// the Exited event reports the exit.
 func (p *Pool) Stop(worker id.Worker, grace time.Duration, cause Cause) error {
 	pr, err := p.process(worker)
 	if err != nil {
@@ -334,8 +343,8 @@ func (p *Pool) log(worker id.Worker, stream Stream, line []byte) {
 	}
 }
 
-// Close kills all workers. It then waits, for at most Config.CloseTimeout, until the pool's processes and goroutines have exited and all
-// Exited events are delivered. It is idempotent. It must not be called from Notify.
+// Close kills all workers. It then waits, for at most Config.CloseTimeout, until the pool's processes and goroutines
+// have exited and all Exited events are delivered. It is idempotent. It must not be called from Notify.
 func (p *Pool) Close() error {
 	p.closeOnce.Do(func() { p.closeErr = p.shutdown(time.Now().Add(p.cfg.CloseTimeout)) })
 	return p.closeErr
@@ -375,8 +384,8 @@ func (p *Pool) shutdown(deadline time.Time) error {
 	return nil
 }
 
-// waitUntil waits for the group, and returns false if the deadline comes first. In that case it leaves a goroutine that exits when the
-// group is done.
+// waitUntil waits for the group, and returns false if the deadline comes first. In that case it leaves a goroutine that
+// exits when the group is done.
 func waitUntil(wg *sync.WaitGroup, deadline time.Time) bool {
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()

@@ -67,7 +67,9 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 	for _, kv := range v.Env {
 		name, value, _ := strings.Cut(kv, "=")
 		switch {
-		case name == guard.EnvMark, slices.ContainsFunc(MinimalInheritEnv(), func(pattern string) bool { return matches(pattern, name) }):
+		case name == guard.EnvMark, slices.ContainsFunc(MinimalInheritEnv(), func(pattern string) bool {
+			return matches(pattern, name)
+		}):
 		case name == "GOMAXPROCS", name == "GORACE":
 		default:
 			t.Errorf("the worker sees %s=%s", name, value)
@@ -79,12 +81,14 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 	var numbers []string
 	for _, f := range v.Files {
 		number, target, _ := strings.Cut(f, " ")
-		if strings.HasPrefix(target, "anon_inode:[event") || strings.HasPrefix(target, "/sys/fs/cgroup/") || target == "/proc/"+fmt.Sprint(v.PID)+"/fd" {
+		if strings.HasPrefix(target, "anon_inode:[event") || strings.HasPrefix(target, "/sys/fs/cgroup/") ||
+			target == "/proc/"+fmt.Sprint(v.PID)+"/fd" {
 			continue // The worker's own runtime.
 		}
 		numbers = append(numbers, number+kindOf(target))
 	}
-	if len(numbers) != 4 || !slices.Contains(numbers, "0/dev/null") || !slices.Contains(numbers, "1pipe") || !slices.Contains(numbers, "2pipe") {
+	if len(numbers) != 4 || !slices.Contains(numbers, "0/dev/null") || !slices.Contains(numbers, "1pipe") ||
+		!slices.Contains(numbers, "2pipe") {
 		t.Errorf("descriptors = %v, want input, two outputs and the role's socket", v.Files)
 	}
 }
@@ -107,7 +111,10 @@ func TestExitReasonsAreTyped(t *testing.T) {
 	}{
 		{"clean", "clean", nil, Clean, 0, 0, "exited by itself with code 0", ""},
 		{"exit", "exit", []string{"code", "4"}, UserExit, 4, 0, "exited by itself with code 4", "last words"},
-		{"panic", "panic", nil, UserExit, 2, 0, "code 2: panic: the worker has had enough", "panic: the worker has had enough"},
+		{
+			"panic", "panic", nil, UserExit, 2, 0, "code 2: panic: the worker has had enough",
+			"panic: the worker has had enough",
+		},
 		{"segv", "segv", nil, Signaled, -1, syscall.SIGSEGV, "SIGSEGV", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -138,8 +145,10 @@ func TestAnExternalKillIsNotAttributedToTheNode(t *testing.T) {
 	if err := syscall.Kill(pr.PID(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	// On a machine where the kernel ends other processes of this memory group just now, it is suspected: that is what "suspected" means.
-	if r := p.exit(pr); r.Kind != Signaled && r.Kind != OOMSuspected || r.Signal != syscall.SIGKILL || !strings.Contains(r.String(), "memory") {
+	// On a machine where the kernel ends other processes of this memory group just now, it is suspected: that is what
+	// "suspected" means.
+	if r := p.exit(pr); r.Kind != Signaled && r.Kind != OOMSuspected || r.Signal != syscall.SIGKILL ||
+		!strings.Contains(r.String(), "memory") {
 		t.Errorf("reason = %+v: %v", r, r)
 	}
 }
@@ -158,13 +167,15 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 	}{
 		{"hangs", true, func(s *Spec) { s.Settings["mode"] = "hang" },
 			func(r ExitReason) bool {
-				return timedOut(r) && strings.Contains(r.String(), "go generate") && slices.Contains(r.LastLines, "about to hang")
+				return timedOut(r) && strings.Contains(r.String(), "go generate") &&
+					slices.Contains(r.LastLines, "about to hang")
 			}},
 		{"closes its descriptor", false, func(s *Spec) { s.Settings["mode"] = "close" },
 			func(r ExitReason) bool { return errors.Is(r.Err, takeover.ErrClosed) && r.Signal == syscall.SIGKILL }},
 		{"exits in init", false, func(s *Spec) { s.Env["WORKERPOOL_TEST_INIT"] = "exit" },
 			func(r ExitReason) bool {
-				return errors.Is(r.Err, takeover.ErrClosed) && r.Code == 7 && slices.Contains(r.LastLines, "init has had enough")
+				return errors.Is(r.Err, takeover.ErrClosed) && r.Code == 7 &&
+					slices.Contains(r.LastLines, "init has had enough")
 			}},
 		{"is another program", true, func(s *Spec) {
 			s.Executable, s.Path, s.Args = nil, "/bin/sh", []string{"sh", "-c", "echo I am no worker; sleep 600"}
@@ -181,7 +192,8 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 			if c.hangs {
 				wait.Until(t, "the process prints a line", func() bool { return len(pr.tail.lines()) > 0 })
 				wait.Until(t, "the process is killed", func() bool {
-					_ = pr.Conn().SetReadDeadline(time.Now()) // The hour is over. This fails once the pool has closed the connection.
+					// The hour is over. This fails once the pool has closed the connection.
+					_ = pr.Conn().SetReadDeadline(time.Now())
 					return len(p.events) > 0
 				})
 			}
@@ -196,7 +208,8 @@ func TestAWorkerIsKilledAfterItsTakeoverTimeout(t *testing.T) {
 	t.Parallel()
 	p := open(t, Config{TakeoverTimeout: time.Millisecond})
 	r := p.exit(p.start("hang"))
-	if timeout, ok := errors.AsType[*takeover.TimeoutError](r.Err); !ok || timeout.After != time.Millisecond || r.Signal != syscall.SIGKILL {
+	if timeout, ok := errors.AsType[*takeover.TimeoutError](r.Err); !ok || timeout.After != time.Millisecond ||
+		r.Signal != syscall.SIGKILL {
 		t.Errorf("reason = %+v: %v", r, r)
 	}
 }
@@ -249,7 +262,8 @@ func TestStopKillsOnlyAfterTheGracePeriod(t *testing.T) {
 	if err := p.Stop(polite.Worker(), time.Minute, CauseIdle); err != nil {
 		t.Fatal(err)
 	}
-	if r := p.exit(polite); r.Kind != Killed || r.Cause != CauseIdle || r.Signal != syscall.SIGTERM || !strings.Contains(r.String(), "it was idle") {
+	if r := p.exit(polite); r.Kind != Killed || r.Cause != CauseIdle || r.Signal != syscall.SIGTERM ||
+		!strings.Contains(r.String(), "it was idle") {
 		t.Errorf("reason = %+v: %v", r, r)
 	}
 	stubborn := p.start("stubborn")
@@ -315,7 +329,8 @@ func onDyingThread(t *testing.T, f func()) {
 	var tid int
 	var run func()
 	run = func() {
-		runtime.LockOSThread() // Never unlocked: the thread ends with its goroutine, but for the first one, which cannot.
+		// Never unlocked: the thread ends with its goroutine, but for the first one, which cannot.
+		runtime.LockOSThread()
 		if tid = unix.Gettid(); tid != os.Getpid() {
 			f()
 			return
@@ -379,7 +394,8 @@ func TestProgramMayBeDeletedAndItsDescriptorMayHaveAnyNumber(t *testing.T) {
 	}
 }
 
-// TestTheChildDoesNotOverwriteTheExecutablesDescriptor checks the number only: whether a low one does harm depends on the numbers of the other files.
+// TestTheChildDoesNotOverwriteTheExecutablesDescriptor checks the number only: whether a low one does harm depends on
+// the numbers of the other files.
 func TestTheChildDoesNotOverwriteTheExecutablesDescriptor(t *testing.T) {
 	t.Parallel()
 	exe, err := os.Open("/proc/self/exe")
@@ -485,7 +501,8 @@ func TestCrashLoopMustWait(t *testing.T) {
 		}
 	}
 	var backoff *BackoffError
-	if _, err := p.Start(t.Context(), p.spec("clean")); !errors.As(err, &backoff) || backoff.Crashes != 2 || backoff.RetryAfter < time.Minute {
+	if _, err := p.Start(t.Context(), p.spec("clean")); !errors.As(err, &backoff) || backoff.Crashes != 2 ||
+		backoff.RetryAfter < time.Minute {
 		t.Fatalf("Start after two crashes = %v, want to wait", err)
 	}
 	other := p.spec("clean")
@@ -570,8 +587,8 @@ func TestSubprocessesEndWithTheirWorker(t *testing.T) {
 	awaitGone(t, pids[:2])
 }
 
-// awaitGone fails the test unless all processes end: at once, but for what a busy machine adds. A zombie that is someone else's to
-// reap has ended.
+// awaitGone fails the test unless all processes end: at once, but for what a busy machine adds. A zombie that is
+// someone else's to reap has ended.
 func awaitGone(t *testing.T, pids []int) {
 	t.Helper()
 	wait.Until(t, fmt.Sprintf("the processes %v exit", pids), func() bool {

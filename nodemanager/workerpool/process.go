@@ -21,7 +21,8 @@ import (
 const (
 	// exitGrace is how long a worker that closed its role connection may take to exit on its own.
 	exitGrace = time.Second
-	// drainTimeout is how long to keep reading output after a worker has exited, if a process outside its group holds the pipe open.
+	// drainTimeout is how long to keep reading output after a worker has exited, if a process outside its group holds
+	// the pipe open.
 	drainTimeout = time.Second
 	// lastFramesTimeout is how long the portable back end reads a connection whose worker has exited.
 	lastFramesTimeout = 5 * time.Second
@@ -66,9 +67,9 @@ func (pr *Process) Started() time.Time { return pr.started }
 // Secret returns the secret that the worker presents when it opens its session.
 func (pr *Process) Secret() takeover.Secret { return pr.starter.Secret() }
 
-// Conn returns the connection to the worker's role descriptor. From the Ready event on, the receiver of that event owns the connection
-// and must close it. When the worker exits, the pool shuts down only the reading side, so that the worker's last messages can still be
-// read. Closing the connection earlier tells the worker that its node is gone.
+// Conn returns the connection to the worker's role descriptor. From the Ready event on, the receiver of that event owns
+// the connection and must close it. When the worker exits, the pool shuts down only the reading side, so that the
+// worker's last messages can still be read. Closing the connection earlier tells the worker that its node is gone.
 func (pr *Process) Conn() *net.UnixConn { return pr.starter.Conn() }
 
 // launch starts the process, from a zygote if possible, and starts reading its output.
@@ -89,7 +90,10 @@ func (p *Pool) launch(ctx context.Context, spec Spec) (*Process, error) {
 		if !errors.Is(err, errThreads) {
 			return pr, err
 		}
-		p.cfg.Logger.Warn("a zygote has started threads, so workers are started by exec instead of fork, which takes longer", "job", spec.Job)
+		p.cfg.Logger.Warn(
+			"a zygote has started threads, so workers are started by exec instead of fork, which takes longer", "job",
+			spec.Job,
+		)
 	}
 	return p.exec(ctx, spec, takeover.KindWorker)
 }
@@ -108,7 +112,8 @@ func (p *Pool) forkFromZygote(ctx context.Context, z *zygote, spec Spec, imports
 	return p.spawn(spec, kind, func(pr *Process, writers [2]*os.File) (err error) {
 		pr.started = time.Now()
 		files := [3]*os.File{pr.starter.File(), writers[0], writers[1]}
-		if pr.forked, err = z.fork(ctx, spec.Worker, pr.starter.Proof(), p.mark(spec.Worker), imports, files); err == nil {
+		if pr.forked, err = z.fork(ctx, spec.Worker, pr.starter.Proof(), p.mark(spec.Worker), imports,
+			files); err == nil {
 			pr.pid = pr.forked.pid
 		}
 		return err
@@ -124,7 +129,9 @@ func (p *Pool) spawn(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.
 	if err != nil {
 		return nil, err
 	}
-	pr := &Process{job: spec.Job, worker: spec.Worker, starter: starter, tail: new(tail), takeoverTimeout: p.cfg.TakeoverTimeout}
+	pr := &Process{
+		job: spec.Job, worker: spec.Worker, starter: starter, tail: new(tail), takeoverTimeout: p.cfg.TakeoverTimeout,
+	}
 	if spec.TakeoverTimeout > 0 {
 		pr.takeoverTimeout = spec.TakeoverTimeout
 	}
@@ -197,7 +204,8 @@ func (p *Pool) capture(pr *Process, logName string, kind takeover.Kind) {
 			bucket: newBucket(p.cfg.Output.BytesPerSecond, p.cfg.Output.BurstBytes, pr.started),
 			emit:   emit,
 			warn: func(err error) {
-				p.cfg.Logger.Warn("worker output is missing from its log file", "worker", pr.worker, "stream", stream, "error", err)
+				p.cfg.Logger.Warn("worker output is missing from its log file", "worker", pr.worker, "stream",
+					stream, "error", err)
 			},
 		}
 		if logName != "" && p.cfg.Logs != nil {
@@ -213,7 +221,8 @@ func LogName(kind string, worker id.Worker, pid int, stream Stream) string {
 	return fmt.Sprintf("%s-%v-%d.%v", kind, worker, pid, stream)
 }
 
-// supervise waits for the process to exit and returns the reason. If the takeover succeeds, it calls ready once before it returns.
+// supervise waits for the process to exit and returns the reason. If the takeover succeeds, it calls ready once before
+// it returns.
 func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 	ended := make(chan func() (unix.WaitStatus, error), 1)
 	go func() { ended <- pr.awaitExit() }() // This goroutine and the next finish before supervise returns.
@@ -252,9 +261,11 @@ func (pr *Process) awaitExit() func() (unix.WaitStatus, error) {
 	return awaitExit(pr.pid)
 }
 
-// abortStart kills a process whose takeover failed. A process that refused the role or closed the connection first gets exitGrace to
-// exit on its own, because its exit code is more informative.
-func (pr *Process) abortStart(cause error, ended <-chan func() (unix.WaitStatus, error)) (reap func() (unix.WaitStatus, error), forced bool) {
+// abortStart kills a process whose takeover failed. A process that refused the role or closed the connection first gets
+// exitGrace to exit on its own, because its exit code is more informative.
+func (pr *Process) abortStart(
+	cause error, ended <-chan func() (unix.WaitStatus, error),
+) (reap func() (unix.WaitStatus, error), forced bool) {
 	var refused *takeover.RefusedError
 	if errors.Is(cause, takeover.ErrClosed) || errors.As(cause, &refused) {
 		select {
@@ -267,7 +278,8 @@ func (pr *Process) abortStart(cause error, ended <-chan func() (unix.WaitStatus,
 	return <-ended, true
 }
 
-// cleanUp kills the subprocesses of an exited process, drains its output, reaps it, and returns the reason for its exit.
+// cleanUp kills the subprocesses of an exited process, drains its output, reaps it, and returns the reason for its
+// exit.
 func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exitFacts) ExitReason {
 	ended := time.Now()
 	e.cause = pr.markExited() // A cause that is set later is not the reason for the exit.
@@ -283,7 +295,8 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 	pr.disconnect(e.takeoverErr == nil)
 	var r ExitReason
 	if err != nil {
-		p.cfg.Logger.Error("the exit status of a worker was lost: does other code of this process wait for children?", "worker", pr.worker, "error", err)
+		p.cfg.Logger.Error("the exit status of a worker was lost: does other code of this process wait for children?",
+			"worker", pr.worker, "error", err)
 		r.Code = -1
 	} else {
 		e.oomCounted = p.oom.claim
@@ -294,7 +307,8 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 	return r
 }
 
-// disconnect shuts down the connection of an exited process. After a successful takeover, the receiver of the Ready event closes it.
+// disconnect shuts down the connection of an exited process. After a successful takeover, the receiver of the Ready
+// event closes it.
 func (pr *Process) disconnect(tookOver bool) {
 	if tookOver {
 		stopReading(pr.Conn())
@@ -303,8 +317,9 @@ func (pr *Process) disconnect(tookOver bool) {
 	}
 }
 
-// stopReading makes reads of a connection fail instead of waiting, even if a subprocess holds the other end. What has arrived can still be
-// read. macOS discards that when the reading side is shut down, so the reader gets a deadline there.
+// stopReading makes reads of a connection fail instead of waiting, even if a subprocess holds the other end. What has
+// arrived can still be read. macOS discards that when the reading side is shut down, so the reader gets a deadline
+// there.
 func stopReading(conn *net.UnixConn) {
 	if platform.Linux {
 		_ = conn.CloseRead() // It may be closed already.
@@ -355,7 +370,8 @@ func (pr *Process) markExited() Cause {
 	return pr.cause
 }
 
-// isRunning reports whether the process's exit has not been observed. A nil process is about to be forked and counts as running.
+// isRunning reports whether the process's exit has not been observed. A nil process is about to be forked and counts as
+// running.
 func (pr *Process) isRunning() bool {
 	if pr == nil {
 		return true
@@ -365,7 +381,8 @@ func (pr *Process) isRunning() bool {
 	return !pr.exited
 }
 
-// Signal tells a worker that is running user code that its session has data to read. It sends SIGURG, which is ignored by default.
+// Signal tells a worker that is running user code that its session has data to read. It sends SIGURG, which is ignored
+// by default.
 func (pr *Process) Signal() {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()

@@ -35,7 +35,8 @@ func TestBucketNeverGivesMoreThanRateAndBurst(t *testing.T) {
 		b := newBucket(rate, burst, now)
 		var given, last int64
 		for range 50 {
-			now = now.Add(time.Duration(rapid.Int64Range(0, int64(2*time.Hour)).Draw(t, "pass") >> rapid.IntRange(0, 42).Draw(t, "shift")))
+			now = now.Add(time.Duration(rapid.Int64Range(0, int64(2*time.Hour)).Draw(t,
+				"pass") >> rapid.IntRange(0, 42).Draw(t, "shift")))
 			n := rapid.Int64Range(1, 1<<20).Draw(t, "n")
 			if b.take(n, now) {
 				given, last = given+n, n
@@ -138,8 +139,9 @@ func TestEveryLineAndByteIsPassedOrCounted(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		limits := OutputLimits{
-			LineBytesMax: rapid.IntRange(5, 50).Draw(t, "max"), BytesPerSecond: rapid.Int64Range(1, 5000).Draw(t, "rate"),
-			BurstBytes: rapid.Int64Range(1, 3000).Draw(t, "burst"),
+			LineBytesMax:   rapid.IntRange(5, 50).Draw(t, "max"),
+			BytesPerSecond: rapid.Int64Range(1, 5000).Draw(t, "rate"),
+			BurstBytes:     rapid.Int64Range(1, 3000).Draw(t, "burst"),
 		}.complete()
 		var text []byte
 		var all []string
@@ -214,7 +216,8 @@ func TestHeadOfACrashReportSurvivesAFlood(t *testing.T) {
 		text.WriteString(strings.Repeat("goroutine n [select]:\n", 5000))
 		limits := OutputLimits{BytesPerSecond: rate, BurstBytes: rate}.complete()
 		_, tailed := captured(limits, slices.Collect(slices.Chunk(text.Bytes(), 64<<10)), 0)
-		if len(tailed) != crashLines+1+tailLines || tailed[0] != "fatal error: all goroutines are asleep" || tailed[3] != "main.culprit()" {
+		if len(tailed) != crashLines+1+tailLines || tailed[0] != "fatal error: all goroutines are asleep" ||
+			tailed[3] != "main.culprit()" {
 			t.Errorf("%s: last lines = %q", name, tailed)
 		}
 		r := ExitReason{Kind: UserExit, Code: 2, LastLines: tailed}
@@ -244,7 +247,9 @@ func TestBrokenLogFileIsReportedOnceAndStopsNothing(t *testing.T) {
 
 func newCapture(emit func([]byte)) *capture {
 	limits := OutputLimits{}.complete()
-	return &capture{limits: limits, tail: new(tail), bucket: newBucket(limits.BytesPerSecond, limits.BurstBytes, epoch), emit: emit}
+	return &capture{
+		limits: limits, tail: new(tail), bucket: newBucket(limits.BytesPerSecond, limits.BurstBytes, epoch), emit: emit,
+	}
 }
 
 func openLogs(t *testing.T, limits logdir.Limits) *logdir.Dir {
@@ -264,13 +269,18 @@ func TestTheSinkGetsSourceNamesAndTheFileGetsTaskMarks(t *testing.T) {
 	c.file = logs.Create("w.out")
 	const mark = "\x1e\x1emobula-source "
 	one, two := strings.Repeat("01", 16), strings.Repeat("02", 16)
-	c.feed([]byte("before\n"+mark+"f\x1f"+one+"\nof one\n"+mark+"f\x1f"+two+"\nof two\n"+mark+"\nafter\n"+mark+"g\x1fnot hex\n"), epoch)
+	c.feed([]byte("before\n"+mark+"f\x1f"+one+"\nof one\n"+mark+"f\x1f"+two+"\nof two\n"+mark+"\nafter\n"+mark+
+		"g\x1fnot hex\n"), epoch)
 	c.feed([]byte("of g\n"), epoch)
 	c.finish(epoch)
-	if want := []string{"before", mark + "f", "of one", "of two", mark, "after", mark + "g", "of g"}; !slices.Equal(emitted, want) {
+	if want := []string{
+		"before", mark + "f", "of one", "of two", mark, "after", mark + "g", "of g",
+	}; !slices.Equal(emitted, want) {
 		t.Errorf("the sink got %q, want %q", emitted, want)
 	}
-	for task, want := range map[string]string{"": "before\nof one\nof two\nafter\nof g\n", one: "of one\n", two: "of two\n"} {
+	for task, want := range map[string]string{
+		"": "before\nof one\nof two\nafter\nof g\n", one: "of one\n", two: "of two\n",
+	} {
 		p, err := logs.Read(logdir.Query{Name: "w.out", Task: task, Tail: -1})
 		if err != nil || string(p.Data) != want {
 			t.Errorf("task %q: %q, %v, want %q", task, p.Data, err, want)
@@ -303,29 +313,35 @@ func TestClassifyReportsWhyTheWorkerExited(t *testing.T) {
 		want   ExitKind
 		crash  bool
 	}{
-		"clean":                  {exit(0), exitFacts{}, false, Clean, false},
-		"code":                   {exit(3), exitFacts{}, false, UserExit, true},
-		"signal":                 {signal(syscall.SIGSEGV), exitFacts{}, true, Signaled, true},
-		"killed by another":      {signal(syscall.SIGKILL), exitFacts{}, false, Signaled, true},
-		"killed by the kernel":   {signal(syscall.SIGKILL), exitFacts{}, true, OOMSuspected, true},
-		"killed by us":           {signal(syscall.SIGKILL), exitFacts{cause: CauseIdle}, true, Killed, false},
-		"ended as asked":         {exit(0), exitFacts{cause: CauseIdle}, false, Killed, false},
-		"ended otherwise":        {exit(1), exitFacts{cause: CauseIdle}, false, Killed, false},
-		"crashed when asked":     {signal(syscall.SIGSEGV), exitFacts{cause: CauseIdle}, false, Signaled, true},
-		"no takeover":            {exit(3), exitFacts{takeoverErr: broken}, false, TakeoverFailed, true},
-		"no takeover, killed":    {signal(syscall.SIGKILL), exitFacts{takeoverErr: broken, forced: true}, true, TakeoverFailed, true},
+		"clean":                {exit(0), exitFacts{}, false, Clean, false},
+		"code":                 {exit(3), exitFacts{}, false, UserExit, true},
+		"signal":               {signal(syscall.SIGSEGV), exitFacts{}, true, Signaled, true},
+		"killed by another":    {signal(syscall.SIGKILL), exitFacts{}, false, Signaled, true},
+		"killed by the kernel": {signal(syscall.SIGKILL), exitFacts{}, true, OOMSuspected, true},
+		"killed by us":         {signal(syscall.SIGKILL), exitFacts{cause: CauseIdle}, true, Killed, false},
+		"ended as asked":       {exit(0), exitFacts{cause: CauseIdle}, false, Killed, false},
+		"ended otherwise":      {exit(1), exitFacts{cause: CauseIdle}, false, Killed, false},
+		"crashed when asked":   {signal(syscall.SIGSEGV), exitFacts{cause: CauseIdle}, false, Signaled, true},
+		"no takeover":          {exit(3), exitFacts{takeoverErr: broken}, false, TakeoverFailed, true},
+		"no takeover, killed": {
+			signal(syscall.SIGKILL), exitFacts{takeoverErr: broken, forced: true}, true, TakeoverFailed, true,
+		},
 		"no takeover, no memory": {signal(syscall.SIGKILL), exitFacts{takeoverErr: broken}, true, OOMSuspected, true},
-		"stopped while starting": {signal(syscall.SIGTERM), exitFacts{takeoverErr: broken, cause: CauseShutdown}, false, Killed, false},
+		"stopped while starting": {
+			signal(syscall.SIGTERM), exitFacts{takeoverErr: broken, cause: CauseShutdown}, false, Killed, false,
+		},
 	} {
 		c.e.oomCounted = func() bool { return c.oom }
 		r := classify(c.status, c.e)
 		if r.Kind != c.want || r.crash() != c.crash {
 			t.Errorf("%s: reason = %+v, counts as a crash: %v", name, r, r.crash())
 		}
-		if (r.Kind == Killed) != (r.Cause != "") || (r.Kind == TakeoverFailed) != (r.Err != nil) || (r.Code == -1) != (r.Signal != 0) {
+		if (r.Kind == Killed) != (r.Cause != "") || (r.Kind == TakeoverFailed) != (r.Err != nil) ||
+			(r.Code == -1) != (r.Signal != 0) {
 			t.Errorf("%s: reason %+v contradicts itself", name, r)
 		}
-		if s := r.String(); !strings.HasPrefix(s, "the ") || strings.Contains(s, "%!") || strings.Contains(r.Kind.String(), "exit kind") {
+		if s := r.String(); !strings.HasPrefix(s, "the ") || strings.Contains(s, "%!") ||
+			strings.Contains(r.Kind.String(), "exit kind") {
 			t.Errorf("%s: %q is no sentence", name, s)
 		}
 	}
@@ -334,7 +350,8 @@ func TestClassifyReportsWhyTheWorkerExited(t *testing.T) {
 func TestEnvironmentIsInheritedByListOnly(t *testing.T) {
 	t.Parallel()
 	own := []string{
-		"PATH=/bin", "SECRET=x", "LC_ALL=C", "LC=1", "HOME=/root", takeover.EnvRole + "=node", guard.EnvMark + "=outer/1", "EQUALS=a=b",
+		"PATH=/bin", "SECRET=x", "LC_ALL=C", "LC=1", "HOME=/root", takeover.EnvRole + "=node",
+		guard.EnvMark + "=outer/1", "EQUALS=a=b",
 	}
 	spec := Spec{Env: map[string]string{"HOME": "/job", "NEW": ""}}
 	got := environment(own, []string{"PATH", "LC_*", "HOME", "EQUALS", "MOBULA_*"}, spec, "pool/w")
@@ -358,7 +375,8 @@ func TestConfigIsValidated(t *testing.T) {
 		}
 	}
 	cfg, err := Config{Notify: notify}.complete()
-	if err != nil || cfg.ProcessesMax == 0 || cfg.TakeoverTimeout == 0 || cfg.Backoff(3) == 0 || cfg.Output.LineBytesMax == 0 {
+	if err != nil || cfg.ProcessesMax == 0 || cfg.TakeoverTimeout == 0 || cfg.Backoff(3) == 0 ||
+		cfg.Output.LineBytesMax == 0 {
 		t.Errorf("defaults = %+v, %v", cfg, err)
 	}
 }
@@ -388,7 +406,9 @@ func TestErrorsSayWhatToExpect(t *testing.T) {
 }
 
 func FuzzZygoteMessage(f *testing.F) {
-	for _, m := range []zygoteMessage{{Op: opForked, Worker: "00", PID: 7}, {Op: opExited, PID: 7, Status: 9}, {Op: opFailed, Threads: 2}} {
+	for _, m := range []zygoteMessage{
+		{Op: opForked, Worker: "00", PID: 7}, {Op: opExited, PID: 7, Status: 9}, {Op: opFailed, Threads: 2},
+	} {
 		b, err := encodeZygoteMessage(m)
 		if err != nil {
 			f.Fatal(err)

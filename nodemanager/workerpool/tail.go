@@ -11,16 +11,16 @@ const (
 	tailLineBytes = 512
 	// keptLines is how many lines are kept. It is enough for a Python traceback of 40 frames with three lines each.
 	keptLines = 128
-	// crashLines is how many lines are kept from the start of a crash report. A Go report starts with the error and the failing stack, and
-	// may continue with thousands of other goroutines.
+	// crashLines is how many lines are kept from the start of a crash report. A Go report starts with the error and the
+	// failing stack, and may continue with thousands of other goroutines.
 	crashLines = 16
 )
 
 // crashHeads are the prefixes that start the crash reports of language runtimes.
 var crashHeads = [][]byte{
 	[]byte("panic: "), []byte("fatal error: "), []byte("runtime: goroutine stack exceeds"), []byte("FATAL ERROR: "),
-	[]byte("unexpected fault address"), []byte("SIGSEGV: "), []byte("SIGABRT: "), []byte("SIGBUS: "), []byte("SIGILL: "), []byte("SIGFPE: "),
-	[]byte("SIGQUIT: "), []byte("SIGSYS: "), []byte("SIGTRAP: "),
+	[]byte("unexpected fault address"), []byte("SIGSEGV: "), []byte("SIGABRT: "), []byte("SIGBUS: "),
+	[]byte("SIGILL: "), []byte("SIGFPE: "), []byte("SIGQUIT: "), []byte("SIGSYS: "), []byte("SIGTRAP: "),
 }
 
 func isCrashHead(line []byte) bool {
@@ -32,8 +32,8 @@ func isCrashHead(line []byte) bool {
 	return false
 }
 
-// tail keeps the output that explains a worker's death: its last lines, and the start of the last crash report. Both streams of a worker
-// share one tail.
+// tail keeps the output that explains a worker's death: its last lines, and the start of the last crash report. Both
+// streams of a worker share one tail.
 type tail struct {
 	mu    sync.Mutex
 	ring  [][]byte // guarded by mu, like the fields below; the buffers are reused
@@ -97,8 +97,8 @@ func (t *tail) reset() {
 // last returns the ith line from the end, counted from 1; mu is held.
 func (t *tail) last(i int) []byte { return t.ring[(t.next-i+keptLines)%keptLines] }
 
-// reported returns how many of the last lines to report. That is tailLines, or more if those lines start inside a Python traceback. mu
-// must be held.
+// reported returns how many of the last lines to report. That is tailLines, or more if those lines start inside a
+// Python traceback. mu must be held.
 func (t *tail) reported() int {
 	for i := tailLines; i <= t.count; i++ {
 		if bytes.HasPrefix(t.last(i), []byte("Traceback (most recent call last):")) {

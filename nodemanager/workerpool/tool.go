@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// StartTool starts a program that is not a worker. The caller must call wait once, in place of cmd.Wait. With Config.OwnProcess, other code
-// must start programs in this way, because the pool would kill or reap them as orphans.
+// StartTool starts a program that is not a worker. The caller must call wait once, in place of cmd.Wait. With
+// Config.OwnProcess, other code must start programs in this way, because the pool would kill or reap them as orphans.
 func (p *Pool) StartTool(cmd *exec.Cmd) (wait func() error, err error) {
 	if err := p.children.startTool(cmd); err != nil {
 		return nil, err
@@ -18,7 +18,8 @@ func (p *Pool) StartTool(cmd *exec.Cmd) (wait func() error, err error) {
 
 // Output runs a program with StartTool, and returns its standard output.
 //
-// If ctx is done, Output kills the program and returns ctx's error. It does not wait for the exit, which a device driver can delay forever.
+// If ctx is done, Output kills the program and returns ctx's error. It does not wait for the exit, which a device
+// driver can delay forever.
 func (p *Pool) Output(ctx context.Context, path string, args ...string) ([]byte, error) {
 	var output bytes.Buffer
 	cmd := exec.CommandContext(ctx, path, args...)

@@ -21,7 +21,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
-// TestMain lets the test's own program play a worker, in the mode that the role's settings name, or the owner of a pool.
+// TestMain lets the test's own program play a worker, in the mode that the role's settings name, or the owner of a
+// pool.
 func TestMain(m *testing.M) {
 	if os.Getenv("WORKERPOOL_TEST_INIT") == "exit" { // A program whose init ends it.
 		fmt.Fprintln(os.Stderr, "init has had enough")
@@ -70,7 +71,8 @@ func work(child *takeover.Child) {
 		select {}
 	case "view":
 		check(child.Ready())
-		_, err := child.Conn().Read(make([]byte, 1)) // The pool sets the OOM score after the fork, so wait until the test has seen Start return.
+		// The pool sets the OOM score after the fork, so wait until the test has seen Start return.
+		_, err := child.Conn().Read(make([]byte, 1))
 		check(err)
 		check(json.NewEncoder(child.Conn()).Encode(describeSelf()))
 		return
@@ -127,7 +129,14 @@ func describeSelf() view {
 		}
 	}
 	return view{
-		Args: os.Args, Env: os.Environ(), Files: files, Dir: dir, Stdin: len(in), Group: syscall.Getpgrp(), PID: os.Getpid(), OOMScore: string(score),
+		Args:     os.Args,
+		Env:      os.Environ(),
+		Files:    files,
+		Dir:      dir,
+		Stdin:    len(in),
+		Group:    syscall.Getpgrp(),
+		PID:      os.Getpid(),
+		OOMScore: string(score),
 	}
 }
 
@@ -151,7 +160,8 @@ func flood(child *takeover.Child) {
 	fmt.Println("the end of the flood")
 }
 
-// spawnSubprocesses starts subprocesses of all sorts and reports their numbers. The worker then lives on until it is told to end.
+// spawnSubprocesses starts subprocesses of all sorts and reports their numbers. The worker then lives on until it is
+// told to end.
 func spawnSubprocesses(child *takeover.Child) {
 	sleep, err := exec.LookPath("sleep")
 	check(err)
@@ -243,7 +253,8 @@ func open(tb testing.TB, cfg Config) *pool {
 func (p *pool) spec(mode string, settings ...string) Spec {
 	s := Spec{
 		Job: id.Job{1}, Executable: p.exe, Args: []string{"worker-of-test"}, Settings: map[string]string{"mode": mode},
-		Env: map[string]string{"GOMAXPROCS": "2", "GORACE": "atexit_sleep_ms=0"}, // Else the race detector makes each end last a second.
+		// Else the race detector makes each end last a second.
+		Env: map[string]string{"GOMAXPROCS": "2", "GORACE": "atexit_sleep_ms=0"},
 	}
 	secret := takeover.NewSecret()
 	copy(s.Worker[:], secret[:])

@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// forkTimeout is how long a zygote may take to answer. A fork takes milliseconds, but the limit allows for an overloaded machine,
-	// because the zygote's running workers are killed with it.
+	// forkTimeout is how long a zygote may take to answer. A fork takes milliseconds, but the limit allows for an
+	// overloaded machine, because the zygote's running workers are killed with it.
 	forkTimeout = takeover.DefaultTimeout
-	// zygoteIdle is how long a zygote without workers is kept. zygotesIdle is how many idle zygotes a job keeps when it starts another
-	// zygote; those that have been idle longest are killed.
+	// zygoteIdle is how long a zygote without workers is kept. zygotesIdle is how many idle zygotes a job keeps when it
+	// starts another zygote; those that have been idle longest are killed.
 	zygoteIdle  = time.Minute
 	zygotesIdle = 1
-	// preloadTimeout is how long a preloaded zygote may take to become ready. It is long because that zygote gets only idle CPU time.
+	// preloadTimeout is how long a preloaded zygote may take to become ready. It is long because that zygote gets only
+	// idle CPU time.
 	preloadTimeout = 10 * time.Minute
 	// importTimeout is how long workers wait for the import of one package. It allows for a cold network file system.
 	importTimeout = 5 * time.Minute
@@ -113,7 +114,8 @@ func zygoteKey(s Spec) string {
 	return strings.Join(append(append([]string{s.Job.String(), s.Path, s.Dir}, s.Args...), pairs...), "\x00")
 }
 
-// awaitZygote waits until the zygote for a worker is ready, and returns it. The zygote is kept until the caller calls release.
+// awaitZygote waits until the zygote for a worker is ready, and returns it. The zygote is kept until the caller calls
+// release.
 func (p *Pool) awaitZygote(ctx context.Context, spec Spec) (*zygote, error) {
 	z, err := p.startZygote(spec)
 	if err != nil {
@@ -200,8 +202,8 @@ func (z *zygote) claim() {
 	}
 }
 
-// trimIdleZygotes kills the job's longest-idle zygotes if too many are idle. It looks either at the zygotes of Spec.Imports or at the others.
-// mu must be held.
+// trimIdleZygotes kills the job's longest-idle zygotes if too many are idle. It looks either at the zygotes of
+// Spec.Imports or at the others. mu must be held.
 func (p *Pool) trimIdleZygotes(job id.Job, importers bool) {
 	keep := zygotesIdle
 	if importers {
@@ -227,7 +229,8 @@ func (p *Pool) trimIdleZygotes(job id.Job, importers bool) {
 	}
 }
 
-// expire waits for a zygote's start to finish. Unless the zygote is busy, it then removes the zygote from its slot and kills it.
+// expire waits for a zygote's start to finish. Unless the zygote is busy, it then removes the zygote from its slot and
+// kills it.
 func (p *Pool) expire(n *zygoteSlot, z *zygote) {
 	<-z.up
 	p.mu.Lock()
@@ -254,7 +257,8 @@ func (p *Pool) runZygote(n *zygoteSlot, z *zygote, spec Spec) {
 	}
 	p.mu.Lock()
 	z.proc = pr
-	unneeded := p.closed || (n.preloaded == z || z.parent != nil) && p.zygoteSlots[n.key] != n // The job may have finished before the process existed.
+	// The job may have finished before the process existed.
+	unneeded := p.closed || (n.preloaded == z || z.parent != nil) && p.zygoteSlots[n.key] != n
 	p.mu.Unlock()
 	if unneeded {
 		_ = pr.kill(CauseShutdown) // It is not reaped yet, so the PID is valid.
@@ -276,12 +280,14 @@ func (p *Pool) runZygote(n *zygoteSlot, z *zygote, spec Spec) {
 	if !up {
 		failed = &ZygoteError{Reason: reason}
 	} else if reason.crash() {
-		p.cfg.Logger.Warn("a zygote died and its workers died with it; the next worker gets a new zygote", "job", spec.Job, "reason", reason.String(), "last", reason.LastLine())
+		p.cfg.Logger.Warn("a zygote died and its workers died with it; the next worker gets a new zygote", "job",
+			spec.Job, "reason", reason.String(), "last", reason.LastLine())
 	}
 	p.zygoteExited(n, z, reason, failed)
 }
 
-// zygoteExited removes an exited zygote from the pool's tables. If the zygote failed to start, callers that wait for it get the error.
+// zygoteExited removes an exited zygote from the pool's tables. If the zygote failed to start, callers that wait for it
+// get the error.
 func (p *Pool) zygoteExited(n *zygoteSlot, z *zygote, reason ExitReason, failed error) {
 	p.mu.Lock()
 	if n.zygote == z {
@@ -292,10 +298,12 @@ func (p *Pool) zygoteExited(n *zygoteSlot, z *zygote, reason ExitReason, failed 
 	case z.parent != nil && failed != nil:
 		n.refused = reason.Cause != CauseZygote
 		if !p.closed && p.zygoteSlots[n.key] == n {
-			p.cfg.Logger.Info("a package was not preloaded, so workers import it themselves", "job", n.job, "package", n.imports, "error", failed)
+			p.cfg.Logger.Info("a package was not preloaded, so workers import it themselves", "job", n.job, "package",
+				n.imports, "error", failed)
 		}
 	case n.preloaded == z && failed != nil:
-		p.cfg.Logger.Info("the preloaded zygote did not start, so workers import large packages themselves", "job", n.job, "error", failed)
+		p.cfg.Logger.Info("the preloaded zygote did not start, so workers import large packages themselves", "job",
+			n.job, "error", failed)
 	case failed != nil || reason.crash():
 		n.loop.crashed(time.Now(), reason.Ended.Sub(reason.Started), p.cfg.HealthyAfter, p.cfg.startBackoff)
 	case n.zygote == nil && p.zygoteSlots[n.key] == n:
@@ -316,8 +324,8 @@ func (p *Pool) zygoteExited(n *zygoteSlot, z *zygote, reason ExitReason, failed 
 	close(z.gone)
 }
 
-// retireZygotes retires the zygotes of a job. It returns the zygotes that are still preloading, which the caller must kill. mu must be
-// held.
+// retireZygotes retires the zygotes of a job. It returns the zygotes that are still preloading, which the caller must
+// kill. mu must be held.
 func (p *Pool) retireZygotes(job id.Job) (unneeded []*Process) {
 	for key, n := range p.zygoteSlots {
 		if n.job != job {
@@ -361,9 +369,11 @@ func (z *zygote) onIdle() {
 	z.idle = time.AfterFunc(wait, z.expire)
 }
 
-// fork asks the zygote for a worker with these descriptors: role connection, standard output and standard error. If imports
-// names a package, the process becomes a zygote instead.
-func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark, imports string, files [3]*os.File) (*forked, error) {
+// fork asks the zygote for a worker with these descriptors: role connection, standard output and standard error. If
+// imports names a package, the process becomes a zygote instead.
+func (z *zygote) fork(
+	ctx context.Context, worker id.Worker, proof, mark, imports string, files [3]*os.File,
+) (*forked, error) {
 	answer := make(chan forkAnswer, 1)
 	z.mu.Lock()
 	z.answers[worker] = answer
@@ -373,7 +383,9 @@ func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark, import
 		delete(z.answers, worker)
 		z.mu.Unlock()
 	}()
-	if err := z.write(zygoteMessage{Op: opFork, Worker: worker.String(), Proof: proof, Mark: mark, Import: imports}, files[:]); err != nil {
+	if err := z.write(zygoteMessage{
+		Op: opFork, Worker: worker.String(), Proof: proof, Mark: mark, Import: imports,
+	}, files[:]); err != nil {
 		return nil, z.explain(ctx, fmt.Errorf("ask zygote for a worker: %w", err))
 	}
 	late := time.NewTimer(forkTimeout)
@@ -396,8 +408,8 @@ func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark, import
 	}
 }
 
-// explain is called when the connection to the zygote has failed. If the zygote exits, it returns an error with the zygote's last output. Otherwise
-// it returns err.
+// explain is called when the connection to the zygote has failed. If the zygote exits, it returns an error with the
+// zygote's last output. Otherwise it returns err.
 func (z *zygote) explain(ctx context.Context, err error) error {
 	select {
 	case <-z.gone:

@@ -8,8 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
-// awaitImports waits for the zygote that has Spec.Imports, and returns it. z is the spec's first zygote. The caller's claim on z moves to
-// the result. A package whose zygote does not start is left out.
+// awaitImports waits for the zygote that has Spec.Imports, and returns it. z is the spec's first zygote. The caller's
+// claim on z moves to the result. A package whose zygote does not start is left out.
 func (p *Pool) awaitImports(ctx context.Context, z *zygote, spec Spec) (*zygote, error) {
 	if len(spec.Imports) == 0 {
 		return z, nil
@@ -32,8 +32,9 @@ func (p *Pool) awaitImports(ctx context.Context, z *zygote, spec Spec) (*zygote,
 	return z, nil
 }
 
-// claimImport claims the zygote that adds a package to those of parent, and starts that zygote if necessary. It returns nil if workers must
-// import the package themselves. first and key identify the slots of the spec's first zygote and of the result.
+// claimImport claims the zygote that adds a package to those of parent, and starts that zygote if necessary. It returns
+// nil if workers must import the package themselves. first and key identify the slots of the spec's first zygote and of
+// the result.
 func (p *Pool) claimImport(parent *zygote, spec Spec, first, key, name string) *zygote {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,7 +63,8 @@ func (p *Pool) claimImport(parent *zygote, spec Spec, first, key, name string) *
 	return n.zygote
 }
 
-// launchZygote creates the process of a zygote. If the zygote has a parent, it releases the claim that claimImport made on the parent.
+// launchZygote creates the process of a zygote. If the zygote has a parent, it releases the claim that claimImport made
+// on the parent.
 func (p *Pool) launchZygote(n *zygoteSlot, z *zygote, spec Spec) (*Process, error) {
 	if z.parent == nil {
 		return p.exec(context.Background(), spec, takeover.KindZygote)

@@ -15,7 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// importingSpecs installs some packages, and returns their directory and a function that creates the specs of workers that wait for them.
+// importingSpecs installs some packages, and returns their directory and a function that creates the specs of workers
+// that wait for them.
 func importingSpecs(t *testing.T, p *pool) (site string, spec func(imports ...string) Spec) {
 	t.Helper()
 	python, home := pythonHome(t)
@@ -24,7 +25,8 @@ func importingSpecs(t *testing.T, p *pool) (site string, spec func(imports ...st
 		"one": "", "two": "", "opens": "file = open('/dev/zero')", "dies": "import os; os._exit(7)",
 		"hangs": "import time; open(__file__ + '.began', 'w').close(); time.sleep(600)",
 	} {
-		if err := errors.Join(os.MkdirAll(site, 0o755), os.WriteFile(filepath.Join(site, name+".py"), []byte(text), 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(site, 0o755),
+			os.WriteFile(filepath.Join(site, name+".py"), []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,7 +86,9 @@ func TestAFailedImportIsLoggedOnceAndLeftOut(t *testing.T) {
 		}
 	}
 	text, err := os.ReadFile(log.Name())
-	for _, want := range []string{"open files: /dev/zero", "package=dies", "no installed package has that import name"} {
+	for _, want := range []string{
+		"open files: /dev/zero", "package=dies", "no installed package has that import name",
+	} {
 		if err != nil || strings.Count(string(text), want) != 1 {
 			t.Errorf("want %q once in the log (%v):\n%s", want, err, text)
 		}

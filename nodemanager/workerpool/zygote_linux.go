@@ -15,9 +15,9 @@ import (
 // forksWorkers is true because this system has the parent-death signal, which zygotes need.
 const forksWorkers = true
 
-// adopt adds a process that a zygote has forked to the set. It checks that the PID still belongs to a child of the zygote, or of this
-// process, which inherits the children of a dead zygote. A PID becomes free only when the parent reaps the child, and neither parent
-// does that while children.mu is held.
+// adopt adds a process that a zygote has forked to the set. It checks that the PID still belongs to a child of the
+// zygote, or of this process, which inherits the children of a dead zygote. A PID becomes free only when the parent
+// reaps the child, and neither parent does that while children.mu is held.
 //
 // The pidfd is nil if pidfd_open is missing (before Linux 5.3) or a seccomp filter forbids it.
 func (c *children) adopt(pid, zygote int) (pidfd *os.File, err error) {
@@ -27,13 +27,15 @@ func (c *children) adopt(pid, zygote int) (pidfd *os.File, err error) {
 		pidfd = os.NewFile(uintptr(fd), "pidfd")
 	}
 	if p, ok := guard.Lookup(pid); !ok || p.Parent != zygote && p.Parent != os.Getpid() {
-		return nil, errors.Join(fmt.Errorf("process %d is not the zygote's child (parent %d)", pid, p.Parent), closeAll([]*os.File{pidfd}))
+		return nil, errors.Join(fmt.Errorf("process %d is not the zygote's child (parent %d)", pid, p.Parent),
+			closeAll([]*os.File{pidfd}))
 	}
 	c.pids[pid] = true
 	return pidfd, nil
 }
 
-// openPidfd returns a non-blocking pidfd for a process. open is the system call, which accepts PIDFD_NONBLOCK only since Linux 5.10.
+// openPidfd returns a non-blocking pidfd for a process. open is the system call, which accepts PIDFD_NONBLOCK only
+// since Linux 5.10.
 func openPidfd(pid int, open func(pid, flags int) (int, error)) (int, error) {
 	fd, err := open(pid, unix.PIDFD_NONBLOCK)
 	if !errors.Is(err, unix.EINVAL) {

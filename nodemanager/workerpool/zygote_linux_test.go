@@ -21,7 +21,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// The zygote is the real one of the Python client; what it forks here is a worker of the test's own, which needs nothing but Python.
+// The zygote is the real one of the Python client; what it forks here is a worker of the test's own, which needs
+// nothing but Python.
 
 // envPython names the directory of the test's Python modules, for an owner process.
 const envPython = "WORKERPOOL_TEST_PYTHON"
@@ -72,20 +73,23 @@ def main(role):
     os._exit(0)
 `
 
-// pythonHome makes a directory from which a zygote can import, and returns it with the interpreter. It skips the test where there is none.
+// pythonHome makes a directory from which a zygote can import, and returns it with the interpreter. It skips the test
+// where there is none.
 func pythonHome(t *testing.T) (python, home string) {
 	t.Helper()
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("python3 is not on the PATH")
 	}
-	if out, err := exec.Command(python, "-c", "import sys, ctypes; assert sys.version_info >= (3, 11), sys.version").CombinedOutput(); err != nil {
+	if out, err := exec.Command(python, "-c",
+		"import sys, ctypes; assert sys.version_info >= (3, 11), sys.version").CombinedOutput(); err != nil {
 		t.Skipf("python3 is not 3.11 or later, or lacks ctypes: %s", out)
 	}
 	if python, err = filepath.EvalSymlinks(python); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command(python, "-c", "import sys; print(sys.executable)").Output() // A shim of a version manager execs the real one.
+	// A shim of a version manager execs the real one.
+	out, err := exec.Command(python, "-c", "import sys; print(sys.executable)").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,11 +98,14 @@ func pythonHome(t *testing.T) (python, home string) {
 	write := func(name, content string) {
 		t.Helper()
 		path := filepath.Join(home, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755),
+			os.WriteFile(path, []byte(content), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"_zygote.py", "_session/takeover.py", "_worker/preload.py", "_worker/fork_safety.py", "_worker/generators.py"} {
+	for _, name := range []string{
+		"_zygote.py", "_session/takeover.py", "_worker/preload.py", "_worker/fork_safety.py", "_worker/generators.py",
+	} {
 		content, err := os.ReadFile(filepath.Join("..", "..", "clients", "python", "src", "mobula", name))
 		if err != nil {
 			t.Fatal(err)
@@ -107,8 +114,13 @@ func pythonHome(t *testing.T) (python, home string) {
 	}
 	write("mobula/_worker_process.py", fakeWorker)
 	write("mobula/_session/polling.py", "def cpu_quota(): pass\n")
-	write("mobula/__init__.py", "import os, threading, time\nif 'TEST_THREAD' in os.environ:\n    threading.Thread(target=time.sleep, args=(600,), daemon=True).start()\n")
-	for _, name := range []string{"mobula/_values/errors.py", "mobula/_session/__init__.py", "mobula/_session/session.py", "mobula/_gen/__init__.py", "mobula/_gen/session_pb2.py", "mobula/_cloudpickle.py"} {
+	write("mobula/__init__.py",
+		"import os, threading, time\nif 'TEST_THREAD' in os.environ:\n    threading.Thread(target=time.sleep, "+
+			"args=(600,), daemon=True).start()\n")
+	for _, name := range []string{
+		"mobula/_values/errors.py", "mobula/_session/__init__.py", "mobula/_session/session.py",
+		"mobula/_gen/__init__.py", "mobula/_gen/session_pb2.py", "mobula/_cloudpickle.py",
+	} {
 		write(name, "")
 	}
 	return python, home
@@ -148,13 +160,15 @@ func TestForkedWorkersAreLikeOthers(t *testing.T) {
 			t.Error(r, r.LastLines)
 		}
 		mark := p.mark(s.Worker)
-		if v.PID != pr.PID() || v.Group != v.PID || v.Threads != 1 || v.Dir != home || len(v.Roles) > 0 || v.Env != mark {
+		if v.PID != pr.PID() || v.Group != v.PID || v.Threads != 1 || v.Dir != home ||
+			len(v.Roles) > 0 || v.Env != mark {
 			t.Errorf("process %d: %+v", pr.PID(), v)
 		}
 		if want := []string{guard.EnvMark + "=" + mark}; !slices.Equal(v.Mark, want) {
 			t.Errorf("marked %q, want %q", v.Mark, want)
 		}
-		if want := []int{0, 1, 2}; len(v.Files) != 5 || !slices.Equal(v.Files[:3], want) { // the role's socket, and the directory that is listed
+		// The role's socket, and the directory that is listed.
+		if want := []int{0, 1, 2}; len(v.Files) != 5 || !slices.Equal(v.Files[:3], want) {
 			t.Errorf("open descriptors: %v", v.Files)
 		}
 		if v.Score != "500" {
@@ -424,7 +438,8 @@ func TestNothingOutlivesAForkedWorkersNode(t *testing.T) {
 
 // ownForked is an owner process with forked workers that have subprocesses of all sorts.
 func ownForked(tell func(facts), goOn func()) {
-	// This command must run before the pool opens. A pool that owns its process reaps every child that it did not start.
+	// This command must run before the pool opens. A pool that owns its process reaps every child that it did not
+	// start.
 	python, err := exec.LookPath("python3")
 	check(err)
 	out, err := exec.Command(python, "-c", "import sys; print(sys.executable)").Output()

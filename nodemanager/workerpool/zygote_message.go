@@ -28,7 +28,8 @@ const (
 	opExited = "exited"
 )
 
-// zygoteMessage is one message between the pool and a zygote. It is sent as JSON, preceded by its length as four big-endian bytes.
+// zygoteMessage is one message between the pool and a zygote. It is sent as JSON, preceded by its length as four
+// big-endian bytes.
 type zygoteMessage struct {
 	Op string `json:"op"`
 	// Worker is the worker's id in hexadecimal. It is set in fork, forked and failed.

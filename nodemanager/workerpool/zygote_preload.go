@@ -2,8 +2,8 @@ package workerpool
 
 import "maps"
 
-// Preload starts the preloaded zygote for workers with this spec, if their first zygote exists and Spec.Preload is set. Starting a
-// second worker has the same effect.
+// Preload starts the preloaded zygote for workers with this spec, if their first zygote exists and Spec.Preload is set.
+// Starting a second worker has the same effect.
 func (p *Pool) Preload(spec Spec) {
 	spec.localizeAsBefore()
 	p.mu.Lock()
@@ -23,8 +23,8 @@ func (p *Pool) startPreloadedZygote(n *zygoteSlot, spec Spec) {
 	}
 }
 
-// avoidPreloaded returns the key of the slot that a worker uses instead of the slot with this key. The two differ only if the usual slot's
-// zygote has packages that the worker must not have. mu must be held.
+// avoidPreloaded returns the key of the slot that a worker uses instead of the slot with this key. The two differ only
+// if the usual slot's zygote has packages that the worker must not have. mu must be held.
 func (p *Pool) avoidPreloaded(key string, spec Spec) string {
 	if n := p.zygoteSlots[key]; spec.OnlyImports && n != nil && n.zygote != nil && n.zygote.hasPreload {
 		return key + "\x00\x00\x00"
@@ -43,8 +43,8 @@ func (p *Pool) runPreloadedZygote(n *zygoteSlot, z *zygote, spec Spec) {
 	p.runZygote(n, z, spec)
 }
 
-// promotePreloaded replaces the first zygote with z, if z is the preloaded zygote and has just become ready. The first zygote stays
-// until its workers and pending forks are gone.
+// promotePreloaded replaces the first zygote with z, if z is the preloaded zygote and has just become ready. The first
+// zygote stays until its workers and pending forks are gone.
 func (p *Pool) promotePreloaded(n *zygoteSlot, z *zygote) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,8 +1,9 @@
-// Package autoscaler adds nodes to a cluster while work waits, and removes them when they are idle. See docs/deploy/autoscaling.md.
+// Package autoscaler adds nodes to a cluster while work waits, and removes them when they are idle. See
+// docs/deploy/autoscaling.md.
 //
-// It works in rounds. Each round lists the provider's instances, observes the cluster, asks package decision what to do, and does it. The
-// provider's list is the only record of which nodes belong to the autoscaler. An instance and its node are matched by the node's label
-// "mobula.dev/instance".
+// It works in rounds. Each round lists the provider's instances, observes the cluster, asks package decision what to
+// do, and does it. The provider's list is the only record of which nodes belong to the autoscaler. An instance and its
+// node are matched by the node's label "mobula.dev/instance".
 package autoscaler
 
 import (
@@ -25,18 +26,21 @@ const (
 	parallelMax = 8
 	// retryMax is the longest pause after a round that failed.
 	retryMax = 15 * time.Second
-	// restFactor times the duration of an observation is the least pause between rounds, so that a large cluster is asked less often.
+	// restFactor times the duration of an observation is the least pause between rounds, so that a large cluster is
+	// asked less often.
 	restFactor = 4
-	// drainWatch is how long a round waits for a node that it has begun to drain, and drainPoll how often it asks meanwhile.
+	// drainWatch is how long a round waits for a node that it has begun to drain, and drainPoll how often it asks
+	// meanwhile.
 	drainWatch, drainPoll = time.Second, 25 * time.Millisecond
 )
 
-// Provider creates and destroys instances. Its calls must have time limits. Terminate is called concurrently for different instances, and
-// Launch for different groups. List overlaps with them only if the Description allows that.
+// Provider creates and destroys instances. Its calls must have time limits. Terminate is called concurrently for
+// different instances, and Launch for different groups. List overlaps with them only if the Description allows that.
 type Provider interface {
 	// Describe returns the facts that do not change.
 	Describe() Description
-	// List returns the groups, and every instance that was launched and has not been terminated, also by an earlier process.
+	// List returns the groups, and every instance that was launched and has not been terminated, also by an earlier
+	// process.
 	List(ctx context.Context) (Inventory, error)
 	// Launch creates up to count instances in a group of the last List. After an error, some of them may exist.
 	Launch(ctx context.Context, group string, count int) error
@@ -56,7 +60,8 @@ type Description struct {
 
 // clusterBinder is a Provider whose record of instances could be that of another cluster.
 type clusterBinder interface {
-	// bind assigns the instances to a cluster. Unless force is set, it fails with errOtherCluster if some may be running in another.
+	// bind assigns the instances to a cluster. Unless force is set, it fails with errOtherCluster if some may be
+	// running in another.
 	bind(cluster string, o decision.Observation, force bool) error
 }
 
@@ -97,11 +102,17 @@ type scaler struct {
 	planner *decision.Planner
 }
 
-// Run scales a cluster until ctx is done, and then returns nil. The nodes keep running, and the next Run takes them over. It waits for a
-// cluster or a provider that does not answer. It fails if the cluster has another autoscaler, or cannot have one, or if the instances
-// belong to another cluster.
+// Run scales a cluster until ctx is done, and then returns nil. The nodes keep running, and the next Run takes them
+// over. It waits for a cluster or a provider that does not answer. It fails if the cluster has another autoscaler, or
+// cannot have one, or if the instances belong to another cluster.
 func Run(ctx context.Context, cfg Config) error {
-	s := &scaler{cfg: cfg, cluster: &link{dial: cfg.Dial}, board: newBoard(cfg), started: time.Now(), planner: decision.NewPlanner()}
+	s := &scaler{
+		cfg:     cfg,
+		cluster: &link{dial: cfg.Dial},
+		board:   newBoard(cfg),
+		started: time.Now(),
+		planner: decision.NewPlanner(),
+	}
 	defer s.cluster.close()
 	defer s.board.close()
 	s.calls = newCalls(cfg.Provider, s.board)
@@ -146,7 +157,8 @@ func (s *scaler) loop(ctx context.Context) error {
 		default:
 			retry.Reset()
 			d := s.decide(o)
-			if s.board.show(o, d, append(problems, s.calls.problems(o.Instances)...)); s.cfg.RemoveNodes && len(o.Instances) == 0 {
+			if s.board.show(o, d, append(problems, s.calls.problems(o.Instances)...)); s.cfg.RemoveNodes &&
+				len(o.Instances) == 0 {
 				return nil
 			}
 			s.remove(ctx, d)
@@ -193,7 +205,8 @@ func (s *scaler) observe(ctx context.Context) (decision.Observation, []string, e
 	return o, append(problems, inventory.Problems...), err
 }
 
-// decide returns the planner's decision. With RemoveNodes, it gives the user's reason, because the planner knows only a maximum of 0.
+// decide returns the planner's decision. With RemoveNodes, it gives the user's reason, because the planner knows only a
+// maximum of 0.
 func (s *scaler) decide(o decision.Observation) decision.Decision {
 	d := s.planner.Decide(o)
 	if s.cfg.RemoveNodes {
@@ -224,13 +237,14 @@ func (s *scaler) remove(ctx context.Context, d decision.Decision) {
 	_ = removals.Wait() // Each removal reports its own failure.
 }
 
-// drain starts or continues a drain, and reports whether it is complete. The instance must then be terminated at once: a pod whose node has
-// exited would otherwise be restarted, and join again.
+// drain starts or continues a drain, and reports whether it is complete. The instance must then be terminated at once:
+// a pod whose node has exited would otherwise be restarted, and join again.
 func (s *scaler) drain(ctx context.Context, r decision.Removal) (complete bool) {
 	held, err := s.cluster.drain(ctx, r)
 	switch {
 	case r.Begun || ctx.Err() != nil:
-	case err != nil: // An idle node may leave before it answers. The next round shows whether it is draining, gone or still running.
+	case err != nil:
+		// An idle node may leave before it answers. The next round shows whether it is draining, gone or still running.
 		s.board.record("asked %s to drain, and got no confirmation: %v", r.Instance.Name, err)
 	default:
 		s.board.record("draining %s, because %s", r.Instance.Name, r.Reason)
@@ -245,8 +259,8 @@ func (s *scaler) drain(ctx context.Context, r decision.Removal) (complete bool) 
 	return complete
 }
 
-// awaitExit follows a drain for a moment. The drain is complete if the node has held nothing, and has then stopped answering. That it holds
-// nothing is not enough, because a task may be on its way to it.
+// awaitExit follows a drain for a moment. The drain is complete if the node has held nothing, and has then stopped
+// answering. That it holds nothing is not enough, because a task may be on its way to it.
 func (s *scaler) awaitExit(ctx context.Context, r decision.Removal, held []string) (_ []string, complete bool) {
 	for deadline := time.Now().Add(drainWatch); time.Now().Before(deadline); {
 		time.Sleep(drainPoll)
@@ -265,7 +279,8 @@ func (s *scaler) terminate(ctx context.Context, r decision.Removal) {
 	s.calls.terminate(ctx, r)
 }
 
-// launchEach calls launch count times, and stops at the first failure. The first call is alone, so a provider that fails is asked once.
+// launchEach calls launch count times, and stops at the first failure. The first call is alone, so a provider that
+// fails is asked once.
 func launchEach(count int, launch func() error) error {
 	if err := launch(); err != nil {
 		return err

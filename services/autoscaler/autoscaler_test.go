@@ -30,7 +30,13 @@ func (p *fakeProvider) Describe() Description {
 func (p *fakeProvider) List(context.Context) (Inventory, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	g := decision.Group{Name: "g", Resources: decision.Resources{"CPU": decision.Unit}, Max: 9, IdleTimeout: int64(time.Minute), StartTimeout: int64(time.Hour)}
+	g := decision.Group{
+		Name:         "g",
+		Resources:    decision.Resources{"CPU": decision.Unit},
+		Max:          9,
+		IdleTimeout:  int64(time.Minute),
+		StartTimeout: int64(time.Hour),
+	}
 	return Inventory{Groups: []decision.Group{g}, Instances: slices.Clone(p.instances)}, p.listing
 }
 
@@ -48,7 +54,9 @@ func (p *fakeProvider) Terminate(_ context.Context, instance decision.Instance) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.failure == nil {
-		p.instances = slices.DeleteFunc(p.instances, func(other decision.Instance) bool { return other.Name == instance.Name })
+		p.instances = slices.DeleteFunc(p.instances, func(other decision.Instance) bool {
+			return other.Name == instance.Name
+		})
 	}
 	return p.failure
 }
@@ -61,7 +69,8 @@ func (p *fakeProvider) after(t *testing.T, change func(), wait time.Duration, in
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if text := fmt.Sprint(Describe(p.status, time.Now())); len(p.instances) != instances || !strings.Contains(text, inStatus) {
+	if text := fmt.Sprint(Describe(p.status, time.Now())); len(p.instances) != instances ||
+		!strings.Contains(text, inStatus) {
 		t.Fatalf("there are %d instances, want %d and %q in: %s", len(p.instances), instances, inStatus, text)
 	}
 }
@@ -88,7 +97,8 @@ func TestAFailingProviderIsAskedLessAndLessOften(t *testing.T) {
 	t.Parallel()
 	withAutoscaler(t, func(t *testing.T, p *fakeProvider, _ <-chan error) {
 		t.Helper()
-		p.after(t, func() { p.demands, p.failure = tasks(2), errors.New("no quota") }, 10*time.Minute, 0, "launches in group g are paused: no quota")
+		p.after(t, func() { p.demands, p.failure = tasks(2), errors.New("no quota") }, 10*time.Minute, 0,
+			"launches in group g are paused: no quota")
 		p.after(t, func() {
 			if p.launches != 6 { // after 0, 10, 30, 70, 150 and 310 seconds
 				t.Errorf("there were %d launches", p.launches)
@@ -103,7 +113,8 @@ func TestAnInstanceIsTerminatedOnlyAfterItsDrain(t *testing.T) {
 	t.Parallel()
 	withAutoscaler(t, func(t *testing.T, p *fakeProvider, _ <-chan error) {
 		t.Helper()
-		p.after(t, func() { p.demands = tasks(5) }, 5*time.Second, 5, "launching 5 nodes in group g, because work waits: 5 x {CPU 1}")
+		p.after(t, func() { p.demands = tasks(5) }, 5*time.Second, 5,
+			"launching 5 nodes in group g, because work waits: 5 x {CPU 1}")
 		p.after(t, func() {
 			p.join("i0").Drivers = 1
 			p.join("i1").Busy = nil
@@ -117,7 +128,8 @@ func TestAnInstanceIsTerminatedOnlyAfterItsDrain(t *testing.T) {
 		p.after(t, func() { p.held, p.unconfirmed = nil, true }, 5*time.Second, 5, "1 leaving")
 		p.after(t, func() { p.held, p.unconfirmed = []string{"1 task"}, false }, 5*time.Second, 5, "still has 1 task")
 		p.after(t, func() { p.down, p.held = true, nil }, 10*time.Minute, 5, "")
-		p.after(t, func() { p.down, p.failure = false, errors.New("try later") }, time.Minute, 5, "cannot terminate i4, and will try again: try later")
+		p.after(t, func() { p.down, p.failure = false, errors.New("try later") }, time.Minute, 5,
+			"cannot terminate i4, and will try again: try later")
 		p.after(t, func() { p.failure = nil }, 10*time.Minute, 4, "terminated i4, because it has been idle for 60 s")
 		p.locked(func() {
 			for i, n := range p.nodes {
@@ -134,7 +146,8 @@ func TestANodeThatLeavesBeforeItAnswersIsNotTakenForLost(t *testing.T) {
 	withAutoscaler(t, func(t *testing.T, p *fakeProvider, _ <-chan error) {
 		t.Helper()
 		p.after(t, func() { p.demands = tasks(1) }, 5*time.Second, 1, "")
-		p.after(t, func() { p.join("i0"); p.demands, p.mute = nil, true }, 70*time.Second, 0, "terminated i0, because it has been idle")
+		p.after(t, func() { p.join("i0"); p.demands, p.mute = nil, true }, 70*time.Second, 0,
+			"terminated i0, because it has been idle")
 	})
 }
 
@@ -182,11 +195,15 @@ func TestALaunchThatHangsDelaysNoOtherGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &fakeProvider{fakeCluster: new(fakeCluster)}
 		go func() {
-			_ = Run(t.Context(), Config{Dial: p.dial, Provider: hangingProvider{p}, Logger: slog.New(slog.DiscardHandler)})
+			_ = Run(t.Context(), Config{
+				Dial: p.dial, Provider: hangingProvider{p}, Logger: slog.New(slog.DiscardHandler),
+			})
 		}()
 		p.after(t, func() {}, time.Minute, 0, "problem a launch in group a has taken more than 10s")
-		p.after(t, func() { p.demands = tasks(5) }, 3*time.Second, 2, "launching 2 nodes in group g") // The third that may start is in group a.
-		p.after(t, func() { p.demands, p.failure = nil, errors.New("denied") }, 2*time.Minute, 2, "problem i0 cannot be terminated: denied")
+		// The third that may start is in group a.
+		p.after(t, func() { p.demands = tasks(5) }, 3*time.Second, 2, "launching 2 nodes in group g")
+		p.after(t, func() { p.demands, p.failure = nil, errors.New("denied") }, 2*time.Minute, 2,
+			"problem i0 cannot be terminated: denied")
 		p.after(t, func() { p.failure = nil }, 10*time.Minute, 0, "")
 	})
 }

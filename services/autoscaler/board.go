@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// A report is written to the control plane's log. A changed status is reported after at most reportPause, and an unchanged one after
-	// renewAfter.
+	// A report is written to the control plane's log. A changed status is reported after at most reportPause, and an
+	// unchanged one after renewAfter.
 	reportPause, renewAfter = 500 * time.Millisecond, autoscaling.Lease / 3
 	// lastReportTimeout limits the report that the autoscaler has stopped.
 	lastReportTimeout = 10 * time.Second
@@ -35,10 +35,12 @@ const (
 )
 
 // ErrNoCluster says that the node is not part of a cluster.
-var ErrNoCluster = errors.New(`the node accepts no other nodes, or is too old for an autoscaler: start it with "mobula up --listen" or "ray start --head"`)
+var ErrNoCluster = errors.New(
+	`the node accepts no other nodes, or is too old for an autoscaler: start it with "mobula up --listen" or "ray start --head"`,
+)
 
-// board keeps the autoscaler's status, logs its changes, and reports it to the cluster. Reports also keep other autoscalers out, so they do
-// not wait for a round. It is safe for concurrent use.
+// board keeps the autoscaler's status, logs its changes, and reports it to the cluster. Reports also keep other
+// autoscalers out, so they do not wait for a round. It is safe for concurrent use.
 type board struct {
 	cluster *link
 	log     *slog.Logger
@@ -53,7 +55,9 @@ func newBoard(cfg Config) *board {
 	d := cfg.Provider.Describe()
 	return &board{
 		cluster: &link{dial: cfg.Dial}, log: cfg.Logger, held: make(map[string]string),
-		status: &mobulav1.AutoscalerStatus{Id: shorten(d.ID, textMax), Provider: d.Kind, State: mobulav1.AutoscalerStatus_STATE_RUNNING},
+		status: &mobulav1.AutoscalerStatus{
+			Id: shorten(d.ID, textMax), Provider: d.Kind, State: mobulav1.AutoscalerStatus_STATE_RUNNING,
+		},
 	}
 }
 
@@ -76,7 +80,8 @@ func (b *board) claim(ctx context.Context) error {
 	}
 }
 
-// keepReporting reports until ctx is done, and then reports that the autoscaler has stopped. It fails if another one has taken over.
+// keepReporting reports until ctx is done, and then reports that the autoscaler has stopped. It fails if another one
+// has taken over.
 func (b *board) keepReporting(ctx context.Context) error {
 	var reported *mobulav1.AutoscalerStatus
 	var reportedAt time.Time
@@ -179,7 +184,12 @@ func (b *board) declare(groups []decision.Group) {
 
 func nodeGroupOf(g decision.Group, failure string) *clusterv1.NodeGroup {
 	return &clusterv1.NodeGroup{
-		Name: g.Name, Resources: g.Resources, Labels: g.Labels, Min: uint32(g.Min), Max: uint32(g.Max), Failure: shorten(failure, textMax),
+		Name:      g.Name,
+		Resources: g.Resources,
+		Labels:    g.Labels,
+		Min:       uint32(g.Min),
+		Max:       uint32(g.Max),
+		Failure:   shorten(failure, textMax),
 	}
 }
 
@@ -189,8 +199,14 @@ func (b *board) show(o decision.Observation, d decision.Decision, problems []str
 	var offered []*clusterv1.NodeGroup
 	for _, g := range d.Groups[:min(len(d.Groups), groupsShown)] {
 		groups = append(groups, &mobulav1.NodeGroupStatus{
-			Name: shorten(g.Name, textMax), Min: uint32(g.Min), Max: uint32(g.Max), Resources: shorten(g.Resources.String(), textMax),
-			Running: uint32(g.Running), Idle: uint32(g.Idle), Starting: uint32(g.Starting), Leaving: uint32(g.Leaving),
+			Name:      shorten(g.Name, textMax),
+			Min:       uint32(g.Min),
+			Max:       uint32(g.Max),
+			Resources: shorten(g.Resources.String(), textMax),
+			Running:   uint32(g.Running),
+			Idle:      uint32(g.Idle),
+			Starting:  uint32(g.Starting),
+			Leaving:   uint32(g.Leaving),
 		})
 		offered = append(offered, nodeGroupOf(g.Group, g.Failure))
 		if g.Failure != "" {
@@ -236,7 +252,11 @@ func outlooksOf(o decision.Observation, d decision.Decision) (rows []*mobulav1.D
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(outlooks[b].Verdict, outlooks[a].Verdict) })
 	for _, i := range order[:min(len(order), demandsShown)] {
-		row := &mobulav1.DemandOutlook{Demand: demands[i].String(), Outlook: shorten(outlooks[i].Text, textMax), Blocked: outlooks[i].Verdict >= decision.Limit}
+		row := &mobulav1.DemandOutlook{
+			Demand:  demands[i].String(),
+			Outlook: shorten(outlooks[i].Text, textMax),
+			Blocked: outlooks[i].Verdict >= decision.Limit,
+		}
 		if i < len(o.Requests) {
 			row.Demand, row.Requested = row.Demand+", requested", true
 		} else {

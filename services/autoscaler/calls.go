@@ -14,10 +14,11 @@ import (
 // slowCall is the time after which an unfinished call of the provider is shown as a problem.
 const slowCall = 10 * time.Second
 
-// calls runs launches and terminations in the background, so that one group delays no other. It is not safe for concurrent use.
+// calls runs launches and terminations in the background, so that one group delays no other. It is not safe for
+// concurrent use.
 //
-// A call counts as unfinished until collect has seen its result. A round collects before it lists the instances, so no call is repeated
-// because of a list that is older than the call's effect.
+// A call counts as unfinished until collect has seen its result. A round collects before it lists the instances, so no
+// call is repeated because of a list that is older than the call's effect.
 type calls struct {
 	provider Provider
 	board    *board
@@ -62,8 +63,8 @@ func isClosed(done <-chan struct{}) bool {
 	}
 }
 
-// launch starts the launches of a decision, except in groups that have one under way. The instances that such a launch has yet to create
-// count towards startingMax.
+// launch starts the launches of a decision, except in groups that have one under way. The instances that such a launch
+// has yet to create count towards startingMax.
 func (c *calls) launch(ctx context.Context, d decision.Decision, startingMax int) {
 	sizes, startable := make(map[string]int), startingMax
 	for _, g := range d.Groups {
@@ -87,7 +88,8 @@ func (c *calls) launch(ctx context.Context, d decision.Decision, startingMax int
 	}
 }
 
-// terminate starts to terminate an instance. The call first waits for the group's launch, which may still be creating the instance.
+// terminate starts to terminate an instance. The call first waits for the group's launch, which may still be creating
+// the instance.
 func (c *calls) terminate(ctx context.Context, r decision.Removal) {
 	name, group := r.Instance.Name, r.Instance.Group
 	if c.terminations[name] != nil {

@@ -22,12 +22,13 @@ const (
 	instanceLabel, groupLabel, roleLabel = "mobula.dev/instance", "ray.io/node-group", "mobula.dev/role"
 	// callTimeout limits a call to the cluster, with its connection.
 	callTimeout = 15 * time.Second
-	// connectionLife is how long a connection gets new calls. A head closes a connection with the shared secret after half a minute.
+	// connectionLife is how long a connection gets new calls. A head closes a connection with the shared secret after
+	// half a minute.
 	connectionLife = 10 * time.Second
 	// nodesMax is the most nodes that a cluster lists.
 	nodesMax = 10_000
-	// movableBytes is how many bytes of objects an idle node may store. A drain moves them to the nodes that need them, so removing the
-	// nodes that hold a large dataset would send all of it to the driver's node.
+	// movableBytes is how many bytes of objects an idle node may store. A drain moves them to the nodes that need them,
+	// so removing the nodes that hold a large dataset would send all of it to the driver's node.
 	movableBytes = 100 << 20
 	// drainReasonMax is the most bytes that the reason for a drain may have.
 	drainReasonMax = 256
@@ -94,9 +95,12 @@ func (l *link) close() {
 
 // observe returns the cluster's part of an observation, and the problems that do not prevent a decision.
 //
-// It reads the nodes before the demand. Work that starts in between is then missing from both. In the other order it would count twice, and
-// cause a launch. With identify, it also returns the id of the cluster, which a holder of the shared secret may not read.
-func (l *link) observe(ctx context.Context, identify bool) (o decision.Observation, cluster string, problems []string, err error) {
+// It reads the nodes before the demand. Work that starts in between is then missing from both. In the other order it
+// would count twice, and cause a launch. With identify, it also returns the id of the cluster, which a holder of the
+// shared secret may not read.
+func (l *link) observe(
+	ctx context.Context, identify bool,
+) (o decision.Observation, cluster string, problems []string, err error) {
 	err = l.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if identify {
 			node, err := mobulav1.NewNodeServiceClient(conn).GetStatus(ctx, new(mobulav1.GetStatusRequest))
@@ -108,12 +112,14 @@ func (l *link) observe(ctx context.Context, identify bool) (o decision.Observati
 		if o.Nodes, err = liveNodes(ctx, conn); err != nil {
 			return fmt.Errorf("list the nodes: %w", err)
 		}
-		waiting, err := mobulav1.NewActivityServiceClient(conn).GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
+		waiting, err := mobulav1.NewActivityServiceClient(conn).GetWaiting(ctx,
+			&mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
 		if err != nil {
 			return fmt.Errorf("list the waiting work: %w", err)
 		}
 		o.Demands = demandsOf(waiting.GetDemands(), waiting.GetUnixNs())
-		request, err := clusterv1.NewAutoscalerServiceClient(conn).GetResourceRequest(ctx, new(clusterv1.GetResourceRequestRequest))
+		request, err := clusterv1.NewAutoscalerServiceClient(conn).GetResourceRequest(ctx,
+			new(clusterv1.GetResourceRequestRequest))
 		if status.Code(err) == codes.DataLoss {
 			problems = append(problems, status.Convert(err).Message())
 		} else if err != nil {
@@ -121,7 +127,9 @@ func (l *link) observe(ctx context.Context, identify bool) (o decision.Observati
 		}
 		o.Demands = append(o.Demands, demandsOf(request.GetDemands(), waiting.GetUnixNs())...)
 		for _, b := range request.GetRequest().GetBundles() {
-			o.Requests = append(o.Requests, decision.Demand{Count: countOf(b), Resources: b.GetResources(), Selector: b.GetLabelSelector()})
+			o.Requests = append(o.Requests, decision.Demand{
+				Count: countOf(b), Resources: b.GetResources(), Selector: b.GetLabelSelector(),
+			})
 		}
 		return nil
 	})
@@ -153,8 +161,16 @@ func nodeOf(info *mobulav1.NodeInfo) decision.Node {
 	record, store := info.GetRecord(), info.GetStore()
 	id := hex.EncodeToString(record.GetRef().GetNodeId())
 	n := decision.Node{
-		ID: id, Total: make(decision.Resources), Free: make(decision.Resources), Labels: map[string]string{"mobula.dev/node-id": id, "ray.io/node-id": id},
-		Busy: info.GetBusy() || store.GetObjectBytes()+store.GetDiskBytes() > movableBytes, Attempts: info.GetAttempts(),
+		ID: id,
+
+		Total: make(decision.Resources),
+
+		Free: make(decision.Resources),
+
+		Labels: map[string]string{"mobula.dev/node-id": id, "ray.io/node-id": id},
+		Busy:   info.GetBusy() || store.GetObjectBytes()+store.GetDiskBytes() > movableBytes,
+
+		Attempts: info.GetAttempts(),
 		Draining: record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING,
 	}
 	for _, r := range info.GetResources() {
@@ -164,23 +180,31 @@ func nodeOf(info *mobulav1.NodeInfo) decision.Node {
 		n.Labels[l.GetName()] = l.GetValue()
 	}
 	// A node that has not answered may have a driver.
-	n.Instance, n.Protected = n.Labels[instanceLabel], info.Busy == nil || info.GetDrivers() > 0 || n.Labels[roleLabel] == "head"
+	n.Instance, n.Protected = n.Labels[instanceLabel],
+		info.Busy == nil || info.GetDrivers() > 0 || n.Labels[roleLabel] == "head"
 	return n
 }
 
 func demandsOf(rows []*mobulav1.Demand, now int64) (demands []decision.Demand) {
 	for _, row := range rows {
 		d := decision.Demand{
-			Count: countOf(row), Strategy: strategyOf(row.GetStrategy()), Resources: row.GetResources(),
-			Selector: row.GetLabelSelector(), Fallbacks: row.GetFallbackStrategy(), Node: hex.EncodeToString(row.GetNodeId()),
+			Count:     countOf(row),
+			Strategy:  strategyOf(row.GetStrategy()),
+			Resources: row.GetResources(),
+			Selector:  row.GetLabelSelector(),
+			Fallbacks: row.GetFallbackStrategy(),
+			Node:      hex.EncodeToString(row.GetNodeId()),
 		}
 		if row.GetSinceUnixNs() != 0 {
 			d.Waited = now - row.GetSinceUnixNs()
 		}
 		for _, b := range row.GetBundles() {
-			d.Bundles = append(d.Bundles, decision.Bundle{Resources: b.GetResources(), Count: countOf(b), Selector: b.GetLabelSelector()})
+			d.Bundles = append(d.Bundles, decision.Bundle{
+				Resources: b.GetResources(), Count: countOf(b), Selector: b.GetLabelSelector(),
+			})
 		}
-		if d.Strategy == decision.Single || len(d.Bundles) > 0 { // Otherwise the nodes of the group are reserving its bundles.
+		// Otherwise the nodes of the group are reserving its bundles.
+		if d.Strategy == decision.Single || len(d.Bundles) > 0 {
 			demands = append(demands, d)
 		}
 	}
@@ -210,7 +234,8 @@ func (l *link) drain(ctx context.Context, r decision.Removal) (held []string, er
 	}
 	err = l.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		reason := shorten("the autoscaler removes it, because "+r.Reason, drainReasonMax)
-		resp, err := mobulav1.NewNodeServiceClient(conn).Drain(ctx, &mobulav1.DrainRequest{NodeId: node, Reason: reason})
+		resp, err := mobulav1.NewNodeServiceClient(conn).Drain(ctx,
+			&mobulav1.DrainRequest{NodeId: node, Reason: reason})
 		held = resp.GetHeld()
 		return err
 	})

@@ -29,7 +29,8 @@ const (
 	listLag = 30 * time.Second
 	// listBytesMax limits that output.
 	listBytesMax = 16 << 20
-	// loopbackNotice is how long after a launch the status says that the servers are on loopback. The instances may be local containers.
+	// loopbackNotice is how long after a launch the status says that the servers are on loopback. The instances may be
+	// local containers.
 	loopbackNotice = 10 * time.Minute
 )
 
@@ -40,7 +41,8 @@ var (
 	shellWord = regexp.MustCompile(`^[A-Za-z0-9._/:=,-]+$`)
 )
 
-// commandProvider runs the user's commands to launch, terminate and list instances. No shell is involved unless a command names one.
+// commandProvider runs the user's commands to launch, terminate and list instances. No shell is involved unless a
+// command names one.
 type commandProvider struct {
 	*launcher
 
@@ -114,7 +116,8 @@ func (p *commandProvider) List(ctx context.Context) (Inventory, error) {
 	}
 	isNew := func(e entry) bool { return time.Since(e.Launched) < loopbackNotice }
 	if servers := p.tickets.last().servers; onLoopback(servers) && slices.ContainsFunc(p.ledger.entries(), isNew) {
-		inventory.Problems = append(inventory.Problems, "instances on other machines cannot join "+servers+": if you have such instances, give the server another --listen")
+		inventory.Problems = append(inventory.Problems, "instances on other machines cannot join "+servers+
+			": if you have such instances, give the server another --listen")
 	}
 	return inventory, nil
 }
@@ -131,8 +134,16 @@ func onLoopback(addresses string) bool {
 func (p *commandProvider) Launch(ctx context.Context, group string, count int) error {
 	return p.launch(ctx, group, count, cmp.Or(p.file.NodeDir, "/tmp"), func(e *entry, g *fileGroup, t ticket) error {
 		_, err := p.run(ctx, expand(g.Launch, map[string]string{
-			"name": e.Name, "group": g.Name, "cpus": formatNumber(math.Ceil(*g.CPUs)), "gpus": strconv.Itoa(int(g.GPUs)),
-			"memory_mib": formatNumber(math.Ceil(float64(g.declared.Resources["memory"]) / (1 << 20))), "join": shellLine(p.joinCommand(e, g, t)),
+			"name": e.Name,
+
+			"group": g.Name,
+
+			"cpus": formatNumber(math.Ceil(*g.CPUs)),
+
+			"gpus":       strconv.Itoa(int(g.GPUs)),
+			"memory_mib": formatNumber(math.Ceil(float64(g.declared.Resources["memory"]) / (1 << 20))),
+
+			"join": shellLine(p.joinCommand(e, g, t)),
 		}), tokenVariable+"="+t.token)
 		return err
 	})
@@ -144,14 +155,16 @@ func (p *commandProvider) Terminate(ctx context.Context, instance decision.Insta
 	if !known {
 		return nil
 	}
-	if _, err := p.run(ctx, expand(p.file.Terminate, map[string]string{"name": e.Name, "group": e.Group})); err != nil && !p.listing.isAbsent(e) {
+	if _, err := p.run(ctx,
+		expand(p.file.Terminate, map[string]string{"name": e.Name, "group": e.Group})); err != nil &&
+		!p.listing.isAbsent(e) {
 		return err
 	}
 	return p.ledger.replace(e.Name)
 }
 
-// run runs a command within the time limit, and returns its standard output. The output goes to files, because a pipe would stay open in
-// any process that the command leaves running.
+// run runs a command within the time limit, and returns its standard output. The output goes to files, because a pipe
+// would stay open in any process that the command leaves running.
 func (p *commandProvider) run(ctx context.Context, args []string, env ...string) (output string, err error) {
 	var files [2]*os.File
 	for i := range files {

@@ -29,13 +29,16 @@ const (
 	localKind, commandKind = "local", "command"
 )
 
-// Names, labels and resources become arguments of commands, so they may have only characters that mean nothing to a shell.
+// Names, labels and resources become arguments of commands, so they may have only characters that mean nothing to a
+// shell.
 var (
 	groupName    = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$`)
 	plainWord    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/:-]{0,127}$`)
 	memoryAmount = regexp.MustCompile(`^\d+(\.\d+)?(([KMGT]i|[kMGT])B)?$`)
 	// goType matches where the YAML library names the types of this package in an error.
-	goType = regexp.MustCompile(`field (\S+) not found in type [^\s;]+|into (autoscaler\.\w+|time\.Duration|\[\][^\s;]+|map\[[^\s;]+)`)
+	goType = regexp.MustCompile(
+		`field (\S+) not found in type [^\s;]+|into (autoscaler\.\w+|time\.Duration|\[\][^\s;]+|map\[[^\s;]+)`,
+	)
 )
 
 // File is the content of a configuration file. docs/reference/autoscaler.md describes its keys.
@@ -102,7 +105,8 @@ func (i *integer) UnmarshalYAML(node *yaml.Node) error {
 func decodeWhole(node *yaml.Node, least, most float64) (float64, error) {
 	var n float64
 	if node.Decode(&n) != nil || n != math.Trunc(n) || n < least || n > most {
-		return 0, fmt.Errorf("line %d: %.40q: want a whole number from %.0f to %.0f", node.Line, node.Value, least, most)
+		return 0, fmt.Errorf("line %d: %.40q: want a whole number from %.0f to %.0f", node.Line,
+			node.Value, least, most)
 	}
 	return n, nil
 }
@@ -245,7 +249,12 @@ func (g *fileGroup) check(f *File) error {
 		return err
 	}
 	g.declared = decision.Group{
-		Name: g.Name, Min: int(g.Min), Max: int(*g.Max), Priority: int(g.Priority), Resources: resources, Labels: memberLabels(g.Name, g.Labels),
+		Name:         g.Name,
+		Min:          int(g.Min),
+		Max:          int(*g.Max),
+		Priority:     int(g.Priority),
+		Resources:    resources,
+		Labels:       memberLabels(g.Name, g.Labels),
 		IdleTimeout:  int64(*cmp.Or(g.Timeouts.Idle, f.Timeouts.Idle, new(defaultIdleTimeout))),
 		StartTimeout: int64(*cmp.Or(g.Timeouts.Start, f.Timeouts.Start, new(defaultStartTimeout))),
 	}
@@ -295,9 +304,13 @@ func (g *fileGroup) checkLabels() error {
 	return nil
 }
 
-// checkFlags refuses the flags of "mobula join" that would make a node differ from its group, or that the autoscaler cannot manage.
+// checkFlags refuses the flags of "mobula join" that would make a node differ from its group, or that the autoscaler
+// cannot manage.
 func (g *fileGroup) checkFlags() error {
-	refused := []string{"--control", "--cpus", "--detach", "--dir", "--gpus", "--labels", "--memory", "--num-cpus", "--num-gpus", "--rejoin-timeout", "--resource", "--token"}
+	refused := []string{
+		"--control", "--cpus", "--detach", "--dir", "--gpus", "--labels", "--memory", "--num-cpus", "--num-gpus",
+		"--rejoin-timeout", "--resource", "--token",
+	}
 	for _, flag := range g.Flags {
 		name, _, _ := strings.Cut(flag, "=")
 		if !strings.HasPrefix(name, "--") {
@@ -323,8 +336,8 @@ func (g *fileGroup) checkLaunch(f *File) error {
 	return checkCommand("launch", g.Launch, "join", "name", "group", "cpus", "gpus", "memory_mib")
 }
 
-// Open returns the provider that the file describes. It holds the state directory until it is closed. dial must connect to a server of the
-// cluster, which creates the tokens with which nodes join.
+// Open returns the provider that the file describes. It holds the state directory until it is closed. dial must connect
+// to a server of the cluster, which creates the tokens with which nodes join.
 func (f *File) Open(dial Dial) (Provider, io.Closer, error) {
 	program, err := os.Executable()
 	if err != nil && f.Program == "" {

@@ -8,17 +8,19 @@ import (
 
 const (
 	localFile   = "provider: local\ngroups:\n- {name: g, cpus: 1, max: 2"
-	commandFile = "provider: command\nlaunch: [a, '{join}']\nterminate: [b, '{name}']\ngroups:\n- {name: g, cpus: 1, max: 2"
+	commandFile = "provider: command\nlaunch: [a, '{join}']\nterminate: [b, '{name}']\ngroups:\n- {name: g, " +
+		"cpus: 1, max: 2"
 )
 
 // invalidFiles maps the texts of files to their errors.
 var invalidFiles = map[string]string{
-	"":                                       `provider "": want local or command`,
-	"provider: local":                        "groups: want 1 to 100",
-	"- a":                                    "into a mapping",
-	localFile + "}\n---\na: 1":               "more than one YAML document",
-	localFile + "}\nidle: 1s":                "line 4: unknown key idle",
-	"a: 1\nlist: 2\nb: 3":                    "line 1: unknown key a; line 2: cannot unmarshal !!int `2` into a list; line 3: unknown key b",
+	"":                         `provider "": want local or command`,
+	"provider: local":          "groups: want 1 to 100",
+	"- a":                      "into a mapping",
+	localFile + "}\n---\na: 1": "more than one YAML document",
+	localFile + "}\nidle: 1s":  "line 4: unknown key idle",
+	"a: 1\nlist: 2\nb: 3": "line 1: unknown key a; line 2: cannot unmarshal !!int `2` into a " +
+		"list; line 3: unknown key b",
 	localFile + "}\nidle_timeout: 60":        "into a duration such as 90s",
 	localFile + "}\nstart_timeout: 0s":       "start_timeout 0s: want at least 1s",
 	localFile + "}\nlist: [a]":               "keys of the command provider",
@@ -62,12 +64,14 @@ func TestAnInvalidFileIsRefusedWithASentence(t *testing.T) {
 
 func TestAGroupInheritsFromTheTopOfItsFile(t *testing.T) {
 	t.Parallel()
-	f, err := parseFile([]byte(commandFile+", memory: 1.5GiB, idle_timeout: 5s}\nidle_timeout: 9s\nstart_timeout: 1h\nstate_dir: s"), "/etc/a.yaml")
+	f, err := parseFile([]byte(commandFile+
+		", memory: 1.5GiB, idle_timeout: 5s}\nidle_timeout: 9s\nstart_timeout: 1h\nstate_dir: s"), "/etc/a.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	g := f.Groups[0].declared
-	if g.IdleTimeout != int64(5*time.Second) || g.StartTimeout != int64(time.Hour) || g.Resources.String() != "CPU 1, memory 1.5 GiB" || f.StateDir != "/etc/s" {
+	if g.IdleTimeout != int64(5*time.Second) || g.StartTimeout != int64(time.Hour) ||
+		g.Resources.String() != "CPU 1, memory 1.5 GiB" || f.StateDir != "/etc/s" {
 		t.Errorf("the group is %+v, and the state is in %s", g, f.StateDir)
 	}
 }
@@ -83,7 +87,8 @@ func FuzzParseFile(f *testing.F) {
 func TestParseRequestCountsEqualBundles(t *testing.T) {
 	t.Parallel()
 	r, err := ParseRequest(2, `[{"CPU": 1}, {"GPU": 0.5, "memory": 100}]`)
-	if b := r.GetBundles(); err != nil || len(b) != 2 || b[0].GetCount() != 3 || b[1].GetResources()["GPU"] != 5000 || b[1].GetResources()["memory"] != 100 {
+	if b := r.GetBundles(); err != nil || len(b) != 2 || b[0].GetCount() != 3 || b[1].GetResources()["GPU"] != 5000 ||
+		b[1].GetResources()["memory"] != 100 {
 		t.Errorf("the request is %v, %v", r, err)
 	}
 	for _, bundles := range []string{`{"CPU": 1}`, `[{}]`, `[{"CPU": -1}]`, `[{"CPU": 1e300}]`} {

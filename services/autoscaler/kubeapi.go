@@ -30,8 +30,8 @@ type kubeAPI struct {
 	client    *http.Client
 }
 
-// newKubeAPI returns a client of the API server at host:port. It trusts only the authority in the service account's directory, and uses
-// no proxy.
+// newKubeAPI returns a client of the API server at host:port. It trusts only the authority in the service account's
+// directory, and uses no proxy.
 func newKubeAPI(address, accountDir string) (*kubeAPI, error) {
 	authority, err := os.ReadFile(filepath.Join(accountDir, "ca.crt"))
 	if err != nil {
@@ -92,7 +92,8 @@ func (k *kubeAPI) do(ctx context.Context, method, path string, body []byte, answ
 	if response.StatusCode != http.StatusOK {
 		var failure struct{ Message string }
 		_ = decoder.Decode(&failure) // Without a message, the status says enough.
-		return fmt.Errorf("the API server answered %s to %s: %s", response.Status, method, cmp.Or(failure.Message, path))
+		return fmt.Errorf("the API server answered %s to %s: %s", response.Status, method,
+			cmp.Or(failure.Message, path))
 	}
 	if err := decoder.Decode(answer); err != nil {
 		return fmt.Errorf("read the API server's answer to %s %s: %w", method, path, err)

@@ -35,10 +35,11 @@ type KubeRayConfig struct {
 	StartTimeout time.Duration
 }
 
-// KubeRay is the Provider that scales the worker groups of a RayCluster. The KubeRay operator creates and deletes the pods.
+// KubeRay is the Provider that scales the worker groups of a RayCluster. The KubeRay operator creates and deletes the
+// pods.
 //
-// Its instances are the worker pods, and a placeholder for each replica whose pod does not exist yet. It keeps no state of its own: each
-// change is one patch of the RayCluster, which fails if the group has changed since it was read.
+// Its instances are the worker pods, and a placeholder for each replica whose pod does not exist yet. It keeps no state
+// of its own: each change is one patch of the RayCluster, which fails if the group has changed since it was read.
 type KubeRay struct {
 	cfg KubeRayConfig
 	api *kubeAPI
@@ -62,11 +63,14 @@ func (k *KubeRay) Close() { k.api.client.CloseIdleConnections() }
 
 // Describe implements Provider.
 func (k *KubeRay) Describe() Description {
-	return Description{Kind: "kuberay", ID: "RayCluster " + k.cfg.Namespace + "/" + k.cfg.Name, Interval: kubeRayInterval}
+	return Description{
+		Kind: "kuberay", ID: "RayCluster " + k.cfg.Namespace + "/" + k.cfg.Name, Interval: kubeRayInterval,
+	}
 }
 
 func (k *KubeRay) clusterPath() string {
-	return "/apis/ray.io/v1/namespaces/" + url.PathEscape(k.cfg.Namespace) + "/rayclusters/" + url.PathEscape(k.cfg.Name)
+	return "/apis/ray.io/v1/namespaces/" + url.PathEscape(k.cfg.Namespace) + "/rayclusters/" +
+		url.PathEscape(k.cfg.Name)
 }
 
 // HeadAddress returns the address at which the containers of the head pod reach the head.
@@ -110,7 +114,8 @@ func (k *KubeRay) List(ctx context.Context) (inventory Inventory, err error) {
 	return inventory, nil
 }
 
-// addInstances adds the instances of a group, and the reason why a pod does not start. It returns how many of them are running.
+// addInstances adds the instances of a group, and the reason why a pod does not start. It returns how many of them are
+// running.
 func (k *KubeRay) addInstances(inventory *Inventory, w workerGroup) (running int) {
 	if w.Suspend { // The operator deletes its pods.
 		return 0
@@ -123,7 +128,9 @@ func (k *KubeRay) addInstances(inventory *Inventory, w workerGroup) (running int
 		}
 	}
 	for i := len(pods); i < min(w.desired(), nodesMax); i++ {
-		inventory.Instances = append(inventory.Instances, decision.Instance{Name: "replica " + strconv.Itoa(i+1) + " of " + w.GroupName, Group: w.GroupName})
+		inventory.Instances = append(inventory.Instances, decision.Instance{
+			Name: "replica " + strconv.Itoa(i+1) + " of " + w.GroupName, Group: w.GroupName,
+		})
 	}
 	if obstacle != "" {
 		inventory.Problems = append(inventory.Problems, obstacle)
@@ -133,13 +140,17 @@ func (k *KubeRay) addInstances(inventory *Inventory, w workerGroup) (running int
 
 func (k *KubeRay) listPods(ctx context.Context) (map[string][]pod, error) {
 	pods := make(map[string][]pod)
-	query := url.Values{"labelSelector": {"ray.io/cluster=" + k.cfg.Name + ",ray.io/node-type=worker"}, "limit": {strconv.Itoa(podsPerPage)}}
+	query := url.Values{
+		"labelSelector": {"ray.io/cluster=" + k.cfg.Name + ",ray.io/node-type=worker"},
+		"limit":         {strconv.Itoa(podsPerPage)},
+	}
 	for range 2 * nodesMax / podsPerPage {
 		var page struct {
 			Metadata struct{ Continue string }
 			Items    []pod
 		}
-		if err := k.api.get(ctx, "/api/v1/namespaces/"+url.PathEscape(k.cfg.Namespace)+"/pods?"+query.Encode(), &page); err != nil {
+		if err := k.api.get(ctx, "/api/v1/namespaces/"+url.PathEscape(k.cfg.Namespace)+"/pods?"+query.Encode(),
+			&page); err != nil {
 			return nil, err
 		}
 		for _, p := range page.Items {
@@ -163,7 +174,9 @@ func (k *KubeRay) staying(w workerGroup) []pod {
 
 // doomed returns the group's workers to delete that still exist. It is never nil.
 func (k *KubeRay) doomed(w workerGroup) []string {
-	return slices.DeleteFunc(append([]string{}, w.ScaleStrategy.WorkersToDelete...), func(name string) bool { return !k.exists(w.GroupName, name) })
+	return slices.DeleteFunc(append([]string{}, w.ScaleStrategy.WorkersToDelete...), func(name string) bool {
+		return !k.exists(w.GroupName, name)
+	})
 }
 
 func (k *KubeRay) exists(group, name string) bool {
@@ -187,8 +200,8 @@ func (k *KubeRay) Terminate(ctx context.Context, instance decision.Instance) err
 	return k.resize(ctx, instance.Group, -1, instance.Name)
 }
 
-// resize changes the replicas of a group and names the pods to delete, in one patch. With two patches, the operator would replace a pod
-// or keep one too many.
+// resize changes the replicas of a group and names the pods to delete, in one patch. With two patches, the operator
+// would replace a pod or keep one too many.
 func (k *KubeRay) resize(ctx context.Context, group string, change int, remove ...string) error {
 	i := slices.IndexFunc(k.cluster.Spec.WorkerGroupSpecs, func(w workerGroup) bool { return w.GroupName == group })
 	if i < 0 {
@@ -199,10 +212,15 @@ func (k *KubeRay) resize(ctx context.Context, group string, change int, remove .
 	if w.Replicas != nil {
 		patch = append(patch, patchOperation{"test", at + "/replicas", *w.Replicas})
 	}
-	if change != 0 { // There are more pods than replicas if a manifest was applied again, because the operator then deletes none.
-		patch = append(patch, patchOperation{"add", at + "/replicas", max(w.MinReplicas, max(w.desired(), len(k.staying(w)))+change)})
+	// There are more pods than replicas if a manifest was applied again, because the operator then deletes none.
+	if change != 0 {
+		patch = append(patch, patchOperation{
+			"add", at + "/replicas", max(w.MinReplicas, max(w.desired(), len(k.staying(w)))+change),
+		})
 	}
-	patch = append(patch, patchOperation{"add", at + "/scaleStrategy", map[string][]string{"workersToDelete": append(k.doomed(w), remove...)}})
+	patch = append(patch, patchOperation{
+		"add", at + "/scaleStrategy", map[string][]string{"workersToDelete": append(k.doomed(w), remove...)},
+	})
 	var changed rayCluster
 	if err := k.api.patch(ctx, k.clusterPath(), patch, &changed); err != nil {
 		return err

@@ -34,11 +34,13 @@ func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Header.Get("Authorization") != "Bearer "+s.token:
 		http.Error(w, `{"message": "the token has expired"}`, http.StatusUnauthorized)
 		return
-	case r.URL.Path == "/api/v1/namespaces/space/pods" && query.Get("labelSelector") == "ray.io/cluster=c,ray.io/node-type=worker":
+	case r.URL.Path == "/api/v1/namespaces/space/pods" &&
+		query.Get("labelSelector") == "ray.io/cluster=c,ray.io/node-type=worker":
 		i, _ := strconv.Atoi(query.Get("continue"))
 		page := map[string]any{}
 		if answer = page; i < len(s.pods) {
-			page["items"], page["metadata"] = []json.RawMessage{[]byte(s.pods[i])}, map[string]string{"continue": strconv.Itoa(i + 1)}
+			page["items"], page["metadata"] = []json.RawMessage{[]byte(s.pods[i])},
+				map[string]string{"continue": strconv.Itoa(i + 1)}
 		}
 	case r.URL.Path != "/apis/ray.io/v1/namespaces/space/rayclusters/c":
 		http.NotFound(w, r)
@@ -47,7 +49,11 @@ func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, `{"message": "the patch does not apply"}`, http.StatusUnprocessableEntity)
 		return
 	default:
-		answer = map[string]any{"spec": map[string]any{"workerGroupSpecs": s.groups, "autoscalerOptions": map[string]any{"idleTimeoutSeconds": 7}}}
+		answer = map[string]any{
+			"spec": map[string]any{
+				"workerGroupSpecs": s.groups, "autoscalerOptions": map[string]any{"idleTimeoutSeconds": 7},
+			},
+		}
 	}
 	_ = json.NewEncoder(w).Encode(answer)
 }
@@ -55,7 +61,8 @@ func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // patch applies a JSON patch whose tests come first, and whose paths are fields of groups.
 func (s *fakeAPIServer) patch(r *http.Request) bool {
 	var operations []patchOperation
-	if r.Header.Get("Content-Type") != "application/json-patch+json" || json.NewDecoder(r.Body).Decode(&operations) != nil {
+	if r.Header.Get("Content-Type") != "application/json-patch+json" ||
+		json.NewDecoder(r.Body).Decode(&operations) != nil {
 		return false
 	}
 	for _, o := range operations {
@@ -96,10 +103,13 @@ func startAPIServer(t *testing.T, groups string) (*fakeAPIServer, *KubeRay) {
 	}
 	server := httptest.NewTLSServer(s)
 	t.Cleanup(server.Close)
-	writeFile(t, filepath.Join(dir, "ca.crt"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	writeFile(t, filepath.Join(dir, "ca.crt"),
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	writeFile(t, filepath.Join(dir, "token"), "first\n")
 	host, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	k, err := NewKubeRay(KubeRayConfig{Name: "c", Namespace: "space", Host: host, Port: port, AccountDir: dir, StartTimeout: time.Minute})
+	k, err := NewKubeRay(KubeRayConfig{
+		Name: "c", Namespace: "space", Host: host, Port: port, AccountDir: dir, StartTimeout: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,16 +167,21 @@ func TestKubeRayGroupsHaveWhatTheOperatorGivesTheirNodes(t *testing.T) {
 		{"groupName": "slice", "numOfHosts": 4, "replicas": 1},
 		{"groupName": "broken", "rayStartParams": {"resources": "$RESOURCES"}}]`)
 	s.change(func() {
-		s.pods = []string{workerPod("a", `"conditions": [{"type": "PodScheduled", "status": "False", "message": "no GPU is free"}]`)}
+		s.pods = []string{
+			workerPod("a", `"conditions": [{"type": "PodScheduled", "status": "False", "message": "no GPU is free"}]`),
+		}
 	})
 	inventory, err := k.List(t.Context())
 	var got []string
 	for _, g := range inventory.Groups {
-		got = append(got, fmt.Sprintf("%s %d-%d {%v} zone=%s %v", g.Name, g.Min, g.Max, g.Resources, g.Labels["zone"], time.Duration(g.IdleTimeout)))
+		got = append(got, fmt.Sprintf("%s %d-%d {%v} zone=%s %v", g.Name, g.Min, g.Max, g.Resources, g.Labels["zone"],
+			time.Duration(g.IdleTimeout)))
 	}
 	want := []string{
-		"g 1-10000 {CPU 2, GPU 1, memory 2 GiB} zone= 7s", "params 0-2 {CPU 8, disk 2, memory 2 GiB} zone=a 9s", "fields 0-0 {CPU 3, TPU 4} zone=b 7s",
-		"pod a cannot be scheduled: no GPU is free", "group slice is not scaled: replicas with several hosts (numOfHosts) are not supported",
+		"g 1-10000 {CPU 2, GPU 1, memory 2 GiB} zone= 7s", "params 0-2 {CPU 8, disk 2, memory 2 GiB} zone=a 9s",
+		"fields 0-0 {CPU 3, TPU 4} zone=b 7s",
+		"pod a cannot be scheduled: no GPU is free",
+		"group slice is not scaled: replicas with several hosts (numOfHosts) are not supported",
 		"group broken is not scaled: rayStartParams.resources is not a JSON object of numbers: $RESOURCES",
 	}
 	if got = append(got, inventory.Problems...); err != nil || !reflect.DeepEqual(got, want) {

@@ -29,17 +29,22 @@ const (
 	tokenVariable = "MOBULA_JOIN_TOKEN"
 	// ticketReuse is how long a token is given to new instances. A cluster has at most 1,000 valid tokens.
 	ticketReuse = 10 * time.Minute
-	// preemptionDrain is how long a node drains after SIGTERM. The shortest common notice of a preemption is 30 seconds.
+	// preemptionDrain is how long a node drains after SIGTERM. The shortest common notice of a preemption is 30
+	// seconds.
 	preemptionDrain = "25s"
 	// tailBytes is how much of a program's output is searched for the reason of its failure.
 	tailBytes = 400
 )
 
 // ErrNotAServer says that the autoscaler is connected to a node that cannot let others join.
-var ErrNotAServer = errors.New(`the node is not a server of a cluster: run the autoscaler beside "mobula up --listen" or "ray start --head"`)
+var ErrNotAServer = errors.New(
+	`the node is not a server of a cluster: run the autoscaler beside "mobula up --listen" or "ray start --head"`,
+)
 
 // errOtherCluster says that the instances of a state directory may be working in another cluster.
-var errOtherCluster = errors.New("give each cluster its own state_dir, or add --adopt-state if no other cluster needs these instances")
+var errOtherCluster = errors.New(
+	"give each cluster its own state_dir, or add --adopt-state if no other cluster needs these instances",
+)
 
 // CheckServer returns ErrNotAServer unless a node can create the tokens that the providers of a File need.
 func CheckServer(ctx context.Context, conn grpc.ClientConnInterface) error {
@@ -50,7 +55,8 @@ func CheckServer(ctx context.Context, conn grpc.ClientConnInterface) error {
 	return nil // The autoscaler waits for a cluster that has no leader.
 }
 
-// launcher is what the providers of a File share: they record instances in a ledger, and each instance runs "mobula join".
+// launcher is what the providers of a File share: they record instances in a ledger, and each instance runs "mobula
+// join".
 type launcher struct {
 	file    *File
 	ledger  *ledger
@@ -81,19 +87,23 @@ func (t *tickets) last() ticket {
 	return ticket{}
 }
 
-// get returns a ticket that stays valid for a time. It reuses the last one while the cluster knows it, which a new cluster does not.
+// get returns a ticket that stays valid for a time. It reuses the last one while the cluster knows it, which a new
+// cluster does not.
 func (t *tickets) get(ctx context.Context, valid time.Duration) (ticket, error) {
 	cluster, last := &link{dial: t.dial}, t.last()
 	defer cluster.close()
 	err := cluster.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		access := clusterv1.NewAccessServiceClient(conn)
 		known, err := access.ListTokens(ctx, new(clusterv1.ListTokensRequest))
-		if err != nil || time.Now().Before(last.renewAt) && slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool { return k.GetId() == last.id }) {
+		if err != nil || time.Now().Before(last.renewAt) &&
+			slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool { return k.GetId() == last.id }) {
 			return err
 		}
 		r, err := access.CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(valid + ticketReuse)})
 		if err == nil {
-			last = ticket{strings.Join(r.GetServers(), ","), r.GetToken(), r.GetInfo().GetId(), time.Now().Add(ticketReuse)}
+			last = ticket{
+				strings.Join(r.GetServers(), ","), r.GetToken(), r.GetInfo().GetId(), time.Now().Add(ticketReuse),
+			}
 			t.current.Store(&last)
 		}
 		return err
@@ -110,7 +120,8 @@ func (l *launcher) describe(interval time.Duration) Description {
 	return Description{Kind: l.file.Provider, ID: host + ":" + l.ledger.dir, Interval: interval, Background: true}
 }
 
-// bind implements clusterBinder. A ledger without a cluster belongs to the cluster in which one of its instances has a node.
+// bind implements clusterBinder. A ledger without a cluster belongs to the cluster in which one of its instances has a
+// node.
 func (l *launcher) bind(cluster string, o decision.Observation, force bool) error {
 	recorded := l.ledger.cluster()
 	if recorded == cluster {
@@ -123,14 +134,19 @@ func (l *launcher) bind(cluster string, o decision.Observation, force bool) erro
 	switch {
 	case force || !slices.ContainsFunc(o.Instances, mayRun):
 	case recorded != "":
-		return fmt.Errorf("the state directory %s has instances of cluster %s, and this is cluster %s: %w", l.ledger.dir, recorded, cluster, errOtherCluster)
+		return fmt.Errorf("the state directory %s has instances of cluster %s, and this is cluster %s: %w",
+			l.ledger.dir, recorded, cluster, errOtherCluster)
 	case !slices.ContainsFunc(o.Instances, hasJoined):
-		return fmt.Errorf("the state directory %s records no cluster, and none of its instances has joined this cluster: %w", l.ledger.dir, errOtherCluster)
+		return fmt.Errorf(
+			"the state directory %s records no cluster, and none of its instances has joined this cluster: %w",
+			l.ledger.dir, errOtherCluster,
+		)
 	}
 	return l.ledger.setCluster(cluster)
 }
 
-// inventory lists the ledger. ended says why an instance whose launch has succeeded can no longer run a node, or returns "".
+// inventory lists the ledger. ended says why an instance whose launch has succeeded can no longer run a node, or
+// returns "".
 func (l *launcher) inventory(ended func(entry) string) Inventory {
 	inventory := Inventory{StartingMax: int(l.file.MaxStarting)}
 	for _, g := range l.file.Groups {
@@ -147,7 +163,9 @@ func (l *launcher) inventory(ended func(entry) string) Inventory {
 }
 
 // launch records new instances, and calls start for each, concurrently. start may change the entry.
-func (l *launcher) launch(ctx context.Context, group string, count int, nodeDir string, start func(*entry, *fileGroup, ticket) error) error {
+func (l *launcher) launch(
+	ctx context.Context, group string, count int, nodeDir string, start func(*entry, *fileGroup, ticket) error,
+) error {
 	longest := int64(0)
 	for _, g := range l.file.Groups {
 		longest = max(longest, g.declared.StartTimeout)
@@ -157,7 +175,12 @@ func (l *launcher) launch(ctx context.Context, group string, count int, nodeDir 
 		return err
 	}
 	return launchEach(count, func() error {
-		e := entry{Name: "mobula-" + group + "-" + strings.ToLower(rand.Text()[:8]), Group: group, Launched: time.Now(), NodeDir: nodeDir}
+		e := entry{
+			Name:     "mobula-" + group + "-" + strings.ToLower(rand.Text()[:8]),
+			Group:    group,
+			Launched: time.Now(),
+			NodeDir:  nodeDir,
+		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -179,9 +202,11 @@ func (l *launcher) launch(ctx context.Context, group string, count int, nodeDir 
 // joinCommand returns the command that runs the node of an instance.
 func (l *launcher) joinCommand(e *entry, g *fileGroup, t ticket) []string {
 	args := []string{
-		l.program, "join", t.servers, "--dir=" + filepath.Join(e.NodeDir, e.Name), "--cpus=" + formatNumber(*g.CPUs), "--gpus=" + strconv.Itoa(int(g.GPUs)),
-		"--drain-timeout=" + preemptionDrain, "--labels=" + instanceLabel + "=" + e.Name, "--labels=" + groupLabel + "=" + g.Name,
-		"--rejoin-timeout=0", // The autoscaler replaces a lost node, and an instance must not outlast its cluster.
+		l.program, "join", t.servers, "--dir=" + filepath.Join(e.NodeDir, e.Name), "--cpus=" + formatNumber(*g.CPUs),
+		"--gpus=" + strconv.Itoa(int(g.GPUs)),
+		"--drain-timeout=" + preemptionDrain, "--labels=" + instanceLabel + "=" + e.Name,
+		// The autoscaler replaces a lost node, and an instance must not outlast its cluster.
+		"--labels=" + groupLabel + "=" + g.Name, "--rejoin-timeout=0",
 	}
 	if bytes := g.declared.Resources["memory"]; bytes > 0 {
 		args = append(args, "--memory="+strconv.FormatInt(bytes, 10))
@@ -206,7 +231,8 @@ func tailOf(f *os.File) string {
 	tail := make([]byte, min(size, tailBytes))
 	n, _ := f.ReadAt(tail, size-int64(len(tail))) // What could be read is enough.
 	text := string(tail[:n])
-	if size > tailBytes { // The first line is incomplete, and may be the end of a token that can no longer be recognized.
+	// The first line is incomplete, and may be the end of a token that can no longer be recognized.
+	if size > tailBytes {
 		if _, rest, _ := strings.Cut(text, "\n"); strings.TrimSpace(rest) != "" {
 			text = rest
 		} else {

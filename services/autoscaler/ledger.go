@@ -16,14 +16,15 @@ import (
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// ledgerName is the ledger's file in the state directory, and ledgerVersion the version of its format. Version 1 has no cluster.
+// ledgerName is the ledger's file in the state directory, and ledgerVersion the version of its format. Version 1 has no
+// cluster.
 const ledgerName, ledgerVersion = "instances.json", 2
 
 // instanceName matches the names that launcher gives to instances.
 var instanceName = regexp.MustCompile(`^mobula-[a-z0-9-]+$`)
 
-// ledger is the durable list of the instances that an autoscaler has launched. An instance is entered before it is launched, and is removed
-// after it has been terminated, so a crash cannot lose one. It is safe for concurrent use.
+// ledger is the durable list of the instances that an autoscaler has launched. An instance is entered before it is
+// launched, and is removed after it has been terminated, so a crash cannot lose one. It is safe for concurrent use.
 type ledger struct {
 	dir  string
 	lock *os.File // keeps other processes out of dir
@@ -87,11 +88,16 @@ func (l *ledger) read(provider string) error {
 	}
 	switch err := json.Unmarshal(text, &l.stored); {
 	case err == nil && (l.stored.Version < 1 || l.stored.Version > ledgerVersion):
-		return fmt.Errorf("%s has version %d, and this program reads versions 1 to %d", ledgerName, l.stored.Version, ledgerVersion)
+		return fmt.Errorf("%s has version %d, and this program reads versions 1 to %d", ledgerName,
+			l.stored.Version, ledgerVersion)
 	case err != nil || slices.ContainsFunc(l.stored.Instances, invalid):
-		return fmt.Errorf("%s is corrupt: terminate the autoscaler's nodes yourself, and then delete the file", ledgerName)
+		return fmt.Errorf("%s is corrupt: terminate the autoscaler's nodes yourself, and then delete the file",
+			ledgerName)
 	case l.stored.Provider != provider && len(l.stored.Instances) > 0:
-		return fmt.Errorf("it has instances of the %s provider: first remove them with that provider and --remove-nodes", l.stored.Provider)
+		return fmt.Errorf(
+			"it has instances of the %s provider: first remove them with that provider and --remove-nodes",
+			l.stored.Provider,
+		)
 	}
 	return nil
 }
@@ -140,7 +146,8 @@ func (l *ledger) replace(name string, with ...entry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next := l.stored
-	next.Instances = append(slices.DeleteFunc(slices.Clone(next.Instances), func(e entry) bool { return e.Name == name }), with...)
+	next.Instances = append(slices.DeleteFunc(slices.Clone(next.Instances),
+		func(e entry) bool { return e.Name == name }), with...)
 	if err := l.write(next); err != nil {
 		return fmt.Errorf("record instance %s: %w", name, err)
 	}

@@ -28,8 +28,9 @@ const (
 
 // localProvider runs nodes as processes on this machine. They outlive the autoscaler.
 //
-// The output of a node goes to a log file that is locked through that very descriptor. So the lock is held exactly as long as the process
-// lives, which a later autoscaler can check. A process id alone might belong to another program by then.
+// The output of a node goes to a log file that is locked through that very descriptor. So the lock is held exactly as
+// long as the process lives, which a later autoscaler can check. A process id alone might belong to another program by
+// then.
 type localProvider struct {
 	*launcher
 

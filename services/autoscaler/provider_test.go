@@ -82,8 +82,10 @@ groups:
 		t.Fatal(err)
 	}
 	instance := instancesOf(t, p, 1)[0]
-	want := strings.NewReplacer("NAME", instance.Name, "DIR", dir).Replace("join head:1 --dir=DIR/NAME --cpus=1.5 --gpus=0 --drain-timeout=25s " +
-		"--labels=mobula.dev/instance=NAME --labels=ray.io/node-group=g --rejoin-timeout=0 --memory=1073741824 --resource=disk=2 --labels=zone=a " +
+	want := strings.NewReplacer("NAME", instance.Name, "DIR",
+		dir).Replace("join head:1 --dir=DIR/NAME --cpus=1.5 --gpus=0 --drain-timeout=25s " +
+		"--labels=mobula.dev/instance=NAME --labels=ray.io/node-group=g --rejoin-timeout=0 --memory=1073741824 " +
+		"--resource=disk=2 --labels=zone=a " +
 		"--spill-dir=it's $(here); {name} " + fakeToken + " 2 1024\n")
 	if got := readFile(t, filepath.Join(dir, instance.Name)); got != want {
 		t.Errorf("the node was started with\n%swant\n%s", got, want)
@@ -121,7 +123,9 @@ func TestServersOnLoopbackAreAProblemForNewInstances(t *testing.T) {
 	if err := p.Launch(t.Context(), "g", 1); err != nil {
 		t.Fatal(err)
 	}
-	for servers, problems := range map[string]int{"127.0.0.1:1,[::1]:1,localhost:1": 1, "127.0.0.1:1,10.0.0.1:1": 0, "head:1": 0, "": 0} {
+	for servers, problems := range map[string]int{
+		"127.0.0.1:1,[::1]:1,localhost:1": 1, "127.0.0.1:1,10.0.0.1:1": 0, "head:1": 0, "": 0,
+	} {
 		p.tickets.current.Store(&ticket{servers: servers})
 		if inventory, err := p.List(t.Context()); err != nil || len(inventory.Problems) != problems {
 			t.Errorf("with the servers %q, the problems are %q, %v", servers, inventory.Problems, err)
@@ -138,7 +142,9 @@ func TestACommandThatHangsIsKilled(t *testing.T) {
 func TestTheListCommandShowsWhichStoredInstancesAreGone(t *testing.T) {
 	t.Parallel()
 	ledger := readFile(t, "testdata/instances-v1.json")
-	for list, gone := range map[string]bool{"[echo, other, mobula-g-k3j5aqzx]": false, "[echo, other]": true, "['false']": false} {
+	for list, gone := range map[string]bool{
+		"[echo, other, mobula-g-k3j5aqzx]": false, "[echo, other]": true, "['false']": false,
+	} {
 		p := mustOpen(t, t.TempDir(), commandFile+"}\nlist: "+list, ledger)
 		instancesOf(t, p, 1)
 		if commands, ok := p.(*commandProvider); ok {
@@ -168,7 +174,9 @@ func TestALedgerThatCannotBeTrustedIsRefused(t *testing.T) {
 
 func TestALocalNodeThatExitsOrHangsIsCleanedUp(t *testing.T) {
 	t.Parallel()
-	for script, ended := range map[string]string{"echo wrong flag": "its process has exited: wrong flag", "exec sleep 1000": ""} {
+	for script, ended := range map[string]string{
+		"echo wrong flag": "its process has exited: wrong flag", "exec sleep 1000": "",
+	} {
 		dir := t.TempDir()
 		writeFile(t, filepath.Join(dir, "join"), script) // The provider runs "sh join …".
 		p := mustOpen(t, dir, localFile+"}\nprogram: sh", "")
@@ -187,5 +195,6 @@ func TestALocalNodeThatExitsOrHangsIsCleanedUp(t *testing.T) {
 
 func TestAListCommandThatHangsDelaysNothing(t *testing.T) {
 	t.Parallel()
-	instancesOf(t, mustOpen(t, t.TempDir(), commandFile+"}\nlist: [sleep, '3000']\ncommand_timeout: 1h", readFile(t, "testdata/instances-v1.json")), 1)
+	instancesOf(t, mustOpen(t, t.TempDir(), commandFile+"}\nlist: [sleep, '3000']\ncommand_timeout: 1h",
+		readFile(t, "testdata/instances-v1.json")), 1)
 }

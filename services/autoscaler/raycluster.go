@@ -90,7 +90,10 @@ func (w workerGroup) declaration(options autoscalerOptions, startTimeout time.Du
 	}
 	idle := *cmp.Or(w.IdleTimeoutSeconds, options.IdleTimeoutSeconds, new(int(defaultIdleTimeout/time.Second)))
 	g := decision.Group{
-		Name: w.GroupName, Priority: w.Priority, IdleTimeout: int64(max(idle, 1)) * int64(time.Second), StartTimeout: int64(startTimeout),
+		Name:         w.GroupName,
+		Priority:     w.Priority,
+		IdleTimeout:  int64(max(idle, 1)) * int64(time.Second),
+		StartTimeout: int64(startTimeout),
 	}
 	if !w.Suspend {
 		g.Max = min(max(*cmp.Or(w.MaxReplicas, new(nodesMax)), 0), nodesMax)
@@ -105,16 +108,19 @@ func (w workerGroup) declaration(options autoscalerOptions, startTimeout time.Du
 	return g, cmp.Or(err, labelsErr)
 }
 
-// amounts returns the resources that the operator passes to "ray start". The group's resources take precedence over its rayStartParams,
-// and those over the first container's limits.
+// amounts returns the resources that the operator passes to "ray start". The group's resources take precedence over its
+// rayStartParams, and those over the first container's limits.
 func (w workerGroup) amounts() (map[string]float64, error) {
-	amounts := map[string]float64{"CPU": 1} // Without a limit, a node has all CPUs of its machine. The first node shows how many that is.
+	// Without a limit, a node has all CPUs of its machine. The first node shows how many that is.
+	amounts := map[string]float64{"CPU": 1}
 	if containers := w.Template.Spec.Containers; len(containers) > 0 {
 		r := containers[0].Resources
 		if cpus := cmp.Or(r.Limits["cpu"], r.Requests["cpu"]); cpus > 0 {
 			amounts["CPU"] = math.Ceil(float64(cpus))
 		}
-		accelerators := map[string]string{"memory": "memory", "google.com/tpu": "TPU", "aws.amazon.com/neuroncore": "neuron_cores"}
+		accelerators := map[string]string{
+			"memory": "memory", "google.com/tpu": "TPU", "aws.amazon.com/neuroncore": "neuron_cores",
+		}
 		for _, name := range slices.Sorted(maps.Keys(r.Limits)) {
 			if as := accelerators[name]; as != "" {
 				amounts[as] = float64(r.Limits[name])
@@ -124,7 +130,8 @@ func (w workerGroup) amounts() (map[string]float64, error) {
 		}
 	}
 	for flag, name := range map[string]string{"num-cpus": "CPU", "num-gpus": "GPU", "memory": "memory"} {
-		if n, err := strconv.ParseFloat(unquote(w.RayStartParams[flag]), 64); err == nil { // It may also be a variable of the pod's shell.
+		// It may also be a variable of the pod's shell.
+		if n, err := strconv.ParseFloat(unquote(w.RayStartParams[flag]), 64); err == nil {
 			amounts[name] = n
 		}
 	}
@@ -186,7 +193,8 @@ func unquote(text string) string {
 	}
 }
 
-// quantity is an amount in the notation of Kubernetes, such as 2, "500m" or "4Gi". One that cannot be read is 0, as it is for the operator.
+// quantity is an amount in the notation of Kubernetes, such as 2, "500m" or "4Gi". One that cannot be read is 0, as it
+// is for the operator.
 type quantity float64
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -199,7 +207,18 @@ func (q *quantity) UnmarshalJSON(text []byte) error {
 func parseQuantity(text string) (float64, error) {
 	number := strings.TrimRight(text, "mkKMGTPi")
 	factor, known := map[string]float64{
-		"": 1, "m": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50,
+		"":   1,
+		"m":  1,
+		"k":  1e3,
+		"M":  1e6,
+		"G":  1e9,
+		"T":  1e12,
+		"P":  1e15,
+		"Ki": 1 << 10,
+		"Mi": 1 << 20,
+		"Gi": 1 << 30,
+		"Ti": 1 << 40,
+		"Pi": 1 << 50,
 	}[text[len(number):]]
 	n, err := strconv.ParseFloat(number, 64)
 	if err != nil || !known {

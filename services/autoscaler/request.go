@@ -20,7 +20,8 @@ import (
 // amountMax limits an amount of a resource, so that sums of its units cannot overflow. It allows 1 PiB of memory.
 const amountMax = 1 << 50
 
-// ParseRequest returns the request for some CPUs, and for the bundles in a JSON array such as [{"GPU": 1}], which may be empty.
+// ParseRequest returns the request for some CPUs, and for the bundles in a JSON array such as [{"GPU": 1}], which may
+// be empty.
 func ParseRequest(cpus uint32, bundles string) (*clusterv1.ResourceRequest, error) {
 	request := new(clusterv1.ResourceRequest)
 	if cpus > 0 {
@@ -48,7 +49,8 @@ func ParseRequest(cpus uint32, bundles string) (*clusterv1.ResourceRequest, erro
 
 // Request replaces a cluster's request for resources.
 func Request(ctx context.Context, conn grpc.ClientConnInterface, request *clusterv1.ResourceRequest) error {
-	_, err := clusterv1.NewAutoscalerServiceClient(conn).SetResourceRequest(ctx, &clusterv1.SetResourceRequestRequest{Request: request})
+	_, err := clusterv1.NewAutoscalerServiceClient(conn).SetResourceRequest(ctx,
+		&clusterv1.SetResourceRequestRequest{Request: request})
 	if status.Code(err) == codes.Unimplemented {
 		return ErrNoCluster
 	}

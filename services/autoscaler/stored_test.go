@@ -11,7 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/services/autoscaler/decision"
 )
 
-// An autoscaler of commit 70f1692 has written the sample. Never change it. The test opens no provider, because the pid may belong to any process.
+// An autoscaler of commit 70f1692 has written the sample. Never change it. The test opens no provider, because the pid
+// may belong to any process.
 func TestALedgerOfCommit70f1692KeepsEveryField(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -50,12 +51,15 @@ func TestALedgerIsRefusedIfItsInstancesMayRunInAnotherCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = l.Close() })
-		o := decision.Observation{Instances: []decision.Instance{{Name: name, Ended: c.ended}}, Nodes: []decision.Node{{Instance: c.joined}}}
+		o := decision.Observation{
+			Instances: []decision.Instance{{Name: name, Ended: c.ended}}, Nodes: []decision.Node{{Instance: c.joined}},
+		}
 		if err := (&launcher{ledger: l}).bind(c.cluster, o, c.force); errors.Is(err, errOtherCluster) != c.refused {
 			t.Errorf("%+v: the error is %v", c, err)
 		}
 		stored := &ledger{dir: dir}
-		if err := stored.read("local"); err != nil || (stored.cluster() == c.cluster) == c.refused || len(stored.entries()) != 1 {
+		if err := stored.read("local"); err != nil || (stored.cluster() == c.cluster) == c.refused ||
+			len(stored.entries()) != 1 {
 			t.Errorf("%+v: the file has %+v, %v", c, stored.stored, err)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 // ErrNotServed says that a node serves no dashboard.
 var ErrNotServed = errors.New("the node serves no dashboard")
 
-// Access has everything that is needed to use a dashboard. A node keeps it in its directory, where only its owner can read it. The Python and
-// TypeScript clients read that file too.
+// Access has everything that is needed to use a dashboard. A node keeps it in its directory, where only its owner can
+// read it. The Python and TypeScript clients read that file too.
 type Access struct {
 	// URL is the dashboard's address, without a final slash.
 	URL string `json:"url"`
@@ -31,11 +31,13 @@ type Access struct {
 	HistoryDir string `json:"historyDir,omitempty"`
 	// Notes are sentences for the user who started the dashboard, such as that its port was taken.
 	Notes []string `json:"notes,omitempty"`
-	// Announcement is the text that a program prints if it has started the node for itself. It has a link for one login, and the notes.
+	// Announcement is the text that a program prints if it has started the node for itself. It has a link for one
+	// login, and the notes.
 	Announcement string `json:"announcement"`
 }
 
-// ReadAccess returns the access to the dashboard of the node in a directory. It fails with ErrNotServed if there is none.
+// ReadAccess returns the access to the dashboard of the node in a directory. It fails with ErrNotServed if there is
+// none.
 func ReadAccess(nodeDir string) (Access, error) {
 	var a Access
 	text, err := os.ReadFile(filepath.Join(nodeDir, dashboardconfig.AccessFile))
@@ -51,7 +53,8 @@ func ReadAccess(nodeDir string) (Access, error) {
 	return a, nil
 }
 
-// Link returns a new link that logs one browser in. The code follows "#", so browsers do not send it to proxies and their logs.
+// Link returns a new link that logs one browser in. The code follows "#", so browsers do not send it to proxies and
+// their logs.
 func (a Access) Link(readOnly bool) string {
 	token := a.Token
 	if readOnly {
@@ -62,7 +65,10 @@ func (a Access) Link(readOnly bool) string {
 
 // announcement returns the Announcement for the node in a directory.
 func (a Access) announcement(nodeDir string) string {
-	lines := []string{"Mobula's dashboard: " + a.Link(false), "The link works once. For another, run: mobula dashboard --address " + nodeDir}
+	lines := []string{
+		"Mobula's dashboard: " + a.Link(false),
+		"The link works once. For another, run: mobula dashboard --address " + nodeDir,
+	}
 	return strings.Join(append(lines, a.Notes...), "\n") + "\n"
 }
 

@@ -41,7 +41,9 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func newAPI(authority *login.Authority, jobs Jobs, version string) *api {
 	a := &api{jobs: jobs, recordSlots: make(chan struct{}, recordRequestsMax)}
-	a.sessions = &sessions{authority: authority, about: sessionInfo{Mode: "records", Version: version, History: jobs.history != ""}}
+	a.sessions = &sessions{
+		authority: authority, about: sessionInfo{Mode: "records", Version: version, History: jobs.history != ""},
+	}
 	if jobs.live != nil {
 		a.calls, a.sessions.about.Mode = gateway.Share(jobs.live.Gateway), "live"
 	}
@@ -77,7 +79,8 @@ func (a *api) call(w http.ResponseWriter, r *http.Request) error {
 	case a.calls == nil:
 		return gateway.Errorf(gateway.FailedPrecondition, "This dashboard shows records, and has no cluster to ask.")
 	case m.Writes && user.Role != login.Write:
-		return gateway.Errorf(gateway.PermissionDenied, `This login may only read. Run "mobula dashboard" for a link that may also write.`)
+		return gateway.Errorf(gateway.PermissionDenied,
+			`This login may only read. Run "mobula dashboard" for a link that may also write.`)
 	}
 	body, err := readBody(w, r)
 	if err != nil {
@@ -108,7 +111,8 @@ func (a *api) limited(h func(http.ResponseWriter, *http.Request, id.Job) error) 
 	return func(w http.ResponseWriter, r *http.Request) error {
 		job, err := id.Parse[id.Job](r.PathValue("job"))
 		if err != nil {
-			return gateway.Errorf(gateway.InvalidArgument, "%.100q is not a job's id, which has 32 hexadecimal digits.", r.PathValue("job"))
+			return gateway.Errorf(gateway.InvalidArgument,
+				"%.100q is not a job's id, which has 32 hexadecimal digits.", r.PathValue("job"))
 		}
 		select {
 		case a.recordSlots <- struct{}{}:
@@ -142,7 +146,8 @@ func (a *api) getReport(w http.ResponseWriter, r *http.Request, job id.Job) erro
 // readBody returns the JSON body of a request. A form of another site cannot send that content type.
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
-		return nil, gateway.Errorf(gateway.InvalidArgument, `The request needs the header "Content-Type: application/json".`)
+		return nil, gateway.Errorf(gateway.InvalidArgument,
+			`The request needs the header "Content-Type: application/json".`)
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, requestBytesMax))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
@@ -169,8 +174,8 @@ func writeJSONText(w http.ResponseWriter, status int, text []byte) {
 	_, _ = w.Write(text) // The client has disconnected if this fails.
 }
 
-// writeError answers with an error. Browsers log each failed request to their console, so the pages ask for the status 200, and recognize an
-// error by its header.
+// writeError answers with an error. Browsers log each failed request to their console, so the pages ask for the status
+// 200, and recognize an error by its header.
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := gateway.AsError(err)
 	status := statusOf(e.Code)

@@ -47,7 +47,12 @@ func newAsset(contentType, text string) asset {
 	w := gzip.NewWriter(&gzipped)
 	_, _ = io.WriteString(w, text) // Writing to a buffer does not fail.
 	_ = w.Close()
-	return asset{contentType: contentType, text: text, gzipped: gzipped.String(), hash: fmt.Sprintf("%.12x", sha256.Sum256([]byte(text)))}
+	return asset{
+		contentType: contentType,
+		text:        text,
+		gzipped:     gzipped.String(),
+		hash:        fmt.Sprintf("%.12x", sha256.Sum256([]byte(text))),
+	}
 }
 
 // serveAsset serves a built file. The files say nothing about the cluster, so they need no login.
@@ -58,7 +63,8 @@ func serveAsset(w http.ResponseWriter, r *http.Request) {
 	}
 	a, ok := assets()[name]
 	if !ok || r.Method != http.MethodGet && r.Method != http.MethodHead {
-		writeError(w, r, gateway.Errorf(gateway.NotFound, "The dashboard has no page %.100q. Its address ends with a slash.", r.URL.Path))
+		writeError(w, r, gateway.Errorf(gateway.NotFound,
+			"The dashboard has no page %.100q. Its address ends with a slash.", r.URL.Path))
 		return
 	}
 	h, content := w.Header(), a.text

@@ -1,8 +1,9 @@
-// Package dashboard serves the web pages that show a cluster, records its jobs, and writes reports. docs/clusters/dashboard.md describes it for users.
+// Package dashboard serves the web pages that show a cluster, records its jobs, and writes reports.
+// docs/clusters/dashboard.md describes it for users.
 //
-// The pages are a static application, built from the folder web. They call the node's RPCs as JSON through this package, which adds a login
-// and computes nothing about the cluster itself. A record holds the answers to the same RPCs for one job, and a report is the application with
-// a record inside.
+// The pages are a static application, built from the folder web. They call the node's RPCs as JSON through this
+// package, which adds a login and computes nothing about the cluster itself. A record holds the answers to the same
+// RPCs for one job, and a report is the application with a record inside.
 package dashboard
 
 import (
@@ -30,7 +31,9 @@ func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Clos
 	return openNode(httproute.Front{}, settings, node)
 }
 
-func openNode(front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node) (_ io.Closer, err error) {
+func openNode(
+	front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node,
+) (_ io.Closer, err error) {
 	if settings.HistoryDir != "" {
 		if settings.HistoryDir, err = filepath.Abs(settings.HistoryDir); err != nil {
 			return nil, fmt.Errorf("find the history directory: %w", err)
@@ -43,7 +46,9 @@ func openNode(front httproute.Front, settings dashboardconfig.Settings, node das
 	return d, nil
 }
 
-func (d *nodeDashboard) open(front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node) (err error) {
+func (d *nodeDashboard) open(
+	front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node,
+) (err error) {
 	jobs := NodeJobs(node.Conn, settings.HistoryDir, node.Version)
 	if settings.HistoryDir != "" {
 		if d.recorder, err = record.Start(*jobs.live, jobs.history, node.Logger); err != nil {
@@ -54,7 +59,8 @@ func (d *nodeDashboard) open(front httproute.Front, settings dashboardconfig.Set
 		return nil
 	}
 	d.server, err = serve(front, settings, jobs, node.Version, node.Logger)
-	if _, unusable := errors.AsType[*listenError](err); unusable && !front.FixedPort && settings.Host == "" && settings.Port == dashboardconfig.DefaultPort {
+	if _, unusable := errors.AsType[*listenError](err); unusable && !front.FixedPort && settings.Host == "" &&
+		settings.Port == dashboardconfig.DefaultPort {
 		// Nobody asked for this address. A sandbox without a network can still run a node.
 		node.Logger.Warn("the dashboard is off", "error", err)
 		return nil

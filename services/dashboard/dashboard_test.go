@@ -40,7 +40,11 @@ func fakeNode(_ context.Context, request proto.Message) (proto.Message, error) {
 	switch request.(type) {
 	case *mobulav1.ListJobsRequest:
 		return &mobulav1.ListJobsResponse{Jobs: []*mobulav1.JobInfo{
-			{Record: &mobulav1.JobRecord{JobId: testJob[:], Program: markup, Status: mobulav1.JobStatus_JOB_STATUS_RUNNING}},
+			{
+				Record: &mobulav1.JobRecord{
+					JobId: testJob[:], Program: markup, Status: mobulav1.JobStatus_JOB_STATUS_RUNNING,
+				},
+			},
 			{Record: &mobulav1.JobRecord{JobId: otherJob[:], Status: mobulav1.JobStatus_JOB_STATUS_RUNNING}},
 		}}, nil
 	case *mobulav1.ListNodesRequest:
@@ -54,7 +58,9 @@ func open(t *testing.T, settings dashboardconfig.Settings) Access {
 	t.Helper()
 	dir := t.TempDir()
 	settings.Serve = true
-	d, err := Open(settings, dashboardconfig.Node{Dir: dir, Conn: gatewaytest.Node(fakeNode), Logger: slog.New(slog.DiscardHandler)})
+	d, err := Open(settings, dashboardconfig.Node{
+		Dir: dir, Conn: gatewaytest.Node(fakeNode), Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +72,8 @@ func open(t *testing.T, settings dashboardconfig.Settings) Access {
 			t.Errorf("after Close: %v", err)
 		}
 	})
-	if info, err := os.Stat(filepath.Join(dir, dashboardconfig.AccessFile)); err != nil || info.Mode().Perm()&0o077 != 0 {
+	if info, err := os.Stat(filepath.Join(dir, dashboardconfig.AccessFile)); err != nil ||
+		info.Mode().Perm()&0o077 != 0 {
 		t.Errorf("others can read the tokens: %v, %v", info, err)
 	}
 	access, err := ReadAccess(dir)
@@ -148,7 +155,11 @@ func TestDataNeedsALogin(t *testing.T) {
 	}
 	v := visit(t, access.URL)
 	routes := map[string]string{
-		"/api/session": "", "/api/records": "", "/api/records/" + testJob.String(): "", "/api/report/" + testJob.String(): "", "/api/rpc/ListJobs": "{}",
+		"/api/session":                     "",
+		"/api/records":                     "",
+		"/api/records/" + testJob.String(): "",
+		"/api/report/" + testJob.String():  "",
+		"/api/rpc/ListJobs":                "{}",
 	}
 	for path, body := range routes {
 		v.want(401, "needs a login", path, body)
@@ -160,7 +171,8 @@ func TestDataNeedsALogin(t *testing.T) {
 
 	link := access.Link(false)
 	cookie := v.logIn(link).header.Get("Set-Cookie")
-	if !strings.Contains(cookie, "HttpOnly") || !strings.Contains(cookie, "SameSite=Strict") || strings.Contains(cookie, "Secure") {
+	if !strings.Contains(cookie, "HttpOnly") || !strings.Contains(cookie, "SameSite=Strict") ||
+		strings.Contains(cookie, "Secure") {
 		t.Errorf("the cookie is %s", cookie)
 	}
 	for path, body := range routes {
@@ -182,7 +194,8 @@ func TestOnlyWritersMayWrite(t *testing.T) {
 	writer.logIn(access.Link(false))
 	for _, method := range []string{"Stop", "Drain"} {
 		reader.want(403, "may only read", "/api/rpc/"+method, "{}")
-		visit(t, access.URL).want(403, "may only read", "/api/rpc/"+method, "{}", "Authorization: Bearer "+access.ReadToken)
+		visit(t, access.URL).want(403, "may only read", "/api/rpc/"+method, "{}",
+			"Authorization: Bearer "+access.ReadToken)
 		writer.want(404, "no route", "/api/rpc/"+method, "")
 		writer.want(200, "{}", "/api/rpc/"+method, "{}")
 	}
@@ -209,13 +222,16 @@ func TestOtherSitesAreRefused(t *testing.T) {
 		"Origin: https://proxy.example|Sec-Fetch-Site: same-origin":    200,
 		"Origin: http://proxy.example|X-Forwarded-Host: proxy.example": 200,
 	} {
-		v.want(status, "", "/api/rpc/Stop", "{}", append(strings.Split(headers, "|"), "Authorization: Bearer "+access.Token)...)
+		v.want(status, "", "/api/rpc/Stop", "{}",
+			append(strings.Split(headers, "|"), "Authorization: Bearer "+access.Token)...)
 	}
 	page := v.want(200, `id="app"`, "/", "", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: navigate")
-	if policy := page.header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
+	if policy := page.header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") ||
+		strings.Contains(policy, "unsafe") {
 		t.Errorf("the policy is %q", policy)
 	}
-	if cookie := v.send("/api/login", `{"code":"`+access.Token+`"}`, "Host: proxy.example", "Origin: https://proxy.example").header.Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
+	if cookie := v.send("/api/login", `{"code":"`+access.Token+`"}`, "Host: proxy.example",
+		"Origin: https://proxy.example").header.Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
 		t.Errorf("behind HTTPS the cookie is %q", cookie)
 	}
 }
@@ -234,7 +250,8 @@ func TestMistakesAndOutagesAreExplained(t *testing.T) {
 	v.want(404, "no record", "/api/report/"+id.Job{9}.String(), "")
 	v.want(404, "no page", "/dashboard.json", "")
 	v.want(503, "shard 0 has no leader", "/api/rpc/ListNodes", "{}")
-	if r := v.want(200, `"code":"unavailable"`, "/api/rpc/ListNodes", "{}", "Mobula-Errors: 200"); r.header.Get("Mobula-Error") != "unavailable" {
+	if r := v.want(200, `"code":"unavailable"`, "/api/rpc/ListNodes", "{}",
+		"Mobula-Errors: 200"); r.header.Get("Mobula-Error") != "unavailable" {
 		t.Errorf("the headers are %v", r.header)
 	}
 }
@@ -271,7 +288,8 @@ func TestATakenPortIsReplaced(t *testing.T) {
 func TestListeningForOtherMachinesIsPointedOut(t *testing.T) {
 	t.Parallel()
 	access := newAccess("0.0.0.0", 80, &net.TCPAddr{IP: net.IPv6unspecified, Port: 80}, false)
-	if access.URL != "http://127.0.0.1:80" || !access.AllAddresses || len(access.Notes) != 1 || !strings.Contains(access.Notes[0], "not encrypted") {
+	if access.URL != "http://127.0.0.1:80" || !access.AllAddresses || len(access.Notes) != 1 ||
+		!strings.Contains(access.Notes[0], "not encrypted") {
 		t.Errorf("got %s and %q", access.URL, access.Notes)
 	}
 }
@@ -310,7 +328,9 @@ func TestRecordsAreShownWithoutACluster(t *testing.T) {
 func TestAJobIsFoundByTheStartOfItsID(t *testing.T) {
 	t.Parallel()
 	jobs := NodeJobs(gatewaytest.Node(fakeNode), "", "")
-	for prefix, want := range map[string]string{"": testJob.String(), "AB02": otherJob.String(), "ab": "give more digits", "c": "no job in the cluster has"} {
+	for prefix, want := range map[string]string{
+		"": testJob.String(), "AB02": otherJob.String(), "ab": "give more digits", "c": "no job in the cluster has",
+	} {
 		job, err := jobs.Find(t.Context(), prefix)
 		if err == nil && job.String() != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %s, %v; want %s", prefix, job, err, want)
@@ -330,15 +350,20 @@ func TestAReportKeepsMarkupAsText(t *testing.T) {
 			t.Fatal(err)
 		}
 		// A browser takes everything up to the first closing tag as the content of these elements.
-		elements := regexp.MustCompile(`(?is)<(?:style|script)[^>]*>(.*?)</(?:style|script)`).FindAllStringSubmatch(string(page), -1)
-		if len(elements) != 3 || strings.Contains(string(page), "<!--") || strings.Contains(string(page), "<img src=x") {
+		elements := regexp.MustCompile(
+			`(?is)<(?:style|script)[^>]*>(.*?)</(?:style|script)`,
+		).FindAllStringSubmatch(string(page), -1)
+		if len(elements) != 3 || strings.Contains(string(page), "<!--") ||
+			strings.Contains(string(page), "<img src=x") {
 			t.Fatalf("the report has %d elements, or markup from its data", len(elements))
 		}
-		if policy := "script-src '" + policyHash(elements[2][1]) + "'; style-src '" + policyHash(elements[0][1]) + "'"; !strings.Contains(string(page), policy) {
+		if policy := "script-src '" + policyHash(elements[2][1]) + "'; style-src '" + policyHash(elements[0][1]) +
+			"'"; !strings.Contains(string(page), policy) {
 			t.Errorf("the report lacks the policy %s", policy)
 		}
 		var got record.Record
-		if err := json.Unmarshal([]byte(elements[1][1]), &got); err != nil || got.Mobula != markup || len(got.Calls) != len(r.Calls) {
+		if err := json.Unmarshal([]byte(elements[1][1]), &got); err != nil || got.Mobula != markup ||
+			len(got.Calls) != len(r.Calls) {
 			t.Errorf("the record in the report is %+v, %v", got.Header, err)
 		}
 	}

@@ -16,11 +16,14 @@ import (
 	"github.com/mobula-dev/mobula/services/dashboard/internal/gateway"
 )
 
-// sharedConnectionsMax replaces connectionsMax on a port with a front, where each followed log and each remote driver has a connection.
+// sharedConnectionsMax replaces connectionsMax on a port with a front, where each followed log and each remote driver
+// has a connection.
 const sharedConnectionsMax = 4096
 
 // OpenBehind is like Open, but every request goes to a front first.
-func OpenBehind(front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Closer, error) {
+func OpenBehind(
+	front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node,
+) (io.Closer, error) {
 	return openNode(front, settings, node)
 }
 
@@ -46,7 +49,8 @@ func withWarning(warning string, next http.Handler) http.Handler {
 	const app = `<div id="app">`
 	index := strings.Replace(indexHTML, app, `<p role="alert"><mark>`+html.EscapeString(warning)+`</mark></p>`+app, 1)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, name := path.Split(r.URL.Path); r.Method != http.MethodGet || name != "" && name != "index.html" || apiIndex(r.URL.Path) >= 0 {
+		if _, name := path.Split(r.URL.Path); r.Method != http.MethodGet || name != "" && name != "index.html" ||
+			apiIndex(r.URL.Path) >= 0 {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -12,7 +12,8 @@ import (
 )
 
 // contentPolicy lets the pages load only their own script and style sheet, and call only their own server.
-const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
+	"connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // guard keeps other web sites from using the dashboard through a viewer's browser.
@@ -44,15 +45,18 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !g.allowsHost(r.Host):
 		writeError(w, r, gateway.Errorf(gateway.PermissionDenied,
-			"The dashboard does not answer to the name %.100q. Use its IP address, or start it with --dashboard-allow-host and that name.", hostName(r.Host)))
+			"The dashboard does not answer to the name %.100q. Use its IP address, "+
+				"or start it with --dashboard-allow-host and that name.", hostName(r.Host)))
 	case fromOtherOrigin(r):
-		writeError(w, r, gateway.Errorf(gateway.PermissionDenied, "The dashboard does not answer requests from the pages of other sites."))
+		writeError(w, r, gateway.Errorf(gateway.PermissionDenied,
+			"The dashboard does not answer requests from the pages of other sites."))
 	default:
 		g.next.ServeHTTP(w, r)
 	}
 }
 
-// allowsHost checks the Host header. It prevents DNS rebinding, in which a site points its own name at the dashboard's address.
+// allowsHost checks the Host header. It prevents DNS rebinding, in which a site points its own name at the dashboard's
+// address.
 func (g *guard) allowsHost(host string) bool {
 	name := hostName(host)
 	_, err := netip.ParseAddr(name)
@@ -64,10 +68,11 @@ func hostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
 }
 
-// fromOtherOrigin reports whether a page of another origin has sent a request. Following a link from there is allowed. Another port on the
-// same host is another origin, although it gets the same cookies.
+// fromOtherOrigin reports whether a page of another origin has sent a request. Following a link from there is allowed.
+// Another port on the same host is another origin, although it gets the same cookies.
 func fromOtherOrigin(r *http.Request) bool {
-	switch r.Header.Get("Sec-Fetch-Site") { // Only the browser can set this header, and a proxy that changes Host does not affect it.
+	// Only the browser can set this header, and a proxy that changes Host does not affect it.
+	switch r.Header.Get("Sec-Fetch-Site") {
 	case "same-origin", "none":
 		return false
 	case "":
@@ -78,5 +83,6 @@ func fromOtherOrigin(r *http.Request) bool {
 		return false
 	}
 	origin, err := url.Parse(r.Header.Get("Origin"))
-	return err != nil || origin.Host == "" || !strings.EqualFold(origin.Host, r.Host) && !strings.EqualFold(origin.Host, r.Header.Get("X-Forwarded-Host"))
+	return err != nil || origin.Host == "" ||
+		!strings.EqualFold(origin.Host, r.Host) && !strings.EqualFold(origin.Host, r.Header.Get("X-Forwarded-Host"))
 }

@@ -31,7 +31,8 @@ type Jobs struct {
 	history record.Dir     // empty without a directory
 }
 
-// NodeJobs returns the jobs of the cluster that conn reaches. historyDir has their records, or is empty. version is the version of this program.
+// NodeJobs returns the jobs of the cluster that conn reaches. historyDir has their records, or is empty. version is the
+// version of this program.
 func NodeJobs(conn grpc.ClientConnInterface, historyDir, version string) Jobs {
 	return Jobs{live: &record.Source{Gateway: gateway.New(conn), Version: version}, history: record.Dir(historyDir)}
 }
@@ -48,12 +49,15 @@ func (j Jobs) Find(ctx context.Context, prefix string) (id.Job, error) {
 	if len(all) == 0 {
 		return id.Job{}, fmt.Errorf("there is no job %s", where)
 	}
-	matches := slices.DeleteFunc(all, func(job id.Job) bool { return !strings.HasPrefix(job.String(), strings.ToLower(prefix)) })
+	matches := slices.DeleteFunc(all, func(job id.Job) bool {
+		return !strings.HasPrefix(job.String(), strings.ToLower(prefix))
+	})
 	switch {
 	case len(matches) == 0:
 		return id.Job{}, fmt.Errorf("no job %s has an id that starts with %q", where, prefix)
 	case len(matches) > 1 && prefix != "":
-		return id.Job{}, fmt.Errorf("%d jobs have an id that starts with %q, such as %s and %s: give more digits", len(matches), prefix, matches[0], matches[1])
+		return id.Job{}, fmt.Errorf("%d jobs have an id that starts with %q, such as %s and %s: give more digits",
+			len(matches), prefix, matches[0], matches[1])
 	}
 	return matches[0], nil
 }
@@ -79,8 +83,8 @@ func (j Jobs) ids(ctx context.Context, internal bool) (ids []id.Job, where strin
 	return ids, "in " + string(j.history), nil
 }
 
-// record returns the record of a job. For a job that has finished, it prefers the stored record, because a node forgets the details of old
-// jobs.
+// record returns the record of a job. For a job that has finished, it prefers the stored record, because a node forgets
+// the details of old jobs.
 func (j Jobs) record(ctx context.Context, job id.Job) (*record.Record, error) {
 	stored, storedErr := j.stored(job)
 	if j.live == nil || stored != nil && stored.Complete {

@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/services/dashboard/internal/record"
 )
 
-// reportPage is a report. Its policy allows only the script and the style sheet with the given hashes, and no request at all.
+// reportPage is a report. Its policy allows only the script and the style sheet with the given hashes, and no request
+// at all.
 const reportPage = `<!doctype html>
 <html lang="en">
 <head>

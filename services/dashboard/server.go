@@ -42,7 +42,9 @@ type Server struct {
 }
 
 // serve listens as the settings say, and serves until Close.
-func serve(front httproute.Front, settings dashboardconfig.Settings, jobs Jobs, version string, log *slog.Logger) (*Server, error) {
+func serve(
+	front httproute.Front, settings dashboardconfig.Settings, jobs Jobs, version string, log *slog.Logger,
+) (*Server, error) {
 	host := cmp.Or(strings.Trim(settings.Host, "[]"), "127.0.0.1")
 	listener, err := listen(host, settings.Port, front.FixedPort)
 	if err != nil {
@@ -54,8 +56,13 @@ func serve(front httproute.Front, settings dashboardconfig.Settings, jobs Jobs, 
 	guard := newGuard(host, settings.AllowedHosts, route(s.api))
 	s.http = http.Server{
 		Handler:           guard,
-		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: headerBytesMax, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), ConnState: s.count,
+		ReadHeaderTimeout: requestTimeout,
+		ReadTimeout:       requestTimeout,
+		WriteTimeout:      responseTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    headerBytesMax,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ConnState:         s.count,
 	}
 	if listener, err = s.attach(front, guard, listener); err != nil {
 		s.api.close()
@@ -100,14 +107,15 @@ func (e *listenError) Error() string { return "serve the dashboard: " + e.err.Er
 // Unwrap returns the cause.
 func (e *listenError) Unwrap() error { return e.err }
 
-// listen listens on a port or, if that is taken and not fixed, on another. It prefers the following ports, so that the address stays
-// the same across restarts.
+// listen listens on a port or, if that is taken and not fixed, on another. It prefers the following ports, so that the
+// address stays the same across restarts.
 func listen(host string, port int, fixed bool) (net.Listener, error) {
 	if port < 0 || port > portMax {
 		return nil, fmt.Errorf("the port is %d, but must be from 0 to %d", port, portMax)
 	}
 	for p := port; p <= min(port+followingPorts, portMax); p++ {
-		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p))); fixed || !errors.Is(err, syscall.EADDRINUSE) {
+		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p))); fixed ||
+			!errors.Is(err, syscall.EADDRINUSE) {
 			return l, err
 		}
 	}
@@ -123,13 +131,18 @@ func newAccess(host string, port int, at *net.TCPAddr, encrypted bool) Access {
 	if encrypted {
 		scheme = "https://"
 	}
-	a := Access{URL: scheme + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
+	a := Access{
+		URL:       scheme + net.JoinHostPort(host, strconv.Itoa(at.Port)),
+		Token:     login.NewToken(),
+		ReadToken: login.NewToken(),
+	}
 	a.AllAddresses = at.IP.IsUnspecified()
 	if port != 0 && port != at.Port {
 		a.Notes = append(a.Notes, fmt.Sprintf("Port %d is taken, so the dashboard uses port %d.", port, at.Port))
 	}
 	if !at.IP.IsLoopback() && !encrypted {
-		a.Notes = append(a.Notes, "Other machines can reach the dashboard. It requires a login, but its traffic is not encrypted.")
+		a.Notes = append(a.Notes,
+			"Other machines can reach the dashboard. It requires a login, but its traffic is not encrypted.")
 	}
 	return a
 }
@@ -145,14 +158,16 @@ func route(api http.Handler) http.Handler {
 	})
 }
 
-// apiIndex returns where the route of the API begins in a path, or -1 if the path names a page. A prefix may contain "/api/" too.
+// apiIndex returns where the route of the API begins in a path, or -1 if the path names a page. A prefix may contain
+// "/api/" too.
 func apiIndex(urlPath string) int {
 	i := strings.LastIndex(urlPath, "/api/")
 	if i < 0 {
 		return -1
 	}
 	switch first, _, _ := strings.Cut(urlPath[i+len("/api/"):], "/"); first {
-	case "jobs", "packages", "records", "report", "rpc", "serve", "tokens", "v0": // A client of an unknown route must not get the index page.
+	case "jobs", "packages", "records", "report", "rpc", "serve", "tokens", "v0":
+		// A client of an unknown route must not get the index page.
 		return i
 	}
 	switch _, name := path.Split(urlPath); name {

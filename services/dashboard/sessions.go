@@ -31,8 +31,10 @@ type sessionInfo struct {
 
 // user returns the session of the user who sent a request.
 func (s *sessions) user(r *http.Request) (login.Session, error) {
-	refusal := gateway.Errorf(gateway.Unauthenticated, `The dashboard needs a login. Run "mobula dashboard" for a link.`)
-	// A proxy may add its own Authorization header to the requests of a browser, so a wrong token does not hide a cookie.
+	refusal := gateway.Errorf(gateway.Unauthenticated,
+		`The dashboard needs a login. Run "mobula dashboard" for a link.`)
+	// A proxy may add its own Authorization header to the requests of a browser, so a wrong token does not hide a
+	// cookie.
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		if role, err := s.authority.RoleOf(strings.TrimSpace(token)); err == nil {
 			return login.Session{Role: role}, nil
@@ -121,7 +123,8 @@ func (s *sessions) closeSessions(r *http.Request) {
 	}
 }
 
-// setCookie sets the session's cookie. It has no path, so a browser sends it to the folder of the login route, below whichever prefix.
+// setCookie sets the session's cookie. It has no path, so a browser sends it to the folder of the login route, below
+// whichever prefix.
 func setCookie(w http.ResponseWriter, r *http.Request, value string, maxAgeSeconds int) {
 	http.SetCookie(w, &http.Cookie{
 		Name: cookieName(r), Value: value, MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteStrictMode,
@@ -129,7 +132,8 @@ func setCookie(w http.ResponseWriter, r *http.Request, value string, maxAgeSecon
 	})
 }
 
-// cookieName includes the port, because browsers share cookies among the ports of a host, and a user may have several dashboards open.
+// cookieName includes the port, because browsers share cookies among the ports of a host, and a user may have several
+// dashboards open.
 func cookieName(r *http.Request) string {
 	return "mobula-session-" + (&url.URL{Host: r.Host}).Port()
 }

@@ -3,8 +3,9 @@
 //
 //	driver ─ Unix socket ─ relay ═ WebSocket ═ gateway ─ Unix socket ─ node
 //
-// To the node, the gateway is an ordinary driver. It passes frames on, and does what needs the node's machine: it completes Hello, reads and
-// writes shared memory, and unpacks snapshots. A session outlives its WebSocket by a grace period, within which the relay reconnects.
+// To the node, the gateway is an ordinary driver. It passes frames on, and does what needs the node's machine: it
+// completes Hello, reads and writes shared memory, and unpacks snapshots. A session outlives its WebSocket by a grace
+// period, within which the relay reconnects.
 package gateway
 
 import (
@@ -40,12 +41,13 @@ var sessionIDPattern = regexp.MustCompile(`^[0-9A-Za-z]{16,64}$`)
 type Config struct {
 	// WorkDir is where the workers of a job without a working directory start. The default is a scratch directory.
 	WorkDir string
-	// Grace is how long a session waits for its relay to reconnect. The default is MOBULA_RECONNECT_GRACE_SECONDS, or ten minutes.
+	// Grace is how long a session waits for its relay to reconnect. The default is MOBULA_RECONNECT_GRACE_SECONDS, or
+	// ten minutes.
 	Grace time.Duration
 	// SessionsMax limits the sessions, with or without a connection. Further drivers are refused. The default is 128.
 	SessionsMax int
-	// BacklogBytesMax limits what waits for one relay. Worker output is dropped above an eighth of it, and the session closes above all of
-	// it. The default is 256 MiB, as for a local driver.
+	// BacklogBytesMax limits what waits for one relay. Worker output is dropped above an eighth of it, and the session
+	// closes above all of it. The default is 256 MiB, as for a local driver.
 	BacklogBytesMax int
 }
 
@@ -58,8 +60,15 @@ func (c Config) Open(host httproute.Host) (httproute.Service, error) {
 		}
 		c.Grace = time.Duration(seconds * float64(time.Second))
 	}
-	c.Grace, c.SessionsMax, c.BacklogBytesMax = cmp.Or(c.Grace, 10*time.Minute), cmp.Or(c.SessionsMax, 128), cmp.Or(c.BacklogBytesMax, 256<<20)
-	return &gateway{cfg: c, host: host, machine: newMachine(host, c.WorkDir), instance: rand.Text(), sessions: make(map[string]*session)}, nil
+	c.Grace, c.SessionsMax, c.BacklogBytesMax = cmp.Or(c.Grace, 10*time.Minute), cmp.Or(c.SessionsMax, 128),
+		cmp.Or(c.BacklogBytesMax, 256<<20)
+	return &gateway{
+		cfg:      c,
+		host:     host,
+		machine:  newMachine(host, c.WorkDir),
+		instance: rand.Text(),
+		sessions: make(map[string]*session),
+	}, nil
 }
 
 // gateway admits the connections of relays, and finds their sessions.
@@ -80,7 +89,9 @@ type endedSession struct{ id, reason string }
 
 // Routes implements httproute.Service.
 func (g *gateway) Routes() []httproute.Route {
-	return []httproute.Route{{Pattern: "GET " + httproute.DriversPath + "{id}", Role: httproute.Submit, Handler: g.serve}}
+	return []httproute.Route{
+		{Pattern: "GET " + httproute.DriversPath + "{id}", Role: httproute.Submit, Handler: g.serve},
+	}
 }
 
 // Close closes all sessions, which fails their jobs.
@@ -95,7 +106,8 @@ func (g *gateway) Close() error {
 }
 
 func nodeStopped() *link.ClosedError {
-	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "submit the work again when the cluster is back", "the node of this job has stopped")
+	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "submit the work again when the cluster is back",
+		"the node of this job has stopped")
 }
 
 // request is what a relay asks for.
@@ -114,13 +126,22 @@ type refusal struct {
 func parseRequest(r *http.Request) (request, *refusal) {
 	query := r.URL.Query()
 	attempt, err := strconv.ParseUint(query.Get("attempt"), 10, 64)
-	q := request{id: r.PathValue("id"), tokenID: httproute.CallerOf(r.Context()).TokenID, attempt: attempt, resumes: query.Has("resume")}
+	q := request{
+		id:      r.PathValue("id"),
+		tokenID: httproute.CallerOf(r.Context()).TokenID,
+		attempt: attempt,
+		resumes: query.Has("resume"),
+	}
 	switch {
 	case query.Get("version") != link.Version:
 		return q, &refusal{http.StatusBadRequest, fmt.Sprintf(
-			"The client speaks version %.20q of the gateway's protocol, and the node %q. Install the node's version of Mobula.", query.Get("version"), link.Version)}
+			"The client speaks version %.20q of the gateway's protocol, and the node %q. "+
+				"Install the node's version of Mobula.", query.Get("version"), link.Version)}
 	case err != nil || attempt == 0 || !sessionIDPattern.MatchString(q.id):
-		return q, &refusal{http.StatusBadRequest, "The request needs an id of 16 to 64 letters and digits, and the number of its attempt."}
+		return q, &refusal{
+			http.StatusBadRequest,
+			"The request needs an id of 16 to 64 letters and digits, and the number of its attempt.",
+		}
 	}
 	return q, nil
 }
@@ -162,10 +183,12 @@ func whyCanceled(ctx context.Context, tokenID string) *link.ClosedError {
 	if errors.Is(context.Cause(ctx), httproute.ErrStopping) {
 		return nodeStopped()
 	}
-	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "start the program again with a valid token", "the token %s has expired or was revoked", tokenID)
+	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "start the program again with a valid token",
+		"the token %s has expired or was revoked", tokenID)
 }
 
-// find returns the session that a request may use. If the request asks for a new session, find starts one only if start is set.
+// find returns the session that a request may use. If the request asks for a new session, find starts one only if start
+// is set.
 func (g *gateway) find(q request, start bool) (*session, *refusal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -181,7 +204,11 @@ func (g *gateway) find(q request, start bool) (*session, *refusal) {
 	case q.resumes:
 		return nil, &refusal{http.StatusGone, "the gateway does not know this session"}
 	case len(g.sessions) >= g.cfg.SessionsMax:
-		return nil, &refusal{http.StatusTooManyRequests, fmt.Sprintf("The node has %d remote drivers, which is its limit. Try again when one has finished.", len(g.sessions))}
+		return nil, &refusal{
+			http.StatusTooManyRequests, fmt.Sprintf(
+				"The node has %d remote drivers, which is its limit. Try again when one has finished.", len(g.sessions),
+			),
+		}
 	case start:
 		s = newSession(g.cfg, g.machine, q.tokenID, g.host.Logger.With("driver", q.id, "token", q.tokenID))
 		g.sessions[q.id] = s

@@ -51,7 +51,11 @@ func TestADriverNeedsATokenThatMaySubmit(t *testing.T) {
 	cfg := c.config()
 	cfg.Token = expired.Secret
 	wantRefusal(t, cfg, denied, "expired") // The next token that is created may delete this one.
-	for token, says := range map[string]string{"": "no token", "a guess": "does not belong", c.createToken(httproute.Read, time.Hour).Secret: "needs the role submit"} {
+	for token, says := range map[string]string{
+		"":        "no token",
+		"a guess": "does not belong",
+		c.createToken(httproute.Read, time.Hour).Secret: "needs the role submit",
+	} {
 		cfg.Token = token
 		wantRefusal(t, cfg, denied, says)
 	}
@@ -78,8 +82,10 @@ func TestARevokedTokenClosesItsSession(t *testing.T) {
 // dial connects as a relay does, and returns the status and the text of a refusal.
 func (c *cluster) dial(token, query string) (*websocket.Conn, string) {
 	c.t.Helper()
-	ws, answer, err := websocket.Dial(c.t.Context(), c.access.URL+httproute.DriversPath+query, &websocket.DialOptions{ //nolint:bodyclose // Dial closes it.
-		HTTPClient: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, HTTPHeader: http.Header{"Authorization": {"Bearer " + token}},
+	//nolint:bodyclose // Dial closes it.
+	ws, answer, err := websocket.Dial(c.t.Context(), c.access.URL+httproute.DriversPath+query, &websocket.DialOptions{
+		HTTPClient: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+		HTTPHeader: http.Header{"Authorization": {"Bearer " + token}},
 	})
 	if err != nil {
 		return nil, fmt.Sprintf("%d %s", answer.StatusCode, must(io.ReadAll(answer.Body)))
@@ -118,14 +124,16 @@ func TestOnlyItsOwnTokenResumesASession(t *testing.T) {
 	// The first connection still works: the gateway answers a malformed message by closing the session.
 	check(t, first.Write(t.Context(), websocket.MessageBinary, []byte{1}))
 	c.awaitNoSessions()
-	if _, got := c.dial(own, "0123456789abcdef?version=1&attempt=3&resume=1"); !strings.Contains(got, "410") || !strings.Contains(got, "inside a frame") {
+	if _, got := c.dial(own, "0123456789abcdef?version=1&attempt=3&resume=1"); !strings.Contains(got, "410") ||
+		!strings.Contains(got, "inside a frame") {
 		t.Errorf("got %q", got)
 	}
 }
 
 func frame(kind mobulav1.FrameKind, m wire.Message) []byte {
 	size := m.SizeVT()
-	return append([]byte{byte(size), byte(size >> 8), byte(size >> 16), 0, byte(kind), byte(kind >> 8), 0, 0}, link.Encode(m)...)
+	return append([]byte{byte(size), byte(size >> 8), byte(size >> 16), 0, byte(kind), byte(kind >> 8), 0, 0},
+		link.Encode(m)...)
 }
 
 func TestAClientThatNeverReadsLosesOnlyItsOwnSession(t *testing.T) {
@@ -134,13 +142,16 @@ func TestAClientThatNeverReadsLosesOnlyItsOwnSession(t *testing.T) {
 	other := openSession(t, c.config())
 	ws, _ := c.dial(clusterToken, firstAttempt)
 	object := make([]byte, 20)
-	value := link.Encode(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: make([]byte, 100_000)})
+	value := link.Encode(&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: make([]byte, 100_000),
+	})
 	check(t, ws.Write(t.Context(), websocket.MessageBinary, slices.Concat(
 		frame(mobulav1.FrameKind_FRAME_KIND_HELLO, &mobulav1.Hello{ProtocolVersion: wire.ProtocolVersion}),
 		frame(mobulav1.FrameKind_FRAME_KIND_PUT, &mobulav1.Put{ObjectId: object, Value: value}),
 		bytes.Repeat(frame(mobulav1.FrameKind_FRAME_KIND_GET, &mobulav1.Get{ObjectIds: object}), 30))))
 	c.awaitLog("more than 1 MiB were waiting for the driver")
-	other.send(mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Id: 1, Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}})
+	other.send(mobulav1.FrameKind_FRAME_KIND_QUERY,
+		&mobulav1.Query{Id: 1, Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}})
 	expect[mobulav1.Reply](other, mobulav1.FrameKind_FRAME_KIND_REPLY)
 }
 
@@ -217,24 +228,36 @@ func TestTheSecondPortServesOnlyDriversAndSharesTheCertificate(t *testing.T) {
 	other.StartTLS()
 	defer other.Close()
 	dir := t.TempDir()
-	api := httpapi.Config{CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key"), DriverAddress: "127.0.0.1:0"}
-	check(t, os.WriteFile(api.CertFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: other.Certificate().Raw}), 0o600),
-		os.WriteFile(api.KeyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(other.TLS.Certificates[0].PrivateKey))}), 0o600))
+	api := httpapi.Config{
+		CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key"), DriverAddress: "127.0.0.1:0",
+	}
+	check(t, os.WriteFile(api.CertFile,
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: other.Certificate().Raw}), 0o600),
+		os.WriteFile(api.KeyFile, pem.EncodeToMemory(&pem.Block{
+			Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(other.TLS.Certificates[0].PrivateKey)),
+		}), 0o600))
 	c := startCluster(t, options{api: api})
 	second := fmt.Sprintf("127.0.0.1:%d", c.access.DriverPort)
 	for _, hostPort := range []string{c.hostPort(), second} {
-		openSession(t, relay.Config{Address: "mobulas://" + hostPort + "/a/prefix", Token: clusterToken, CAFile: api.CertFile})
+		openSession(t, relay.Config{
+			Address: "mobulas://" + hostPort + "/a/prefix", Token: clusterToken, CAFile: api.CertFile,
+		})
 		wantRefusal(t, relay.Config{Address: "mobulas://" + hostPort, CAFile: api.CertFile}, denied, "no token")
 	}
 	wantRefusal(t, relay.Config{Address: "mobulas://" + second, Token: clusterToken}, unavailable, "cannot trust")
 	wantRefusal(t, relay.Config{Address: "mobulas://" + second, CAFile: api.KeyFile}, invalid, "no certificate")
-	wantRefusal(t, relay.Config{Address: "mobulas://" + other.Listener.Addr().String(), CAFile: api.CertFile}, unavailable, "does not accept remote drivers")
+	wantRefusal(t, relay.Config{Address: "mobulas://" + other.Listener.Addr().String(), CAFile: api.CertFile},
+		unavailable, "does not accept remote drivers")
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	wantRefusal(t, relay.Config{Address: "mobulas://" + plain.Listener.Addr().String()}, unavailable, "does not serve HTTPS")
+	wantRefusal(t, relay.Config{Address: "mobulas://" + plain.Listener.Addr().String()}, unavailable,
+		"does not serve HTTPS")
 	access := c.access
 	access.URL = "https://" + second
-	err := httproute.Decode(must(access.Client().Do(must(access.NewRequest(t.Context(), http.MethodGet, "/api/version", nil)))), nil) //nolint:bodyclose // Decode closes it.
+	//nolint:bodyclose // Decode closes it.
+	err := httproute.Decode(
+		must(access.Client().Do(must(access.NewRequest(t.Context(), http.MethodGet, "/api/version", nil)))), nil,
+	)
 	if err == nil || !strings.Contains(err.Error(), "only Mobula's remote drivers") {
 		t.Errorf("another route: %v", err)
 	}
@@ -246,8 +269,10 @@ func TestAMessageThatIsCutShortIsSentAgain(t *testing.T) {
 	conn := must(net.Dial("tcp", c.hostPort()))
 	defer conn.Close() //nolint:errcheck // It has been read to its end.
 	check(t, conn.SetDeadline(time.Now().Add(waitLimit)))
-	must(fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: node\r\nAuthorization: Bearer %s\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
-		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n", httproute.DriversPath+firstAttempt, clusterToken))
+	must(fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: node\r\nAuthorization: Bearer %s\r\nConnection: Upgrade\r\n"+
+		"Upgrade: websocket\r\n"+
+		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n",
+		httproute.DriversPath+firstAttempt, clusterToken))
 	wait.Until(t, "the session exists", func() bool { return len(c.sessions()) == 1 })
 	must(conn.Write([]byte{0x81, 0x80 | 100, 0, 0, 0, 0})) // This is the header of a text message of 100 bytes.
 	tcp, _ := conn.(*net.TCPConn)

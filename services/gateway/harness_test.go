@@ -108,9 +108,21 @@ func startCluster(t testing.TB, o options) *cluster {
 		return service, err
 	}
 	c.agent = must(agent.Open(t.Context(), agent.Config{
-		Dir: c.dir, CPUs: 1, GPUs: new(int), StoreBytes: cmp.Or(o.storeBytes, 32<<20), SpillBytes: new(uint64(32 << 20)), MemoryThreshold: 1,
-		Logger:    slog.New(slog.NewTextHandler(c, nil)),
-		Dashboard: dashboardconfig.Settings{Serve: true}, OpenDashboard: o.api.Opener(dashboard.OpenBehind, []httproute.Open{open}),
+		Dir: c.dir,
+
+		CPUs: 1,
+
+		GPUs: new(int),
+
+		StoreBytes: cmp.Or(o.storeBytes, 32<<20),
+
+		SpillBytes: new(uint64(32 << 20)),
+
+		MemoryThreshold: 1,
+		Logger:          slog.New(slog.NewTextHandler(c, nil)),
+		Dashboard:       dashboardconfig.Settings{Serve: true},
+
+		OpenDashboard: o.api.Opener(dashboard.OpenBehind, []httproute.Open{open}),
 	}))
 	t.Cleanup(func() { check(t, c.agent.Close()) })
 	c.access = must(httproute.ReadAccess(c.dir))
@@ -170,7 +182,8 @@ func (c *cluster) proxied(cfg cutproxy.Config) (*cutproxy.Proxy, relay.Config) {
 func (c *cluster) createToken(role httproute.Role, lifetime time.Duration) httpapi.CreatedToken {
 	c.t.Helper()
 	var created httpapi.CreatedToken
-	request := must(c.access.NewRequest(c.t.Context(), http.MethodPost, "/api/tokens", httpapi.TokenRequest{Role: role, LifetimeSeconds: lifetime.Seconds()}))
+	request := must(c.access.NewRequest(c.t.Context(), http.MethodPost, "/api/tokens",
+		httpapi.TokenRequest{Role: role, LifetimeSeconds: lifetime.Seconds()}))
 	check(c.t, httproute.Decode(must(c.access.Client().Do(request)), &created)) //nolint:bodyclose // Decode closes it.
 	return created
 }
@@ -223,7 +236,11 @@ func connect(t testing.TB, cfg relay.Config) *peer {
 func (p *peer) hello() *mobulav1.Hello {
 	secret := must(hex.DecodeString(strings.TrimSpace(string(must(os.ReadFile(filepath.Join(p.dir, "token")))))))
 	return &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Role: mobulav1.Role_ROLE_DRIVER, Language: mobulav1.Language_LANGUAGE_GO, Secret: secret, Unpins: true,
+		ProtocolVersion: wire.ProtocolVersion,
+		Role:            mobulav1.Role_ROLE_DRIVER,
+		Language:        mobulav1.Language_LANGUAGE_GO,
+		Secret:          secret,
+		Unpins:          true,
 	}
 }
 
@@ -232,7 +249,8 @@ func openSession(t testing.TB, cfg relay.Config) *peer {
 	t.Helper()
 	d := connect(t, cfg)
 	d.send(mobulav1.FrameKind_FRAME_KIND_HELLO, d.hello())
-	if w := expect[mobulav1.Welcome](d, mobulav1.FrameKind_FRAME_KIND_WELCOME); w.GetAddress() != "unix:"+filepath.Join(d.dir, "node.sock") {
+	if w := expect[mobulav1.Welcome](d, mobulav1.FrameKind_FRAME_KIND_WELCOME); w.GetAddress() != "unix:"+
+		filepath.Join(d.dir, "node.sock") {
 		t.Fatalf("Welcome has the address %s", w.GetAddress())
 	}
 	return d
@@ -243,7 +261,8 @@ func (p *peer) send(kind mobulav1.FrameKind, m wire.Message) {
 	check(p.t, p.Send(kind, m), p.Flush())
 }
 
-// expect returns the next frame, which must have a kind. It skips the frames that may come at any time, and records the notices.
+// expect returns the next frame, which must have a kind. It skips the frames that may come at any time, and records the
+// notices.
 func expect[M any, P interface {
 	*M
 	UnmarshalVT([]byte) error
@@ -304,7 +323,8 @@ func (p *peer) transfer(op, segment uint32, offset, size uint64, data []byte) []
 	p.t.Helper()
 	conn := must(net.Dial("unix", filepath.Join(p.dir, "values.sock")))
 	defer conn.Close() //nolint:errcheck // It has been read to its end.
-	check(p.t, conn.SetDeadline(time.Now().Add(waitLimit)), binary.Write(conn, binary.LittleEndian, []uint64{uint64(op) | uint64(segment)<<32, offset, size, 0}))
+	check(p.t, conn.SetDeadline(time.Now().Add(waitLimit)),
+		binary.Write(conn, binary.LittleEndian, []uint64{uint64(op) | uint64(segment)<<32, offset, size, 0}))
 	if len(data) > 0 {
 		must(conn.Write(data))
 	}

@@ -26,7 +26,8 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
 
-// machine opens sessions at the node. It replaces what a Hello says about the driver's machine by what is true on the node's.
+// machine opens sessions at the node. It replaces what a Hello says about the driver's machine by what is true on the
+// node's.
 type machine struct {
 	nodeDir, workDir string
 	pythons          *pythons
@@ -70,11 +71,39 @@ func (m *machine) open(ctx context.Context, remote *mobulav1.Hello) (*wire.Conn,
 // localHello lists the fields that it copies, so that a remote client can take no other role than that of a driver.
 func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobulav1.Hello, error) {
 	h := &mobulav1.Hello{
-		Role: mobulav1.Role_ROLE_DRIVER, ReadsFiles: true, WorkerEnv: make(map[string]string), Priority: remote.GetPriority(),
-		ProtocolVersion: remote.GetProtocolVersion(), Build: remote.GetBuild(), Language: remote.GetLanguage(), LanguageVersion: remote.GetLanguageVersion(),
-		Program: remote.GetProgram(), Namespace: remote.GetNamespace(), Functions: remote.GetFunctions(), HasExecutable: remote.GetHasExecutable(),
-		ResultCreditBytes: remote.GetResultCreditBytes(), WorkerArgs: remote.GetWorkerArgs(), WantsLogs: remote.GetWantsLogs(), Unpins: remote.GetUnpins(),
-		Reconnects: remote.GetReconnects(), MayMove: remote.GetMayMove(), Previous: remote.GetPrevious(),
+		Role: mobulav1.Role_ROLE_DRIVER,
+
+		ReadsFiles: true,
+
+		WorkerEnv: make(map[string]string),
+
+		Priority:        remote.GetPriority(),
+		ProtocolVersion: remote.GetProtocolVersion(),
+
+		Build: remote.GetBuild(),
+
+		Language: remote.GetLanguage(),
+
+		LanguageVersion: remote.GetLanguageVersion(),
+		Program:         remote.GetProgram(),
+
+		Namespace: remote.GetNamespace(),
+
+		Functions: remote.GetFunctions(),
+
+		HasExecutable:     remote.GetHasExecutable(),
+		ResultCreditBytes: remote.GetResultCreditBytes(),
+
+		WorkerArgs: remote.GetWorkerArgs(),
+
+		WantsLogs: remote.GetWantsLogs(),
+
+		Unpins:     remote.GetUnpins(),
+		Reconnects: remote.GetReconnects(),
+
+		MayMove: remote.GetMayMove(),
+
+		Previous: remote.GetPrevious(),
 	}
 	maps.Copy(h.WorkerEnv, remote.GetWorkerEnv())
 	token, err := os.ReadFile(filepath.Join(m.nodeDir, "token"))
@@ -110,8 +139,8 @@ func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobu
 	}
 }
 
-// usePython gives a Python job the first of the node's interpreters that can run it. Functions travel as bytecode, so the minor version
-// must be the driver's, unless the job has named an interpreter of its own.
+// usePython gives a Python job the first of the node's interpreters that can run it. Functions travel as bytecode, so
+// the minor version must be the driver's, unless the job has named an interpreter of its own.
 func (m *machine) usePython(ctx context.Context, h *mobulav1.Hello, sameVersion bool) error {
 	inherit(h, "PYTHON", "VIRTUAL_ENV")
 	wanted := interpreter.Minor(h.GetLanguageVersion())
@@ -129,11 +158,14 @@ func (m *machine) usePython(ctx context.Context, h *mobulav1.Hello, sameVersion 
 		}
 	}
 	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
-		"use the same minor version of Python on both machines; MOBULA_PYTHON in the node's environment names its interpreter",
-		"the driver runs Python %.20s, and the node has no such interpreter with the package mobula: %s", wanted, strings.Join(problems, "; "))
+		"use the same minor version of Python on both machines; "+
+			"MOBULA_PYTHON in the node's environment names its interpreter",
+		"the driver runs Python %.20s, and the node has no such interpreter with the package mobula: %s", wanted,
+		strings.Join(problems, "; "))
 }
 
-// interpreters returns the program that a variable names in the job's environment or in the node's, or else the usual programs.
+// interpreters returns the program that a variable names in the job's environment or in the node's, or else the usual
+// programs.
 func interpreters(h *mobulav1.Hello, variable string, usual ...string) []string {
 	names := slices.Clone(usual)
 	if name := cmp.Or(h.GetWorkerEnv()[variable], os.Getenv(variable)); name != "" {
@@ -151,7 +183,8 @@ func interpreters(h *mobulav1.Hello, variable string, usual ...string) []string 
 func inherit(h *mobulav1.Hello, prefixes ...string) {
 	for _, kv := range os.Environ() {
 		name, value, _ := strings.Cut(kv, "=")
-		if _, set := h.GetWorkerEnv()[name]; !set && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }) {
+		if _, set := h.GetWorkerEnv()[name]; !set &&
+			slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }) {
 			h.WorkerEnv[name] = value
 		}
 	}
@@ -173,8 +206,10 @@ func (m *machine) openProgram(hash []byte) (*os.File, error) {
 	wanted, known := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[runtime.GOARCH]
 	if program, err := elf.NewFile(f); err != nil || runtime.GOOS != "linux" || known && program.Machine != wanted {
 		_ = f.Close() // It was only read.
-		return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, fmt.Sprintf("build it with GOOS=%s GOARCH=%s", runtime.GOOS, runtime.GOARCH),
-			"the executable of the job's workers is not a program for the node's system, %s/%s", runtime.GOOS, runtime.GOARCH)
+		return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+			fmt.Sprintf("build it with GOOS=%s GOARCH=%s", runtime.GOOS, runtime.GOARCH),
+			"the executable of the job's workers is not a program for the node's system, %s/%s",
+			runtime.GOOS, runtime.GOARCH)
 	}
 	return f, nil
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/interpreter"
 )
 
-// pythons finds out the versions of the node's interpreters. It remembers its last success, because most nodes have one interpreter.
+// pythons finds out the versions of the node's interpreters. It remembers its last success, because most nodes have one
+// interpreter.
 type pythons struct {
 	startTool interpreter.Starter
 
@@ -18,8 +19,8 @@ type pythons struct {
 
 type probed struct{ path, importPath, version string }
 
-// version returns the minor version of an interpreter that finds the package mobula with an import path. An error completes a sentence
-// that begins with the interpreter.
+// version returns the minor version of an interpreter that finds the package mobula with an import path. An error
+// completes a sentence that begins with the interpreter.
 func (p *pythons) version(ctx context.Context, path, importPath string) (string, error) {
 	p.mu.Lock()
 	last := p.last

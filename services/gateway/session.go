@@ -17,7 +17,8 @@ import (
 // session connects the link of one relay to a session at the node.
 //
 // Invariants:
-//   - At most one connection runs the link. A connection replaces those with lower attempts, so a delayed request does no harm.
+//   - At most one connection runs the link. A connection replaces those with lower attempts, so a delayed request does
+//     no harm.
 //   - The node's frames are always read, also while there is no connection.
 //   - When the link closes, so does the session at the node.
 type session struct {
@@ -42,10 +43,19 @@ type session struct {
 
 func newSession(cfg Config, m *machine, tokenID string, log *slog.Logger) *session {
 	l := link.New()
-	s := &session{cfg: cfg, machine: m, tokenID: tokenID, log: log, link: l, values: newValues(l), snapshots: &snapshots{machine: m, link: l}}
+	s := &session{
+		cfg:       cfg,
+		machine:   m,
+		tokenID:   tokenID,
+		log:       log,
+		link:      l,
+		values:    newValues(l),
+		snapshots: &snapshots{machine: m, link: l},
+	}
 	s.disconnect = func() {}
 	s.grace = time.AfterFunc(cfg.Grace, func() {
-		l.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "", "the driver was disconnected for more than %v, so the node has stopped its job", cfg.Grace))
+		l.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "",
+			"the driver was disconnected for more than %v, so the node has stopped its job", cfg.Grace))
 	})
 	s.grace.Stop() // The caller connects at once.
 	return s
@@ -152,7 +162,8 @@ func (s *session) onHello(payload []byte) error {
 	if err != nil {
 		refused, ok := errors.AsType[*link.ClosedError](err)
 		if !ok {
-			refused = link.Closed(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the gateway cannot open a session at its node: %v", err)
+			refused = link.Closed(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "",
+				"the gateway cannot open a session at its node: %v", err)
 		}
 		s.link.Send(mobulav1.FrameKind_FRAME_KIND_REFUSED, link.Encode(&mobulav1.Refused{Error: refused.Value()}))
 		s.link.SendNow(link.KindEnd, nil)
@@ -193,7 +204,8 @@ func (s *session) readNode(node *wire.Conn) {
 		}
 		output.setBacklog(backlog)
 		if err := s.fromNode(node, &output); err != nil {
-			s.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_INTERNAL, "", "the gateway cannot pass on the node's frames: %v", err))
+			s.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_INTERNAL, "",
+				"the gateway cannot pass on the node's frames: %v", err))
 			return
 		}
 		s.link.Flush()
@@ -240,9 +252,13 @@ func (f *outputFilter) setBacklog(bytes int) {
 	if f.dropping = bytes > f.backlogMax; f.dropping || f.dropped == 0 {
 		return
 	}
-	f.link.Send(mobulav1.FrameKind_FRAME_KIND_NOTICE, link.Encode(&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: []string{
-		fmt.Sprintf("%d lines of worker output were not sent, because the connection was down or too slow; they are in the cluster's logs", f.dropped),
-	}}))
+	f.link.Send(
+		mobulav1.FrameKind_FRAME_KIND_NOTICE,
+		link.Encode(&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: []string{
+			fmt.Sprintf("%d lines of worker output were not sent, because the connection was down or too slow; "+
+				"they are in the cluster's logs", f.dropped),
+		}}),
+	)
 	f.dropped = 0
 }
 

@@ -55,7 +55,8 @@ func TestNoFrameIsLostOrRepeatedWhileTheConnectionIsCut(t *testing.T) {
 	}
 	for _, end := range []*peer{d, node} {
 		for i := range uint64(count) {
-			if got := expect[mobulav1.Result](end, kind); got.GetSequence() != i || !bytes.Equal(got.GetValue(), filler[:i%1000]) {
+			if got := expect[mobulav1.Result](end, kind); got.GetSequence() != i ||
+				!bytes.Equal(got.GetValue(), filler[:i%1000]) {
 				t.Fatalf("frame %d is frame %d, or is damaged", i, got.GetSequence())
 			}
 		}
@@ -80,9 +81,11 @@ func TestOutputIsDroppedFirstWhileADriverIsAway(t *testing.T) {
 	p.SetDown(true)
 	const lines = 1000 // They are ten times the limit, and more than the socket holds.
 	for range lines {
-		node.send(mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_STDOUT, Lines: []string{strings.Repeat("x", 10_000)}})
+		node.send(mobulav1.FrameKind_FRAME_KIND_NOTICE,
+			&mobulav1.Notice{Kind: mobulav1.Notice_KIND_STDOUT, Lines: []string{strings.Repeat("x", 10_000)}})
 	}
-	node.send(mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: []string{"a deadlock"}})
+	node.send(mobulav1.FrameKind_FRAME_KIND_NOTICE,
+		&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: []string{"a deadlock"}})
 	node.send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{})
 	p.SetDown(false)
 	expect[mobulav1.Result](d, mobulav1.FrameKind_FRAME_KIND_RESULT)
@@ -113,7 +116,10 @@ func TestLargeValuesTravelThroughCuts(t *testing.T) {
 	var block *mobulav1.Block
 	for i, size := range []int{1, link.PieceBytes, link.PieceBytes + 1, len(data)} {
 		object, grant := append(make([]byte, 19), byte(i)), d.write(data[:size])
-		value := &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: grant.GetSegment(), Size: uint64(size)}}
+		value := &mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+			Block:  &mobulav1.Block{Segment: grant.GetSegment(), Size: uint64(size)},
+		}
 		d.send(mobulav1.FrameKind_FRAME_KIND_PUT, &mobulav1.Put{ObjectId: object, Value: link.Encode(value)})
 		d.send(mobulav1.FrameKind_FRAME_KIND_GET, &mobulav1.Get{ObjectIds: object})
 		check(t, value.UnmarshalVT(expect[mobulav1.Result](d, mobulav1.FrameKind_FRAME_KIND_RESULT).GetValue()))
@@ -170,11 +176,15 @@ func TestTheFilesOfAJobReachTheNode(t *testing.T) {
 	hello := d.hello()
 	hello.WorkerEnv = map[string]string{link.EnvRuntime: fmt.Sprintf(format, ofJob)}
 	node, got := c.openFake(d, hello)
-	if path := wantCopy(ofJob, large); got.GetWorkerEnv()[link.EnvRuntime] != fmt.Sprintf(format, path) || got.GetWorkingDir() != path {
+	if path := wantCopy(ofJob, large); got.GetWorkerEnv()[link.EnvRuntime] != fmt.Sprintf(format, path) ||
+		got.GetWorkingDir() != path {
 		t.Errorf("got %v", got)
 	}
-	d.send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Options: &mobulav1.Options{RuntimeEnv: fmt.Sprintf(format, ofTask)}})
-	if m := expect[mobulav1.Template](node, mobulav1.FrameKind_FRAME_KIND_TEMPLATE); m.GetOptions().GetRuntimeEnv() != fmt.Sprintf(format, wantCopy(ofTask, []byte("task"))) {
+	d.send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+		&mobulav1.Template{Options: &mobulav1.Options{RuntimeEnv: fmt.Sprintf(format, ofTask)}})
+	if m := expect[mobulav1.Template](node,
+		mobulav1.FrameKind_FRAME_KIND_TEMPLATE); m.GetOptions().GetRuntimeEnv() != fmt.Sprintf(format,
+		wantCopy(ofTask, []byte("task"))) {
 		t.Errorf("got %v", m)
 	}
 	upload := func(name string) *mobulav1.Reply {
@@ -182,7 +192,8 @@ func TestTheFilesOfAJobReachTheNode(t *testing.T) {
 		check(t, reply.UnmarshalVT(d.transfer(3, 0, 0, 32, []byte(name))))
 		return reply
 	}
-	wantError(t, upload(strings.Repeat("0", 32)).GetError(), mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, "read the job's files")
+	wantError(t, upload(strings.Repeat("0", 32)).GetError(), mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+		"read the job's files")
 	wantError(t, upload(strings.Repeat("../a", 8)).GetError(), invalid, "not the name")
 	for range 2 { // The second time, the node has the snapshot, and the relay needs no files.
 		if reply := upload(filepath.Base(later)); reply.GetText() != "file://"+wantCopy(later, []byte("later")) {
@@ -204,7 +215,8 @@ func TestAGoProgramMustBeForTheNodesSystem(t *testing.T) {
 	}
 	foreign := filepath.Join(t.TempDir(), "program")
 	check(t, os.WriteFile(foreign, []byte("\xcf\xfa\xed\xfe is how a program for macOS begins"), 0o700))
-	wantError(t, expect[mobulav1.Refused](sendProgram(foreign), mobulav1.FrameKind_FRAME_KIND_REFUSED).GetError(), invalid, "not a program for the node's system")
+	wantError(t, expect[mobulav1.Refused](sendProgram(foreign), mobulav1.FrameKind_FRAME_KIND_REFUSED).GetError(),
+		invalid, "not a program for the node's system")
 
 	sendProgram("/bin/sh")
 	node, _ := c.acceptSession()
@@ -220,24 +232,34 @@ func TestHelloDescribesTheNodesMachine(t *testing.T) {
 	dir := t.TempDir()
 	c := startCluster(t, options{gateway: Config{WorkDir: dir}, fakeNode: true})
 	const interpreter = "/prints/3.13"
-	for python, says := range map[string]string{interpreter: "is Python 3.13", "/prints/": "lacks the package", dir: "cannot be run"} {
+	for python, says := range map[string]string{
+		interpreter: "is Python 3.13", "/prints/": "lacks the package", dir: "cannot be run",
+	} {
 		d := connect(t, c.config())
 		hello := d.hello()
-		hello.Language, hello.LanguageVersion, hello.WorkerEnv = mobulav1.Language_LANGUAGE_PYTHON, "3.12.1", map[string]string{"MOBULA_PYTHON": python}
+		hello.Language, hello.LanguageVersion, hello.WorkerEnv = mobulav1.Language_LANGUAGE_PYTHON, "3.12.1",
+			map[string]string{"MOBULA_PYTHON": python}
 		d.send(mobulav1.FrameKind_FRAME_KIND_HELLO, hello)
-		wantError(t, expect[mobulav1.Refused](d, mobulav1.FrameKind_FRAME_KIND_REFUSED).GetError(), invalid, "runs Python 3.12, and the node has no such interpreter with the package mobula: "+python+" "+says)
+		wantError(t, expect[mobulav1.Refused](d, mobulav1.FrameKind_FRAME_KIND_REFUSED).GetError(), invalid,
+			"runs Python 3.12, and the node has no such interpreter with the package mobula: "+python+" "+says)
 	}
-	for language, want := range map[mobulav1.Language][]string{mobulav1.Language_LANGUAGE_PYTHON: {interpreter}, mobulav1.Language_LANGUAGE_TYPESCRIPT: {interpreter, "-e"}} {
+	for language, want := range map[mobulav1.Language][]string{
+		mobulav1.Language_LANGUAGE_PYTHON: {interpreter}, mobulav1.Language_LANGUAGE_TYPESCRIPT: {interpreter, "-e"},
+	} {
 		d := connect(t, c.config())
 		hello := d.hello()
-		hello.Role, hello.OwnsNode, hello.Pid, hello.WorkingDir, hello.WorkerArgs = mobulav1.Role_ROLE_NODE, true, 7, "/", []string{"/on/the/laptop", "-e"}
-		hello.Language, hello.LanguageVersion, hello.WorkerEnv = language, "3.13.9", map[string]string{"MOBULA_PYTHON": interpreter, "MOBULA_NODE": interpreter}
+		hello.Role, hello.OwnsNode, hello.Pid, hello.WorkingDir, hello.WorkerArgs = mobulav1.Role_ROLE_NODE, true, 7,
+			"/", []string{"/on/the/laptop", "-e"}
+		hello.Language, hello.LanguageVersion, hello.WorkerEnv = language, "3.13.9", map[string]string{
+			"MOBULA_PYTHON": interpreter, "MOBULA_NODE": interpreter,
+		}
 		hello.Reconnects, hello.MayMove, hello.Previous = true, true, []byte("previous")
 		_, got := c.openFake(d, hello)
 		if !got.GetReconnects() || !got.GetMayMove() || string(got.GetPrevious()) != "previous" {
 			t.Errorf("the node does not learn that the driver reconnects: %v", got)
 		}
-		if got.GetRole() != mobulav1.Role_ROLE_DRIVER || got.GetOwnsNode() || got.GetPid() != 0 || got.GetWorkingDir() != dir ||
+		if got.GetRole() != mobulav1.Role_ROLE_DRIVER || got.GetOwnsNode() || got.GetPid() != 0 ||
+			got.GetWorkingDir() != dir ||
 			string(got.GetSecret()) != "\xab\xcd" || !slices.Equal(got.GetWorkerArgs(), want) {
 			t.Errorf("got %v", got)
 		}
@@ -251,7 +273,10 @@ func BenchmarkUpload(b *testing.B) {
 	b.ReportAllocs()
 	for i := uint64(0); b.Loop(); i++ {
 		object := binary.BigEndian.AppendUint64(make([]byte, 12), i)
-		value := &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: d.write(data).GetSegment(), Size: size}}
+		value := &mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+			Block:  &mobulav1.Block{Segment: d.write(data).GetSegment(), Size: size},
+		}
 		d.send(mobulav1.FrameKind_FRAME_KIND_PUT, &mobulav1.Put{ObjectId: object, Value: link.Encode(value)})
 		d.send(mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: object})
 	}

@@ -14,8 +14,8 @@ import (
 
 var snapshotNamePattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// snapshots receives the snapshots of one session, one at a time. It puts them where a local driver does, so the node keeps them, copies
-// them to other nodes and deletes them in the same way.
+// snapshots receives the snapshots of one session, one at a time. It puts them where a local driver does, so the node
+// keeps them, copies them to other nodes and deletes them in the same way.
 type snapshots struct {
 	machine *machine
 	link    *link.Link
@@ -61,7 +61,10 @@ func (s *snapshots) onPiece(payload []byte) error {
 	}
 	reply := &mobulav1.Reply{Text: s.path}
 	if err := s.finish(); err != nil {
-		reply = &mobulav1.Reply{Error: link.Closed(mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, "", "the node cannot store the job's files: %v", err).Value()}
+		reply = &mobulav1.Reply{
+			Error: link.Closed(mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, "",
+				"the node cannot store the job's files: %v", err).Value(),
+		}
 	}
 	s.answer(reply)
 	return nil

@@ -18,7 +18,8 @@ import (
 // requestsMax limits the requests for room that the node has not answered. The node lets 4,096 requests of a job wait.
 const requestsMax = 16384
 
-// values reads and writes the shared memory of one session in place of its driver. The driver's own pins keep the values in place.
+// values reads and writes the shared memory of one session in place of its driver. The driver's own pins keep the
+// values in place.
 //
 // Invariant: the relay reaches only the segments that the node has given to this session.
 type values struct {
@@ -37,7 +38,12 @@ type upload struct {
 }
 
 func newValues(l *link.Link) *values {
-	return &values{link: l, asked: make(map[uint64]uint64), writable: make(map[uint32]*upload), readable: make(map[uint32]*os.File)}
+	return &values{
+		link:     l,
+		asked:    make(map[uint64]uint64),
+		writable: make(map[uint32]*upload),
+		readable: make(map[uint32]*os.File),
+	}
 }
 
 // fromDriver looks at a frame on its way to the node.
@@ -95,8 +101,8 @@ func (v *values) onGrant(node *wire.Conn, payload []byte) error {
 	return err
 }
 
-// openGranted opens a segment that the node has created. The node runs in this process. If it has closed the session meanwhile, the
-// descriptor's number may belong to another file by now, so the name is checked.
+// openGranted opens a segment that the node has created. The node runs in this process. If it has closed the session
+// meanwhile, the descriptor's number may belong to another file by now, so the name is checked.
 func openGranted(node *wire.Conn, g *mobulav1.Grant) (*os.File, error) {
 	if !platform.Linux || g.GetFile() {
 		return node.TakeFile()
@@ -105,7 +111,9 @@ func openGranted(node *wire.Conn, g *mobulav1.Grant) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, err := descriptor.Get(f, func(fd int) (string, error) { return os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd)) })
+	name, err := descriptor.Get(f, func(fd int) (string, error) {
+		return os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
+	})
 	if name != fmt.Sprintf("/memfd:mobula-%d (deleted)", g.GetSegment()) {
 		return nil, errors.Join(fmt.Errorf("segment %d has been freed", g.GetSegment()), err, f.Close())
 	}
@@ -189,7 +197,8 @@ func (v *values) onRead(payload []byte) error {
 	f := v.readable[b.GetSegment()]
 	v.mu.Unlock()
 	if f == nil || b.GetSize() > link.PieceBytes ||
-		v.link.SendPiece(link.KindData, id, io.NewSectionReader(f, int64(b.GetOffset()), int64(b.GetSize())), int(b.GetSize())) != nil {
+		v.link.SendPiece(link.KindData, id, io.NewSectionReader(f, int64(b.GetOffset()), int64(b.GetSize())),
+			int(b.GetSize())) != nil {
 		v.link.SendNow(link.KindData, link.ID(id))
 	}
 	return nil

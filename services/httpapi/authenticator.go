@@ -28,8 +28,8 @@ type cookieScope string
 const (
 	// everywhere is the scope of the cookie that Ray's route sets.
 	everywhere cookieScope = "all"
-	// pagesOnly is the scope of a login to the pages. Browsers send a cookie to every port of its host, so on the routes of services such
-	// a cookie may only read.
+	// pagesOnly is the scope of a login to the pages. Browsers send a cookie to every port of its host, so on the
+	// routes of services such a cookie may only read.
 	pagesOnly cookieScope = "pages"
 )
 
@@ -57,8 +57,9 @@ func (r *refusal) write(w http.ResponseWriter) {
 
 // authenticator finds the token of a request, and sets the cookie.
 //
-// The cookie may hold a token, as it does in Ray. The cookies that are set here instead hold the id of a token and a signature. So a browser
-// never stores the cluster's secret, and a cookie is worthless once its token is revoked or the node restarts.
+// The cookie may hold a token, as it does in Ray. The cookies that are set here instead hold the id of a token and a
+// signature. So a browser never stores the cluster's secret, and a cookie is worthless once its token is revoked or the
+// node restarts.
 type authenticator struct {
 	tokens   *clusterTokens
 	disabled bool
@@ -81,17 +82,29 @@ func (a *authenticator) identify(r *http.Request) identity {
 	return who
 }
 
-// findToken looks in every place for a token. A proxy may add its own Authorization header, so a wrong token does not hide a right one.
+// findToken looks in every place for a token. A proxy may add its own Authorization header, so a wrong token does not
+// hide a right one.
 func (a *authenticator) findToken(r *http.Request) identity {
-	refused := &refusal{http.StatusUnauthorized, `Unauthorized: the request has no token. Set RAY_AUTH_TOKEN, or send "Authorization: Bearer TOKEN".`}
+	refused := &refusal{
+		http.StatusUnauthorized,
+		`Unauthorized: the request has no token. Set RAY_AUTH_TOKEN, or send "Authorization: Bearer TOKEN".`,
+	}
 	usable := func(e *entry, err error) bool {
 		switch {
 		case err != nil:
-			refused = &refusal{http.StatusServiceUnavailable, "Service Unavailable: the token cannot be checked, because the control plane does not answer."}
+			refused = &refusal{
+				http.StatusServiceUnavailable,
+				"Service Unavailable: the token cannot be checked, because the control plane does not answer.",
+			}
 		case e == nil:
-			refused = &refusal{http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked."}
+			refused = &refusal{
+				http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked.",
+			}
 		case e.expired():
-			refused = &refusal{http.StatusForbidden, fmt.Sprintf("Forbidden: the token %s expired at %s.", e.ID, e.Expires.Format(time.RFC3339))}
+			refused = &refusal{
+				http.StatusForbidden, fmt.Sprintf("Forbidden: the token %s expired at %s.", e.ID,
+					e.Expires.Format(time.RFC3339)),
+			}
 		}
 		return e != nil && !e.expired()
 	}
@@ -134,7 +147,8 @@ func (a *authenticator) readCookie(ctx context.Context, value string) (*entry, c
 	}
 	id, scope := parts[0], cookieScope(parts[1])
 	expires, err := strconv.ParseInt(parts[2], 10, 64)
-	if err != nil || expires <= time.Now().Unix() || !hmac.Equal([]byte(value), []byte(a.cookieValue(id, scope, expires))) {
+	if err != nil || expires <= time.Now().Unix() ||
+		!hmac.Equal([]byte(value), []byte(a.cookieValue(id, scope, expires))) {
 		return nil, "", nil //nolint:nilerr // A malformed cookie is an unknown one, and no failure of the server.
 	}
 	return a.tokens.withID(id), scope, nil
@@ -155,8 +169,13 @@ func (a *authenticator) setCookie(w http.ResponseWriter, r *http.Request, token 
 
 func writeCookie(w http.ResponseWriter, r *http.Request, value string, maxAgeSeconds int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName, Value: value, Path: "/", MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteStrictMode,
-		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"),
+		Name:     cookieName,
+		Value:    value,
+		Path:     "/",
+		MaxAge:   maxAgeSeconds,
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+		Secure:   r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"),
 	})
 }
 
@@ -187,5 +206,7 @@ func (a *authenticator) authenticate(w http.ResponseWriter, r *http.Request) {
 	if who.token != nil {
 		a.setCookie(w, r, who.token, everywhere)
 	}
-	httproute.WriteJSON(w, http.StatusOK, map[string]string{"status": "authenticated", "message": "The token is valid."})
+	httproute.WriteJSON(w, http.StatusOK, map[string]string{
+		"status": "authenticated", "message": "The token is valid.",
+	})
 }

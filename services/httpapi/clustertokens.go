@@ -30,16 +30,16 @@ const (
 type tokenKey struct {
 	Version int `json:"version"`
 	storedToken
-	// FromFile says that some node has the token in its tokensFile. If such a token is revoked, its key stays until the token expires.
-	// Otherwise that node would copy the token again.
+	// FromFile says that some node has the token in its tokensFile. If such a token is revoked, its key stays until the
+	// token expires. Otherwise that node would copy the token again.
 	FromFile bool `json:"from_file,omitempty"`
 	Revoked  bool `json:"revoked,omitempty"`
 
 	record *mobulav1.KeyRecord
 }
 
-// clusterTokens keeps the created and the shared tokens in the control plane, and copies them into the port's store. A request with a known
-// token therefore never waits for the control plane. Its methods may be called from any goroutine.
+// clusterTokens keeps the created and the shared tokens in the control plane, and copies them into the port's store. A
+// request with a known token therefore never waits for the control plane. Its methods may be called from any goroutine.
 type clusterTokens struct {
 	*tokenStore
 	keys       *keystore.Store
@@ -48,7 +48,9 @@ type clusterTokens struct {
 	fromFile   map[string]bool // the hashes that the file had at the start
 	reads      atomic.Uint64   // how many reads of the keys have begun
 
-	turn     chan struct{} // has an element while an operation runs, so that an older list never replaces a newer one. It guards the fields below.
+	// has an element while an operation runs, so that an older list never replaces a newer one. It guards the fields
+	// below.
+	turn     chan struct{}
 	file     tokenFile
 	known    []tokenKey
 	lastRead uint64 // the number of the read that has returned known
@@ -61,14 +63,21 @@ func openTokens(path string, control mobulav1.ControlPlaneServiceClient) (*clust
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	c := &clusterTokens{tokenStore: newTokenStore(), keys: keystore.New(control, keyspace.APITokens), stop: stop, turn: make(chan struct{}, 1), file: file}
+	c := &clusterTokens{
+		tokenStore: newTokenStore(),
+		keys:       keystore.New(control, keyspace.APITokens),
+		stop:       stop,
+		turn:       make(chan struct{}, 1),
+		file:       file,
+	}
 	c.fromFile = make(map[string]bool)
 	for _, t := range file.Tokens {
 		c.fromFile[t.Hash] = true
 	}
 	c.background.Go(func() {
 		for ctx.Err() == nil {
-			_ = c.refresh(ctx) // The known tokens stay valid. A node that has lost its control plane stops with its lease.
+			// The known tokens stay valid. A node that has lost its control plane stops with its lease.
+			_ = c.refresh(ctx)
 			select {
 			case <-ctx.Done():
 			case <-time.After(refreshInterval):
@@ -88,8 +97,8 @@ func (c *clusterTokens) Close() error {
 // refresh brings the store up to date.
 func (c *clusterTokens) refresh(ctx context.Context) error { return c.change(ctx, nil) }
 
-// change reads the keys. If write is not nil, it then calls write and reads them again. Callers that wait together share the first read,
-// so requests with wrong tokens cause only one read at a time.
+// change reads the keys. If write is not nil, it then calls write and reads them again. Callers that wait together
+// share the first read, so requests with wrong tokens cause only one read at a time.
 func (c *clusterTokens) change(ctx context.Context, write func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
@@ -125,14 +134,16 @@ func (c *clusterTokens) read(ctx context.Context) error {
 	stored := make(map[string]bool)
 	for _, record := range records {
 		stored[record.GetKey()] = true
-		if k := (tokenKey{record: record}); json.Unmarshal(record.GetValue(), &k) == nil && k.Version == keyVersion && k.Role < httproute.Write {
+		if k := (tokenKey{record: record}); json.Unmarshal(record.GetValue(), &k) == nil && k.Version == keyVersion &&
+			k.Role < httproute.Write {
 			c.known = append(c.known, k)
 		}
 	}
 	for _, t := range c.file.Tokens {
 		if k := (tokenKey{storedToken: t, FromFile: true}); !stored[t.Hash] {
 			if c.known = append(c.known, k); !t.expired() {
-				_ = c.put(ctx, k, keystore.Absent) // The token is valid on this node in any case, and the next read tries again.
+				// The token is valid on this node in any case, and the next read tries again.
+				_ = c.put(ctx, k, keystore.Absent)
 			}
 		}
 	}
@@ -157,7 +168,8 @@ func (c *clusterTokens) put(ctx context.Context, k tokenKey, version uint64) err
 	return err
 }
 
-// find returns the token that has a secret, or nil. The token may have expired. An error means that the secret could not be checked.
+// find returns the token that has a secret, or nil. The token may have expired. An error means that the secret could
+// not be checked.
 func (c *clusterTokens) find(ctx context.Context, secret string) (*entry, error) {
 	if e := c.withSecret(secret); e != nil || !strings.HasPrefix(secret, secretPrefix) && !c.fromFile[hashOf(secret)] {
 		return e, nil
@@ -167,7 +179,9 @@ func (c *clusterTokens) find(ctx context.Context, secret string) (*entry, error)
 }
 
 // create returns a new token that is valid on all nodes. It also deletes the tokens that have expired.
-func (c *clusterTokens) create(ctx context.Context, role httproute.Role, note string, lifetime time.Duration) (_ Token, secret string, _ error) {
+func (c *clusterTokens) create(
+	ctx context.Context, role httproute.Role, note string, lifetime time.Duration,
+) (_ Token, secret string, _ error) {
 	t, secret := newToken(role, note)
 	t.Expires = t.Created.Add(lifetime)
 	return t.Token, secret, c.change(ctx, func(ctx context.Context) error {
@@ -202,7 +216,8 @@ func (c *clusterTokens) revokeExisting(ctx context.Context, id string) error {
 		case i < 0:
 			return errNoSuchToken
 		case c.known[i].FromFile:
-			return c.put(ctx, tokenKey{storedToken: c.known[i].storedToken, FromFile: true, Revoked: true}, keystore.Any)
+			return c.put(ctx, tokenKey{storedToken: c.known[i].storedToken, FromFile: true, Revoked: true},
+				keystore.Any)
 		default:
 			_, err := c.keys.Delete(ctx, c.known[i].record)
 			return err

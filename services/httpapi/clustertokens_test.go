@@ -74,7 +74,8 @@ func TestStoredTokensOfVersion2Open(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, secret := range []string{"mobula_valid", "mobula_revoked"} {
-		if _, err := keystore.New(n.control, keyspace.APITokens).Put(t.Context(), hashOf(secret), bytes.Fields(sample)[i], keystore.Absent); err != nil {
+		if _, err := keystore.New(n.control, keyspace.APITokens).Put(t.Context(), hashOf(secret),
+			bytes.Fields(sample)[i], keystore.Absent); err != nil {
 			t.Fatal(err)
 		}
 	}

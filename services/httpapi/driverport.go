@@ -45,7 +45,8 @@ func serveDrivers(address string, config *tls.Config, routes http.Handler, log *
 	p.http = http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			dir, id := path.Split(strings.TrimSuffix(r.URL.Path, "/"))
-			if !strings.HasSuffix(dir, httproute.DriversPath) || id == "" || strings.Contains(id, ".") || r.Method != http.MethodGet {
+			if !strings.HasSuffix(dir, httproute.DriversPath) || id == "" || strings.Contains(id, ".") ||
+				r.Method != http.MethodGet {
 				http.Error(w, "Not Found: this port serves only Mobula's remote drivers.", http.StatusNotFound)
 				return
 			}

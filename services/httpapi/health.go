@@ -26,11 +26,13 @@ const (
 	DefaultHealthPort = 52365
 	// probeTimeout leaves time for the answer within the two seconds that KubeRay's probes wait.
 	probeTimeout = 1500 * time.Millisecond
-	// healthConnectionsMax limits the connections of the health port, and healthTimeout the time for which one of them can be silent.
+	// healthConnectionsMax limits the connections of the health port, and healthTimeout the time for which one of them
+	// can be silent.
 	healthConnectionsMax, healthTimeout = 256, 5 * time.Second
 )
 
-// probe answers whether a check succeeds. Its route needs no token, so it runs one check at a time, and says only the code of an error.
+// probe answers whether a check succeeds. Its route needs no token, so it runs one check at a time, and says only the
+// code of an error.
 type probe struct {
 	check func(context.Context) error
 	turn  chan struct{}
@@ -74,12 +76,16 @@ func healthRoutes(node dashboardconfig.Node) []httproute.Route {
 		{Pattern: "GET /api/healthz", Role: httproute.Anyone, Handler: nodeManager},
 		{Pattern: "GET /api/local_raylet_healthz", Role: httproute.Anyone, Handler: nodeManager},
 		{Pattern: "GET /api/gcs_healthz", Role: httproute.Anyone, Handler: controlPlane},
-		{Pattern: "GET /api/voter_healthz", Role: httproute.Anyone, Handler: newProbe(func(ctx context.Context) error { return checkVoter(ctx, node) })},
+		{
+			Pattern: "GET /api/voter_healthz",
+			Role:    httproute.Anyone,
+			Handler: newProbe(func(ctx context.Context) error { return checkVoter(ctx, node) }),
+		},
 	}
 }
 
-// checkVoter fails unless the node's server votes, and follows a leader that has a majority. A restarted server that the others cannot
-// reach yet passes the other checks, because its node uses another server meanwhile.
+// checkVoter fails unless the node's server votes, and follows a leader that has a majority. A restarted server that
+// the others cannot reach yet passes the other checks, because its node uses another server meanwhile.
 func checkVoter(ctx context.Context, node dashboardconfig.Node) error {
 	list, err := serversv1.NewServersServiceClient(node.Conn).ListServers(ctx, new(serversv1.ListServersRequest))
 	if err != nil {
@@ -87,7 +93,8 @@ func checkVoter(ctx context.Context, node dashboardconfig.Node) error {
 	}
 	self := hex.EncodeToString(node.Ref.GetNodeId())
 	for _, s := range list.GetServers() {
-		if r := s.GetRecord(); list.GetMajority() && r.GetName() == self && r.GetStatus() == mobulav1.ServerStatus_SERVER_STATUS_VOTING {
+		if r := s.GetRecord(); list.GetMajority() && r.GetName() == self &&
+			r.GetStatus() == mobulav1.ServerStatus_SERVER_STATUS_VOTING {
 			return nil
 		}
 	}
@@ -110,11 +117,17 @@ func serveHealth(address string, node dashboardconfig.Node) (*healthServer, erro
 		mux.Handle(route.Pattern, route.Handler)
 	}
 	s := &healthServer{http: http.Server{
-		Handler: mux, ReadHeaderTimeout: healthTimeout, ReadTimeout: healthTimeout, WriteTimeout: healthTimeout, IdleTimeout: healthTimeout,
-		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(node.Logger.Handler(), slog.LevelWarn),
+		Handler:           mux,
+		ReadHeaderTimeout: healthTimeout,
+		ReadTimeout:       healthTimeout,
+		WriteTimeout:      healthTimeout,
+		IdleTimeout:       healthTimeout,
+		MaxHeaderBytes:    16 << 10,
+		ErrorLog:          slog.NewLogLogger(node.Logger.Handler(), slog.LevelWarn),
 	}}
 	s.serving.Go(func() {
-		if err := s.http.Serve(netutil.LimitListener(listener, healthConnectionsMax)); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(netutil.LimitListener(listener, healthConnectionsMax)); !errors.Is(err,
+			http.ErrServerClosed) {
 			node.Logger.Error("the health port is no longer served", "error", err)
 		}
 	})

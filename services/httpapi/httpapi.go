@@ -1,5 +1,6 @@
-// Package httpapi lets other services share the dashboard's port, and decides who may use them. It also answers the questions that Ray's
-// clients and probes ask first: the version, the mode of authentication, and the node's health. docs/reference/http-api.md describes it for users.
+// Package httpapi lets other services share the dashboard's port, and decides who may use them. It also answers the
+// questions that Ray's clients and probes ask first: the version, the mode of authentication, and the node's health.
+// docs/reference/http-api.md describes it for users.
 //
 // The routes are not part of services/dashboard, because every Go program with a dashboard would then link them.
 package httpapi
@@ -22,9 +23,11 @@ import (
 )
 
 // DisabledWarning is what a node says if it does not authenticate.
-const DisabledWarning = "Authentication is off (RAY_AUTH_MODE=disabled). Anyone who reaches this cluster can run code as its user."
+const DisabledWarning = "Authentication is off (RAY_AUTH_MODE=disabled). " +
+	"Anyone who reaches this cluster can run code as its user."
 
-// Config says who may use a node's HTTP port. With the zero value, the port serves plain HTTP and accepts only the node's own tokens.
+// Config says who may use a node's HTTP port. With the zero value, the port serves plain HTTP and accepts only the
+// node's own tokens.
 type Config struct {
 	// ClusterToken is Ray's token, which gets the role Write. If it is empty, there is no such token.
 	ClusterToken string
@@ -43,7 +46,8 @@ type Config struct {
 // OpenPages is dashboard.OpenBehind.
 type OpenPages func(httproute.Front, dashboardconfig.Settings, dashboardconfig.Node) (io.Closer, error)
 
-// Opener returns a function that starts the health port, the dashboard and the services, as far as its settings ask for them.
+// Opener returns a function that starts the health port, the dashboard and the services, as far as its settings ask for
+// them.
 func (c *Config) Opener(openPages OpenPages, services []httproute.Open) dashboardconfig.Open {
 	return func(settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Closer, error) {
 		s := &server{cfg: *c, node: node}
@@ -101,7 +105,9 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 }
 
 // mount starts the services, and publishes the access to them.
-func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config, allAddresses bool) error {
+func (s *server) mount(
+	pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config, allAddresses bool,
+) error {
 	tokens, err := openTokens(filepath.Join(s.node.Dir, tokensFile), s.node.Control)
 	if err != nil {
 		return err
@@ -114,9 +120,12 @@ func (s *server) mount(pages httproute.Pages, services []httproute.Open, access 
 	}
 	auth := newAuthenticator(tokens, s.cfg.Disabled)
 	s.router = newRouter(pages, auth, s.node.Logger)
-	routes := slices.Concat(auth.routes(), tokenRoutes(tokens, s.node.Logger), versionRoutes(s.node), healthRoutes(s.node))
+	routes := slices.Concat(auth.routes(), tokenRoutes(tokens, s.node.Logger), versionRoutes(s.node),
+		healthRoutes(s.node))
 	for _, open := range services {
-		service, err := open(httproute.Host{Node: s.node, URL: access.URL, AllAddresses: allAddresses, Tokens: tokens, Routes: s.router})
+		service, err := open(httproute.Host{
+			Node: s.node, URL: access.URL, AllAddresses: allAddresses, Tokens: tokens, Routes: s.router,
+		})
 		if err != nil {
 			return err
 		}

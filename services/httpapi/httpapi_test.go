@@ -111,14 +111,18 @@ func (n *testNode) join(dir string) *testNode {
 	return other
 }
 
-func tryJoin(t *testing.T, control *directcontrol.Client, dir string, cfg Config, settings dashboardconfig.Settings) (*testNode, error) {
+func tryJoin(
+	t *testing.T, control *directcontrol.Client, dir string, cfg Config, settings dashboardconfig.Settings,
+) (*testNode, error) {
 	t.Helper()
 	n := &testNode{t: t, dir: dir, control: control}
 	service := func(host httproute.Host) (httproute.Service, error) {
 		n.host = host
 		return n, nil
 	}
-	node := dashboardconfig.Node{Dir: dir, Conn: n, Control: control, Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(n, nil))}
+	node := dashboardconfig.Node{
+		Dir: dir, Conn: n, Control: control, Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(n, nil)),
+	}
 	closer, err := cfg.Opener(dashboard.OpenBehind, []httproute.Open{service})(settings, node)
 	if err != nil {
 		return nil, err
@@ -152,7 +156,8 @@ func open(t *testing.T) *testNode {
 	return openIn(t, t.TempDir(), Config{ClusterToken: clusterSecret})
 }
 
-// want sends "METHOD path [body]" with headers of the form "Name: value", and checks the status and a part of the answer.
+// want sends "METHOD path [body]" with headers of the form "Name: value", and checks the status and a part of the
+// answer.
 func (n *testNode) want(code int, says, request string, headers ...string) http.Header {
 	n.t.Helper()
 	words := append(strings.SplitN(request, " ", 3), "")
@@ -181,7 +186,8 @@ func (n *testNode) want(code int, says, request string, headers ...string) http.
 
 func (n *testNode) create(role httproute.Role) CreatedToken {
 	n.t.Helper()
-	created, err := TokenClient(n.access).Create(n.t.Context(), TokenRequest{Role: role, LifetimeSeconds: 3600, Note: "a test"})
+	created, err := TokenClient(n.access).Create(n.t.Context(),
+		TokenRequest{Role: role, LifetimeSeconds: 3600, Note: "a test"})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -206,7 +212,9 @@ func cookieIn(h http.Header) string {
 func TestTheTokenTravelsAsInRay(t *testing.T) {
 	t.Parallel()
 	n := open(t)
-	for _, form := range []string{"Authorization: Bearer ", "X-Ray-Authorization: bearer ", "Cookie: ray-authentication-token="} {
+	for _, form := range []string{
+		"Authorization: Bearer ", "X-Ray-Authorization: bearer ", "Cookie: ray-authentication-token=",
+	} {
 		n.want(200, "cluster as write", "POST /api/things", form+clusterSecret)
 		n.want(403, "does not belong", "POST /api/things", form+"wrong")
 	}
@@ -248,7 +256,10 @@ func TestARoleLimitsItsToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	requests := []string{"GET /api/things", "POST /api/rpc/ListJobs {}", "POST /api/things", "DELETE /api/things", "POST /api/rpc/Drain {}", "GET /api/tokens"}
+	requests := []string{
+		"GET /api/things", "POST /api/rpc/ListJobs {}", "POST /api/things", "DELETE /api/things",
+		"POST /api/rpc/Drain {}", "GET /api/tokens",
+	}
 	for secret, codes := range map[string][]int{
 		n.create(httproute.Read).Secret:   {200, 200, 403, 403, 403, 403},
 		n.create(httproute.Submit).Secret: {200, 200, 200, 403, 403, 403},
@@ -271,7 +282,8 @@ func TestALoginToThePagesRunsNoCodeAndLastsAsLongAsItsToken(t *testing.T) {
 	n.want(200, "cluster as read", "GET /api/things", cookie)
 	n.want(403, "", "POST /api/things", cookie)
 	n.want(403, "", "POST /api/things", strings.Replace(cookie, ".pages.", ".all.", 1))
-	if cleared := n.want(200, "", "POST /api/logout {}", cookie).Get("Set-Cookie"); !strings.HasPrefix(cleared, cookieName+"=;") {
+	if cleared := n.want(200, "", "POST /api/logout {}", cookie).Get("Set-Cookie"); !strings.HasPrefix(cleared,
+		cookieName+"=;") {
 		t.Errorf("a logout sets %q", cleared)
 	}
 
@@ -297,7 +309,8 @@ func TestTokensAndTheirRevocationSurviveARestart(t *testing.T) {
 		t.Fatalf("the keys are %v, %v", keys, errKeys)
 	}
 	text = fmt.Append(text, keys[0])
-	if info, _ := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 || bytes.Contains(text, []byte(kept.Secret)) || bytes.Contains(text, []byte(clusterSecret)) {
+	if info, _ := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 ||
+		bytes.Contains(text, []byte(kept.Secret)) || bytes.Contains(text, []byte(clusterSecret)) {
 		t.Errorf("%v, %v, %s", err, info, text)
 	}
 	if err := n.close(); err != nil {
@@ -330,8 +343,20 @@ func TestBadRequestsForTokensAreRefused(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	for body, says := range map[string]string{
-		`{"role":`: "JSON", `{} {}`: "JSON", `{"colour":1}`: "unknown field", `{"role":"root"}`: "role", `{"role":"write","lifetime_seconds":1}`: "read or submit",
-		`{"role":"read"}`: "lifetime", `{"role":"read","lifetime_seconds":1e30}`: "lifetime", `{"role":"read","lifetime_seconds":1,"note":"a\nb"}`: "one line",
+		`{"role":`: "JSON",
+
+		`{} {}`: "JSON",
+
+		`{"colour":1}`: "unknown field",
+
+		`{"role":"root"}`: "role",
+
+		`{"role":"write","lifetime_seconds":1}`: "read or submit",
+		`{"role":"read"}`:                       "lifetime",
+
+		`{"role":"read","lifetime_seconds":1e30}`: "lifetime",
+
+		`{"role":"read","lifetime_seconds":1,"note":"a\nb"}`: "one line",
 	} {
 		n.want(400, says, "POST /api/tokens "+body, bearer(clusterSecret))
 	}
@@ -351,11 +376,15 @@ func TestEachWriteIsLoggedWithItsTokensID(t *testing.T) {
 	n.want(200, "", "POST /api/rpc/Stop {}", bearer(pages.Token))
 	n.want(200, "", "POST /api/rpc/ListJobs {}", bearer(pages.Token))
 	var got []string
-	for _, m := range regexp.MustCompile(`msg="HTTP write" token=(\S+) request="([^"]+)" from=\S+ status=200`).FindAllStringSubmatch(n.logged(), -1) {
+	for _, m := range regexp.MustCompile(
+		`msg="HTTP write" token=(\S+) request="([^"]+)" from=\S+ status=200`,
+	).FindAllStringSubmatch(n.logged(), -1) {
 		got = append(got, m[1]+" "+m[2])
 	}
-	want := "node POST /api/tokens, " + token.ID + " POST /api/things, cluster POST /api/rpc/Drain, dashboard POST /api/rpc/Stop"
-	if log := n.logged(); strings.Join(got, ", ") != want || strings.Contains(log, token.Secret) || strings.Contains(log, clusterSecret) {
+	want := "node POST /api/tokens, " + token.ID +
+		" POST /api/things, cluster POST /api/rpc/Drain, dashboard POST /api/rpc/Stop"
+	if log := n.logged(); strings.Join(got, ", ") != want || strings.Contains(log, token.Secret) ||
+		strings.Contains(log, clusterSecret) {
 		t.Errorf("got %q, want %q and no secret, in:\n%s", got, want, log)
 	}
 }
@@ -364,7 +393,9 @@ func TestOtherSitesAndBrowsersAreKeptOut(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	header, cookie := bearer(clusterSecret), "Cookie: ray-authentication-token="+clusterSecret
-	for _, browser := range []string{"Origin: " + n.access.URL, "Sec-Fetch-Site: same-origin", "User-Agent: Mozilla/5.0"} {
+	for _, browser := range []string{
+		"Origin: " + n.access.URL, "Sec-Fetch-Site: same-origin", "User-Agent: Mozilla/5.0",
+	} {
 		n.want(405, "browsers", "POST /api/things", header, browser)
 		n.want(405, "browsers", "GET /api/socket", cookie, browser)
 		n.want(200, "", "GET /api/things", cookie, browser)
@@ -396,8 +427,12 @@ func TestARequestIsNeverRedirected(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	for path, says := range map[string]string{
-		"/api/things/": "[]", "/prefix/api/things/a": "[a]", "/api/things/a%2Fb/": "[a/b]",
-		"/api/ray/api/things/a": "[a]", "/api/api/things/api/": "[api]", "/x/api/y/api/things/%2Fapi%2Fthings": "[/api/things]",
+		"/api/things/":                        "[]",
+		"/prefix/api/things/a":                "[a]",
+		"/api/things/a%2Fb/":                  "[a/b]",
+		"/api/ray/api/things/a":               "[a]",
+		"/api/api/things/api/":                "[api]",
+		"/x/api/y/api/things/%2Fapi%2Fthings": "[/api/things]",
 	} {
 		n.want(200, says, "GET "+path, bearer(clusterSecret))
 	}
@@ -414,8 +449,11 @@ func TestAWebSocketClosesWithItsTokenAndWithTheNode(t *testing.T) {
 		secret string
 		close  func()
 	}{{token.Secret, func() { n.revoke(token.ID) }}, {clusterSecret, func() { _ = n.close() }}} {
-		options := &websocket.DialOptions{HTTPClient: n.access.Client(), HTTPHeader: http.Header{"Authorization": {"Bearer " + c.secret}}}
-		socket, _, err := websocket.Dial(ctx, n.access.URL+"/api/socket", options) //nolint:bodyclose // The socket owns it.
+		options := &websocket.DialOptions{
+			HTTPClient: n.access.Client(), HTTPHeader: http.Header{"Authorization": {"Bearer " + c.secret}},
+		}
+		//nolint:bodyclose // The socket owns it.
+		socket, _, err := websocket.Dial(ctx, n.access.URL+"/api/socket", options)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -434,7 +472,8 @@ func writeCertificate(t *testing.T) Config {
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	key, _ := x509.MarshalPKCS8PrivateKey(private)
 	path := filepath.Join(t.TempDir(), "both.pem")
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 	if err := errors.Join(err, os.WriteFile(path, text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -444,7 +483,8 @@ func writeCertificate(t *testing.T) Config {
 func TestWithACertificateThePortServesOnlyHTTPS(t *testing.T) {
 	t.Parallel()
 	n := openIn(t, t.TempDir(), writeCertificate(t))
-	if cookie := n.want(200, "", "POST /api/authenticate", bearer(n.access.Token)).Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
+	if cookie := n.want(200, "", "POST /api/authenticate",
+		bearer(n.access.Token)).Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
 		t.Errorf("the cookie is %q", cookie)
 	}
 	if pages, _ := dashboard.ReadAccess(n.dir); !strings.HasPrefix(pages.URL, "https://") {
@@ -461,7 +501,8 @@ func TestWithACertificateThePortServesOnlyHTTPS(t *testing.T) {
 		t.Error("the port serves plain HTTP")
 	}
 	missing := filepath.Join(t.TempDir(), "missing.pem")
-	if _, err := tryOpen(t, t.TempDir(), Config{CertFile: missing, KeyFile: missing}, dashboardconfig.Settings{Serve: true}); !errors.Is(err, os.ErrNotExist) {
+	if _, err := tryOpen(t, t.TempDir(), Config{CertFile: missing, KeyFile: missing},
+		dashboardconfig.Settings{Serve: true}); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("with a missing certificate: %v", err)
 	}
 }
@@ -474,17 +515,21 @@ func TestATakenPortIsAnErrorUnlessItIsTheHealthPort(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = taken.Close() })
 	at, _ := taken.Addr().(*net.TCPAddr)
-	if _, err := tryOpen(t, t.TempDir(), Config{FixedPort: true}, dashboardconfig.Settings{Serve: true, Port: at.Port}); err == nil || !strings.Contains(err.Error(), at.String()) {
+	if _, err := tryOpen(t, t.TempDir(), Config{FixedPort: true},
+		dashboardconfig.Settings{Serve: true, Port: at.Port}); err == nil ||
+		!strings.Contains(err.Error(), at.String()) {
 		t.Errorf("got %v", err)
 	}
-	if n, err := tryOpen(t, t.TempDir(), Config{}, dashboardconfig.Settings{HealthAddress: at.String()}); err != nil || !strings.Contains(n.logged(), "the health port is off") {
+	if n, err := tryOpen(t, t.TempDir(), Config{}, dashboardconfig.Settings{HealthAddress: at.String()}); err != nil ||
+		!strings.Contains(n.logged(), "the health port is off") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestTheHealthPortNeedsNoDashboardAndNoToken(t *testing.T) {
 	t.Parallel()
-	n, err := tryOpen(t, t.TempDir(), Config{ClusterToken: clusterSecret}, dashboardconfig.Settings{HealthAddress: "127.0.0.1:0"})
+	n, err := tryOpen(t, t.TempDir(), Config{ClusterToken: clusterSecret},
+		dashboardconfig.Settings{HealthAddress: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}

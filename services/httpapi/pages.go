@@ -14,7 +14,8 @@ import (
 // loginBytesMax limits how much of a login is searched for a token.
 const loginBytesMax = 8 << 10
 
-// pageLogins lets the port's tokens use the dashboard, which knows only its own two. It logs the dashboard's writes too.
+// pageLogins lets the port's tokens use the dashboard, which knows only its own two. It logs the dashboard's writes
+// too.
 type pageLogins struct {
 	httproute.Pages
 	auth *authenticator
@@ -51,15 +52,17 @@ func (p *pageLogins) as(r *http.Request, role httproute.Role) *http.Request {
 	return r
 }
 
-// logIn returns the request that the dashboard gets for a login. If the user has entered one of the port's tokens, logIn sets the cookie,
-// and the dashboard only describes the session. A session of the dashboard would outlast its token.
+// logIn returns the request that the dashboard gets for a login. If the user has entered one of the port's tokens,
+// logIn sets the cookie, and the dashboard only describes the session. A session of the dashboard would outlast its
+// token.
 func (p *pageLogins) logIn(w http.ResponseWriter, r *http.Request) *http.Request {
 	start, _ := io.ReadAll(io.LimitReader(r.Body, loginBytesMax)) // The dashboard reads on, and reports an error.
 	var login struct {
 		Code string `json:"code"`
 	}
 	if json.Unmarshal(start, &login) == nil && p.AllowsHost(r.Host) && !p.FromOtherOrigin(r) {
-		if token, _ := p.auth.tokens.find(r.Context(), strings.TrimSpace(login.Code)); token != nil && !token.expired() {
+		if token, _ := p.auth.tokens.find(r.Context(), strings.TrimSpace(login.Code)); token != nil &&
+			!token.expired() {
 			p.auth.setCookie(w, r, token, pagesOnly)
 			r = p.as(r, token.Role)
 			r.Method, r.URL.Path, r.URL.RawPath = http.MethodGet, "/api/session", ""

@@ -46,7 +46,8 @@ func (rt *router) add(routes []httproute.Route) error {
 	for _, route := range routes {
 		_, path, _ := strings.Cut(route.Pattern, " ")
 		if !strings.HasPrefix(path, "/api/") || strings.HasSuffix(path, "/") || route.Role == 0 {
-			return fmt.Errorf("the route %q needs a method, a path below /api/ without a final slash, and a role", route.Pattern)
+			return fmt.Errorf("the route %q needs a method, a path below /api/ without a final slash, and a role",
+				route.Pattern)
 		}
 		rt.mux.Handle(route.Pattern, &mounted{route, rt})
 	}
@@ -65,8 +66,9 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // prefixesMax limits how often one path is looked up.
 const prefixesMax = 8
 
-// find returns the request with the path of its route, or nil if there is no such route. That path has no final slash, and no prefix that a
-// proxy may have passed on. Both a prefix and a route's parameters may contain "/api/", so the longest path that is a route is used.
+// find returns the request with the path of its route, or nil if there is no such route. That path has no final slash,
+// and no prefix that a proxy may have passed on. Both a prefix and a route's parameters may contain "/api/", so the
+// longest path that is a route is used.
 func (rt *router) find(r *http.Request) *http.Request {
 	path := strings.TrimSuffix(r.URL.EscapedPath(), "/")
 	for range prefixesMax {
@@ -119,8 +121,8 @@ func (rt *router) serveRoute(w http.ResponseWriter, r *http.Request, route httpr
 	route.Handler(w, r.WithContext(ctx))
 }
 
-// identify returns the identity of a request's sender on the routes of services. A login to the pages may only read there, so that it can
-// never run code.
+// identify returns the identity of a request's sender on the routes of services. A login to the pages may only read
+// there, so that it can never run code.
 func (rt *router) identify(r *http.Request) identity {
 	who := rt.auth.identify(r)
 	switch {
@@ -138,23 +140,36 @@ func (rt *router) check(r *http.Request, who identity, needed httproute.Role) *r
 	case needed > httproute.Read && fromBrowser(r):
 		return &refusal{http.StatusMethodNotAllowed, "Method Not Allowed: browsers may not use this route."}
 	case rt.pages.FromOtherOrigin(r):
-		return &refusal{http.StatusForbidden, "Forbidden: the node does not answer requests from the pages of other sites."}
+		return &refusal{
+			http.StatusForbidden, "Forbidden: the node does not answer requests from the pages of other sites.",
+		}
 	case needed == httproute.Anyone:
 		return nil
 	case who.refusal != nil:
 		return who.refusal
 	case !who.inHeader && !rt.pages.AllowsHost(r.Host):
-		// The check prevents DNS rebinding. A site that rebinds its name knows no token, so a request with a token may use any name.
+		// The check prevents DNS rebinding. A site that rebinds its name knows no token, so a request with a token may
+		// use any name.
 		return &refusal{http.StatusForbidden, fmt.Sprintf(
-			"Forbidden: the node does not answer to the name %.100q. Use its IP address, or start it with --dashboard-allow-host and that name.", r.Host)}
+			"Forbidden: the node does not answer to the name %.100q. Use its IP address, "+
+				"or start it with --dashboard-allow-host and that name.", r.Host)}
 	case who.Role < needed:
-		return &refusal{http.StatusForbidden, fmt.Sprintf(
-			`Forbidden: the token %s has the role %s, but this route needs the role %s. "mobula api-token create" creates tokens.`, who.TokenID, who.Role, needed)}
+		return &refusal{
+			http.StatusForbidden,
+			fmt.Sprintf(
+				`Forbidden: the token %s has the role %s, but this route needs the role %s. "mobula api-token create" creates tokens.`,
+				who.TokenID,
+				who.Role,
+				needed,
+			),
+		}
 	}
 	return nil
 }
 
-// fromBrowser reports whether a browser has sent a write or opened a WebSocket. A page can change User-Agent, but cannot leave Origin out.
+// fromBrowser reports whether a browser has sent a write or opened a WebSocket. A page can change User-Agent, but
+// cannot leave Origin out.
 func fromBrowser(r *http.Request) bool {
-	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla")
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" ||
+		strings.HasPrefix(r.UserAgent(), "Mozilla")
 }

@@ -15,8 +15,8 @@ const (
 	tokensVersion = 1
 )
 
-// tokenFile is the content of tokensFile. The file stays after its tokens have been copied to the control plane, so that they are still
-// valid after a rollback.
+// tokenFile is the content of tokensFile. The file stays after its tokens have been copied to the control plane, so
+// that they are still valid after a rollback.
 type tokenFile struct {
 	path    string
 	Version int           `json:"version"`
@@ -37,7 +37,10 @@ func readTokenFile(path string) (tokenFile, error) {
 		err = fmt.Errorf("the file has version %d, but this program reads version %d", f.Version, tokensVersion)
 	}
 	if err != nil {
-		return f, fmt.Errorf("read the tokens in %s (without the file, only those that the cluster has copied stay valid): %w", path, err)
+		return f, fmt.Errorf(
+			"read the tokens in %s (without the file, only those that the cluster has copied stay valid): %w", path,
+			err,
+		)
 	}
 	return f, nil
 }

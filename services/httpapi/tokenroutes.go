@@ -68,7 +68,9 @@ func tokenRoutes(tokens *clusterTokens, log *slog.Logger) []httproute.Route {
 func (a tokenAPI) create(w http.ResponseWriter, r *http.Request) {
 	creator := httproute.CallerOf(r.Context()).TokenID
 	if creator != clusterTokenID && creator != nodeTokenID {
-		http.Error(w, "Authentication is off, so only the node's user can create tokens. They would stay valid once it is on.", http.StatusForbidden)
+		http.Error(w,
+			"Authentication is off, so only the node's user can create tokens. They would stay valid once it is on.",
+			http.StatusForbidden)
 		return
 	}
 	var request TokenRequest
@@ -79,12 +81,14 @@ func (a tokenAPI) create(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	token, secret, err := a.tokens.create(r.Context(), request.Role, request.Note, time.Duration(request.LifetimeSeconds*float64(time.Second)))
+	token, secret, err := a.tokens.create(r.Context(), request.Role, request.Note,
+		time.Duration(request.LifetimeSeconds*float64(time.Second)))
 	if err != nil {
 		writeTokenError(w, err)
 		return
 	}
-	a.log.Info("created a token", "id", token.ID, "role", token.Role, "note", token.Note, "expires", token.Expires, "by", creator)
+	a.log.Info("created a token", "id", token.ID, "role", token.Role, "note", token.Note, "expires",
+		token.Expires, "by", creator)
 	httproute.WriteJSON(w, http.StatusOK, CreatedToken{token, secret})
 }
 

@@ -20,7 +20,8 @@ import (
 const (
 	// secretPrefix begins the secrets that nodes create.
 	secretPrefix = "mobula_"
-	// createdMax limits the tokens that users create, and issuedMax the tokens that services issue. Further requests are refused.
+	// createdMax limits the tokens that users create, and issuedMax the tokens that services issue. Further requests
+	// are refused.
 	createdMax, issuedMax = 1000, 100_000
 )
 
@@ -63,7 +64,8 @@ type storedToken struct {
 // entry is a token in a store. Its fields do not change.
 type entry struct {
 	storedToken
-	valid  context.Context //nolint:containedctx // It is canceled when the token is revoked, which cancels the token's requests.
+	//nolint:containedctx // It is canceled when the token is revoked, which cancels the token's requests.
+	valid  context.Context
 	revoke context.CancelFunc
 }
 
@@ -162,7 +164,9 @@ func (s *tokenStore) all() []storedToken {
 		tokens = append(tokens, e.storedToken)
 	}
 	s.mu.Unlock()
-	slices.SortFunc(tokens, func(a, b storedToken) int { return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(tokens, func(a, b storedToken) int {
+		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
+	})
 	return tokens
 }
 
@@ -188,7 +192,8 @@ func (s *tokenStore) Release(id string) {
 	}
 }
 
-// writePrivate replaces a file atomically with a value in JSON. Only the node's user can read the file. flags are further flags of os.OpenFile.
+// writePrivate replaces a file atomically with a value in JSON. Only the node's user can read the file. flags are
+// further flags of os.OpenFile.
 func writePrivate(path string, value any, flags int) error {
 	text, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {

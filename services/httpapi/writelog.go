@@ -7,7 +7,8 @@ import (
 	"net/http"
 )
 
-// loggedWrite logs a request that changes something, once its status is known. A WebSocket is thus logged when it opens.
+// loggedWrite logs a request that changes something, once its status is known. A WebSocket is thus logged when it
+// opens.
 type loggedWrite struct {
 	http.ResponseWriter
 	log    *slog.Logger
@@ -16,7 +17,9 @@ type loggedWrite struct {
 
 func logWrite(w http.ResponseWriter, r *http.Request, tokenID string, log *slog.Logger) *loggedWrite {
 	request := fmt.Sprintf("%s %.200s", r.Method, r.URL.Path)
-	return &loggedWrite{ResponseWriter: w, log: log.With("token", cmp.Or(tokenID, "none"), "request", request, "from", r.RemoteAddr)}
+	return &loggedWrite{
+		ResponseWriter: w, log: log.With("token", cmp.Or(tokenID, "none"), "request", request, "from", r.RemoteAddr),
+	}
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -42,7 +45,8 @@ func (w *loggedWrite) record(status int) {
 		return
 	}
 	w.logged = true
-	if code := w.Header().Get("Mobula-Error"); code != "" { // The dashboard's pages get their errors with the status 200.
+	// The dashboard's pages get their errors with the status 200.
+	if code := w.Header().Get("Mobula-Error"); code != "" {
 		w.log = w.log.With("error", code)
 	}
 	if status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusMethodNotAllowed {

@@ -15,8 +15,8 @@ const silenceMax = 8 * time.Second
 
 // adopter takes over the submissions of owners that are dead, silent or draining. It belongs to one goroutine.
 //
-// A takeover is safe at any time, even if the old owner still runs. The record ignores the old owner's events from then on, and an owner
-// starts only the supervisor that the record names.
+// A takeover is safe at any time, even if the old owner still runs. The record ignores the old owner's events from then
+// on, and an owner starts only the supervisor that the record names.
 type adopter struct {
 	service *service
 	heard   map[submission.Owner]time.Time // the last heartbeat of each owner of interest, or when it was first missed
@@ -25,13 +25,16 @@ type adopter struct {
 // adoptAll considers the unfinished records, the oldest first.
 func (a *adopter) adoptAll(ctx context.Context, unfinished []submission.Stored) error {
 	s := a.service
-	others := slices.DeleteFunc(slices.Clone(unfinished), func(r submission.Stored) bool { return s.runOf(r.Record) != nil })
+	others := slices.DeleteFunc(slices.Clone(unfinished), func(r submission.Stored) bool {
+		return s.runOf(r.Record) != nil
+	})
 	if len(others) == 0 {
 		a.heard = nil
 		return nil
 	}
 	nodes, err := listNodes(ctx, s.host.Control)
-	if self := nodes[s.self.Node]; err != nil || ownerOf(self.GetRef()) != s.self || self.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE {
+	if self := nodes[s.self.Node]; err != nil || ownerOf(self.GetRef()) != s.self ||
+		self.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE {
 		return err
 	}
 	a.readHeartbeats(ctx, others)
@@ -70,20 +73,24 @@ func (a *adopter) needsOwner(ctx context.Context, r submission.Record, nodes map
 	switch s := a.service; {
 	case !r.Movable():
 		return false
-	case r.Owner == s.self || s.isLost(r.Owner, nodes): // In the first case, the answer to this node's own takeover was lost.
+	case r.Owner == s.self || s.isLost(r.Owner, nodes):
+		// In the first case, the answer to this node's own takeover was lost.
 		return true
 	case r.Supervisor == nil:
-		return nodes[r.Owner.Node].GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && s.storedPackages.hasAll(ctx, r)
+		return nodes[r.Owner.Node].GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING &&
+			s.storedPackages.hasAll(ctx, r)
 	default:
 		return r.Supervisor.Host != r.Owner && time.Since(a.heard[r.Owner]) > silenceMax
 	}
 }
 
-// adopt makes this node the owner of a submission, unless its term has changed. The submission may exceed unfinishedMax.
+// adopt makes this node the owner of a submission, unless its term has changed. The submission may exceed
+// unfinishedMax.
 func (a *adopter) adopt(ctx context.Context, old submission.Record) (won bool, err error) {
 	s := a.service
 	arrival := s.arrivals.Add(1)
-	record, err := s.store.update(ctx, old, old.InTerm(submission.TakenOver{Owner: s.self, Arrival: arrival, Placed: old.Supervisor != nil}))
+	record, err := s.store.update(ctx, old,
+		old.InTerm(submission.TakenOver{Owner: s.self, Arrival: arrival, Placed: old.Supervisor != nil}))
 	if err != nil || record.Owner != s.self || record.Arrival != arrival {
 		return false, err
 	}

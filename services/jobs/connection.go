@@ -20,7 +20,8 @@ type connection struct {
 	tokenID      string // of the token that this node has issued for the entrypoint
 }
 
-// detached reports whether the supervisor outlives the session. That is so if it may run on another node than its owner.
+// detached reports whether the supervisor outlives the session. That is so if it may run on another node than its
+// owner.
 func (c *connection) detached() bool { return c.run.record.Request.HasDemand() }
 
 func (c *connection) open(ctx context.Context) error {

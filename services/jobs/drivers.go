@@ -18,17 +18,25 @@ import (
 const addressLabel = "mobula.dev/address"
 
 // listNodes returns the records of the nodes, by their ids in hexadecimal.
-func listNodes(ctx context.Context, control mobulav1.ControlPlaneServiceClient) (map[string]*mobulav1.NodeRecord, error) {
+func listNodes(
+	ctx context.Context, control mobulav1.ControlPlaneServiceClient,
+) (map[string]*mobulav1.NodeRecord, error) {
 	nodes := make(map[string]*mobulav1.NodeRecord)
-	err := keystore.EachRecord(ctx, control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}}, func(r *mobulav1.Record) {
-		nodes[ownerOf(r.GetNode().GetRef()).Node] = r.GetNode()
-	})
+	err := keystore.EachRecord(ctx, control,
+		&mobulav1.ListRecordsRequest{
+			Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES},
+		}, func(r *mobulav1.Record) {
+			nodes[ownerOf(r.GetNode().GetRef()).Node] = r.GetNode()
+		})
 	return nodes, err
 }
 
 // getNode returns the record of the node with an id in hexadecimal, or nil.
-func getNode(ctx context.Context, control mobulav1.ControlPlaneServiceClient, node string) (*mobulav1.NodeRecord, error) {
-	r, err := keystore.GetRecord(ctx, control, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: fromHex(node)})
+func getNode(
+	ctx context.Context, control mobulav1.ControlPlaneServiceClient, node string,
+) (*mobulav1.NodeRecord, error) {
+	r, err := keystore.GetRecord(ctx, control,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: fromHex(node)})
 	return r.GetNode(), err
 }
 
@@ -70,11 +78,15 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 			submitted[a.JobID] = true
 		}
 	}
-	err = keystore.EachRecord(ctx, s.host.Control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}}, func(r *mobulav1.Record) {
-		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !keyspace.IsReserved(job.GetNamespace()) {
-			all = append(all, driverDetails(job, nodes))
-		}
-	})
+	err = keystore.EachRecord(ctx, s.host.Control,
+		&mobulav1.ListRecordsRequest{
+			Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS},
+		}, func(r *mobulav1.Record) {
+			if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] &&
+				!keyspace.IsReserved(job.GetNamespace()) {
+				all = append(all, driverDetails(job, nodes))
+			}
+		})
 	slices.SortStableFunc(all, func(a, b submission.Details) int { return cmp.Compare(a.StartMS, b.StartMS) })
 	return all, err
 }
@@ -94,9 +106,14 @@ func (s *service) details(ctx context.Context, r submission.Record) (submission.
 func driverDetails(job *mobulav1.JobRecord, nodes map[string]*mobulav1.NodeRecord) submission.Details {
 	node := ownerOf(job.GetNode()).Node
 	r := submission.Record{
-		Request: submission.Request{Entrypoint: job.GetProgram()}, Message: job.GetCause().GetMessage(), Node: node,
-		StartMS: job.GetStartedUnixNs() / int64(time.Millisecond), EndMS: job.GetEndedUnixNs() / int64(time.Millisecond),
-		Driver: &submission.DriverInfo{ID: hex.EncodeToString(job.GetJobId()), IP: addressOf(nodes[node]), PID: strconv.Itoa(int(job.GetPid()))},
+		Request: submission.Request{Entrypoint: job.GetProgram()},
+		Message: job.GetCause().GetMessage(),
+		Node:    node,
+		StartMS: job.GetStartedUnixNs() / int64(time.Millisecond),
+		EndMS:   job.GetEndedUnixNs() / int64(time.Millisecond),
+		Driver: &submission.DriverInfo{
+			ID: hex.EncodeToString(job.GetJobId()), IP: addressOf(nodes[node]), PID: strconv.Itoa(int(job.GetPid())),
+		},
 	}
 	switch job.GetStatus() {
 	case mobulav1.JobStatus_JOB_STATUS_RUNNING:

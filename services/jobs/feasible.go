@@ -19,8 +19,8 @@ type timeoutError string
 // Error implements error.
 func (e timeoutError) Error() string { return string(e) }
 
-// expireInfeasible fails the queued submissions for which no node has been large enough during the last startTimeout. It does nothing if the
-// operator has set a limit on the whole wait.
+// expireInfeasible fails the queued submissions for which no node has been large enough during the last startTimeout.
+// It does nothing if the operator has set a limit on the whole wait.
 func (s *service) expireInfeasible(ctx context.Context, runs map[string]*run, now time.Time) error {
 	queued := make(map[uint64]bool)
 	for _, p := range s.queue.places() {
@@ -46,7 +46,12 @@ func (s *service) expireInfeasible(ctx context.Context, runs map[string]*run, no
 		case r.lastFeasible.IsZero() || isFeasible(r.record.Request, nodes):
 			r.lastFeasible = now
 		case now.Sub(r.lastFeasible) >= startTimeout:
-			r.giveUp(timeoutError(fmt.Sprintf("The job did not start, because the cluster has had no node with its resources and labels for %v.", startTimeout)))
+			r.giveUp(timeoutError(
+				fmt.Sprintf(
+					"The job did not start, because the cluster has had no node with its resources and labels for %v.",
+					startTimeout,
+				),
+			))
 		}
 	}
 	return nil
@@ -75,7 +80,9 @@ func hasQuantities(node *mobulav1.NodeRecord, quantities map[string]float64) boo
 		if name != "memory" { // Memory is counted in bytes.
 			units = math.Round(units * accelerator.Unit)
 		}
-		if !slices.ContainsFunc(node.GetResources(), func(q *mobulav1.Quantity) bool { return q.GetName() == name && float64(q.GetUnits()) >= units }) {
+		if !slices.ContainsFunc(node.GetResources(), func(q *mobulav1.Quantity) bool {
+			return q.GetName() == name && float64(q.GetUnits()) >= units
+		}) {
 			return false
 		}
 	}

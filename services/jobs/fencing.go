@@ -16,13 +16,13 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// hasExited reports whether the process of a supervisor is known to have exited. A failed call does not show that, because the supervisor
-// may run on the other side of a partition. There are three proofs:
+// hasExited reports whether the process of a supervisor is known to have exited. A failed call does not show that,
+// because the supervisor may run on the other side of a partition. There are three proofs:
 //
 //   - The control plane has declared the supervisor's node dead.
 //   - That node answers, and has no such worker.
-//   - That node has recorded the actor's death. Or another node has recorded a kill more than a lease ago, so that the supervisor's node has
-//     either got the kill or has lost its lease.
+//   - That node has recorded the actor's death. Or another node has recorded a kill more than a lease ago, so that the
+//     supervisor's node has either got the kill or has lost its lease.
 func hasExited(ctx context.Context, host httproute.Host, sup submission.Supervisor) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -34,12 +34,14 @@ func hasExited(ctx context.Context, host httproute.Host, sup submission.Supervis
 	if answered && !runs {
 		return true
 	}
-	found, err := keystore.GetRecord(ctx, host.Control, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: fromHex(sup.Actor)})
+	found, err := keystore.GetRecord(ctx, host.Control,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: fromHex(sup.Actor)})
 	if err != nil || found.GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 		return false
 	}
 	if runs || found.GetActor().GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
-		// The actor was marked dead with its creator before its own node had recorded it. No owner can find it any more.
+		// The actor was marked dead with its creator before its own node had recorded it. No owner can find it any
+		// more.
 		_ = killSupervisor(ctx, host, fromHex(sup.Actor)) // The caller tries again.
 		return false
 	}
@@ -64,7 +66,9 @@ func findWorker(ctx context.Context, host httproute.Host, sup submission.Supervi
 		q.Scope = mobulav1.Scope_SCOPE_CLUSTER
 	}
 	list, err := mobulav1.NewNodeServiceClient(host.Conn).ListWorkers(ctx, q)
-	runs = slices.ContainsFunc(list.GetWorkers(), func(w *mobulav1.WorkerInfo) bool { return int(w.GetPid()) == sup.PID && w.GetEndedUnixNs() == 0 })
+	runs = slices.ContainsFunc(list.GetWorkers(), func(w *mobulav1.WorkerInfo) bool {
+		return int(w.GetPid()) == sup.PID && w.GetEndedUnixNs() == 0
+	})
 	missing := slices.ContainsFunc(list.GetCoverage().GetMissing(), func(m *mobulav1.MissingNode) bool {
 		return len(m.GetNodeId()) == 0 || bytes.Equal(m.GetNodeId(), node)
 	})
@@ -73,7 +77,8 @@ func findWorker(ctx context.Context, host httproute.Host, sup submission.Supervi
 
 // killSupervisor asks the node of a supervisor to kill it.
 func killSupervisor(ctx context.Context, host httproute.Host, actor []byte) error {
-	_, err := mobulav1.NewInspectServiceClient(host.Conn).Stop(ctx, &mobulav1.StopRequest{ActorId: actor, Requester: "the Jobs API"})
+	_, err := mobulav1.NewInspectServiceClient(host.Conn).Stop(ctx,
+		&mobulav1.StopRequest{ActorId: actor, Requester: "the Jobs API"})
 	if status.Code(err) == codes.NotFound {
 		return nil
 	}

@@ -36,7 +36,8 @@ func idOf(n int) []byte { return bytes.Repeat([]byte{byte(n)}, 16) }
 
 func mustApply(t *testing.T, s *service, c *mobulav1.Command) {
 	t.Helper()
-	if results, err := s.store.keys.Apply(t.Context(), c); err != nil || results[0].GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
+	if results, err := s.store.keys.Apply(t.Context(), c); err != nil ||
+		results[0].GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
 		t.Fatalf("%v: %v, %v", c, results, err)
 	}
 }
@@ -46,10 +47,26 @@ func addSupervisors(t *testing.T, s *service, names ...string) (*fakeNode, *mobu
 	t.Helper()
 	node, ref := new(fakeNode), &mobulav1.NodeRef{NodeId: idOf(1), Epoch: 1}
 	s.host.Conn = node
-	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref}}})
-	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: idOf(1), Node: ref, Namespace: "a", Language: mobulav1.Language_LANGUAGE_GO}}})
+	mustApply(t, s, &mobulav1.Command{
+		Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: ref}},
+	})
+	mustApply(t, s, &mobulav1.Command{
+		Kind: &mobulav1.Command_StartJob{
+			StartJob: &mobulav1.StartJob{
+				JobId: idOf(1), Node: ref, Namespace: "a", Language: mobulav1.Language_LANGUAGE_GO,
+			},
+		},
+	})
 	for i, name := range names {
-		actor := &mobulav1.CreateActor{ActorId: idOf(i + 1), JobId: idOf(1), Node: ref, Class: "a", Name: name, Namespace: supervisorNames, Detached: true}
+		actor := &mobulav1.CreateActor{
+			ActorId:   idOf(i + 1),
+			JobId:     idOf(1),
+			Node:      ref,
+			Class:     "a",
+			Name:      name,
+			Namespace: supervisorNames,
+			Detached:  true,
+		}
 		mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: actor}})
 	}
 	return node, ref
@@ -72,12 +89,20 @@ func TestASupervisorHasExitedOnlyWithAProof(t *testing.T) {
 	node.workers, node.missing = nil, []*mobulav1.MissingNode{{NodeId: ref.GetNodeId()}}
 	want(false, "its node does not answer")
 	crashed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Node: ref}
-	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{ActorId: idOf(1), Incarnation: 1, Cause: crashed}}})
+	mustApply(t, s, &mobulav1.Command{
+		Kind: &mobulav1.Command_MarkActorDead{
+			MarkActorDead: &mobulav1.MarkActorDead{ActorId: idOf(1), Incarnation: 1, Cause: crashed},
+		},
+	})
 	want(true, "its node has recorded its death")
 	sup.Actor = hex.EncodeToString(idOf(2))
-	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: idOf(2), NoRestart: true}}})
+	mustApply(t, s, &mobulav1.Command{
+		Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: idOf(2), NoRestart: true}},
+	})
 	want(false, "a kill is on its way")
-	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: ref, Cause: crashed}}})
+	mustApply(t, s, &mobulav1.Command{
+		Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: ref, Cause: crashed}},
+	})
 	want(true, "its node is dead")
 }
 
@@ -90,7 +115,8 @@ func TestASweepKillsOnlyTheSupervisorsThatNoRecordNeeds(t *testing.T) {
 	node, _ := addSupervisors(t, s, before.SupervisorName(1), after.SupervisorName(1))
 	w := sweeper{host: s.host, packages: s.storedPackages, records: scanner{store: s.store}}
 	must(t, w.sweep(t.Context()))
-	_, err := s.store.keys.Put(t.Context(), "a", []byte(`{"version":3}`), keystore.Any) // Such a record may need any supervisor.
+	// Such a record may need any supervisor.
+	_, err := s.store.keys.Put(t.Context(), "a", []byte(`{"version":3}`), keystore.Any)
 	must(t, errors.Join(err, w.sweep(t.Context())))
 	if len(node.killed) != 1 || !bytes.Equal(node.killed[0], idOf(1)) {
 		t.Errorf("%x were killed", node.killed)

@@ -1,13 +1,15 @@
-// Package jobs runs submissions, and serves Ray's Jobs API for them on a node's HTTP port. docs/clusters/jobs.md describes it for users, and
-// docs/adr has the design.
+// Package jobs runs submissions, and serves Ray's Jobs API for them on a node's HTTP port. docs/clusters/jobs.md
+// describes it for users, and docs/adr has the design.
 //
-// The node that accepts a submission is its first owner. For each attempt, the owner opens a driver's session, and creates one actor in it:
-// the supervisor, which runs the entrypoint (launch.go). The owner polls the supervisor (monitor.go). It writes the output into its log
-// directory, and the submission's progress into a record in the control plane.
+// The node that accepts a submission is its first owner. For each attempt, the owner opens a driver's session, and
+// creates one actor in it: the supervisor, which runs the entrypoint (launch.go). The owner polls the supervisor
+// (monitor.go). It writes the output into its log directory, and the submission's progress into a record in the control
+// plane.
 //
-// Any node with an HTTP port answers for any submission. It reads the record, reads the log with ReadLog, and requests a stop by changing
-// the record. If an owner is lost, such a node ends the attempts that ran there (lost.go), and takes over the unfinished submissions
-// (adopter.go). Every change of a record is an event of package submission, and is written with compare-and-set.
+// Any node with an HTTP port answers for any submission. It reads the record, reads the log with ReadLog, and requests
+// a stop by changing the record. If an owner is lost, such a node ends the attempts that ran there (lost.go), and takes
+// over the unfinished submissions (adopter.go). Every change of a record is an event of package submission, and is
+// written with compare-and-set.
 package jobs
 
 import (
@@ -37,27 +39,30 @@ import (
 const (
 	// unfinishedMax limits the unfinished submissions of one owner. Further submissions are refused.
 	unfinishedMax = 1000
-	// supervisorsMax limits the supervisors of one owner. Further submissions stay pending. Each supervisor is a worker, and a node has at
-	// most 512 workers, so half of them are left for tasks.
+	// supervisorsMax limits the supervisors of one owner. Further submissions stay pending. Each supervisor is a
+	// worker, and a node has at most 512 workers, so half of them are left for tasks.
 	supervisorsMax = 256
-	// finishedMax and finishedBytesMax limit the records of finished submissions in the cluster. The oldest are deleted.
+	// finishedMax and finishedBytesMax limit the records of finished submissions in the cluster. The oldest are
+	// deleted.
 	finishedMax, finishedBytesMax = 1000, 16 << 20
-	// startTimeout is how long a submission may wait while no node could run it. envStartTimeout replaces it with a limit on the whole wait.
+	// startTimeout is how long a submission may wait while no node could run it. envStartTimeout replaces it with a
+	// limit on the whole wait.
 	startTimeout    = 15 * time.Minute
 	envStartTimeout = "RAY_JOB_START_TIMEOUT_SECONDS"
 	// maintenanceInterval is how often a node looks for stop requests and lost owners, and deletes old records.
 	maintenanceInterval = time.Second
 	// burstMin is after how many finished submissions an idle owner returns its unused memory to the system.
 	burstMin = 50
-	// callTimeout limits an operation on the control plane, and closeTimeout the recording of the failures when the node stops.
+	// callTimeout limits an operation on the control plane, and closeTimeout the recording of the failures when the
+	// node stops.
 	callTimeout, closeTimeout = 30 * time.Second, 2 * time.Second
 )
 
 // errBusy says that the owner has unfinishedMax submissions.
 var errBusy = fmt.Errorf("this node has %d unfinished submissions: wait until some have finished", unfinishedMax)
 
-// Takeover turns this process into a supervisor's worker, if it was started as a worker. It does not return then. A program that serves this
-// package's routes must call it first thing in main.
+// Takeover turns this process into a supervisor's worker, if it was started as a worker. It does not return then. A
+// program that serves this package's routes must call it first thing in main.
 func Takeover() {
 	if os.Getenv(takeover.EnvRole) == string(takeover.KindWorker) {
 		supervisor.Register()
@@ -65,7 +70,8 @@ func Takeover() {
 	}
 }
 
-// Opener returns the function that starts the service. An entrypoint without a working directory starts in dir, if its machine has it.
+// Opener returns the function that starts the service. An entrypoint without a working directory starts in dir, if its
+// machine has it.
 func Opener(dir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) { return open(host, dir) }
 }
@@ -91,16 +97,23 @@ type service struct {
 	stopRecording context.CancelFunc
 	background    sync.WaitGroup
 
-	mu       sync.Mutex      // guards the fields below
-	runs     map[string]*run // by UID. A run is here from before its record exists until after its record is final or taken over.
-	finished int             // how many submissions have finished since the last maintenance
+	mu sync.Mutex // guards the fields below
+	// By UID. A run is here from before its record exists until after its record is final or taken over.
+	runs     map[string]*run
+	finished int // how many submissions have finished since the last maintenance
 }
 
 func open(host httproute.Host, startDir string) (*service, error) {
 	s := &service{
-		host: host, log: host.Logger, self: ownerOf(host.Ref), startDir: startDir,
-		store: newStore(host.Control), packages: newPackageStore(filepath.Join(host.Dir, "runtime", ".packages")),
-		node: mobulav1.NewNodeServiceClient(host.Conn), runs: make(map[string]*run), storedPackages: newStoredPackages(host.Control),
+		host:           host,
+		log:            host.Logger,
+		self:           ownerOf(host.Ref),
+		startDir:       startDir,
+		store:          newStore(host.Control),
+		packages:       newPackageStore(filepath.Join(host.Dir, "runtime", ".packages")),
+		node:           mobulav1.NewNodeServiceClient(host.Conn),
+		runs:           make(map[string]*run),
+		storedPackages: newStoredPackages(host.Control),
 	}
 	if text := os.Getenv(envStartTimeout); text != "" {
 		seconds, err := strconv.ParseFloat(text, 64)
@@ -117,8 +130,8 @@ func open(host httproute.Host, startDir string) (*service, error) {
 	return s, nil
 }
 
-// Close leaves the movable submissions to their next owner. It kills the other entrypoints, and records them as failed. If the control plane
-// does not answer in time, the next reader of the records does that.
+// Close leaves the movable submissions to their next owner. It kills the other entrypoints, and records them as failed.
+// If the control plane does not answer in time, the next reader of the records does that.
 func (s *service) Close() error {
 	s.stop()
 	timer := time.AfterFunc(closeTimeout, s.stopRecording)
@@ -132,7 +145,8 @@ func (s *service) Close() error {
 func (s *service) submit(request submission.Request) error {
 	record, arrival := submission.New(request, rand.Text(), s.self, time.Now().UnixMilli()), s.arrivals.Add(1)
 	s.mu.Lock()
-	if record.Movable() || len(s.runs) >= supervisorsMax { // Any other submission starts at once, and saves the write of Placed.
+	// Any other submission starts at once, and saves the write of Placed.
+	if record.Movable() || len(s.runs) >= supervisorsMax {
 		record.Version, record.Arrival = submission.FormatVersion, arrival
 	}
 	if len(s.runs) >= unfinishedMax {
@@ -151,7 +165,8 @@ func (s *service) submit(request submission.Request) error {
 	return nil
 }
 
-// create writes a new record, and the packages of a movable one. If those cannot be stored, only a submission with retries is refused.
+// create writes a new record, and the packages of a movable one. If those cannot be stored, only a submission with
+// retries is refused.
 func (s *service) create(record submission.Record, packages *packageSet) error {
 	ctx, cancel := context.WithTimeout(s.running, callTimeout)
 	defer cancel()
@@ -167,7 +182,8 @@ func (s *service) create(record submission.Record, packages *packageSet) error {
 	switch unstored = cmp.Or(unstored, packages.store(ctx, record)); {
 	case unstored == nil:
 	case !record.MayRetry():
-		s.log.Warn("a submission fails if this node is lost before it starts", "submission", record.ID(), "reason", unstored)
+		s.log.Warn("a submission fails if this node is lost before it starts", "submission",
+			record.ID(), "reason", unstored)
 	default:
 		if stored, err := s.store.get(ctx, record.ID()); err == nil && stored.UID == record.UID {
 			return errors.Join(unstored, s.store.delete(ctx, stored))
@@ -177,7 +193,8 @@ func (s *service) create(record submission.Record, packages *packageSet) error {
 	return nil
 }
 
-// start executes a run in the background. Runs enter the queue in the order of the calls, except that a retry pauses first.
+// start executes a run in the background. Runs enter the queue in the order of the calls, except that a retry pauses
+// first.
 func (s *service) start(r *run, arrival uint64) {
 	if r.record.Supervisor != nil {
 		r.entry = s.queue.addPlaced()
@@ -274,7 +291,8 @@ func (s *service) maintain() {
 	}
 }
 
-// applyChanges tells runs what other nodes have written into their records. The records must have been read after the runs have started.
+// applyChanges tells runs what other nodes have written into their records. The records must have been read after the
+// runs have started.
 func applyChanges(runs map[string]*run, unfinished []submission.Stored) {
 	lost := maps.Clone(runs)
 	for _, stored := range unfinished {

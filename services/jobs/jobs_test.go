@@ -60,7 +60,9 @@ func TestConcurrentEventsAreAllApplied(t *testing.T) {
 		record := recordOf(fmt.Sprint(i), s.self)
 		must(t, s.store.create(t.Context(), record))
 		var writers sync.WaitGroup
-		for _, e := range []submission.Event{submission.Started{}, submission.StopRequested{}, submission.DriverConnected{}} {
+		for _, e := range []submission.Event{
+			submission.Started{}, submission.StopRequested{}, submission.DriverConnected{},
+		} {
 			writers.Go(func() {
 				if _, err := s.store.update(t.Context(), record, e); err != nil {
 					t.Error(err)
@@ -68,7 +70,8 @@ func TestConcurrentEventsAreAllApplied(t *testing.T) {
 			})
 		}
 		writers.Wait()
-		if got, err := s.store.get(t.Context(), record.ID()); err != nil || got.Status != submission.Running || !got.StopRequested || got.Driver == nil {
+		if got, err := s.store.get(t.Context(), record.ID()); err != nil || got.Status != submission.Running ||
+			!got.StopRequested || got.Driver == nil {
 			t.Fatalf("%+v, %v", got, err)
 		}
 	}
@@ -88,16 +91,33 @@ func TestAnEventDoesNotReachALaterSubmissionWithTheSameID(t *testing.T) {
 func TestOnlySubmissionsWithALostOwnerFail(t *testing.T) {
 	t.Parallel()
 	s, _ := newService(t)
-	live, dead := &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 2}, &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{2}, 16), Epoch: 1}
+	live, dead := &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 2},
+		&mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{2}, 16), Epoch: 1}
 	_, err := s.store.keys.Apply(t.Context(),
 		&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: live}}},
 		&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: dead}}},
-		&mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: dead, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}}}})
+		&mobulav1.Command{
+			Kind: &mobulav1.Command_MarkNodeDead{
+				MarkNodeDead: &mobulav1.MarkNodeDead{
+					Ref: dead, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED},
+				},
+			},
+		})
 	must(t, err)
 	for id, owner := range map[string]submission.Owner{
-		"PENDING here": s.self, "PENDING elsewhere": ownerOf(live), "PENDING in an epoch that is about to register": {Node: ownerOf(live).Node, Epoch: 3},
-		"FAILED here without a run": s.self, "FAILED in an earlier epoch": {Node: "aa", Epoch: 1}, "FAILED on a dead node": ownerOf(dead),
-		"FAILED on a node that has restarted": {Node: ownerOf(live).Node, Epoch: 1}, "FAILED on a forgotten node": {Node: "bb", Epoch: 1},
+		"PENDING here": s.self,
+
+		"PENDING elsewhere": ownerOf(live),
+
+		"PENDING in an epoch that is about to register": {Node: ownerOf(live).Node, Epoch: 3},
+		"FAILED here without a run":                     s.self,
+
+		"FAILED in an earlier epoch": {Node: "aa", Epoch: 1},
+
+		"FAILED on a dead node":               ownerOf(dead),
+		"FAILED on a node that has restarted": {Node: ownerOf(live).Node, Epoch: 1},
+
+		"FAILED on a forgotten node": {Node: "bb", Epoch: 1},
 	} {
 		must(t, s.store.create(t.Context(), recordOf(id, owner)))
 	}
@@ -188,14 +208,18 @@ func TestAStoredPackageStaysWhileARecordNeedsIt(t *testing.T) {
 	}
 	must(t, p.put(ctx, digest, strings.NewReader(content)))
 	before := list()
-	must(t, p.collect(ctx, before, []submission.Stored{{Record: submission.Record{Packages: map[string]string{"a.zip": digest}}}}))
-	must(t, p.put(ctx, digest, strings.NewReader(""))) // A submission arrives during a sweep. Its package is not written again.
+	must(t, p.collect(ctx, before, []submission.Stored{
+		{Record: submission.Record{Packages: map[string]string{"a.zip": digest}}},
+	}))
+	// A submission arrives during a sweep. Its package is not written again.
+	must(t, p.put(ctx, digest, strings.NewReader("")))
 	must(t, p.collect(ctx, before, nil))
 	var got strings.Builder
 	if err := p.copyTo(ctx, digest, &got); err != nil || got.String() != content {
 		t.Fatalf("%d bytes, %v", got.Len(), err)
 	}
-	if room := storedTotalMax - len(content); p.checkRoom(ctx, "other", room) != nil || !errors.Is(p.checkRoom(ctx, "other", room+1), errStoredFull) {
+	if room := storedTotalMax - len(content); p.checkRoom(ctx, "other", room) != nil ||
+		!errors.Is(p.checkRoom(ctx, "other", room+1), errStoredFull) {
 		t.Errorf("the room is not %d bytes", room)
 	}
 	_, err := p.keys.Put(ctx, digest+"/1-262144", []byte("damaged"), keystore.Any)

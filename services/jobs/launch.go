@@ -18,13 +18,15 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// startsMax is how many supervisors of a movable submission may fail before they are placed. Nothing has run then, so they use no retry.
+// startsMax is how many supervisors of a movable submission may fail before they are placed. Nothing has run then, so
+// they use no retry.
 const startsMax = 5
 
 // errTurnLost says that another submission goes first.
 var errTurnLost = errors.New("the submission has lost its turn")
 
-// ownerVariables are taken from the owner's environment, because the node withholds them from workers or sets them for workers.
+// ownerVariables are taken from the owner's environment, because the node withholds them from workers or sets them for
+// workers.
 var ownerVariables = []string{"PYTHONHOME", "PYTHONPATH", "VIRTUAL_ENV", "NODE_OPTIONS", "GOMAXPROCS"}
 
 // launch waits in the queue, and places the supervisor of one attempt.
@@ -35,7 +37,8 @@ type launch struct {
 	created int // how many supervisors it has created
 }
 
-// start returns nil if conn has a supervisor that may run the entrypoint. Otherwise it returns the attempt's last event.
+// start returns nil if conn has a supervisor that may run the entrypoint. Otherwise it returns the attempt's last
+// event.
 func (l *launch) start() submission.Event {
 	r, s := l.run, l.run.service
 	if r.packages.err != nil {
@@ -43,7 +46,10 @@ func (l *launch) start() submission.Event {
 	}
 	if s.waitMax > 0 {
 		defer time.AfterFunc(s.waitMax, func() {
-			r.giveUp(timeoutError(fmt.Sprintf("The job did not start within %v. No node may have its resources and labels free.", s.waitMax)))
+			r.giveUp(timeoutError(
+				fmt.Sprintf("The job did not start within %v. No node may have its resources and labels free.",
+					s.waitMax),
+			))
 		}).Stop()
 	}
 	for failures := 0; ; {
@@ -55,7 +61,8 @@ func (l *launch) start() submission.Event {
 		if errors.Is(err, errTurnLost) {
 			continue
 		}
-		if failures++; failures == startsMax || !l.record.Movable() || errors.Is(err, errPackageLost) || !sleep(r.pending, time.Duration(failures)*time.Second) {
+		if failures++; failures == startsMax || !l.record.Movable() || errors.Is(err, errPackageLost) ||
+			!sleep(r.pending, time.Duration(failures)*time.Second) {
 			return l.failure(err)
 		}
 		s.queue.putBack(r.entry)
@@ -131,7 +138,8 @@ func (l *launch) locate(ctx context.Context, placed submission.Supervisor) (subm
 	return placed, err
 }
 
-// commit records the supervisor of a movable submission. A new owner that finds no supervisor thus knows that the attempt has not started.
+// commit records the supervisor of a movable submission. A new owner that finds no supervisor thus knows that the
+// attempt has not started.
 func (l *launch) commit(placed submission.Supervisor) submission.Event {
 	if !l.record.Movable() {
 		return nil
@@ -149,7 +157,11 @@ func (l *launch) commit(placed submission.Supervisor) submission.Event {
 func (l *launch) spec(ctx context.Context, token string) supervisor.Spec {
 	request := l.record.Request
 	spec := supervisor.Spec{
-		ID: l.record.ID(), Entrypoint: request.Entrypoint, Metadata: request.Metadata, Dir: l.run.service.startDir, Port: l.port(ctx),
+		ID:         l.record.ID(),
+		Entrypoint: request.Entrypoint,
+		Metadata:   request.Metadata,
+		Dir:        l.run.service.startDir,
+		Port:       l.port(ctx),
 		Env: map[string]string{
 			raytoken.Variable: token, "MOBULA_PRIORITY": strconv.Itoa(request.Priority()), "MOBULA_RECONNECT": "0",
 			"MOBULA_SUBMISSION_UID": l.record.UID, "MOBULA_SUBMISSION_ATTEMPT": strconv.Itoa(l.record.Attempt()),
@@ -181,7 +193,9 @@ func (l *launch) port(ctx context.Context) supervisor.Port {
 // placement returns the options of a submission's supervisor.
 func placement(record submission.Record) []mobula.Option {
 	request := record.Request
-	options := []mobula.Option{mobula.CPU(request.CPUs), mobula.GPU(request.GPUs), mobula.Memory(int64(math.Ceil(request.Memory)))}
+	options := []mobula.Option{
+		mobula.CPU(request.CPUs), mobula.GPU(request.GPUs), mobula.Memory(int64(math.Ceil(request.Memory))),
+	}
 	for name, quantity := range request.Resources {
 		options = append(options, mobula.Resource(name, quantity))
 	}

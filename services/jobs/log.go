@@ -25,7 +25,8 @@ const (
 	lastLinesMax, lastBytesMax = 10, 4 << 10
 	// pollFirst and pollMax are the shortest and the longest pause of a reader that waits for output.
 	pollFirst, pollMax = 20 * time.Millisecond, 500 * time.Millisecond
-	// attemptBytes divides the offsets of a submission's log among its attempts. With 101 attempts, they are still exact in JavaScript.
+	// attemptBytes divides the offsets of a submission's log among its attempts. With 101 attempts, they are still
+	// exact in JavaScript.
 	attemptBytes = 1 << 46
 )
 
@@ -58,18 +59,22 @@ func (w *logWriter) lastLines() string {
 func (w *logWriter) close() error { return errors.Join(w.err, w.file.Close()) }
 
 // errLogMoves says that the log of a running attempt is on a lost node.
-var errLogMoves = status.Error(codes.Unavailable, "the node that had the log was lost, and no other node has copied the log yet: try again")
+var errLogMoves = status.Error(codes.Unavailable,
+	"the node that had the log was lost, and no other node has copied the log yet: try again")
 
-// readLog returns the part of a submission's log that begins at an offset, and whether more is there already. The record must have been
-// read before the call, because the log of a finished attempt is complete.
-func (s *service) readLog(ctx context.Context, record submission.Record, offset int64) (_ submission.LogPage, more bool, err error) {
+// readLog returns the part of a submission's log that begins at an offset, and whether more is there already. The
+// record must have been read before the call, because the log of a finished attempt is complete.
+func (s *service) readLog(
+	ctx context.Context, record submission.Record, offset int64,
+) (_ submission.LogPage, more bool, err error) {
 	attempt := int(offset/attemptBytes) + 1
 	if attempt > record.Attempt() {
 		return submission.LogPage{Next: offset, Done: record.Status.Final()}, false, nil
 	}
 	retried := attempt < record.Attempt()
 	page, more, err := s.readAttempt(ctx, record.LogOf(attempt), offset%attemptBytes, retried || record.Status.Final())
-	if errors.Is(err, errLogMoves) && !record.Movable() { // The log is about to be created, or the record is about to become final.
+	// The log is about to be created, or the record is about to become final.
+	if errors.Is(err, errLogMoves) && !record.Movable() {
 		return submission.LogPage{Next: offset}, false, nil
 	}
 	if page.Next += offset - offset%attemptBytes; !retried || !page.Done {
@@ -78,19 +83,27 @@ func (s *service) readLog(ctx context.Context, record submission.Record, offset 
 	if page.Text != "" && !strings.HasSuffix(page.Text, "\n") {
 		page.Text += "\n"
 	}
-	page.Text += fmt.Sprintf("[Attempt %d has failed, and is retried. %s]\n", attempt, record.Earlier[attempt-1].Message)
+	page.Text += fmt.Sprintf("[Attempt %d has failed, and is retried. %s]\n", attempt,
+		record.Earlier[attempt-1].Message)
 	return submission.LogPage{Text: page.Text, Next: int64(attempt) * attemptBytes}, true, nil
 }
 
 // readAttempt is readLog for the log of one attempt.
-func (s *service) readAttempt(ctx context.Context, log submission.Log, offset int64, finished bool) (_ submission.LogPage, more bool, err error) {
+func (s *service) readAttempt(
+	ctx context.Context, log submission.Log, offset int64, finished bool,
+) (_ submission.LogPage, more bool, err error) {
 	if log == (submission.Log{}) {
 		return submission.LogPage{Next: offset, Done: finished}, false, nil
 	}
-	answer, err := s.node.ReadLog(ctx, &mobulav1.ReadLogRequest{Name: log.Name, NodeId: fromHex(log.Node), Offset: max(0, offset-log.Base)})
+	answer, err := s.node.ReadLog(ctx,
+		&mobulav1.ReadLogRequest{Name: log.Name, NodeId: fromHex(log.Node), Offset: max(0, offset-log.Base)})
 	switch code := status.Code(err); {
 	case code == codes.NotFound && finished:
-		return submission.LogPage{Text: fmt.Sprintf("[The log is gone: node %s has left the cluster, or has deleted it.]\n", log.Node), Next: offset, Done: true}, false, nil
+		return submission.LogPage{
+			Text: fmt.Sprintf("[The log is gone: node %s has left the cluster, or has deleted it.]\n", log.Node),
+			Next: offset,
+			Done: true,
+		}, false, nil
 	case code == codes.NotFound:
 		return submission.LogPage{}, false, errLogMoves
 	case err != nil:
@@ -98,11 +111,14 @@ func (s *service) readAttempt(ctx context.Context, log submission.Log, offset in
 	}
 	page := submission.LogPage{Next: log.Base + answer.GetNextOffset(), Done: finished && answer.GetEnd()}
 	data := answer.GetData()
-	if n := supervisor.WholeCharacters(data); !page.Done { // A long line comes in parts, which may end inside a character.
+	// A long line comes in parts, which may end inside a character.
+	if n := supervisor.WholeCharacters(data); !page.Done {
 		data, page.Next = data[:n], page.Next-int64(len(data)-n)
 	}
 	if lost := answer.GetLostBytes() + max(0, log.Base-offset); lost > 0 {
-		page.Text = fmt.Sprintf("[%d bytes of the log were dropped, because a node keeps only the end of a long log.]\n", lost)
+		page.Text = fmt.Sprintf(
+			"[%d bytes of the log were dropped, because a node keeps only the end of a long log.]\n", lost,
+		)
 	}
 	page.Text += supervisor.ToText(data)
 	return page, !answer.GetEnd(), nil
@@ -120,7 +136,8 @@ func (f *logFollower) next(ctx context.Context, wait time.Duration) (submission.
 	expired := time.After(wait)
 	for pause := backoff.New(pollFirst, pollMax); ; {
 		page, _, err := f.service.readLog(ctx, f.record, f.offset)
-		if status.Code(err) == codes.Unavailable && !f.record.Status.Final() { // The owner is about to be declared dead, or to come back.
+		// The owner is about to be declared dead, or to come back.
+		if status.Code(err) == codes.Unavailable && !f.record.Status.Final() {
 			page, err = submission.LogPage{Next: f.offset}, nil
 		}
 		if f.offset = page.Next; err != nil || page.Text != "" || page.Done {

@@ -33,14 +33,18 @@ func (s *service) failLost(ctx context.Context, all ...submission.Stored) (chang
 	return changed, nil
 }
 
-// failIfLost is failLost for one unfinished record that has no run on this node. The nodes must have been read after the record.
-func (s *service) failIfLost(ctx context.Context, stored submission.Stored, nodes map[string]*mobulav1.NodeRecord) (bool, error) {
+// failIfLost is failLost for one unfinished record that has no run on this node. The nodes must have been read after
+// the record.
+func (s *service) failIfLost(
+	ctx context.Context, stored submission.Stored, nodes map[string]*mobulav1.NodeRecord,
+) (bool, error) {
 	lost := submission.Aborted{AtMS: time.Now().UnixMilli(), Type: submission.SupervisorDied, Permanent: true}
 	switch {
 	case stored.Owner == s.self && stored.Takeovers == 0 && stored.Supervisor == nil:
 		// If the run has finished or was taken over meanwhile, the record ignores the event.
 		// Revoking a token cannot be ignored in that way, so this case excludes a run that has a supervisor.
-		lost.Type, lost.Message = submission.StartFailure, "The job was not started, because the control plane did not confirm its record in time."
+		lost.Type, lost.Message = submission.StartFailure,
+			"The job was not started, because the control plane did not confirm its record in time."
 	case !s.isLost(stored.Owner, nodes):
 		return false, nil
 	case !stored.Movable():
@@ -55,7 +59,8 @@ func (s *service) failIfLost(ctx context.Context, stored submission.Stored, node
 		case stored.Supervisor == nil || !s.isLost(stored.Supervisor.Host, nodes):
 			return false, nil
 		default:
-			lost.Message, lost.Permanent = fmt.Sprintf("The job was lost with node %s, which ran it.", stored.Supervisor.Host.Node), false
+			lost.Message, lost.Permanent = fmt.Sprintf("The job was lost with node %s, which ran it.",
+				stored.Supervisor.Host.Node), false
 		}
 	}
 	if err := s.revokeToken(ctx, stored.Record); err != nil {
@@ -87,11 +92,12 @@ func ownerOf(ref *mobulav1.NodeRef) submission.Owner {
 	return submission.Owner{Node: hex.EncodeToString(ref.GetNodeId()), Epoch: ref.GetEpoch()}
 }
 
-// isAlive reports whether an owner still runs. node is the record with its id, or nil. An owner may accept a submission just before its new
-// epoch is registered.
+// isAlive reports whether an owner still runs. node is the record with its id, or nil. An owner may accept a submission
+// just before its new epoch is registered.
 func isAlive(owner submission.Owner, node *mobulav1.NodeRecord) bool {
 	epoch := node.GetRef().GetEpoch()
-	return node != nil && (epoch < owner.Epoch || epoch == owner.Epoch && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD)
+	return node != nil && (epoch < owner.Epoch ||
+		epoch == owner.Epoch && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD)
 }
 
 func ownerLostMessage(owner submission.Owner) string {

@@ -16,9 +16,11 @@ import (
 const (
 	// stopMargin is how long a supervisor may take to stop beyond the entrypoint's grace. After that, it is killed.
 	stopMargin = 15 * time.Second
-	// pollTimeout limits a call to a detached supervisor. The owner then checks whether the supervisor has exited, and calls again.
+	// pollTimeout limits a call to a detached supervisor. The owner then checks whether the supervisor has exited, and
+	// calls again.
 	pollTimeout = 3 * supervisor.PollWait
-	// shutdownLag is how long a node that shuts down may take to kill a supervisor after it has closed the session of the entrypoint's driver.
+	// shutdownLag is how long a node that shuts down may take to kill a supervisor after it has closed the session of
+	// the entrypoint's driver.
 	shutdownLag = time.Second
 )
 
@@ -35,7 +37,8 @@ type monitor struct {
 	grace    atomic.Int64       // the entrypoint's time to exit after a stop, once it has started
 }
 
-// follow returns the attempt's last event. Unless the run is stopped or abandoned, it returns only when the entrypoint no longer runs.
+// follow returns the attempt's last event. Unless the run is stopped or abandoned, it returns only when the entrypoint
+// no longer runs.
 func (m *monitor) follow() submission.Event {
 	ctx, cancel := context.WithCancel(m.run.owning)
 	var helpers sync.WaitGroup
@@ -65,7 +68,8 @@ func (m *monitor) follow() submission.Event {
 	return submission.Exited{AtMS: end.AtMS, Code: end.Code, LastLines: m.output.lastLines()}
 }
 
-// read handles reports until the last one, or until a call fails. Meanwhile it passes a stop request on to the supervisor.
+// read handles reports until the last one, or until a call fails. Meanwhile it passes a stop request on to the
+// supervisor.
 func (m *monitor) read(ctx context.Context, lookUp bool) (*supervisor.End, error) {
 	if lookUp && !m.conn.detached() {
 		return nil, errors.New("its session is closed")
@@ -87,7 +91,8 @@ func (m *monitor) read(ctx context.Context, lookUp bool) (*supervisor.End, error
 	if end := m.last.End; end.Code == 0 && end.Failure == "" || !m.record.MayRetry() || m.record.Request.RetryErrors() {
 		return end, nil
 	}
-	// A program fails when its node shuts down. That is the loss of a node, so the failure counts only if the supervisor still answers.
+	// A program fails when its node shuts down. That is the loss of a node, so the failure counts only if the
+	// supervisor still answers.
 	sleep(m.run.pending, shutdownLag)
 	err := m.poll(ctx)
 	return m.last.End, err
@@ -122,7 +127,8 @@ func (m *monitor) limitStop(ctx context.Context, giveUp func()) {
 	select {
 	case <-ctx.Done():
 	case <-m.run.stopping.Done():
-		if sleep(ctx, stopMargin) && sleep(ctx, time.Duration(m.grace.Load())) { // A new owner learns the grace during the margin.
+		// A new owner learns the grace during the margin.
+		if sleep(ctx, stopMargin) && sleep(ctx, time.Duration(m.grace.Load())) {
 			giveUp()
 		}
 	}

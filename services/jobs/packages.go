@@ -27,11 +27,12 @@ const (
 
 var (
 	errBadPackage   = errors.New("the package is refused")
-	errPackagesFull = fmt.Errorf("this node has %d packages or %d GiB of them: try again in %v", packagesMax, packagesBytesMax>>30, packageLifetime)
+	errPackagesFull = fmt.Errorf("this node has %d packages or %d GiB of them: try again in %v", packagesMax,
+		packagesBytesMax>>30, packageLifetime)
 )
 
-// packageStore keeps uploaded packages as files. A file's modification time is when the package was last wanted. Names must have passed
-// submission.CheckPackageName.
+// packageStore keeps uploaded packages as files. A file's modification time is when the package was last wanted. Names
+// must have passed submission.CheckPackageName.
 type packageStore struct {
 	dir     string
 	uploads chan struct{} // has an element for each upload in progress
@@ -55,7 +56,8 @@ func (p *packageStore) open(name string) (*os.File, error) {
 	p.renew(name)
 	f, err := os.Open(filepath.Join(p.dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("the package %s is missing: upload it to this node at most %v before the submission", name, packageLifetime)
+		return nil, fmt.Errorf("the package %s is missing: upload it to this node at most %v before the submission",
+			name, packageLifetime)
 	}
 	return f, err
 }

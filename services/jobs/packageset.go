@@ -17,7 +17,8 @@ import (
 // partBytes is how much of a package is sent in one call. Such a part stays out of the object store, which may be full.
 const partBytes = 96 << 10
 
-// packageSet has the packages of one submission. The node that has accepted the submission has them as files until the first attempt starts.
+// packageSet has the packages of one submission. The node that has accepted the submission has them as files until the
+// first attempt starts.
 type packageSet struct {
 	stored *storedPackages
 	files  map[string]*os.File // by name. An open file stays readable when its package expires.

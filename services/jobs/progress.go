@@ -7,8 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// progress carries the start and the drivers of a run to the goroutine that records them. The entrypoint's output thus keeps flowing while the
-// control plane is unavailable. Only record runs on that goroutine.
+// progress carries the start and the drivers of a run to the goroutine that records them. The entrypoint's output thus
+// keeps flowing while the control plane is unavailable. Only record runs on that goroutine.
 type progress struct {
 	latest chan supervisor.Report // has the last report that is not recorded yet
 }
@@ -42,6 +42,8 @@ func (p *progress) record(r *run, record submission.Record) {
 		ctx, cancel := context.WithTimeout(r.service.recording, callTimeout)
 		host, _ := getNode(ctx, r.service.host.Control, node) // Without the node's record, the driver has no address.
 		cancel()
-		r.recordEvent(record, submission.DriverConnected{Driver: submission.DriverInfo{ID: driver.Job, IP: addressOf(host), PID: driver.PID}})
+		r.recordEvent(record, submission.DriverConnected{
+			Driver: submission.DriverInfo{ID: driver.Job, IP: addressOf(host), PID: driver.PID},
+		})
 	}
 }

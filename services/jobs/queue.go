@@ -8,8 +8,9 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// queue decides which of an owner's submissions may have a supervisor. A submission is in the queue until its supervisor has its resources.
-// Until then, it loses its turn to a submission that goes before it. The methods may be called from any goroutine.
+// queue decides which of an owner's submissions may have a supervisor. A submission is in the queue until its
+// supervisor has its resources. Until then, it loses its turn to a submission that goes before it. The methods may be
+// called from any goroutine.
 type queue struct {
 	mu      sync.Mutex // guards the fields below, and those of the entries
 	waiting []*entry   // sorted
@@ -58,7 +59,8 @@ func (q *queue) putBack(e *entry) {
 
 // enter adds an entry to the waiting ones. The caller holds mu.
 func (q *queue) enter(e *entry) {
-	at, _ := slices.BinarySearchFunc(q.waiting, e.place, func(e *entry, p submission.Place) int { return e.place.Compare(p) })
+	at, _ := slices.BinarySearchFunc(q.waiting, e.place,
+		func(e *entry, p submission.Place) int { return e.place.Compare(p) })
 	q.waiting = slices.Insert(q.waiting, at, e)
 	q.assignTurns()
 }

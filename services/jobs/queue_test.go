@@ -25,9 +25,12 @@ func TestTurnsGoByPriorityAndThenByArrival(t *testing.T) {
 			switch action := rapid.IntRange(0, 4).Draw(t, "action"); {
 			case action < 2 || len(all) == 0:
 				demand := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "demand")
-				all = append(all, q.add(submission.Place{Arrival: n, Priority: rapid.IntRange(-1, 1).Draw(t, "priority"), Demand: demand}))
+				all = append(all, q.add(submission.Place{
+					Arrival: n, Priority: rapid.IntRange(-1, 1).Draw(t, "priority"), Demand: demand,
+				}))
 			case action == 2:
-				if e := all[rapid.IntRange(0, len(all)-1).Draw(t, "claimed")]; turns[e] != nil && !e.placed && q.claim(turns[e], e) != (turns[e].Err() == nil) {
+				if e := all[rapid.IntRange(0, len(all)-1).Draw(t, "claimed")]; turns[e] != nil && !e.placed &&
+					q.claim(turns[e], e) != (turns[e].Err() == nil) {
 					t.Fatal("a claim must succeed exactly if its turn lasts")
 				}
 			case action == 3:
@@ -51,7 +54,9 @@ func checkTurns(t *rapid.T, all []*entry, turns map[*entry]context.Context, room
 		if len(e.turns) > 0 {
 			turns[e] = <-e.turns //nolint:fatcontext // It replaces the context, and derives none.
 		}
-		first := !slices.ContainsFunc(waiting[:i], func(other *entry) bool { return other.place.Demand == e.place.Demand })
+		first := !slices.ContainsFunc(waiting[:i], func(other *entry) bool {
+			return other.place.Demand == e.place.Demand
+		})
 		want := room > 0 && (first || e.place.Demand == "")
 		if got := turns[e] != nil && turns[e].Err() == nil; got != want {
 			t.Fatalf("%+v has a turn: %v", e.place, got)
@@ -66,14 +71,20 @@ func TestOnlySubmissionsThatFitNoNodeTimeOut(t *testing.T) {
 	t.Parallel()
 	s, _ := newService(t)
 	node := &mobulav1.RegisterNode{
-		Ref: &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 1}, Labels: []*mobulav1.NodeLabel{{Name: "zone", Value: "a"}},
+		Ref:       &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 1},
+		Labels:    []*mobulav1.NodeLabel{{Name: "zone", Value: "a"}},
 		Resources: []*mobulav1.Quantity{{Name: "CPU", Units: 20_000}, {Name: "memory", Units: 100}},
 	}
-	_, err := s.store.keys.Apply(t.Context(), &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: node}})
+	_, err := s.store.keys.Apply(t.Context(),
+		&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: node}})
 	must(t, err)
 	for id, request := range map[string]submission.Request{
-		"no demand": {}, "the whole node": {CPUs: 2, Memory: 100, LabelSelector: map[string]string{"zone": "a"}},
-		"bad CPUs": {CPUs: 2.5}, "bad memory": {Memory: 101}, "bad GPUs": {GPUs: 1}, "bad zone": {LabelSelector: map[string]string{"zone": "b"}},
+		"no demand":      {},
+		"the whole node": {CPUs: 2, Memory: 100, LabelSelector: map[string]string{"zone": "a"}},
+		"bad CPUs":       {CPUs: 2.5},
+		"bad memory":     {Memory: 101},
+		"bad GPUs":       {GPUs: 1},
+		"bad zone":       {LabelSelector: map[string]string{"zone": "b"}},
 	} {
 		arrival := s.arrivals.Add(1)
 		s.runs[id] = newRun(s, submission.Record{Request: request, Arrival: arrival})

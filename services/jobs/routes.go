@@ -19,8 +19,8 @@ import (
 // uploadTimeout limits an upload. The largest package needs 170 kB/s.
 const uploadTimeout = 10 * time.Minute
 
-// Routes implements httproute.Service. Ray's client builds the answers to submit, stop, delete and logs from all their keys, so a further key
-// would break it.
+// Routes implements httproute.Service. Ray's client builds the answers to submit, stop, delete and logs from all their
+// keys, so a further key would break it.
 func (s *service) Routes() []httproute.Route {
 	return []httproute.Route{
 		{Pattern: "GET /api/packages/gcs/{name}", Role: httproute.Submit, Handler: handle(s.servePackageCheck)},
@@ -49,8 +49,8 @@ func refuse(status int, format string, args ...any) error {
 	return &refusalError{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-// handle adapts a function that answers a request, or returns an error before it has written anything. Errors are plain text, which Ray's
-// client shows to its user.
+// handle adapts a function that answers a request, or returns an error before it has written anything. Errors are plain
+// text, which Ray's client shows to its user.
 func handle(serve func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		err := serve(w, r)
@@ -77,7 +77,9 @@ func (s *service) withRecord(serve func(http.ResponseWriter, *http.Request, subm
 		case err != nil:
 			return err
 		case driver != nil:
-			return refuse(http.StatusBadRequest, `Job %s was not submitted, but is a plain driver. Use "mobula logs" or "mobula stop" for it.`, r.PathValue("id"))
+			return refuse(http.StatusBadRequest,
+				`Job %s was not submitted, but is a plain driver. Use "mobula logs" or "mobula stop" for it.`,
+				r.PathValue("id"))
 		}
 		return serve(w, r, stored)
 	})
@@ -121,18 +123,24 @@ func (s *service) serveSubmit(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch err := s.submit(request); {
 	case errors.Is(err, errExists): // KubeRay looks for this status and these words.
-		return refuse(http.StatusInternalServerError, "Job with submission_id %s already exists. Please use a different submission_id.", request.SubmissionID)
+		return refuse(http.StatusInternalServerError,
+			"Job with submission_id %s already exists. Please use a different submission_id.", request.SubmissionID)
 	case errors.Is(err, errPackageTooLarge):
-		return refuse(http.StatusRequestEntityTooLarge, "A job with retries keeps its packages in the control plane, but %v.", err)
+		return refuse(http.StatusRequestEntityTooLarge,
+			"A job with retries keeps its packages in the control plane, but %v.", err)
 	case errors.Is(err, errStoredFull):
-		return refuse(http.StatusInsufficientStorage, "A job with retries keeps its packages in the control plane, but %v.", err)
+		return refuse(http.StatusInsufficientStorage,
+			"A job with retries keeps its packages in the control plane, but %v.", err)
 	case errors.Is(err, errBusy):
 		return refuse(http.StatusTooManyRequests, "%v", err)
 	case err != nil:
 		return err
 	}
-	s.log.Info("a job was submitted", "submission", request.SubmissionID, "token", httproute.CallerOf(r.Context()).TokenID)
-	httproute.WriteJSON(w, http.StatusOK, map[string]string{"job_id": request.SubmissionID, "submission_id": request.SubmissionID})
+	s.log.Info("a job was submitted", "submission", request.SubmissionID, "token",
+		httproute.CallerOf(r.Context()).TokenID)
+	httproute.WriteJSON(w, http.StatusOK, map[string]string{
+		"job_id": request.SubmissionID, "submission_id": request.SubmissionID,
+	})
 	return nil
 }
 
@@ -187,7 +195,9 @@ func (s *service) serveStop(w http.ResponseWriter, r *http.Request, stored submi
 
 func (s *service) serveDelete(w http.ResponseWriter, r *http.Request, stored submission.Stored) error {
 	if !stored.Status.Final() {
-		return refuse(http.StatusInternalServerError, "Attempted to delete job '%s', but it is in a non-terminal state %s. Stop it first.", stored.ID(), stored.Status)
+		return refuse(http.StatusInternalServerError,
+			"Attempted to delete job '%s', but it is in a non-terminal state %s. Stop it first.",
+			stored.ID(), stored.Status)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
@@ -219,7 +229,9 @@ func (s *service) serveUpload(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	tooLarge := refuse(http.StatusRequestEntityTooLarge, "The package is larger than %d MiB. Leave files out with .gitignore or with excludes.", submission.PackageBytesMax>>20)
+	tooLarge := refuse(http.StatusRequestEntityTooLarge,
+		"The package is larger than %d MiB. Leave files out with .gitignore or with excludes.",
+		submission.PackageBytesMax>>20)
 	if r.ContentLength > submission.PackageBytesMax {
 		return tooLarge
 	}
@@ -227,10 +239,12 @@ func (s *service) serveUpload(w http.ResponseWriter, r *http.Request) error {
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	control := http.NewResponseController(w)
-	if err := errors.Join(control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline.Add(callTimeout))); err != nil {
+	if err := errors.Join(control.SetReadDeadline(deadline),
+		control.SetWriteDeadline(deadline.Add(callTimeout))); err != nil {
 		return err
 	}
-	defer context.AfterFunc(r.Context(), func() { _ = control.SetReadDeadline(time.Now()) })() // It fails only if the connection is closed.
+	// It fails only if the connection is closed.
+	defer context.AfterFunc(r.Context(), func() { _ = control.SetReadDeadline(time.Now()) })()
 	select {
 	case s.packages.uploads <- struct{}{}:
 		defer func() { <-s.packages.uploads }()

@@ -18,7 +18,8 @@ import (
 const (
 	// messageBytes limits a WebSocket message. KubeRay's submitter reads at most 32 KiB.
 	messageBytes = 16 << 10
-	// sendTimeout is how long a client may refuse to read one message. Its connection is then closed. The entrypoint never waits for a client.
+	// sendTimeout is how long a client may refuse to read one message. Its connection is then closed. The entrypoint
+	// never waits for a client.
 	sendTimeout = 30 * time.Second
 	// quietMax is how long a connection that follows a log stays silent. Proxies close connections that seem idle.
 	quietMax = 20 * time.Second
@@ -51,7 +52,8 @@ func (s *service) servePage(w http.ResponseWriter, r *http.Request, stored submi
 	if text := r.URL.Query().Get("offset"); text != "" {
 		var err error
 		if f.offset, err = strconv.ParseInt(text, 10, 64); err != nil || f.offset < 0 {
-			return refuse(http.StatusBadRequest, `The offset is %.40q, but must be 0 or the "next" of the page before.`, text)
+			return refuse(http.StatusBadRequest,
+				`The offset is %.40q, but must be 0 or the "next" of the page before.`, text)
 		}
 	}
 	page, err := f.next(r.Context(), quietMax)
@@ -61,9 +63,11 @@ func (s *service) servePage(w http.ResponseWriter, r *http.Request, stored submi
 	return err
 }
 
-// serveTail sends the log over a WebSocket. It closes the socket with the code 1000 only if the status is final and the log is complete.
+// serveTail sends the log over a WebSocket. It closes the socket with the code 1000 only if the status is final and the
+// log is complete.
 func (s *service) serveTail(w http.ResponseWriter, r *http.Request, stored submission.Stored) error {
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // The port has checked Origin.
+	// The port has checked Origin.
+	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
 		return nil // Accept has answered.
 	}

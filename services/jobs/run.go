@@ -37,8 +37,9 @@ type run struct {
 	abandon  context.CancelFunc
 	stopping context.Context // is canceled by requestStop
 	stop     context.CancelFunc
-	pending  context.Context // is canceled by giveUp, by requestStop and with owning. That has no effect on a supervisor that is placed.
-	giveUp   context.CancelCauseFunc
+	// is canceled by giveUp, by requestStop and with owning. That has no effect on a supervisor that is placed.
+	pending context.Context
+	giveUp  context.CancelCauseFunc
 
 	lastFeasible time.Time // when expireInfeasible has last seen a node that is large enough; only it uses the field
 }
@@ -68,8 +69,9 @@ func (r *run) execute() {
 	}
 }
 
-// attempt runs the current attempt of a record, and returns what recordEvent returns for its end. The log is complete and the token is
-// revoked before that event. The supervisor is killed only after it, so that the next owner can still ask for the exit code.
+// attempt runs the current attempt of a record, and returns what recordEvent returns for its end. The log is complete
+// and the token is revoked before that event. The supervisor is killed only after it, so that the next owner can still
+// ask for the exit code.
 func (r *run) attempt(record submission.Record) (_ submission.Record, owned bool) {
 	s := r.service
 	output := newLogWriter(s.host.CreateLog(record.NewLog().Name))
@@ -104,7 +106,8 @@ func (r *run) attempt(record submission.Record) (_ submission.Record, owned bool
 	return next, owned
 }
 
-// recordEvent applies an event in the term of a record. It returns the stored record, and whether this run must continue it.
+// recordEvent applies an event in the term of a record. It returns the stored record, and whether this run must
+// continue it.
 func (r *run) recordEvent(record submission.Record, event submission.Event) (_ submission.Record, owned bool) {
 	r.persist(func(ctx context.Context) error {
 		next, err := r.service.store.update(ctx, record, record.InTerm(event))
@@ -119,7 +122,8 @@ func (r *run) recordEvent(record submission.Record, event submission.Event) (_ s
 	return record, owned
 }
 
-// persist repeats a write to the control plane until the node stops, which a node does when it has lost its control plane.
+// persist repeats a write to the control plane until the node stops, which a node does when it has lost its control
+// plane.
 func (r *run) persist(write func(context.Context) error) {
 	s := r.service
 	for pause := backoff.New(retryFirst, 10*retryMax); ; {
@@ -136,24 +140,34 @@ func (r *run) persist(write func(context.Context) error) {
 	}
 }
 
-// aborted returns the event for a run that has no exit code. If the node is stopping, that is the reason, whatever error it has caused.
+// aborted returns the event for a run that has no exit code. If the node is stopping, that is the reason, whatever
+// error it has caused.
 func (r *run) aborted(errorType submission.ErrorType, format string, args ...any) submission.Aborted {
 	message := fmt.Sprintf(format, args...)
 	if r.service.running.Err() != nil {
-		errorType, message = submission.SupervisorDied, fmt.Sprintf("The job was killed because node %s, which had accepted it, was shut down.", r.record.Owner.Node)
+		errorType, message = submission.SupervisorDied, fmt.Sprintf(
+			"The job was killed because node %s, which had accepted it, was shut down.", r.record.Owner.Node,
+		)
 	}
-	return submission.Aborted{AtMS: time.Now().UnixMilli(), Type: errorType, Message: strings.ToValidUTF8(message[:min(len(message), messageBytesMax)], "")}
+	return submission.Aborted{
+		AtMS:    time.Now().UnixMilli(),
+		Type:    errorType,
+		Message: strings.ToValidUTF8(message[:min(len(message), messageBytesMax)], ""),
+	}
 }
 
-// connect opens the session of the supervisor's job. The HTTP port opens shortly before the node accepts drivers, so it waits for that.
+// connect opens the session of the supervisor's job. The HTTP port opens shortly before the node accepts drivers, so it
+// waits for that.
 func (r *run) connect(ctx context.Context) (session context.Context, closeSession func(), err error) {
 	supervisor.Register()
 	pending, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for pause := backoff.New(retryFirst, retryMax); ; {
 		session, closeSession, err := mobula.Init(r.service.running, mobula.WithPriority(r.record.Request.Priority()),
-			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil), mobula.WithReconnect(false))
-		if early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED); !early || !pause.Wait(pending) {
+			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()),
+			mobula.WithOutput(nil), mobula.WithReconnect(false))
+		if early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED); !early ||
+			!pause.Wait(pending) {
 			return session, closeSession, err
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// scanner lists the unfinished records, and reads only those that have changed since its last scan. It belongs to one goroutine.
+// scanner lists the unfinished records, and reads only those that have changed since its last scan. It belongs to one
+// goroutine.
 type scanner struct {
 	store *store
 	known map[string]scanned // by id
@@ -23,7 +24,8 @@ type scanned struct {
 	unfinished *submission.Stored
 }
 
-// scan returns the unfinished records, the oldest first. complete is false if there is a record that this version cannot read.
+// scan returns the unfinished records, the oldest first. complete is false if there is a record that this version
+// cannot read.
 func (c *scanner) scan(ctx context.Context) (unfinished []submission.Stored, complete bool, err error) {
 	revisions, err := c.store.revisions(ctx)
 	if err != nil {

@@ -30,11 +30,14 @@ type store struct {
 	marked       atomic.Bool // the key originKey is known to exist
 }
 
-// originKey is written once, before the first movable record. A restored backup lacks it, so older records belong to another cluster.
+// originKey is written once, before the first movable record. A restored backup lacks it, so older records belong to
+// another cluster.
 const originKey = "origin"
 
 func newStore(control mobulav1.ControlPlaneServiceClient) *store {
-	return &store{keys: keystore.New(control, keyspace.Submissions), origin: keystore.New(control, keyspace.SubmissionOrigin)}
+	return &store{
+		keys: keystore.New(control, keyspace.Submissions), origin: keystore.New(control, keyspace.SubmissionOrigin),
+	}
 }
 
 func decode(key *mobulav1.KeyRecord) (submission.Stored, error) {
@@ -79,7 +82,8 @@ func (s *store) revisions(ctx context.Context) (map[string]uint64, error) {
 	return all, err
 }
 
-// isRestored reports whether a movable record comes from the backup of another cluster, which may still run the submission.
+// isRestored reports whether a movable record comes from the backup of another cluster, which may still run the
+// submission.
 func (s *store) isRestored(ctx context.Context, stored submission.Stored) (bool, error) {
 	origin, err := s.origin.Get(ctx, originKey)
 	return origin == nil || origin.GetVersion() > stored.Revision, err
@@ -100,8 +104,9 @@ func (s *store) create(ctx context.Context, record submission.Record) error {
 	return err
 }
 
-// update applies an event to the stored state of a submission, and returns the result. It returns errNotFound if the submission was deleted,
-// even if another one has its id now. It repeats only after another writer has changed the record, and a record has few changes.
+// update applies an event to the stored state of a submission, and returns the result. It returns errNotFound if the
+// submission was deleted, even if another one has its id now. It repeats only after another writer has changed the
+// record, and a record has few changes.
 func (s *store) update(ctx context.Context, of submission.Record, event submission.Event) (submission.Record, error) {
 	for {
 		stored, err := s.get(ctx, of.ID())
@@ -139,7 +144,9 @@ func (s *store) delete(ctx context.Context, records ...submission.Stored) error 
 		var commands []*mobulav1.Command
 		for _, r := range chunk {
 			commands = append(commands, &mobulav1.Command{
-				Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: keyspace.Submissions, Key: r.ID(), Version: r.Revision}},
+				Kind: &mobulav1.Command_DeleteKey{
+					DeleteKey: &mobulav1.DeleteKey{Namespace: keyspace.Submissions, Key: r.ID(), Version: r.Revision},
+				},
 			})
 		}
 		if _, err := s.keys.Apply(ctx, commands...); err != nil {

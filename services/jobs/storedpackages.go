@@ -19,23 +19,30 @@ import (
 )
 
 const (
-	// storedBytesMax limits one package in the control plane, and storedTotalMax limits all of them to a quarter of its room for keys.
+	// storedBytesMax limits one package in the control plane, and storedTotalMax limits all of them to a quarter of its
+	// room for keys.
 	storedBytesMax, storedTotalMax = 32 << 20, 64 << 20
 	// storedPartBytes is the size of one key. Small keys do not delay other commands for long.
 	storedPartBytes = 256 << 10
 )
 
 var (
-	errPackageTooLarge = fmt.Errorf("a package has more than %d MiB: leave files out with .gitignore or with excludes", storedBytesMax>>20)
-	errStoredFull      = fmt.Errorf("the packages of unfinished submissions would have more than %d MiB: wait until some have finished", storedTotalMax>>20)
-	errPackageLost     = errors.New("it was uploaded to a node that is lost, and the control plane has no intact copy")
+	errPackageTooLarge = fmt.Errorf("a package has more than %d MiB: leave files out with .gitignore or with excludes",
+		storedBytesMax>>20)
+	errStoredFull = fmt.Errorf(
+		"the packages of unfinished submissions would have more than %d MiB: wait until some have finished",
+		storedTotalMax>>20,
+	)
+	errPackageLost = errors.New("it was uploaded to a node that is lost, and the control plane has no intact copy")
 )
 
-// storedPackages keeps packages in the control plane, for later owners and attempts. A package is split over the keys DIGEST/NUMBER-SIZE.
-// The index key DIGEST is written last, and lists those keys. This layout belongs to version 2 of the records.
+// storedPackages keeps packages in the control plane, for later owners and attempts. A package is split over the keys
+// DIGEST/NUMBER-SIZE. The index key DIGEST is written last, and lists those keys. This layout belongs to version 2 of
+// the records.
 //
-// A package that no unfinished record names is deleted. That is safe while another node stores the same package, because that node writes
-// its record first and then changes the version of the index. The deletion requires the versions that were read before the records.
+// A package that no unfinished record names is deleted. That is safe while another node stores the same package,
+// because that node writes its record first and then changes the version of the index. The deletion requires the
+// versions that were read before the records.
 type storedPackages struct {
 	keys    *keystore.Store
 	storing chan struct{} // has an element during put, so that a burst of submissions writes its package once
@@ -78,7 +85,8 @@ func (p *storedPackages) put(ctx context.Context, digest string, content io.Read
 	return err
 }
 
-// checkRoom returns errStoredFull if a package does not fit. Nodes that store packages at the same time may exceed the limit together.
+// checkRoom returns errStoredFull if a package does not fit. Nodes that store packages at the same time may exceed the
+// limit together.
 func (p *storedPackages) checkRoom(ctx context.Context, digest string, size int) error {
 	keys, err := p.keys.Versions(ctx, "")
 	for _, key := range keys {
@@ -136,7 +144,9 @@ func (p *storedPackages) copyTo(ctx context.Context, digest string, w io.Writer)
 }
 
 // collect deletes the keys that no unfinished record needs. The keys must have been listed before the records.
-func (p *storedPackages) collect(ctx context.Context, keys []*mobulav1.KeyRecord, unfinished []submission.Stored) error {
+func (p *storedPackages) collect(
+	ctx context.Context, keys []*mobulav1.KeyRecord, unfinished []submission.Stored,
+) error {
 	needed := make(map[string]bool)
 	for _, r := range unfinished {
 		for _, digest := range r.Packages {

@@ -15,8 +15,9 @@ import (
 // sweepInterval is the pause between two sweeps.
 const sweepInterval = 5 * time.Second
 
-// sweeper deletes the stored packages that no submission needs, and kills such detached supervisors. An owner leaves a supervisor if the
-// owner is lost just before or after an attempt, or cannot reach the supervisor for a stop. Every node with an HTTP port sweeps.
+// sweeper deletes the stored packages that no submission needs, and kills such detached supervisors. An owner leaves a
+// supervisor if the owner is lost just before or after an attempt, or cannot reach the supervisor for a stop. Every
+// node with an HTTP port sweeps.
 type sweeper struct {
 	host     httproute.Host
 	packages *storedPackages
@@ -36,7 +37,9 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var names []*mobulav1.NameRecord
-	q := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES, Namespace: supervisorNames}}
+	q := &mobulav1.ListRecordsRequest{
+		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES, Namespace: supervisorNames},
+	}
 	errNames := keystore.EachRecord(ctx, w.host.Control, q, func(r *mobulav1.Record) {
 		if r.GetName().GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			names = append(names, r.GetName())

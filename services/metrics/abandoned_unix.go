@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// abandoned reports whether the process that created a file has exited. That process holds a lock on the file while it runs. Node.js
-// cannot lock files, so its processes listen on a socket of that name instead.
+// abandoned reports whether the process that created a file has exited. That process holds a lock on the file while it
+// runs. Node.js cannot lock files, so its processes listen on a socket of that name instead.
 func abandoned(name string) bool {
 	if info, err := os.Stat(name); err == nil && info.Mode().Type() == fs.ModeSocket {
 		conn, err := (&net.Dialer{Timeout: time.Second}).Dial("unix", name)

@@ -29,7 +29,8 @@ func (m *machineMeter) addTo(page *exposition.Page, now time.Time) {
 	page.Gauge("ray_node_cpu_count", "CPUs that the node may use.", m.machine.CPUs())
 	if cpu, ok := m.machine.CPUTime(); ok {
 		used := (cpu.Busy - m.busy).Seconds() / (seconds * cpu.CPUs)
-		page.Gauge("ray_node_cpu_utilization", "CPU utilization since the previous scrape, in per cent.", 100*min(max(used, 0), 1))
+		page.Gauge("ray_node_cpu_utilization", "CPU utilization since the previous scrape, in per cent.",
+			100*min(max(used, 0), 1))
 		m.busy = cpu.Busy
 	}
 
@@ -38,8 +39,10 @@ func (m *machineMeter) addTo(page *exposition.Page, now time.Time) {
 	speed := func(now, before uint64) float64 { return float64(now-min(now, before)) / seconds }
 	page.Gauge("ray_node_network_received", "Bytes received over the network.", float64(traffic.Received))
 	page.Gauge("ray_node_network_sent", "Bytes sent over the network.", float64(traffic.Sent))
-	page.Gauge("ray_node_network_receive_speed", "Bytes received per second since the previous scrape.", speed(traffic.Received, m.traffic.Received))
-	page.Gauge("ray_node_network_send_speed", "Bytes sent per second since the previous scrape.", speed(traffic.Sent, m.traffic.Sent))
+	page.Gauge("ray_node_network_receive_speed", "Bytes received per second since the previous scrape.",
+		speed(traffic.Received, m.traffic.Received))
+	page.Gauge("ray_node_network_send_speed", "Bytes sent per second since the previous scrape.",
+		speed(traffic.Sent, m.traffic.Sent))
 	m.traffic = traffic
 
 	host, errHost := m.machine.HostMemory()

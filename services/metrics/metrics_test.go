@@ -24,19 +24,27 @@ type aNode struct {
 }
 
 func (aNode) GetStatus(context.Context, *mobulav1.GetStatusRequest) (*mobulav1.GetStatusResponse, error) {
-	return &mobulav1.GetStatusResponse{Node: &mobulav1.NodeInfo{Resources: []*mobulav1.ResourceUse{{Name: "CPU", Total: 4 * unit, Free: unit / 2}}}}, nil
+	return &mobulav1.GetStatusResponse{
+		Node: &mobulav1.NodeInfo{Resources: []*mobulav1.ResourceUse{{Name: "CPU", Total: 4 * unit, Free: unit / 2}}},
+	}, nil
 }
 
-func (n aNode) SummarizeTasks(context.Context, *mobulav1.SummarizeTasksRequest) (*mobulav1.SummarizeTasksResponse, error) {
+func (n aNode) SummarizeTasks(
+	context.Context, *mobulav1.SummarizeTasksRequest,
+) (*mobulav1.SummarizeTasksResponse, error) {
 	r := new(mobulav1.SummarizeTasksResponse)
 	for i := range n.functions {
-		r.Rows = append(r.Rows, &mobulav1.TaskSummary{Function: fmt.Sprint("f", i), State: mobulav1.TaskState_TASK_STATE_FINISHED, Count: uint64(n.functions - i)})
+		r.Rows = append(r.Rows, &mobulav1.TaskSummary{
+			Function: fmt.Sprint("f", i), State: mobulav1.TaskState_TASK_STATE_FINISHED, Count: uint64(n.functions - i),
+		})
 	}
 	return r, nil
 }
 
 func (aNode) ListActors(_ context.Context, r *mobulav1.ListActorsRequest) (*mobulav1.ListActorsResponse, error) {
-	actor := &mobulav1.ActorInfo{Record: &mobulav1.ActorRecord{Class: "C", Status: mobulav1.ActorStatus_ACTOR_STATUS_ALIVE}}
+	actor := &mobulav1.ActorInfo{
+		Record: &mobulav1.ActorRecord{Class: "C", Status: mobulav1.ActorStatus_ACTOR_STATUS_ALIVE},
+	}
 	if len(r.GetPageToken()) == 0 {
 		return &mobulav1.ListActorsResponse{Actors: []*mobulav1.ActorInfo{actor}, NextPageToken: []byte("more")}, nil
 	}
@@ -45,7 +53,9 @@ func (aNode) ListActors(_ context.Context, r *mobulav1.ListActorsRequest) (*mobu
 
 func open(t *testing.T, node mobulav1.NodeServiceServer) *Server {
 	t.Helper()
-	s, err := Open(Config{Dir: filepath.Join(t.TempDir(), "metrics"), Node: node, Logger: slog.New(slog.DiscardHandler)})
+	s, err := Open(Config{
+		Dir: filepath.Join(t.TempDir(), "metrics"), Node: node, Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +127,8 @@ func begin(t *testing.T, s *Server, name, metrics string) process {
 	if p.lock, err = os.Create(p.file); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = p.lock.Close() }) // This also keeps the garbage collector from closing the file and releasing the lock.
+	// This also keeps the garbage collector from closing the file and releasing the lock.
+	t.Cleanup(func() { _ = p.lock.Close() })
 	if err := syscall.Flock(int(p.lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
@@ -127,13 +138,17 @@ func begin(t *testing.T, s *Server, name, metrics string) process {
 
 func (p process) write(t *testing.T, metrics string) {
 	t.Helper()
-	if err := os.WriteFile(p.file+dataSuffix, []byte(`{"worker":"`+filepath.Base(p.file)+`","metrics":[`+metrics+`]}`), 0o600); err != nil {
+	if err := os.WriteFile(p.file+dataSuffix, []byte(`{"worker":"`+filepath.Base(p.file)+`","metrics":[`+metrics+`]}`),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func requests(count int) string {
-	return fmt.Sprintf(`{"name":"requests","kind":"counter","help":"a\nb","tags":["to"],"series":[{"tags":["\"x\""],"values":[%d]}]}`, count)
+	return fmt.Sprintf(
+		`{"name":"requests","kind":"counter","help":"a\nb","tags":["to"],"series":[{"tags":["\"x\""],"values":[%d]}]}`,
+		count,
+	)
 }
 
 func TestCountsOfProcessesAreAddedUpAndOutliveThem(t *testing.T) {
@@ -141,7 +156,8 @@ func TestCountsOfProcessesAreAddedUpAndOutliveThem(t *testing.T) {
 	s := open(t, aNode{})
 	const depth = `{"name":"depth","kind":"gauge","tags":[],"series":[{"tags":[],"values":[7]}]}`
 	a, b := begin(t, s, "a", requests(1)+","+depth), begin(t, s, "b", requests(2)+","+depth)
-	want(t, read(t, s), `# HELP ray_requests_total a\nb`, `ray_requests_total{to="\"x\""} 3`, `ray_requests{to="\"x\""} 3`, `ray_depth{WorkerId="a"} 7`, `ray_depth{WorkerId="b"} 7`)
+	want(t, read(t, s), `# HELP ray_requests_total a\nb`, `ray_requests_total{to="\"x\""} 3`,
+		`ray_requests{to="\"x\""} 3`, `ray_depth{WorkerId="a"} 7`, `ray_depth{WorkerId="b"} 7`)
 	a.write(t, requests(5)+","+depth)
 	_ = a.lock.Close()
 	for range 2 {
@@ -161,16 +177,20 @@ func TestCountsOfProcessesAreAddedUpAndOutliveThem(t *testing.T) {
 func TestHistogramsAreCumulative(t *testing.T) {
 	t.Parallel()
 	s := open(t, aNode{})
-	begin(t, s, "a", `{"name":"s","kind":"histogram","tags":[],"bounds":[0.5,2],"series":[{"tags":[],"values":[1,2,3,40.5]}]}`)
-	want(t, read(t, s), `# TYPE ray_s histogram`, `ray_s_bucket{le="0.5"} 1`, `ray_s_bucket{le="2"} 3`, `ray_s_bucket{le="+Inf"} 6`, `ray_s_sum 40.5`, `ray_s_count 6`)
+	begin(t, s, "a",
+		`{"name":"s","kind":"histogram","tags":[],"bounds":[0.5,2],"series":[{"tags":[],"values":[1,2,3,40.5]}]}`)
+	want(t, read(t, s), `# TYPE ray_s histogram`, `ray_s_bucket{le="0.5"} 1`, `ray_s_bucket{le="2"} 3`,
+		`ray_s_bucket{le="+Inf"} 6`, `ray_s_sum 40.5`, `ray_s_count 6`)
 }
 
 func TestReportsThatAreNoneAreLeftOut(t *testing.T) {
 	t.Parallel()
 	s := open(t, aNode{})
 	for i, metrics := range []string{
-		`{`, `{"name":"a b","kind":"counter","tags":[],"series":[{"tags":[],"values":[1]}]}`, `{"name":"x","kind":"other","tags":[],"series":[{"tags":[],"values":[1]}]}`,
-		`{"name":"y","kind":"counter","tags":["a"],"series":[{"tags":[],"values":[1]}]}`, `{"name":"z","kind":"histogram","tags":[],"series":[{"tags":[],"values":[1]}]}`,
+		`{`, `{"name":"a b","kind":"counter","tags":[],"series":[{"tags":[],"values":[1]}]}`,
+		`{"name":"x","kind":"other","tags":[],"series":[{"tags":[],"values":[1]}]}`,
+		`{"name":"y","kind":"counter","tags":["a"],"series":[{"tags":[],"values":[1]}]}`,
+		`{"name":"z","kind":"histogram","tags":[],"series":[{"tags":[],"values":[1]}]}`,
 	} {
 		begin(t, s, fmt.Sprint("p", i), metrics)
 	}
@@ -200,8 +220,12 @@ func TestOnlyClientsOfThisMachineAreServed(t *testing.T) {
 	t.Parallel()
 	s := open(t, aNode{})
 	for url, code := range map[string]int{
-		"http://127.0.0.1:1/metrics": http.StatusOK, "http://localhost/": http.StatusOK, "http://[::1]:5/metrics": http.StatusOK, "http://[::1]/": http.StatusOK,
-		"http://example.com/metrics": http.StatusForbidden, "http://localhost/x": http.StatusNotFound,
+		"http://127.0.0.1:1/metrics": http.StatusOK,
+		"http://localhost/":          http.StatusOK,
+		"http://[::1]:5/metrics":     http.StatusOK,
+		"http://[::1]/":              http.StatusOK,
+		"http://example.com/metrics": http.StatusForbidden,
+		"http://localhost/x":         http.StatusNotFound,
 	} {
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))
@@ -210,7 +234,8 @@ func TestOnlyClientsOfThisMachineAreServed(t *testing.T) {
 		}
 	}
 	w := httptest.NewRecorder()
-	s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/metrics", strings.NewReader("x")))
+	s.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/metrics",
+		strings.NewReader("x")))
 	if _, err := io.Copy(io.Discard, w.Body); err != nil || w.Code != http.StatusMethodNotAllowed {
 		t.Error(w.Code, err)
 	}

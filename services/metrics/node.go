@@ -51,47 +51,61 @@ func (s *Server) nodeFigures(ctx context.Context) (*exposition.Page, error) {
 }
 
 func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
-	const resources = "The node's resources, by name and by whether they are in use: CPUs, GPUs and custom resources in units, memory in bytes."
+	const resources = "The node's resources, by name and by whether they are in use: CPUs, " +
+		"GPUs and custom resources in units, memory in bytes."
 	for _, c := range r.GetNode().GetResources() {
 		scale := float64(unit)
 		if c.GetName() == "memory" {
 			scale = 1
 		}
-		page.Gauge("ray_resources", resources, float64(c.GetTotal()-c.GetFree())/scale, label{Name: "Name", Value: c.GetName()}, label{Name: "State", Value: "USED"})
-		page.Gauge("ray_resources", resources, float64(c.GetFree())/scale, label{Name: "Name", Value: c.GetName()}, label{Name: "State", Value: "AVAILABLE"})
+		page.Gauge("ray_resources", resources, float64(c.GetTotal()-c.GetFree())/scale,
+			label{Name: "Name", Value: c.GetName()}, label{Name: "State", Value: "USED"})
+		page.Gauge("ray_resources", resources, float64(c.GetFree())/scale, label{Name: "Name", Value: c.GetName()},
+			label{Name: "State", Value: "AVAILABLE"})
 	}
 	store := r.GetNode().GetStore()
 	used, free := float64(store.GetUsedBytes()), float64(store.GetCapacityBytes())-float64(store.GetUsedBytes())
-	page.Gauge("ray_resources", resources, used, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "USED"})
-	page.Gauge("ray_resources", resources, free, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "AVAILABLE"})
-	page.Gauge("ray_object_store_memory", "Bytes of the object store in use, by location.", used, label{Name: "Location", Value: "MMAP_SHM"})
+	page.Gauge("ray_resources", resources, used, label{Name: "Name", Value: "object_store_memory"},
+		label{Name: "State", Value: "USED"})
+	page.Gauge("ray_resources", resources, free, label{Name: "Name", Value: "object_store_memory"},
+		label{Name: "State", Value: "AVAILABLE"})
+	page.Gauge("ray_object_store_memory", "Bytes of the object store in use, by location.", used,
+		label{Name: "Location", Value: "MMAP_SHM"})
 	page.Gauge("ray_object_store_used_memory", "Bytes of the object store in use.", used)
 	page.Gauge("ray_object_store_available_memory", "Bytes of the object store that are free.", free)
 	page.Gauge("ray_object_store_num_local_objects", "Objects in the object store.", float64(store.GetObjects()))
 	const transferred = "Bytes of stored values that the node has exchanged with other nodes."
-	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetSentBytes()), label{Name: "Direction", Value: "SENT"})
-	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetReceivedBytes()), label{Name: "Direction", Value: "RECEIVED"})
+	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetSentBytes()),
+		label{Name: "Direction", Value: "SENT"})
+	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetReceivedBytes()),
+		label{Name: "Direction", Value: "RECEIVED"})
 	page.Gauge("ray_objects", "Objects that are still referenced, including small ones.", float64(r.GetObjects()))
 
 	const workers = "Worker processes, by state."
 	for _, w := range []struct {
 		state string
 		count uint32
-	}{{"STARTING", r.GetWorkers().GetStarting()}, {"IDLE", r.GetWorkers().GetIdle()}, {"BUSY", r.GetWorkers().GetBusy()}} {
+	}{
+		{"STARTING", r.GetWorkers().GetStarting()}, {"IDLE", r.GetWorkers().GetIdle()},
+		{"BUSY", r.GetWorkers().GetBusy()},
+	} {
 		page.Gauge("ray_workers", workers, float64(w.count), label{Name: "State", Value: w.state})
 	}
 	page.Gauge("ray_running_jobs", "Programs that are connected, or whose work is still running.", float64(r.GetJobs()))
-	page.Gauge("ray_component_rss_bytes", "Memory of the node manager in bytes, without the object store.", float64(r.GetResidentBytes()), label{Name: "Component", Value: "raylet"})
+	page.Gauge("ray_component_rss_bytes", "Memory of the node manager in bytes, without the object store.",
+		float64(r.GetResidentBytes()), label{Name: "Component", Value: "raylet"})
 }
 
-// addProblems counts the node's current problems. Each kind always has a series, so that an alert can tell 0 from a failed scrape.
+// addProblems counts the node's current problems. Each kind always has a series, so that an alert can tell 0 from a
+// failed scrape.
 func addProblems(page *exposition.Page, problems []*mobulav1.NodeProblem) {
 	counts := make(map[mobulav1.EventKind]float64)
 	for _, p := range problems {
 		counts[p.GetKind()]++
 	}
 	for _, kind := range []mobulav1.EventKind{
-		mobulav1.EventKind_EVENT_KIND_DISK_FULL, mobulav1.EventKind_EVENT_KIND_OPEN_FILES, mobulav1.EventKind_EVENT_KIND_PEER_UNREACHABLE,
+		mobulav1.EventKind_EVENT_KIND_DISK_FULL, mobulav1.EventKind_EVENT_KIND_OPEN_FILES,
+		mobulav1.EventKind_EVENT_KIND_PEER_UNREACHABLE,
 	} {
 		page.Gauge("ray_node_problems", "Current problems of the node's machine or network, by kind.", counts[kind],
 			label{Name: "Kind", Value: strings.TrimPrefix(kind.String(), "EVENT_KIND_")})
@@ -118,7 +132,9 @@ func addTasks(page *exposition.Page, rows []*mobulav1.TaskSummary) {
 	for _, r := range rows {
 		counts[[2]string{r.GetFunction(), rayState(r.GetState())}] += r.GetCount()
 	}
-	addCounts(page, "ray_tasks", "Unfinished tasks and actor calls, and the last 10,000 finished ones, by name and state.", counts, label{Name: "IsRetry", Value: "0"}, label{Name: "Source", Value: "owner"})
+	addCounts(page, "ray_tasks",
+		"Unfinished tasks and actor calls, and the last 10,000 finished ones, by name and state.", counts,
+		label{Name: "IsRetry", Value: "0"}, label{Name: "Source", Value: "owner"})
 }
 
 // addActors counts actors by class and state.
@@ -151,7 +167,9 @@ func addCounts(page *exposition.Page, metric, help string, counts map[[2]string]
 	for key, count := range counts {
 		totals[key[0]] += count
 	}
-	names := slices.SortedFunc(maps.Keys(totals), func(a, b string) int { return cmp.Or(cmp.Compare(totals[b], totals[a]), cmp.Compare(a, b)) })
+	names := slices.SortedFunc(maps.Keys(totals), func(a, b string) int {
+		return cmp.Or(cmp.Compare(totals[b], totals[a]), cmp.Compare(a, b))
+	})
 	for _, name := range names[min(namesMax, len(names)):] {
 		for key, count := range counts {
 			if key[0] == name {
@@ -160,7 +178,10 @@ func addCounts(page *exposition.Page, metric, help string, counts map[[2]string]
 			}
 		}
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(counts), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		page.Gauge(metric, help, float64(counts[key]), append([]label{{Name: "Name", Value: key[0]}, {Name: "State", Value: key[1]}}, labels...)...)
+	for _, key := range slices.SortedFunc(maps.Keys(counts), func(a, b [2]string) int {
+		return slices.Compare(a[:], b[:])
+	}) {
+		page.Gauge(metric, help, float64(counts[key]),
+			append([]label{{Name: "Name", Value: key[0]}, {Name: "State", Value: key[1]}}, labels...)...)
 	}
 }

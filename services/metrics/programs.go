@@ -15,13 +15,13 @@ import (
 const (
 	// seriesMax bounds the series of all programs together. Further series are left out and counted.
 	seriesMax = 20_000
-	// seriesReserved is how many series a metric may have even then, up to twice seriesMax in all. A metric with an id as a tag
-	// therefore does not crowd out the other metrics.
+	// seriesReserved is how many series a metric may have even then, up to twice seriesMax in all. A metric with an id
+	// as a tag therefore does not crowd out the other metrics.
 	seriesReserved = 100
 	// warningsMax bounds the number of different warnings that are logged.
 	warningsMax = 100
-	// dataSuffix is the suffix of the file in which a process publishes its metrics. While the process runs, it locks or listens on a second
-	// file without the suffix.
+	// dataSuffix is the suffix of the file in which a process publishes its metrics. While the process runs, it locks
+	// or listens on a second file without the suffix.
 	dataSuffix = ".json"
 )
 
@@ -50,8 +50,9 @@ type totals struct {
 	left  int
 }
 
-// programs gathers the metrics of programs. It sums counters and histograms over all processes, including those that have exited, so that
-// the number of series does not grow with the number of processes. Gauges come only from running processes.
+// programs gathers the metrics of programs. It sums counters and histograms over all processes, including those that
+// have exited, so that the number of series does not grow with the number of processes. Gauges come only from running
+// processes.
 type programs struct {
 	dir string
 	log *slog.Logger
@@ -62,7 +63,12 @@ type programs struct {
 }
 
 func newPrograms(dir string, log *slog.Logger) programs {
-	return programs{dir: dir, log: log, ended: totals{series: map[seriesID]total{}, sizes: map[metricID]int{}}, warned: map[string]bool{}}
+	return programs{
+		dir:    dir,
+		log:    log,
+		ended:  totals{series: map[seriesID]total{}, sizes: map[metricID]int{}},
+		warned: map[string]bool{},
+	}
 }
 
 // read returns the totals of all processes. It removes the reports of the processes that have exited.
@@ -135,7 +141,8 @@ func labelsOf(m *reported, values []string, worker string) []label {
 func (t *totals) add(id seriesID, one total) {
 	known, found := t.series[id]
 	switch {
-	case !found && (len(t.series) >= 2*seriesMax || len(t.series) >= seriesMax && t.sizes[id.metricID] >= seriesReserved):
+	case !found && (len(t.series) >= 2*seriesMax ||
+		len(t.series) >= seriesMax && t.sizes[id.metricID] >= seriesReserved):
 		t.left++
 		return
 	case !found:
@@ -161,8 +168,11 @@ func (p *programs) addTo(page *exposition.Page) {
 			p.warn("another metric has the name of the " + id.kind + " " + id.name + "; rename one of them")
 		}
 	}
-	page.Gauge(leftOut, "Series of programs that are not shown, because there are too many or because their name is taken.", float64(all.left))
-	// Older dashboards look for a counter as a gauge without the suffix. These copies come last, so that they take no other metric's name.
+	page.Gauge(leftOut,
+		"Series of programs that are not shown, because there are too many or because their name is taken.",
+		float64(all.left))
+	// Older dashboards look for a counter as a gauge without the suffix. These copies come last, so that they take no
+	// other metric's name.
 	ids = slices.DeleteFunc(ids, func(id seriesID) bool {
 		return id.kind != counter || strings.HasSuffix(id.name, "_total") || page.Has(id.name)
 	})

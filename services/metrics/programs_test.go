@@ -24,7 +24,8 @@ func metric(kind, name, bounds, values string, tags ...string) string {
 	}
 	names, _ := json.Marshal(parts[0])
 	tagValues, _ := json.Marshal(parts[1])
-	return fmt.Sprintf(`{"name":%q,"kind":%q,"tags":%s,"bounds":[%s],"series":[{"tags":%s,"values":[%s]}]}`, name, kind, names, bounds, tagValues, values)
+	return fmt.Sprintf(`{"name":%q,"kind":%q,"tags":%s,"bounds":[%s],"series":[{"tags":%s,"values":[%s]}]}`, name,
+		kind, names, bounds, tagValues, values)
 }
 
 func list(metrics ...string) string { return strings.Join(metrics, ",") }
@@ -32,8 +33,10 @@ func list(metrics ...string) string { return strings.Join(metrics, ",") }
 func TestNumbersThatAreNotFiniteAreShown(t *testing.T) {
 	t.Parallel()
 	s := open(t, aNode{})
-	begin(t, s, "a", list(metric(gauge, "loss", "", `"nan"`), metric(gauge, "low", "", `"-inf"`), metric(histogram, "h", `1,"inf"`, `1,2,0,"inf"`), requests(1)))
-	want(t, read(t, s), `ray_loss{WorkerId="a"} NaN`, `ray_low{WorkerId="a"} -Inf`, `ray_h_bucket{le="+Inf"} 3`, `ray_h_sum +Inf`, `ray_requests_total{to="\"x\""} 1`)
+	begin(t, s, "a", list(metric(gauge, "loss", "", `"nan"`), metric(gauge, "low", "", `"-inf"`),
+		metric(histogram, "h", `1,"inf"`, `1,2,0,"inf"`), requests(1)))
+	want(t, read(t, s), `ray_loss{WorkerId="a"} NaN`, `ray_low{WorkerId="a"} -Inf`, `ray_h_bucket{le="+Inf"} 3`,
+		`ray_h_sum +Inf`, `ray_requests_total{to="\"x\""} 1`)
 }
 
 func TestTagsAreRenamedAndKeepTheirSeriesApart(t *testing.T) {
@@ -44,7 +47,8 @@ func TestTagsAreRenamedAndKeepTheirSeriesApart(t *testing.T) {
 		metric(counter, "d", "", "3", "SessionName", "mine", "le", "5"), metric(histogram, "h", "", "1,4", "le", "5"),
 		metric(counter, "e", "", "1", "empty", ""), metric(counter, "e", "", "2"),
 	))
-	want(t, read(t, s), `ray_c_total{model_name="x"} 1`, `ray_c_total{model_name="y"} 2`, `ray_d_total{exported_SessionName="mine",le="5"} 3`,
+	want(t, read(t, s), `ray_c_total{model_name="x"} 1`, `ray_c_total{model_name="y"} 2`,
+		`ray_d_total{exported_SessionName="mine",le="5"} 3`,
 		`ray_h_sum{exported_le="5"} 4`, `ray_e_total 3`, `ray_metrics_left_out 0`)
 }
 
@@ -66,11 +70,13 @@ func TestBadMetricIsLoggedOnceAndHidesNoOther(t *testing.T) {
 	s := open(t, aNode{})
 	s.programs.log = slog.New(slog.NewTextHandler(&log, nil))
 	begin(t, s, "a", list(
-		metric(gauge, "malformed", "", `"many"`), metric(counter, "x", "", "1"), metric(histogram, "x", "", "2,3"), metric(gauge, "x_count", "", "4"),
+		metric(gauge, "malformed", "", `"many"`), metric(counter, "x", "", "1"), metric(histogram, "x", "", "2,3"),
+		metric(gauge, "x_count", "", "4"),
 		metric(histogram, "resources", "", "1,1"),
 	))
 	begin(t, s, "b", list(requests(1), metric(gauge, "long", "", "1", "tag", strings.Repeat("x", fileBytesMax))))
-	want(t, read(t, s), `ray_x_total 1`, `ray_x_count 2`, `ray_requests_total{to="\"x\""} 1`, `ray_resources{Name="CPU",State="USED"} 3.5`, `ray_metrics_left_out 2`)
+	want(t, read(t, s), `ray_x_total 1`, `ray_x_count 2`, `ray_requests_total{to="\"x\""} 1`,
+		`ray_resources{Name="CPU",State="USED"} 3.5`, `ray_metrics_left_out 2`)
 	read(t, s)
 	for _, word := range []string{"malformed", "ray_x_count", "ray_resources", "longer than"} {
 		if n := strings.Count(log.String(), word); n != 1 {
@@ -81,7 +87,10 @@ func TestBadMetricIsLoggedOnceAndHidesNoOther(t *testing.T) {
 
 func TestCountersWithRandomTagsAreAllCounted(t *testing.T) {
 	t.Parallel()
-	words := []string{"", "a", "a.b", "a_b", "a-b", "le", "SessionName", "exported_SessionName", "WorkerId", "__name__", "1", "\x00", "\"\\\n", "ü"}
+	words := []string{
+		"", "a", "a.b", "a_b", "a-b", "le", "SessionName", "exported_SessionName", "WorkerId", "__name__", "1",
+		"\x00", "\"\\\n", "ü",
+	}
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		s := open(t, aNode{})
@@ -127,12 +136,15 @@ func TestFiguresOfTheMachineAreThoseOfTheContainer(t *testing.T) {
 	write("proc/net/dev", "eth0: 300 0 0 0 0 0 0 0 700 0 0 0 0 0 0 0")
 	page := exposition.New()
 	meter.addTo(page, start.Add(2*time.Second))
-	want(t, string(page.Bytes()), "ray_node_cpu_count 1.5", "ray_node_cpu_utilization 50", "ray_node_network_receive_speed 100", "ray_node_network_send_speed 300",
-		"ray_node_mem_total 5000", "ray_node_mem_used 1000", "ray_node_mem_available 4000", "ray_node_mem_total_host 1024000")
+	want(t, string(page.Bytes()), "ray_node_cpu_count 1.5", "ray_node_cpu_utilization 50",
+		"ray_node_network_receive_speed 100", "ray_node_network_send_speed 300",
+		"ray_node_mem_total 5000", "ray_node_mem_used 1000", "ray_node_mem_available 4000",
+		"ray_node_mem_total_host 1024000")
 }
 
 func FuzzReport(f *testing.F) {
-	f.Add(`{"worker":"a","metrics":[` + list(metric(histogram, "h", `1,"inf"`, `1,2,0,"nan"`, "a.b", "c"), metric(gauge, "h_sum", "", "1")) + `]}`)
+	f.Add(`{"worker":"a","metrics":[` +
+		list(metric(histogram, "h", `1,"inf"`, `1,2,0,"nan"`, "a.b", "c"), metric(gauge, "h_sum", "", "1")) + `]}`)
 	f.Add(`{"other":[],"metrics":[null,{"name":3}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var r report

@@ -33,12 +33,14 @@ type reported struct {
 	Bounds numbers  `json:"bounds,omitempty"` // upper ones of a histogram's buckets, but for the last
 	Series []struct {
 		Tags []string `json:"tags"`
-		// Values is one number; for a histogram the counts between the boundaries, and the sum of all that was observed.
+		// Values is one number; for a histogram the counts between the boundaries, and the sum of all that was
+		// observed.
 		Values numbers `json:"values"`
 	} `json:"series"`
 }
 
-// numbers is a list of numbers. JSON has no numbers that are not finite, so a report has the strings "nan", "inf" and "-inf" for them.
+// numbers is a list of numbers. JSON has no numbers that are not finite, so a report has the strings "nan", "inf" and
+// "-inf" for them.
 type numbers []float64
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -57,7 +59,8 @@ func (n *numbers) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// readReport returns the valid metrics of a report. If some metrics are malformed or lie beyond fileBytesMax, it also returns an error.
+// readReport returns the valid metrics of a report. If some metrics are malformed or lie beyond fileBytesMax, it also
+// returns an error.
 func readReport(name string) (report, error) {
 	var r report
 	f, err := os.Open(name)

@@ -1,7 +1,7 @@
 // Package metrics serves the metrics of a node and of its programs to Prometheus, at http://127.0.0.1:PORT/metrics.
 //
-// The node's metrics are gathered only during a scrape. Programs publish their metrics through files. While the node serves metrics, its
-// directory has a folder in which each process writes its own file; report.go describes the format.
+// The node's metrics are gathered only during a scrape. Programs publish their metrics through files. While the node
+// serves metrics, its directory has a folder in which each process writes its own file; report.go describes the format.
 //
 // The names and labels are Ray's, so that existing dashboards work.
 package metrics
@@ -70,7 +70,9 @@ func Serve(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logg
 }
 
 // ServeAt returns a function like Serve that listens on host.
-func ServeAt(host string) func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) {
+func ServeAt(
+	host string,
+) func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) {
 	return func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) {
 		s, err := Open(Config{Host: host, Port: port, Dir: dir, Node: node, Logger: log})
 		if err != nil {
@@ -88,15 +90,28 @@ func Open(cfg Config) (*Server, error) {
 	if err := errors.Join(os.RemoveAll(cfg.Dir), os.Mkdir(cfg.Dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("create the metrics folder: %w", err)
 	}
-	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(strings.Trim(cfg.Host, "[]"), "127.0.0.1"), strconv.Itoa(cfg.Port)))
+	listener, err := net.Listen("tcp",
+		net.JoinHostPort(cmp.Or(strings.Trim(cfg.Host, "[]"), "127.0.0.1"), strconv.Itoa(cfg.Port)))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("serve metrics: %w", err), os.RemoveAll(cfg.Dir))
 	}
-	s := &Server{cfg: cfg, stop: make(chan struct{}), programs: newPrograms(cfg.Dir, cfg.Logger), machine: newMachineMeter(machine.This(), time.Now())}
+	s := &Server{
+		cfg:      cfg,
+		stop:     make(chan struct{}),
+		programs: newPrograms(cfg.Dir, cfg.Logger),
+		machine:  newMachineMeter(machine.This(), time.Now()),
+	}
 	if at, ok := listener.Addr().(*net.TCPAddr); ok {
 		s.port, s.loopback = at.Port, at.IP.IsLoopback()
 	}
-	s.http = http.Server{Handler: s, ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: 2 * gatherTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
+	s.http = http.Server{
+		Handler:           s,
+		ReadHeaderTimeout: requestTimeout,
+		ReadTimeout:       requestTimeout,
+		WriteTimeout:      2 * gatherTimeout,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    16 << 10,
+	}
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	if err := os.WriteFile(filepath.Join(cfg.Dir, portName), []byte(port), 0o600); err != nil {
 		return nil, errors.Join(fmt.Errorf("write the metrics port: %w", err), listener.Close(), os.RemoveAll(cfg.Dir))
@@ -139,7 +154,9 @@ func (s *Server) fold() {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case s.loopback && !ownHost(r.Host):
-		http.Error(w, "metrics are served only to clients on this machine, which must use its address or localhost as the host", http.StatusForbidden)
+		http.Error(w,
+			"metrics are served only to clients on this machine, which must use its address or localhost as the host",
+			http.StatusForbidden)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		http.Error(w, "metrics can only be read", http.StatusMethodNotAllowed)
@@ -158,8 +175,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ownHost checks the Host header. It prevents DNS rebinding, in which a web page in a local browser reaches this address under its own
-// name.
+// ownHost checks the Host header. It prevents DNS rebinding, in which a web page in a local browser reaches this
+// address under its own name.
 func ownHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -12,8 +12,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Merge returns the content of a file for "go tool pprof" with the workers' profiles, which were taken at the same time for the duration.
-// Each sample gets the labels node and worker. leftOut says for each worker without a profile why it has none, also if Merge fails.
+// Merge returns the content of a file for "go tool pprof" with the workers' profiles, which were taken at the same time
+// for the duration. Each sample gets the labels node and worker. leftOut says for each worker without a profile why it
+// has none, also if Merge fails.
 func Merge(workers []*mobulav1.SampledWorker, duration time.Duration) (file []byte, leftOut []string, err error) {
 	var profiles []*profile.Profile
 	for _, w := range workers {

@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/httproute"
 )
 
-// answerMargin is how much longer a client waits than the timeout that it gives the server, so that it gets the server's error.
+// answerMargin is how much longer a client waits than the timeout that it gives the server, so that it gets the
+// server's error.
 const answerMargin = 5 * time.Second
 
 // Client calls the state and Serve routes. Errors from the server are of type *httproute.StatusError.
@@ -24,7 +25,8 @@ type Client struct {
 // NewClient returns a client of a node's HTTP port.
 func NewClient(access httproute.Access) *Client { return &Client{access, access.Client()} }
 
-// NewLocalClient returns a client for a node that has no HTTP port. It runs the state routes in this process. Jobs and Serve are not available.
+// NewLocalClient returns a client for a node that has no HTTP port. It runs the state routes in this process. Jobs and
+// Serve are not available.
 func NewLocalClient(node mobulav1.NodeServiceClient) *Client {
 	mux := http.NewServeMux()
 	for _, route := range newState(node, nil).Routes() {
@@ -33,7 +35,9 @@ func NewLocalClient(node mobulav1.NodeServiceClient) *Client {
 		})
 	}
 	mux.HandleFunc(servePath+"/", func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, `this machine's node has no dashboard: give the head's URL as the address, or use "mobula serve"`, http.StatusNotImplemented)
+		http.Error(w,
+			`this machine's node has no dashboard: give the head's URL as the address, or use "mobula serve"`,
+			http.StatusNotImplemented)
 	})
 	return &Client{httproute.Access{URL: "http://localhost"}, &http.Client{Transport: inProcess{mux}}}
 }
@@ -108,7 +112,13 @@ type LogOptions struct {
 func (o LogOptions) query() url.Values {
 	query := url.Values{}
 	for name, value := range map[string]string{
-		"node_id": o.NodeID, "node_ip": o.NodeIP, "filename": o.Filename, "actor_id": o.ActorID, "task_id": o.TaskID, "pid": o.PID, "submission_id": o.SubmissionID,
+		"node_id":       o.NodeID,
+		"node_ip":       o.NodeIP,
+		"filename":      o.Filename,
+		"actor_id":      o.ActorID,
+		"task_id":       o.TaskID,
+		"pid":           o.PID,
+		"submission_id": o.SubmissionID,
 	} {
 		if value != "" {
 			query.Set(name, value)

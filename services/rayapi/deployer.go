@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/redact"
 )
 
-// deployer gives configuration files to Serve's controller, one at a time. Importing the applications of a file can take minutes, so that
-// happens after the request has been answered. A later file or a shutdown interrupts it.
+// deployer gives configuration files to Serve's controller, one at a time. Importing the applications of a file can
+// take minutes, so that happens after the request has been answered. A later file or a shutdown interrupts it.
 // Each file gets its own process, so that an import that hangs can be stopped.
 type deployer struct {
 	python pythonLauncher
@@ -37,7 +37,8 @@ type change struct {
 	done      chan struct{}
 }
 
-// fileStatus is the status of a file that the controller does not have, because it is being imported or was refused. It does not change.
+// fileStatus is the status of a file that the controller does not have, because it is being imported or was refused. It
+// does not change.
 type fileStatus struct {
 	config   []byte // JSON with sorted keys
 	received time.Time
@@ -73,8 +74,8 @@ func takeTurn(ctx context.Context, turn chan struct{}) (release func(), _ error)
 
 // deploy returns when a file has been checked. A file that is not valid changes nothing.
 //
-// KubeRay waits only two seconds for the answer, and Python may need longer to start. So the deployment goes on if ctx is canceled during the
-// check, and a repeated request does not wait for another check.
+// KubeRay waits only two seconds for the answer, and Python may need longer to start. So the deployment goes on if ctx
+// is canceled during the check, and a repeated request does not wait for another check.
 func (d *deployer) deploy(ctx context.Context, config Row) error {
 	status := &fileStatus{received: time.Now()}
 	status.config, _ = json.Marshal(config) // It was just parsed.
@@ -204,8 +205,9 @@ func (d *deployer) runShutdown(runs func(context.Context) (bool, error)) error {
 	return p.ask(ctx, nil, nil)
 }
 
-// addTo adds the file's applications to the state of Serve, as deploying or failed. While the file is imported, the applications that it does
-// not change keep their status. After a failure, only those keep it that were deployed in another way since.
+// addTo adds the file's applications to the state of Serve, as deploying or failed. While the file is imported, the
+// applications that it does not change keep their status. After a failure, only those keep it that were deployed in
+// another way since.
 func (s *fileStatus) addTo(details Row) {
 	var file struct {
 		Applications []Row `json:"applications"`
@@ -217,13 +219,20 @@ func (s *fileStatus) addTo(details Row) {
 		name := cmp.Or(cell[string](entry, "name"), "default")
 		app := cell[Row](applications, name)
 		if app == nil {
-			app = Row{"name": name, "route_prefix": "/", "docs_path": nil, "deployments": Row{}, "external_scaler_enabled": false}
+			app = Row{
+				"name":                    name,
+				"route_prefix":            "/",
+				"docs_path":               nil,
+				"deployments":             Row{},
+				"external_scaler_enabled": false,
+			}
 			if prefix, given := entry["route_prefix"]; given {
 				app["route_prefix"] = prefix
 			}
 			applications[name] = app
 		}
-		unchanged := reflect.DeepEqual(app["deployed_app_config"], entry) && reflect.DeepEqual(details["target_capacity"], file.Capacity)
+		unchanged := reflect.DeepEqual(app["deployed_app_config"], entry) &&
+			reflect.DeepEqual(details["target_capacity"], file.Capacity)
 		if s.failure == "" && unchanged || s.failure != "" && cell[float64](app, "last_deployed_time_s") > received {
 			continue
 		}

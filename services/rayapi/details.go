@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// readerIdleTime is how long the program that reads Serve's state stays without a request. KubeRay asks every two seconds.
+// readerIdleTime is how long the program that reads Serve's state stays without a request. KubeRay asks every two
+// seconds.
 const readerIdleTime = time.Minute
 
-// detailsReader asks Serve's controller for its state. It keeps one Python program running while requests arrive, because each start takes
-// a good part of a second and leaves the record of a job.
+// detailsReader asks Serve's controller for its state. It keeps one Python program running while requests arrive,
+// because each start takes a good part of a second and leaves the record of a job.
 type detailsReader struct {
 	python   pythonLauncher
 	requests chan chan<- detailsAnswer
@@ -44,7 +45,8 @@ func (r *detailsReader) close() {
 	r.running.Wait()
 }
 
-// read returns the state of Serve, or nil if Serve does not run. A caller that gives up does not stop the program, so the next one benefits.
+// read returns the state of Serve, or nil if Serve does not run. A caller that gives up does not stop the program, so
+// the next one benefits.
 func (r *detailsReader) read(ctx context.Context) (Row, error) {
 	reply := make(chan detailsAnswer, 1)
 	select {

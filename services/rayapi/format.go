@@ -134,7 +134,8 @@ func cellText(value any) string {
 // writeReport writes a table below a heading and totals, in the layout of Ray's commands.
 func writeReport(w io.Writer, title, totals, caption string, columns []string, rows []Row) error {
 	const rule = "------------------------------"
-	_, err := fmt.Fprintf(w, "\n======== %s: %s ========\nStats:\n%s\n%s\n%s:\n%s\n", title, time.Now().Format(time.DateTime), rule, totals, caption, rule)
+	_, err := fmt.Fprintf(w, "\n======== %s: %s ========\nStats:\n%s\n%s\n%s:\n%s\n", title,
+		time.Now().Format(time.DateTime), rule, totals, caption, rule)
 	return errors.Join(err, writeTable(w, columns, rows))
 }
 
@@ -179,7 +180,8 @@ func (c Counts) Notes(n uint64) []string {
 		notes = append(notes, fmt.Sprintf("Only %d of %d rows were considered.", c.Scanned, c.Total))
 	}
 	if n < c.Matching {
-		notes = append(notes, fmt.Sprintf("%d of %d rows are shown. Use --limit or --filter to see the others.", n, c.Matching))
+		notes = append(notes, fmt.Sprintf("%d of %d rows are shown. Use --limit or --filter to see the others.", n,
+			c.Matching))
 	}
 	return notes
 }
@@ -204,7 +206,12 @@ func (a ServeApplication) Overview() Ordered {
 		for _, r := range d.Replicas {
 			states[r.State]++
 		}
-		deployments[name] = Ordered{{"status", d.Status}, {"status_trigger", d.Trigger}, {"replica_states", states}, {"message", d.Message}}
+		deployments[name] = Ordered{
+			{"status", d.Status}, {"status_trigger", d.Trigger}, {"replica_states", states}, {"message", d.Message},
+		}
 	}
-	return Ordered{{"status", a.Status}, {"message", a.Message}, {"last_deployed_time_s", a.Deployed}, {"deployments", deployments}}
+	return Ordered{
+		{"status", a.Status}, {"message", a.Message}, {"last_deployed_time_s", a.Deployed},
+		{"deployments", deployments},
+	}
 }

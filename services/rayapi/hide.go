@@ -11,7 +11,8 @@ import (
 // hidden replaces the value of an environment variable, as it does on the dashboard.
 const hidden = "(hidden)"
 
-// hidesEnvVars reports whether the sender of a request may not see the values of environment variables. Anyone who can run code can read them anyway.
+// hidesEnvVars reports whether the sender of a request may not see the values of environment variables. Anyone who can
+// run code can read them anyway.
 func hidesEnvVars(r *http.Request) bool {
 	return httproute.CallerOf(r.Context()).Role < httproute.Submit
 }

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// inProcess is an http.RoundTripper that calls a handler instead of a server. The handler runs until it returns, or until the body of the
-// response is closed.
+// inProcess is an http.RoundTripper that calls a handler instead of a server. The handler runs until it returns, or
+// until the body of the response is closed.
 type inProcess struct{ handler http.Handler }
 
 // RoundTrip implements http.RoundTripper.

@@ -62,7 +62,8 @@ func (l *listing) cover(c *mobulav1.Coverage) {
 		if len(node.GetNodeId()) > 0 {
 			who = fmt.Sprintf("Node %x", node.GetNodeId())
 		}
-		if sentence := fmt.Sprintf("%s did not answer: %s.", who, node.GetReason()); !slices.Contains(l.missing, sentence) {
+		if sentence := fmt.Sprintf("%s did not answer: %s.", who, node.GetReason()); !slices.Contains(l.missing,
+			sentence) {
 			l.missing = append(l.missing, sentence)
 		}
 	}
@@ -79,7 +80,8 @@ func (l *listing) required(column string) string {
 	return ""
 }
 
-// requiredID returns the id that a filter requires of a column, so that the nodes can apply the filter. It is nil if there is no valid id.
+// requiredID returns the id that a filter requires of a column, so that the nodes can apply the filter. It is nil if
+// there is no valid id.
 func (l *listing) requiredID(column string, bytes int) []byte {
 	if id, err := hex.DecodeString(l.required(column)); err == nil && len(id) == bytes {
 		return id
@@ -104,7 +106,9 @@ type page interface {
 }
 
 // scanPages adds the rows of as many pages as the listing wants.
-func scanPages[P page, T any](l *listing, ask func(limit uint32, token []byte) (P, error), items func(P) []T, row func(T) Row) error {
+func scanPages[P page, T any](
+	l *listing, ask func(limit uint32, token []byte) (P, error), items func(P) []T, row func(T) Row,
+) error {
 	var token []byte
 	for {
 		p, err := ask(uint32(min(LimitMax, l.wanted-int(l.counts.Scanned))), token)

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// DefaultLines is how many lines from the end of a log are sent, unless the request says otherwise. A node goes back at most tailMax lines.
+	// DefaultLines is how many lines from the end of a log are sent, unless the request says otherwise. A node goes
+	// back at most tailMax lines.
 	DefaultLines, tailMax = 1000, 1_000_000
 	// A followed log is read again after defaultInterval, unless the request asks for another time within the bounds.
 	defaultInterval, shortestInterval, longestInterval = 200 * time.Millisecond, 50 * time.Millisecond, time.Minute
@@ -34,7 +35,8 @@ func (s *state) findNode(ctx context.Context, p *parameters) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if parsed, _ := netip.ParseAddr(ip); ip == addressOf(own.GetNode().GetRecord()) || ip == "localhost" || parsed == netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
+	if parsed, _ := netip.ParseAddr(ip); ip == addressOf(own.GetNode().GetRecord()) || ip == "localhost" ||
+		parsed == netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
 		return own.GetNode().GetRecord().GetRef().GetNodeId(), nil
 	}
 	found, err := s.node.ListNodes(ctx, &mobulav1.ListNodesRequest{Limit: LimitMax})
@@ -87,8 +89,13 @@ func (s *state) sendLog(w http.ResponseWriter, r *http.Request, follow bool) {
 	}
 	p := &parameters{Values: r.URL.Query()}
 	sender := &logSender{
-		state: s, w: w, follow: follow, plain: p.boolean("filter_ansi_code"), lines: p.integer("lines", DefaultLines, -1, math.MaxInt32),
-		timeout: p.timeout(), interval: max(shortestInterval, p.seconds("interval", defaultInterval, longestInterval)),
+		state:    s,
+		w:        w,
+		follow:   follow,
+		plain:    p.boolean("filter_ansi_code"),
+		lines:    p.integer("lines", DefaultLines, -1, math.MaxInt32),
+		timeout:  p.timeout(),
+		interval: max(shortestInterval, p.seconds("interval", defaultInterval, longestInterval)),
 	}
 	var err error
 	if p.Get("submission_id") != "" {
@@ -100,7 +107,8 @@ func (s *state) sendLog(w http.ResponseWriter, r *http.Request, follow bool) {
 	case err != nil && !sender.started:
 		respondPlain(w, err)
 	case err != nil:
-		panic(http.ErrAbortHandler) // The server breaks the connection, so that the client cannot take a part for the whole log.
+		// The server breaks the connection, so that the client cannot take a part for the whole log.
+		panic(http.ErrAbortHandler)
 	}
 }
 
@@ -130,7 +138,8 @@ func (s *logSender) sendSubmission(r *http.Request, p *parameters) error {
 	var answer struct {
 		Logs string `json:"logs"`
 	}
-	if err := s.askJobs(r.Context(), r, "/api/jobs/"+url.PathEscape(p.Get("submission_id"))+"/logs", &answer); err != nil {
+	if err := s.askJobs(r.Context(), r, "/api/jobs/"+url.PathEscape(p.Get("submission_id"))+"/logs",
+		&answer); err != nil {
 		return err
 	}
 	lines := strings.SplitAfter(answer.Logs, "\n")
@@ -177,7 +186,8 @@ func (s *logSender) firstRequest(ctx context.Context, p *parameters) (*mobulav1.
 	}
 	found, err := s.node.ListTasks(ctx, &mobulav1.ListTasksRequest{TaskId: request.TaskId, Scope: cluster})
 	if tasks := found.GetTasks(); len(tasks) > 0 && int(tasks[0].GetAttempt()) != attempt+1 {
-		return nil, errorf(http.StatusNotFound, "Only the output of the task's latest attempt is known, not that of attempt %d.", attempt)
+		return nil, errorf(http.StatusNotFound,
+			"Only the output of the task's latest attempt is known, not that of attempt %d.", attempt)
 	}
 	return request, err
 }
@@ -195,9 +205,14 @@ func (s *logSender) sendFile(ctx context.Context, p *parameters) error {
 		if err := s.write(part.GetData()); err != nil || part.GetEnd() && (!s.follow || !part.GetLive()) {
 			return err
 		}
-		if request.NodeId = part.GetNodeId(); part.GetNextOffset() > 0 { // Otherwise nothing has been printed, and there is no file yet.
+		// Otherwise nothing has been printed, and there is no file yet.
+		if request.NodeId = part.GetNodeId(); part.GetNextOffset() > 0 {
 			request = &mobulav1.ReadLogRequest{
-				Name: part.GetName(), Offset: part.GetNextOffset(), Inside: part.GetInside(), TaskId: request.GetTaskId(), NodeId: part.GetNodeId(),
+				Name:   part.GetName(),
+				Offset: part.GetNextOffset(),
+				Inside: part.GetInside(),
+				TaskId: request.GetTaskId(),
+				NodeId: part.GetNodeId(),
 			}
 		} else {
 			request.Tail = nil // All that follows is new.

@@ -53,14 +53,18 @@ type refusedError struct{ message string }
 // Error returns the message.
 func (e *refusedError) Error() string { return e.message }
 
-// start starts a command of the program. The program is stopped when ctx is canceled, and its owner must call finish in any case.
+// start starts a command of the program. The program is stopped when ctx is canceled, and its owner must call finish in
+// any case.
 func (l pythonLauncher) start(ctx context.Context, command string) (*program, error) {
 	libraries, err := runningServe(ctx, l.control)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	p := &program{cmd: exec.CommandContext(ctx, l.python, "-m", "mobula.ray._serve_routes", command, "unix:"+l.nodeDir), cancel: cancel}
+	p := &program{
+		cmd:    exec.CommandContext(ctx, l.python, "-m", "mobula.ray._serve_routes", command, "unix:"+l.nodeDir),
+		cancel: cancel,
+	}
 	if p.cmd.Dir = l.workDir; !workdir.Usable(l.workDir) {
 		p.cmd.Dir = workdir.ScratchPath(l.nodeDir, "serve")
 		_ = os.MkdirAll(p.cmd.Dir, 0o700) // Starting the program reports the error.
@@ -96,7 +100,8 @@ func (l pythonLauncher) start(ctx context.Context, command string) (*program, er
 
 const pythonAdvice = "Start the node with MOBULA_PYTHON set to a Python that has the mobula package."
 
-// ask sends a line and decodes the answer into a value, unless the value is nil. If ctx is canceled first, the program is stopped.
+// ask sends a line and decodes the answer into a value, unless the value is nil. If ctx is canceled first, the program
+// is stopped.
 func (p *program) ask(ctx context.Context, line []byte, into any) error {
 	defer context.AfterFunc(ctx, p.cancel)()
 	_, _ = p.input.Write(append(line, '\n')) // If the program has exited, reading fails too.
@@ -106,14 +111,16 @@ func (p *program) ask(ctx context.Context, line []byte, into any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return errorf(http.StatusServiceUnavailable, "Serve's Python program has exited (%v). %s Its last output was:\n%s",
+		return errorf(http.StatusServiceUnavailable,
+			"Serve's Python program has exited (%v). %s Its last output was:\n%s",
 			p.cmd.ProcessState, pythonAdvice, strings.ToValidUTF8(string(p.errors), "?"))
 	}
 	var failure struct {
 		Error string `json:"error"`
 	}
 	if err := json.Unmarshal(answer, &failure); err != nil {
-		return errorf(http.StatusServiceUnavailable, "Serve's Python program has answered %.200q. %s", answer, pythonAdvice)
+		return errorf(http.StatusServiceUnavailable, "Serve's Python program has answered %.200q. %s",
+			answer, pythonAdvice)
 	}
 	switch {
 	case failure.Error != "":
@@ -125,7 +132,8 @@ func (p *program) ask(ctx context.Context, line []byte, into any) error {
 	}
 }
 
-// finish lets the program exit by itself, so that its job counts as succeeded. It stops a program that takes too long, and may be repeated.
+// finish lets the program exit by itself, so that its job counts as succeeded. It stops a program that takes too long,
+// and may be repeated.
 func (p *program) finish() {
 	defer time.AfterFunc(stopGrace, p.cancel).Stop()
 	_ = p.input.Close() // It may be closed already.

@@ -109,13 +109,15 @@ func (p *parameters) filters(resource *Resource) []Filter {
 		p.fail("Each filter needs one each of filter_keys, filter_predicates and filter_values.")
 		return nil
 	}
-	columns := slices.DeleteFunc(slices.Concat(resource.base, resource.detail), func(c column) bool { return c.kind == unfiltered })
+	columns := slices.DeleteFunc(slices.Concat(resource.base, resource.detail),
+		func(c column) bool { return c.kind == unfiltered })
 	filters := make([]Filter, len(keys))
 	for i, key := range keys {
 		at := slices.IndexFunc(columns, func(c column) bool { return strings.EqualFold(c.name, key) })
 		switch {
 		case at < 0:
-			p.fail("The %s cannot be filtered by %.40q, only by %s.", resource.Name, key, strings.Join((&Resource{base: columns}).Columns(false), ", "))
+			p.fail("The %s cannot be filtered by %.40q, only by %s.", resource.Name, key,
+				strings.Join((&Resource{base: columns}).Columns(false), ", "))
 		case predicates[i] != "=" && predicates[i] != "!=":
 			p.fail("A filter compares with = or !=, not with %.10q.", predicates[i])
 		default:

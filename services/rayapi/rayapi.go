@@ -1,7 +1,8 @@
-// Package rayapi serves the state and Serve routes of Ray's REST API, and has a client for them. docs/reference/http-api.md lists the routes.
+// Package rayapi serves the state and Serve routes of Ray's REST API, and has a client for them.
+// docs/reference/http-api.md lists the routes.
 //
-// The state routes convert the answers of the node's RPCs to Ray's rows. The Serve routes run a Python program, because only Python can
-// import an application and call Serve's controller.
+// The state routes convert the answers of the node's RPCs to Ray's rows. The Serve routes run a Python program, because
+// only Python can import an application and call Serve's controller.
 package rayapi
 
 import (
@@ -68,7 +69,8 @@ func describe(err error) (code int, message string) {
 	case codes.FailedPrecondition:
 		return http.StatusConflict, s.Message()
 	case codes.DeadlineExceeded:
-		return http.StatusGatewayTimeout, "The cluster did not answer in time. It may be overloaded, or its control plane may have no leader."
+		return http.StatusGatewayTimeout,
+			"The cluster did not answer in time. It may be overloaded, or its control plane may have no leader."
 	case codes.Unavailable, codes.Canceled:
 		return http.StatusServiceUnavailable, "The cluster cannot answer now: " + s.Message()
 	default:

@@ -13,8 +13,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// The rows have the values that Python's mobula.util.state gives them, except where Ray's clients would refuse a value. A column that a
-// row lacks is null.
+// The rows have the values that Python's mobula.util.state gives them, except where Ray's clients would refuse a value.
+// A column that a row lacks is null.
 
 const (
 	// unitsPerResource is the number of units in one CPU, or in one of any other resource but memory.
@@ -88,7 +88,8 @@ func quantities(units map[string]int64) map[string]float64 {
 	return amounts
 }
 
-// addressOf returns the host at which other nodes reach a node. A node that no other can join is reached only on its own machine.
+// addressOf returns the host at which other nodes reach a node. A node that no other can join is reached only on its
+// own machine.
 func addressOf(n *mobulav1.NodeRecord) string {
 	host, _, err := net.SplitHostPort(n.GetAddress())
 	if err != nil || host == "unix" {
@@ -100,15 +101,42 @@ func addressOf(n *mobulav1.NodeRecord) string {
 func actorRow(a *mobulav1.ActorInfo) Row {
 	r := a.GetRecord()
 	row := Row{
-		"actor_id": hex.EncodeToString(r.GetActorId()), "class_name": lastNames(r.GetClass(), 1), "state": cmp.Or(actorStates[r.GetStatus()], "DEAD"),
-		"job_id": hex.EncodeToString(r.GetJobId()), "name": r.GetName(), "node_id": hexOrNull(r.GetNode().GetNodeId()), "pid": r.GetPid(),
-		"ray_namespace": r.GetNamespace(), "serialized_runtime_env": cmp.Or(a.GetRuntimeEnv(), "{}"), "required_resources": quantities(a.GetResources()),
-		"is_detached": r.GetDetached(), "placement_group_id": hexOrNull(a.GetPlacementGroupId()), "num_restarts": r.GetRestarts(),
-		"num_restarts_due_to_lineage_reconstruction": 0, "num_restarts_due_to_node_preemption": r.GetSpared(), "call_site": a.GetCallSite(),
+		"actor_id": hex.EncodeToString(r.GetActorId()),
+
+		"class_name": lastNames(r.GetClass(), 1),
+
+		"state":  cmp.Or(actorStates[r.GetStatus()], "DEAD"),
+		"job_id": hex.EncodeToString(r.GetJobId()),
+
+		"name": r.GetName(),
+
+		"node_id": hexOrNull(r.GetNode().GetNodeId()),
+
+		"pid":           r.GetPid(),
+		"ray_namespace": r.GetNamespace(),
+
+		"serialized_runtime_env": cmp.Or(a.GetRuntimeEnv(), "{}"),
+
+		"required_resources": quantities(a.GetResources()),
+		"is_detached":        r.GetDetached(),
+
+		"placement_group_id": hexOrNull(a.GetPlacementGroupId()),
+
+		"num_restarts": r.GetRestarts(),
+		"num_restarts_due_to_lineage_reconstruction": 0,
+
+		"num_restarts_due_to_node_preemption": r.GetSpared(),
+
+		"call_site": a.GetCallSite(),
 	}
 	if message := r.GetCause().GetMessage(); message != "" {
 		row["death_cause"] = Row{"actor_died_error_context": Row{
-			"error_message": message, "actor_id": row["actor_id"], "class_name": row["class_name"], "name": r.GetName(), "ray_namespace": r.GetNamespace(), "pid": r.GetPid(),
+			"error_message": message,
+			"actor_id":      row["actor_id"],
+			"class_name":    row["class_name"],
+			"name":          r.GetName(),
+			"ray_namespace": r.GetNamespace(),
+			"pid":           r.GetPid(),
 		}}
 	}
 	return row
@@ -132,17 +160,50 @@ func taskRow(t *mobulav1.TaskInfo) Row {
 	events := []Row{}
 	for i, at := range []int64{t.GetSubmittedUnixNs(), t.GetArgsReadyUnixNs(), t.GetBegunUnixNs(), t.GetEndedUnixNs()} {
 		if at != 0 {
-			events = append(events, Row{"state": [...]string{"PENDING_ARGS_AVAIL", "PENDING_NODE_ASSIGNMENT", "RUNNING", state}[i], "created_ms": milliseconds(at)})
+			events = append(events, Row{
+				"state":      [...]string{"PENDING_ARGS_AVAIL", "PENDING_NODE_ASSIGNMENT", "RUNNING", state}[i],
+				"created_ms": milliseconds(at),
+			})
 		}
 	}
 	row := Row{
-		"task_id": hex.EncodeToString(t.GetTaskId()), "attempt_number": max(1, t.GetAttempt()) - 1, "name": cmp.Or(t.GetName(), name), "state": state,
-		"job_id": hex.EncodeToString(t.GetJobId()), "actor_id": hexOrNull(t.GetActorId()), "type": taskType, "func_or_class_name": name,
-		"parent_task_id": hex.EncodeToString(t.GetParentTaskId()), "node_id": hexOrNull(t.GetNodeId()), "worker_id": hexOrNull(t.GetWorkerId()),
-		"worker_pid": orNull(t.GetPid()), "language": nameOf(t.GetLanguage(), "LANGUAGE_"), "required_resources": quantities(t.GetResources()),
-		"runtime_env_info": Row{"serialized_runtime_env": cmp.Or(t.GetRuntimeEnv(), "{}")}, "placement_group_id": hexOrNull(t.GetPlacementGroupId()),
-		"events": events, "creation_time_ms": milliseconds(t.GetSubmittedUnixNs()), "start_time_ms": orNull(milliseconds(t.GetBegunUnixNs())),
-		"end_time_ms": orNull(milliseconds(t.GetEndedUnixNs())), "error_message": orNull(t.GetError()), "call_site": t.GetCallSite(),
+		"task_id": hex.EncodeToString(t.GetTaskId()),
+
+		"attempt_number": max(1, t.GetAttempt()) - 1,
+
+		"name": cmp.Or(t.GetName(), name),
+
+		"state":  state,
+		"job_id": hex.EncodeToString(t.GetJobId()),
+
+		"actor_id": hexOrNull(t.GetActorId()),
+
+		"type": taskType,
+
+		"func_or_class_name": name,
+		"parent_task_id":     hex.EncodeToString(t.GetParentTaskId()),
+
+		"node_id": hexOrNull(t.GetNodeId()),
+
+		"worker_id":  hexOrNull(t.GetWorkerId()),
+		"worker_pid": orNull(t.GetPid()),
+
+		"language": nameOf(t.GetLanguage(), "LANGUAGE_"),
+
+		"required_resources": quantities(t.GetResources()),
+		"runtime_env_info":   Row{"serialized_runtime_env": cmp.Or(t.GetRuntimeEnv(), "{}")},
+
+		"placement_group_id": hexOrNull(t.GetPlacementGroupId()),
+		"events":             events,
+
+		"creation_time_ms": milliseconds(t.GetSubmittedUnixNs()),
+
+		"start_time_ms": orNull(milliseconds(t.GetBegunUnixNs())),
+		"end_time_ms":   orNull(milliseconds(t.GetEndedUnixNs())),
+
+		"error_message": orNull(t.GetError()),
+
+		"call_site": t.GetCallSite(),
 	}
 	if t.GetState() == mobulav1.TaskState_TASK_STATE_FAILED {
 		row["error_type"] = cmp.Or(errorTypes[t.GetErrorKind()], nameOf(t.GetErrorKind(), "ERROR_KIND_"))
@@ -152,8 +213,22 @@ func taskRow(t *mobulav1.TaskInfo) Row {
 
 func objectRow(o *mobulav1.ObjectInfo, ip string) Row {
 	row := Row{
-		"object_id": hex.EncodeToString(o.GetObjectId()), "object_size": int64(o.GetSizeBytes()), "task_status": cmp.Or(objectStates[o.GetState()], "NIL"),
-		"attempt_number": 0, "reference_type": "LOCAL_REFERENCE", "call_site": o.GetCallSite(), "type": "DRIVER", "pid": int32(0), "ip": ip,
+		"object_id": hex.EncodeToString(o.GetObjectId()),
+
+		"object_size": int64(o.GetSizeBytes()),
+
+		"task_status":    cmp.Or(objectStates[o.GetState()], "NIL"),
+		"attempt_number": 0,
+
+		"reference_type": "LOCAL_REFERENCE",
+
+		"call_site": o.GetCallSite(),
+
+		"type": "DRIVER",
+
+		"pid": int32(0),
+
+		"ip":      ip,
 		"node_id": hex.EncodeToString(o.GetNodeId()), // for the summary
 	}
 	if o.GetState() == mobulav1.ObjectState_OBJECT_STATE_PENDING {
@@ -171,7 +246,8 @@ func objectRow(o *mobulav1.ObjectInfo, ip string) Row {
 }
 
 func isAlive(n *mobulav1.NodeRecord) bool {
-	return n.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE || n.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING
+	return n.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE ||
+		n.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING
 }
 
 func nodeRow(n *mobulav1.NodeInfo) Row {
@@ -188,18 +264,36 @@ func nodeRow(n *mobulav1.NodeInfo) Row {
 		state = "ALIVE"
 	}
 	return Row{
-		"node_id": hex.EncodeToString(r.GetRef().GetNodeId()), "node_ip": addressOf(r), "is_head_node": cmp.Or(labels[roleLabel], "head") == "head",
-		"state": state, "state_message": orNull(cmp.Or(r.GetCause().GetMessage(), r.GetDrainReason())), "node_name": cmp.Or(labels[nameLabel], r.GetHostname()),
-		"resources_total": quantities(totals), "labels": labels,
-		"start_time_ms": milliseconds(r.GetRegisteredUnixNs()), "end_time_ms": milliseconds(r.GetEndedUnixNs()),
+		"node_id": hex.EncodeToString(r.GetRef().GetNodeId()),
+
+		"node_ip": addressOf(r),
+
+		"is_head_node": cmp.Or(labels[roleLabel], "head") == "head",
+		"state":        state,
+
+		"state_message": orNull(cmp.Or(r.GetCause().GetMessage(), r.GetDrainReason())),
+
+		"node_name":       cmp.Or(labels[nameLabel], r.GetHostname()),
+		"resources_total": quantities(totals),
+
+		"labels":        labels,
+		"start_time_ms": milliseconds(r.GetRegisteredUnixNs()),
+
+		"end_time_ms": milliseconds(r.GetEndedUnixNs()),
 	}
 }
 
 func workerRow(w *mobulav1.WorkerInfo, ip string) Row {
 	row := Row{
-		"worker_id": hex.EncodeToString(w.GetWorkerId()), "is_alive": w.GetState() != mobulav1.WorkerState_WORKER_STATE_ENDED, "worker_type": "WORKER",
-		"node_id": hex.EncodeToString(w.GetNodeId()), "ip": ip, "pid": w.GetPid(), "exit_detail": orNull(w.GetExit()),
-		"start_time_ms": milliseconds(w.GetStartedUnixNs()), "end_time_ms": milliseconds(w.GetEndedUnixNs()),
+		"worker_id":     hex.EncodeToString(w.GetWorkerId()),
+		"is_alive":      w.GetState() != mobulav1.WorkerState_WORKER_STATE_ENDED,
+		"worker_type":   "WORKER",
+		"node_id":       hex.EncodeToString(w.GetNodeId()),
+		"ip":            ip,
+		"pid":           w.GetPid(),
+		"exit_detail":   orNull(w.GetExit()),
+		"start_time_ms": milliseconds(w.GetStartedUnixNs()),
+		"end_time_ms":   milliseconds(w.GetEndedUnixNs()),
 	}
 	if w.GetExitType() != mobulav1.ExitType_EXIT_TYPE_UNSPECIFIED {
 		row["exit_type"] = nameOf(w.GetExitType(), "EXIT_TYPE_")
@@ -223,8 +317,18 @@ func placementGroupRow(g *mobulav1.PlacementGroupRow) Row {
 		}
 	}
 	return Row{
-		"placement_group_id": hex.EncodeToString(info.GetPlacementGroupId()), "name": info.GetName(), "creator_job_id": hex.EncodeToString(g.GetJobId()),
-		"state": nameOf(info.GetState(), "STATE_"), "bundles": bundles, "is_detached": g.GetDetached(), "stats": Row{"scheduling_state": info.GetReason()},
+		"placement_group_id": hex.EncodeToString(info.GetPlacementGroupId()),
+
+		"name": info.GetName(),
+
+		"creator_job_id": hex.EncodeToString(g.GetJobId()),
+		"state":          nameOf(info.GetState(), "STATE_"),
+
+		"bundles": bundles,
+
+		"is_detached": g.GetDetached(),
+
+		"stats": Row{"scheduling_state": info.GetReason()},
 	}
 }
 
@@ -232,16 +336,30 @@ func runtimeEnvRow(e *mobulav1.RuntimeEnvInfo) Row {
 	env := Row{}
 	_ = json.Unmarshal([]byte(e.GetRuntimeEnv()), &env) // An environment that is not JSON is shown as empty.
 	return Row{
-		"runtime_env": env, "success": e.GetState() == mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY,
-		"creation_time_ms": orNull(float64(e.GetSetupNs()) / float64(time.Millisecond)), "node_id": hex.EncodeToString(e.GetNodeId()),
-		"ref_cnt": e.GetWorkers(), "error": orNull(e.GetError()),
+		"runtime_env":      env,
+		"success":          e.GetState() == mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY,
+		"creation_time_ms": orNull(float64(e.GetSetupNs()) / float64(time.Millisecond)),
+		"node_id":          hex.EncodeToString(e.GetNodeId()),
+		"ref_cnt":          e.GetWorkers(),
+		"error":            orNull(e.GetError()),
 	}
 }
 
 func eventRow(e *mobulav1.EventInfo) Row {
 	return Row{
-		"severity": nameOf(e.GetSeverity(), "EVENT_SEVERITY_"), "time": time.Unix(0, e.GetUnixNs()).Format("2006-01-02 15:04:05.000"),
-		"source_type": nameOf(e.GetSource(), "EVENT_SOURCE_"), "message": e.GetMessage(), "event_id": fmt.Sprintf("%016x%x", e.GetUnixNs(), e.GetId()),
-		"custom_fields": Row{"id": hex.EncodeToString(e.GetId()), "job_id": hexOrNull(e.GetJobId()), "pid": orNull(e.GetPid()), "node_id": hexOrNull(e.GetNodeId())},
+		"severity": nameOf(e.GetSeverity(), "EVENT_SEVERITY_"),
+
+		"time":        time.Unix(0, e.GetUnixNs()).Format("2006-01-02 15:04:05.000"),
+		"source_type": nameOf(e.GetSource(), "EVENT_SOURCE_"),
+
+		"message": e.GetMessage(),
+
+		"event_id": fmt.Sprintf("%016x%x", e.GetUnixNs(), e.GetId()),
+		"custom_fields": Row{
+			"id":      hex.EncodeToString(e.GetId()),
+			"job_id":  hexOrNull(e.GetJobId()),
+			"pid":     orNull(e.GetPid()),
+			"node_id": hexOrNull(e.GetNodeId()),
+		},
 	}
 }

@@ -16,8 +16,12 @@ const (
 func scanActors(ctx context.Context, l *listing) error {
 	return scanPages(l, func(limit uint32, token []byte) (*mobulav1.ListActorsResponse, error) {
 		return l.node.ListActors(ctx, &mobulav1.ListActorsRequest{
-			Limit: limit, PageToken: token, Scope: cluster,
-			ActorId: l.requiredID("actor_id", idBytes), JobId: l.requiredID("job_id", idBytes), Status: requiredState(l, actorStates),
+			Limit:     limit,
+			PageToken: token,
+			Scope:     cluster,
+			ActorId:   l.requiredID("actor_id", idBytes),
+			JobId:     l.requiredID("job_id", idBytes),
+			Status:    requiredState(l, actorStates),
 		})
 	}, (*mobulav1.ListActorsResponse).GetActors, actorRow)
 }
@@ -27,8 +31,12 @@ func scanTasks(ctx context.Context, l *listing) error { return scanTasksAs(ctx, 
 func scanTasksAs(ctx context.Context, l *listing, row func(*mobulav1.TaskInfo) Row) error {
 	return scanPages(l, func(limit uint32, token []byte) (*mobulav1.ListTasksResponse, error) {
 		return l.node.ListTasks(ctx, &mobulav1.ListTasksRequest{
-			Limit: limit, PageToken: token, Scope: cluster,
-			TaskId: l.requiredID("task_id", idBytes), JobId: l.requiredID("job_id", idBytes), State: requiredState(l, taskStates),
+			Limit:     limit,
+			PageToken: token,
+			Scope:     cluster,
+			TaskId:    l.requiredID("task_id", idBytes),
+			JobId:     l.requiredID("job_id", idBytes),
+			State:     requiredState(l, taskStates),
 		})
 	}, (*mobulav1.ListTasksResponse).GetTasks, row)
 }
@@ -39,8 +47,12 @@ func scanObjects(ctx context.Context, l *listing) error {
 		return err
 	}
 	return scanPages(l, func(limit uint32, token []byte) (*mobulav1.ListObjectsResponse, error) {
-		return l.node.ListObjects(ctx, &mobulav1.ListObjectsRequest{Limit: limit, PageToken: token, Scope: cluster, ObjectId: l.requiredID("object_id", objectIDBytes)})
-	}, (*mobulav1.ListObjectsResponse).GetObjects, func(o *mobulav1.ObjectInfo) Row { return objectRow(o, addresses[string(o.GetNodeId())]) })
+		return l.node.ListObjects(ctx, &mobulav1.ListObjectsRequest{
+			Limit: limit, PageToken: token, Scope: cluster, ObjectId: l.requiredID("object_id", objectIDBytes),
+		})
+	}, (*mobulav1.ListObjectsResponse).GetObjects, func(o *mobulav1.ObjectInfo) Row {
+		return objectRow(o, addresses[string(o.GetNodeId())])
+	})
 }
 
 func scanNodes(ctx context.Context, l *listing) error {
@@ -55,13 +67,18 @@ func scanWorkers(ctx context.Context, l *listing) error {
 		return err
 	}
 	return scanPages(l, func(limit uint32, token []byte) (*mobulav1.ListWorkersResponse, error) {
-		return l.node.ListWorkers(ctx, &mobulav1.ListWorkersRequest{Limit: limit, PageToken: token, Scope: cluster, WorkerId: l.requiredID("worker_id", idBytes)})
-	}, (*mobulav1.ListWorkersResponse).GetWorkers, func(w *mobulav1.WorkerInfo) Row { return workerRow(w, addresses[string(w.GetNodeId())]) })
+		return l.node.ListWorkers(ctx, &mobulav1.ListWorkersRequest{
+			Limit: limit, PageToken: token, Scope: cluster, WorkerId: l.requiredID("worker_id", idBytes),
+		})
+	}, (*mobulav1.ListWorkersResponse).GetWorkers, func(w *mobulav1.WorkerInfo) Row {
+		return workerRow(w, addresses[string(w.GetNodeId())])
+	})
 }
 
 func scanPlacementGroups(ctx context.Context, l *listing) error {
 	return scanPages(l, func(limit uint32, token []byte) (*mobulav1.ListPlacementGroupsResponse, error) {
-		return l.node.ListPlacementGroups(ctx, &mobulav1.ListPlacementGroupsRequest{Limit: limit, PageToken: token, Scope: cluster})
+		return l.node.ListPlacementGroups(ctx,
+			&mobulav1.ListPlacementGroupsRequest{Limit: limit, PageToken: token, Scope: cluster})
 	}, (*mobulav1.ListPlacementGroupsResponse).GetGroups, placementGroupRow)
 }
 

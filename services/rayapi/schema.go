@@ -23,7 +23,8 @@ type column struct {
 	kind kind
 }
 
-// Resource is something that the state API lists. Its columns are those of Ray, in Ray's order, because Ray's clients check them.
+// Resource is something that the state API lists. Its columns are those of Ray, in Ray's order, because Ray's clients
+// check them.
 type Resource struct {
 	// Name is the last part of the resource's path, such as "placement_groups".
 	Name string
@@ -59,17 +60,21 @@ func of(k kind, names ...string) []column {
 
 // Resources returns everything that the state API lists.
 func Resources() []*Resource {
-	return []*Resource{actors(), tasks(), objects(), nodes(), jobs(), workers(), placementGroups(), runtimeEnvs(), clusterEvents()}
+	return []*Resource{
+		actors(), tasks(), objects(), nodes(), jobs(), workers(), placementGroups(), runtimeEnvs(), clusterEvents(),
+	}
 }
 
 func actors() *Resource {
 	return &Resource{
 		Name: "actors", IDColumn: "actor_id", scan: scanActors,
-		base: slices.Concat(of(text, "actor_id", "class_name", "state", "job_id", "name", "node_id"), of(integer, "pid"), of(text, "ray_namespace")),
+		base: slices.Concat(of(text, "actor_id", "class_name", "state", "job_id", "name", "node_id"),
+			of(integer, "pid"), of(text, "ray_namespace")),
 		detail: slices.Concat(
 			of(unfiltered, "serialized_runtime_env", "required_resources", "death_cause"), of(boolean, "is_detached"),
 			of(text, "placement_group_id", "repr_name"),
-			of(integer, "num_restarts", "num_restarts_due_to_lineage_reconstruction", "num_restarts_due_to_node_preemption"),
+			of(integer, "num_restarts", "num_restarts_due_to_lineage_reconstruction",
+				"num_restarts_due_to_node_preemption"),
 			of(text, "call_site"), of(unfiltered, "label_selector", "fallback_strategy")),
 	}
 }
@@ -79,12 +84,16 @@ func tasks() *Resource {
 		Name: "tasks", IDColumn: "task_id", scan: scanTasks,
 		base: slices.Concat(
 			of(text, "task_id"), of(integer, "attempt_number"),
-			of(text, "name", "state", "job_id", "actor_id", "type", "func_or_class_name", "parent_task_id", "node_id", "worker_id"),
+			of(text, "name", "state", "job_id", "actor_id", "type", "func_or_class_name", "parent_task_id",
+				"node_id", "worker_id"),
 			of(integer, "worker_pid"), of(text, "error_type")),
 		detail: slices.Concat(
-			of(text, "language"), of(unfiltered, "required_resources", "runtime_env_info"), of(text, "placement_group_id"),
-			of(unfiltered, "events", "profiling_data", "creation_time_ms", "start_time_ms", "end_time_ms", "task_log_info", "error_message"),
-			of(boolean, "is_debugger_paused"), of(text, "call_site"), of(unfiltered, "label_selector", "fallback_strategy")),
+			of(text, "language"), of(unfiltered, "required_resources", "runtime_env_info"),
+			of(text, "placement_group_id"),
+			of(unfiltered, "events", "profiling_data", "creation_time_ms", "start_time_ms", "end_time_ms",
+				"task_log_info", "error_message"),
+			of(boolean, "is_debugger_paused"), of(text, "call_site"),
+			of(unfiltered, "label_selector", "fallback_strategy")),
 	}
 }
 
@@ -101,7 +110,8 @@ func nodes() *Resource {
 	return &Resource{
 		Name: "nodes", IDColumn: "node_id", scan: scanNodes,
 		base: slices.Concat(
-			of(text, "node_id", "node_ip"), of(boolean, "is_head_node"), of(text, "state", "state_message", "node_name"),
+			of(text, "node_id", "node_ip"), of(boolean, "is_head_node"),
+			of(text, "state", "state_message", "node_name"),
 			of(unfiltered, "resources_total", "labels")),
 		detail: of(unfiltered, "start_time_ms", "end_time_ms"),
 	}
@@ -110,9 +120,11 @@ func nodes() *Resource {
 func jobs() *Resource {
 	return &Resource{
 		Name: "jobs", IDColumn: "job_id", scan: scanJobs,
-		base: slices.Concat(of(text, "job_id", "submission_id", "entrypoint", "type", "status", "message", "error_type"), of(unfiltered, "driver_info")),
+		base: slices.Concat(of(text, "job_id", "submission_id", "entrypoint", "type", "status", "message",
+			"error_type"), of(unfiltered, "driver_info")),
 		detail: slices.Concat(
-			of(unfiltered, "start_time", "end_time", "metadata", "runtime_env"), of(text, "driver_agent_http_address", "driver_node_id"),
+			of(unfiltered, "start_time", "end_time", "metadata", "runtime_env"),
+			of(text, "driver_agent_http_address", "driver_node_id"),
 			of(unfiltered, "driver_exit_code")),
 	}
 }
@@ -120,9 +132,11 @@ func jobs() *Resource {
 func workers() *Resource {
 	return &Resource{
 		Name: "workers", IDColumn: "worker_id", scan: scanWorkers,
-		base: slices.Concat(of(text, "worker_id"), of(boolean, "is_alive"), of(text, "worker_type", "exit_type", "node_id", "ip"), of(integer, "pid")),
+		base: slices.Concat(of(text, "worker_id"), of(boolean, "is_alive"),
+			of(text, "worker_type", "exit_type", "node_id", "ip"), of(integer, "pid")),
 		detail: slices.Concat(
-			of(unfiltered, "exit_detail", "worker_launch_time_ms", "worker_launched_time_ms", "start_time_ms", "end_time_ms"),
+			of(unfiltered, "exit_detail", "worker_launch_time_ms", "worker_launched_time_ms",
+				"start_time_ms", "end_time_ms"),
 			of(integer, "debugger_port", "num_paused_threads")),
 	}
 }
@@ -138,14 +152,17 @@ func placementGroups() *Resource {
 func runtimeEnvs() *Resource {
 	return &Resource{
 		Name: "runtime_envs", scan: scanRuntimeEnvs,
-		base:   slices.Concat(of(unfiltered, "runtime_env"), of(boolean, "success"), of(unfiltered, "creation_time_ms"), of(text, "node_id")),
+		base: slices.Concat(of(unfiltered, "runtime_env"), of(boolean, "success"),
+			of(unfiltered, "creation_time_ms"), of(text, "node_id")),
 		detail: slices.Concat(of(integer, "ref_cnt"), of(text, "error")),
 	}
 }
 
 func clusterEvents() *Resource {
 	return &Resource{
-		Name: "cluster_events", scan: scanEvents,
-		base: of(text, "severity", "time", "source_type", "message", "event_id"), detail: of(unfiltered, "custom_fields"),
+		Name:   "cluster_events",
+		scan:   scanEvents,
+		base:   of(text, "severity", "time", "source_type", "message", "event_id"),
+		detail: of(unfiltered, "custom_fields"),
 	}
 }

@@ -23,8 +23,8 @@ const (
 	serveTimeout = time.Minute
 	// Serve runs for as long as this key exists in the control plane.
 	serveNamespace, serveStateKey = "mobula.dev/serve", "state"
-	// Ray's own Serve runs for as long as a key with this prefix and suffix exists. Between them is the namespace of the job that has started it.
-	// Its controller has the same name as Mobula's, so the name cannot tell them apart.
+	// Ray's own Serve runs for as long as a key with this prefix and suffix exists. Between them is the namespace of
+	// the job that has started it. Its controller has the same name as Mobula's, so the name cannot tell them apart.
 	rayServeNamespace, rayServePrefix, rayServeSuffix = "ray.internal_kv/serve", "ray-serve-", "-serve-logging-config-checkpoint"
 )
 
@@ -36,10 +36,16 @@ type serveAPI struct {
 	reader   *detailsReader
 }
 
-// ServeOpener returns the function that starts the Serve routes. Applications without a working directory are imported from workDir.
+// ServeOpener returns the function that starts the Serve routes. Applications without a working directory are imported
+// from workDir.
 func ServeOpener(workDir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) {
-		python := pythonLauncher{python: cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"), nodeDir: host.Dir, workDir: workDir, startTool: host.StartTool}
+		python := pythonLauncher{
+			python:    cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"),
+			nodeDir:   host.Dir,
+			workDir:   workDir,
+			startTool: host.StartTool,
+		}
 		python.control = mobulav1.NewControlPlaneServiceClient(host.Conn)
 		return &serveAPI{
 			node: mobulav1.NewNodeServiceClient(host.Conn), control: python.control,
@@ -138,7 +144,8 @@ func runningServe(ctx context.Context, control mobulav1.ControlPlaneServiceClien
 	}
 	prefix := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: rayServeNamespace, Name: rayServePrefix}
 	for token := []byte(nil); ; {
-		page, err := control.ListRecords(ctx, &mobulav1.ListRecordsRequest{Prefix: prefix, KeysOnly: true, PageToken: token})
+		page, err := control.ListRecords(ctx,
+			&mobulav1.ListRecordsRequest{Prefix: prefix, KeysOnly: true, PageToken: token})
 		if err != nil {
 			return "", err
 		}
@@ -154,10 +161,11 @@ func runningServe(ctx context.Context, control mobulav1.ControlPlaneServiceClien
 }
 
 // details returns the state of Serve, with the applications of a file that the controller does not have.
-// It asks the controller, because a status in a key would cost a write for each change, and would still say RUNNING after the
-// controller has died.
+// It asks the controller, because a status in a key would cost a write for each change, and would still say RUNNING
+// after the controller has died.
 func (s *serveAPI) details(ctx context.Context) (Row, error) {
-	unsubmitted := s.deployer.unsubmitted() // It is read first: a file that is submitted meanwhile must not be missing from both.
+	// It is read first: a file that is submitted meanwhile must not be missing from both.
+	unsubmitted := s.deployer.unsubmitted()
 	runs, err := s.runs(ctx)
 	var details Row
 	if runs {
@@ -176,7 +184,8 @@ func (s *serveAPI) details(ctx context.Context) (Row, error) {
 		return details, nil
 	}
 	if controller := cell[Row](details, "controller_info"); len(controller) == 0 {
-		// Ray's "serve shutdown" does nothing unless the controller has a node, and it must be able to withdraw the file.
+		// Ray's "serve shutdown" does nothing unless the controller has a node, and it must be able to withdraw the
+		// file.
 		own, err := s.node.GetStatus(ctx, &mobulav1.GetStatusRequest{})
 		if err != nil {
 			return nil, err

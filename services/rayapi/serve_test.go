@@ -57,7 +57,9 @@ type withoutServe struct {
 	rayKeys []string // are listed one to a page
 }
 
-func (c withoutServe) ListRecords(_ context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
+func (c withoutServe) ListRecords(
+	_ context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ListRecordsResponse, error) {
 	page := len(r.GetPageToken())
 	if page == len(c.rayKeys) {
 		return &mobulav1.ListRecordsResponse{}, nil
@@ -66,19 +68,30 @@ func (c withoutServe) ListRecords(_ context.Context, r *mobulav1.ListRecordsRequ
 	return &mobulav1.ListRecordsResponse{Records: []*mobulav1.Record{record}, NextPageToken: make([]byte, page+1)}, nil
 }
 
-func (withoutServe) GetRecords(context.Context, *mobulav1.GetRecordsRequest, ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
+func (withoutServe) GetRecords(
+	context.Context, *mobulav1.GetRecordsRequest, ...grpc.CallOption,
+) (*mobulav1.GetRecordsResponse, error) {
 	return &mobulav1.GetRecordsResponse{Records: []*mobulav1.Record{{}}}, nil
 }
 
-func (fakeNode) GetStatus(context.Context, *mobulav1.GetStatusRequest, ...grpc.CallOption) (*mobulav1.GetStatusResponse, error) {
-	return &mobulav1.GetStatusResponse{Node: &mobulav1.NodeInfo{Record: &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: []byte{0xab}}}}}, nil
+func (fakeNode) GetStatus(
+	context.Context, *mobulav1.GetStatusRequest, ...grpc.CallOption,
+) (*mobulav1.GetStatusResponse, error) {
+	return &mobulav1.GetStatusResponse{
+		Node: &mobulav1.NodeInfo{Record: &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: []byte{0xab}}}},
+	}, nil
 }
 
 func openServe(t *testing.T, python string) *serveAPI {
 	t.Helper()
 	start := func(cmd *exec.Cmd) (func() error, error) { return cmd.Wait, cmd.Start() }
 	launcher := pythonLauncher{python: python, nodeDir: t.TempDir(), control: withoutServe{}, startTool: start}
-	s := &serveAPI{node: fakeNode{}, control: withoutServe{}, deployer: newDeployer(launcher, slog.New(slog.DiscardHandler)), reader: newDetailsReader(launcher)}
+	s := &serveAPI{
+		node:     fakeNode{},
+		control:  withoutServe{},
+		deployer: newDeployer(launcher, slog.New(slog.DiscardHandler)),
+		reader:   newDetailsReader(launcher),
+	}
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -86,7 +99,8 @@ func openServe(t *testing.T, python string) *serveAPI {
 const get, noApplications = "GET " + servePath, `"applications":{}`
 
 func put(importPath string) string {
-	return "PUT " + servePath + ` {"applications":[{"import_path":"` + importPath + `","runtime_env":` + secretEnv + `}]}`
+	return "PUT " + servePath + ` {"applications":[{"import_path":"` + importPath +
+		`","runtime_env":` + secretEnv + `}]}`
 }
 
 func TestServesStateNeedsNoPythonUntilServeRuns(t *testing.T) {
@@ -108,7 +122,8 @@ func TestRaysServeIsFoundWhicheverNamespaceHasStartedIt(t *testing.T) {
 		"ray-serve-shop-serve-logging-config-checkpoint":  "ray",
 		"ray-serve-shop-serve-endpoint-state-checkpoint":  "",
 	} {
-		if got, err := runningServe(t.Context(), withoutServe{rayKeys: []string{"ray-serve-other", key}}); got != wanted || err != nil {
+		if got, err := runningServe(t.Context(),
+			withoutServe{rayKeys: []string{"ray-serve-other", key}}); got != wanted || err != nil {
 			t.Errorf("with the key %s, runningServe returned %q and %v, want %q", key, got, err, wanted)
 		}
 	}
@@ -133,7 +148,9 @@ func TestOnlyAValidFileOrAShutdownInterruptsAnImport(t *testing.T) {
 	}
 
 	want(t, h, 200, "", put("shop:app"))
-	wait.Until(t, "the deployment fails", func() bool { return strings.Contains(want(t, h, 200, "shop:app", get), "DEPLOY_FAILED") })
+	wait.Until(t, "the deployment fails", func() bool {
+		return strings.Contains(want(t, h, 200, "shop:app", get), "DEPLOY_FAILED")
+	})
 	want(t, h, 200, `"message":"there is no module shop"`, get)
 	want(t, h, 200, `"controller_info":{"node_id":"ab"}`, get)
 	want(t, h, 200, noApplications, get+"?api_type=imperative")
@@ -156,7 +173,8 @@ func TestAFileIsDeployedEvenIfItsSenderCannotWaitForTheCheck(t *testing.T) {
 	ctx, giveUp := context.WithCancel(t.Context())
 	first := make(chan error, 1)
 	go func() { first <- d.deploy(ctx, config) }()
-	checking, err := os.OpenFile(fifo, os.O_WRONLY, 0) // The check has started when this returns, and finishes when the file is closed.
+	// The check has started when this returns, and finishes when the file is closed.
+	checking, err := os.OpenFile(fifo, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,9 +192,12 @@ func TestNoRoleSeesTheLoginsOfAServeFile(t *testing.T) {
 	t.Parallel()
 	s := openServe(t, "")
 	const config = `{"applications":[{"args":{"db":"postgres://me:s3cret@db/shop"},"runtime_env":{"working_dir":"https://host/a.zip?a=1&sig=s3cret"}}]}`
-	s.deployer.status = &fileStatus{config: []byte(config), received: time.Unix(1, 0), failure: "https://me:s3cret@host/model was not found"}
+	s.deployer.status = &fileStatus{
+		config: []byte(config), received: time.Unix(1, 0), failure: "https://me:s3cret@host/model was not found",
+	}
 	for _, role := range []httproute.Role{httproute.Read, httproute.Submit, httproute.Write} {
-		if answer := want(t, routesAs(role, s), 200, `"working_dir":"https://host/a.zip?***"`, get); strings.Contains(answer, "s3cret") {
+		if answer := want(t, routesAs(role, s), 200, `"working_dir":"https://host/a.zip?***"`,
+			get); strings.Contains(answer, "s3cret") {
 			t.Errorf("the role %v gets %s", role, answer)
 		}
 	}
@@ -185,13 +206,22 @@ func TestNoRoleSeesTheLoginsOfAServeFile(t *testing.T) {
 func TestAnImportChangesOnlyTheStatusOfWhatItChanges(t *testing.T) {
 	t.Parallel()
 	const config = `{"applications":[{"name":"same"},{"name":"changed","args":{"a":1}},{"name":"later"}]}`
-	for failure, expected := range map[string]string{"": "RUNNING DEPLOYING DEPLOYING", "refused": "DEPLOY_FAILED DEPLOY_FAILED RUNNING"} {
+	for failure, expected := range map[string]string{
+		"": "RUNNING DEPLOYING DEPLOYING", "refused": "DEPLOY_FAILED DEPLOY_FAILED RUNNING",
+	} {
 		running := func(entry Row, at float64) Row {
 			return Row{"status": "RUNNING", "deployed_app_config": entry, "last_deployed_time_s": at}
 		}
-		apps := Row{"same": running(Row{"name": "same"}, 1), "changed": running(Row{"name": "changed"}, 1), "later": running(nil, 3)}
-		(&fileStatus{config: []byte(config), received: time.Unix(2, 0), failure: failure}).addTo(Row{"applications": apps})
-		if got := fmt.Sprintf("%s %s %s", cell[Row](apps, "same")["status"], cell[Row](apps, "changed")["status"], cell[Row](apps, "later")["status"]); got != expected {
+		apps := Row{
+			"same":    running(Row{"name": "same"}, 1),
+			"changed": running(Row{"name": "changed"}, 1),
+			"later":   running(nil, 3),
+		}
+		(&fileStatus{
+			config: []byte(config), received: time.Unix(2, 0), failure: failure,
+		}).addTo(Row{"applications": apps})
+		if got := fmt.Sprintf("%s %s %s", cell[Row](apps, "same")["status"], cell[Row](apps, "changed")["status"],
+			cell[Row](apps, "later")["status"]); got != expected {
 			t.Errorf("with the failure %q: got %s, want %s", failure, got, expected)
 		}
 	}

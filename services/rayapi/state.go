@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// scansMax limits the lists and summaries that are computed at a time. Further requests wait, at most until their timeout.
+	// scansMax limits the lists and summaries that are computed at a time. Further requests wait, at most until their
+	// timeout.
 	scansMax = 4
 	// logReadersMax limits the logs that are sent at a time. Further requests are refused.
 	logReadersMax = 256
@@ -33,7 +34,9 @@ func OpenState(host httproute.Host) (httproute.Service, error) {
 }
 
 func newState(node mobulav1.NodeServiceClient, port http.Handler) *state {
-	return &state{node: node, port: port, scans: make(chan struct{}, scansMax), logReaders: make(chan struct{}, logReadersMax)}
+	return &state{
+		node: node, port: port, scans: make(chan struct{}, scansMax), logReaders: make(chan struct{}, logReadersMax),
+	}
 }
 
 // Routes implements httproute.Service.
@@ -64,7 +67,8 @@ func (s *state) Routes() []httproute.Route {
 // Close implements httproute.Service.
 func (*state) Close() error { return nil }
 
-// scan runs a scan when it is its turn. The turn ends before the answer is sent, so a client that never reads delays nobody.
+// scan runs a scan when it is its turn. The turn ends before the answer is sent, so a client that never reads delays
+// nobody.
 func (s *state) scan(p *parameters, l *listing, scan func(context.Context, *listing) error) error {
 	ctx, cancel := context.WithTimeout(l.request.Context(), p.timeout())
 	defer cancel()
@@ -80,7 +84,8 @@ func (s *state) scan(p *parameters, l *listing, scan func(context.Context, *list
 	}
 }
 
-// highestLimit returns the highest limit that the variables of this process or of any node allow. It asks the nodes only if the request needs it.
+// highestLimit returns the highest limit that the variables of this process or of any node allow. It asks the nodes
+// only if the request needs it.
 func (s *state) highestLimit(ctx context.Context, p *parameters) int {
 	highest := int(listlimit.FromEnvironment())
 	if wanted, err := strconv.Atoi(p.Get("limit")); err != nil || wanted <= highest {
@@ -98,21 +103,26 @@ func (s *state) highestLimit(ctx context.Context, p *parameters) int {
 
 func (s *state) list(r *http.Request, resource *Resource) (Answer[[]Row], error) {
 	p := &parameters{Values: r.URL.Query()}
-	limit, columns, hide := p.integer("limit", DefaultLimit, 1, s.highestLimit(r.Context(), p)), resource.Columns(p.boolean("detail")), hidesEnvVars(r)
+	limit, columns, hide := p.integer("limit", DefaultLimit, 1, s.highestLimit(r.Context(), p)),
+		resource.Columns(p.boolean("detail")), hidesEnvVars(r)
 	rows := []Row{}
-	l := &listing{state: s, request: r, filters: p.filters(resource), wanted: max(scanMax, limit), visit: func(full Row) {
-		if len(rows) == limit {
-			return
-		}
-		row := make(Row, len(columns))
-		for _, name := range columns {
-			row[name] = full[name]
-		}
-		if hide {
-			hideEnvVars(row)
-		}
-		rows = append(rows, row)
-	}}
+	l := &listing{state: s,
+		request: r,
+		filters: p.filters(resource),
+		wanted:  max(scanMax, limit),
+		visit: func(full Row) {
+			if len(rows) == limit {
+				return
+			}
+			row := make(Row, len(columns))
+			for _, name := range columns {
+				row[name] = full[name]
+			}
+			if hide {
+				hideEnvVars(row)
+			}
+			rows = append(rows, row)
+		}}
 	if len(l.filters) == 0 {
 		l.wanted = limit
 	}
@@ -142,7 +152,8 @@ func (s *state) timeline(w http.ResponseWriter, r *http.Request) {
 		}
 		return scanTasksAs(ctx, l, func(t *mobulav1.TaskInfo) Row {
 			if node := nodes[string(t.GetNodeId())]; t.GetBegunUnixNs() > 0 && t.GetEndedUnixNs() > 0 {
-				bars = append(bars, timeline.BarOf(t, node, fmt.Sprintf("%s %x", node.GetRecord().GetHostname(), t.GetNodeId())))
+				bars = append(bars, timeline.BarOf(t, node,
+					fmt.Sprintf("%s %x", node.GetRecord().GetHostname(), t.GetNodeId())))
 			}
 			return nil
 		})
@@ -161,7 +172,8 @@ func (s *state) timeline(w http.ResponseWriter, r *http.Request) {
 // askJobs gets a path of the Jobs API in the name of a request's sender.
 func (s *state) askJobs(ctx context.Context, r *http.Request, path string, into any) error {
 	if s.port == nil {
-		return errorf(http.StatusNotImplemented, "Only a node with a dashboard knows the jobs. Give its URL as the address.")
+		return errorf(http.StatusNotImplemented,
+			"Only a node with a dashboard knows the jobs. Give its URL as the address.")
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, path, http.NoBody)
 	if err != nil {

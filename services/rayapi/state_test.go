@@ -34,13 +34,20 @@ const (
 // fakeNode has fakeTasks tasks in pages, of which every tenth has failed. Its logs are named after how they behave.
 type fakeNode struct{ mobulav1.NodeServiceClient }
 
-func (fakeNode) ListTasks(_ context.Context, r *mobulav1.ListTasksRequest, _ ...grpc.CallOption) (*mobulav1.ListTasksResponse, error) {
+func (fakeNode) ListTasks(
+	_ context.Context, r *mobulav1.ListTasksRequest, _ ...grpc.CallOption,
+) (*mobulav1.ListTasksResponse, error) {
 	answer := &mobulav1.ListTasksResponse{Total: fakeTasks}
 	next := int(append(r.GetPageToken(), 0)[0])
 	for ; next < fakeTasks && len(answer.Tasks) < min(fakePage, int(r.GetLimit())); next++ {
 		task := &mobulav1.TaskInfo{
-			TaskId: bytes.Repeat([]byte{byte(next)}, idBytes), Function: "module.square", State: mobulav1.TaskState_TASK_STATE_FINISHED, Pid: int32(next), RuntimeEnv: secretEnv,
-			BegunUnixNs: 1000, EndedUnixNs: 3000,
+			TaskId:      bytes.Repeat([]byte{byte(next)}, idBytes),
+			Function:    "module.square",
+			State:       mobulav1.TaskState_TASK_STATE_FINISHED,
+			Pid:         int32(next),
+			RuntimeEnv:  secretEnv,
+			BegunUnixNs: 1000,
+			EndedUnixNs: 3000,
 		}
 		if next%10 == 0 {
 			task.State, task.ErrorKind = mobulav1.TaskState_TASK_STATE_FAILED, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED
@@ -53,27 +60,39 @@ func (fakeNode) ListTasks(_ context.Context, r *mobulav1.ListTasksRequest, _ ...
 	return answer, nil
 }
 
-func (fakeNode) ListActors(context.Context, *mobulav1.ListActorsRequest, ...grpc.CallOption) (*mobulav1.ListActorsResponse, error) {
+func (fakeNode) ListActors(
+	context.Context, *mobulav1.ListActorsRequest, ...grpc.CallOption,
+) (*mobulav1.ListActorsResponse, error) {
 	return &mobulav1.ListActorsResponse{
-		Actors:   []*mobulav1.ActorInfo{{Record: &mobulav1.ActorRecord{Class: "module.Counter", Name: "two\nlines\x1b[2J"}, RuntimeEnv: secretEnv}},
+		Actors: []*mobulav1.ActorInfo{
+			{Record: &mobulav1.ActorRecord{Class: "module.Counter", Name: "two\nlines\x1b[2J"}, RuntimeEnv: secretEnv},
+		},
 		Coverage: &mobulav1.Coverage{Missing: []*mobulav1.MissingNode{{NodeId: []byte{0xab}, Reason: "timeout"}}},
 	}, nil
 }
 
-func (fakeNode) ListRuntimeEnvs(context.Context, *mobulav1.ListRuntimeEnvsRequest, ...grpc.CallOption) (*mobulav1.ListRuntimeEnvsResponse, error) {
+func (fakeNode) ListRuntimeEnvs(
+	context.Context, *mobulav1.ListRuntimeEnvsRequest, ...grpc.CallOption,
+) (*mobulav1.ListRuntimeEnvsResponse, error) {
 	return &mobulav1.ListRuntimeEnvsResponse{RuntimeEnvs: []*mobulav1.RuntimeEnvInfo{{RuntimeEnv: secretEnv}}}, nil
 }
 
-func (fakeNode) ListNodes(context.Context, *mobulav1.ListNodesRequest, ...grpc.CallOption) (*mobulav1.ListNodesResponse, error) {
+func (fakeNode) ListNodes(
+	context.Context, *mobulav1.ListNodesRequest, ...grpc.CallOption,
+) (*mobulav1.ListNodesResponse, error) {
 	return &mobulav1.ListNodesResponse{}, nil
 }
 
-func (fakeNode) ListWorkers(ctx context.Context, _ *mobulav1.ListWorkersRequest, _ ...grpc.CallOption) (*mobulav1.ListWorkersResponse, error) {
+func (fakeNode) ListWorkers(
+	ctx context.Context, _ *mobulav1.ListWorkersRequest, _ ...grpc.CallOption,
+) (*mobulav1.ListWorkersResponse, error) {
 	<-ctx.Done()
 	return nil, status.FromContextError(ctx.Err()).Err()
 }
 
-func (fakeNode) ReadLog(_ context.Context, r *mobulav1.ReadLogRequest, _ ...grpc.CallOption) (*mobulav1.ReadLogResponse, error) {
+func (fakeNode) ReadLog(
+	_ context.Context, r *mobulav1.ReadLogRequest, _ ...grpc.CallOption,
+) (*mobulav1.ReadLogResponse, error) {
 	part := &mobulav1.ReadLogResponse{Name: r.GetName(), Data: []byte(notUTF8), NextOffset: r.GetOffset() + 1}
 	switch {
 	case r.GetName() == "grows":
@@ -130,7 +149,8 @@ func TestFiltersSeeAllPagesAndTheCountsSayWhatIsLeftOut(t *testing.T) {
 		}
 	}
 	want(t, h, 200, `"partial_failure_warning":"Node ab did not answer: timeout."`, "GET /api/v0/actors")
-	want(t, h, 200, `"state_counts":{"FAILED":25,"FINISHED":225}`, "GET /api/v0/tasks/summarize?"+filter("name", "=", "square"))
+	want(t, h, 200, `"state_counts":{"FAILED":25,"FINISHED":225}`,
+		"GET /api/v0/tasks/summarize?"+filter("name", "=", "square"))
 	if bars := strings.Count(want(t, h, 200, `"dur":2`, "GET /api/v0/tasks/timeline"), `"ph":"X"`); bars != fakeTasks {
 		t.Errorf("the timeline has %d bars", bars)
 	}
@@ -140,9 +160,11 @@ func TestABadQueryIsRefusedInTheEnvelope(t *testing.T) {
 	t.Parallel()
 	h := routesAs(httproute.Read, newState(fakeNode{}, nil))
 	for _, path := range []string{
-		"tasks?limit=0", "tasks?limit=10001", "tasks?limit=many", "tasks?detail=maybe", "tasks?timeout=-1", "tasks?timeout=NaN", "tasks?filter_keys=name",
-		"tasks?" + filter("colour", "=", "red"), "tasks?" + filter("name", "<", "a"), "tasks?" + filter("worker_pid", "=", "one"),
-		"nodes?" + filter("is_head_node", "=", "perhaps"), "actors?" + filter("serialized_runtime_env", "=", secretEnv),
+		"tasks?limit=0", "tasks?limit=10001", "tasks?limit=many", "tasks?detail=maybe", "tasks?timeout=-1",
+		"tasks?timeout=NaN", "tasks?filter_keys=name",
+		"tasks?" + filter("colour", "=", "red"), "tasks?" + filter("name", "<", "a"),
+		"tasks?" + filter("worker_pid", "=", "one"), "nodes?" + filter("is_head_node", "=", "perhaps"),
+		"actors?" + filter("serialized_runtime_env", "=", secretEnv),
 		"tasks/summarize?summary_by=lineage", "tasks/timeline?job_id=a/b", "logs?node_id=a/b",
 	} {
 		want(t, h, 400, `"result":false`, "GET /api/v0/"+path)
@@ -170,9 +192,12 @@ func TestJobsAndTheirLogsComeFromTheJobsAPI(t *testing.T) {
 	t.Parallel()
 	jobs := http.NewServeMux()
 	jobs.HandleFunc("GET /api/jobs", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `[{"submission_id":"a","status":"FAILED","start_time":1798283000123},{"job_id":"b","status":"RUNNING"}]`)
+		_, _ = io.WriteString(w,
+			`[{"submission_id":"a","status":"FAILED","start_time":1798283000123},{"job_id":"b","status":"RUNNING"}]`)
 	})
-	jobs.HandleFunc("GET /api/jobs/a/logs", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"logs":"1\n2\n3\n"}`) })
+	jobs.HandleFunc("GET /api/jobs/a/logs", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"logs":"1\n2\n3\n"}`)
+	})
 	h := routesAs(httproute.Read, newState(fakeNode{}, jobs))
 	want(t, h, 200, `"num_filtered":1`, "GET /api/v0/jobs?"+filter("status", "=", "failed"))
 	want(t, h, 200, `"start_time":1798283000123`, "GET /api/v0/jobs?detail=1")
@@ -190,7 +215,9 @@ func TestALogIsSentAsItsBytesAndABrokenOneIsAnError(t *testing.T) {
 	defer server.Close()
 	for _, c := range []*Client{NewClient(httproute.Access{URL: server.URL}), NewLocalClient(fakeNode{})} {
 		var log strings.Builder
-		if err := c.CopyLog(t.Context(), &log, LogOptions{Filename: "grows", Follow: true, Timeout: time.Minute}); err != nil || log.String() != strings.Repeat(notUTF8, 3) {
+		if err := c.CopyLog(t.Context(), &log,
+			LogOptions{Filename: "grows", Follow: true, Timeout: time.Minute}); err != nil ||
+			log.String() != strings.Repeat(notUTF8, 3) {
 			t.Errorf("got %q and %v", log.String(), err)
 		}
 		if err := c.CopyLog(t.Context(), io.Discard, LogOptions{Filename: "breaks", Timeout: time.Minute}); err == nil {
@@ -218,7 +245,8 @@ func TestATableKeepsUsersTextFromControllingTheTerminal(t *testing.T) {
 	t.Parallel()
 	answer, err := NewLocalClient(fakeNode{}).List(t.Context(), actors(), ListOptions{Limit: 1, Timeout: time.Minute})
 	var table strings.Builder
-	if err := errors.Join(err, WriteList(&table, actors().Columns(false), answer.Result)); err != nil || !strings.Contains(table.String(), "two lines [2J") {
+	if err := errors.Join(err, WriteList(&table, actors().Columns(false), answer.Result)); err != nil ||
+		!strings.Contains(table.String(), "two lines [2J") {
 		t.Errorf("got %q and %v", table.String(), err)
 	}
 }
@@ -228,7 +256,8 @@ func TestYAMLKeepsStringsNumbersAndOrder(t *testing.T) {
 	row := Row{"1": "2026-12-01", "id": "0123", "at": 1798283000123}
 	var text strings.Builder
 	err := WriteYAML(&text, Ordered{{"z", row}, {"a", []any{nil, "true", "1e5"}}, {"empty", Row{}}})
-	const expected = "z:\n  \"1\": \"2026-12-01\"\n  at: 1798283000123\n  id: \"0123\"\na:\n  - null\n  - \"true\"\n  - \"1e5\"\nempty: {}\n"
+	const expected = "z:\n  \"1\": \"2026-12-01\"\n  at: 1798283000123\n  id: \"0123\"\na:\n  - null\n  - \"true\"\n" +
+		"  - \"1e5\"\nempty: {}\n"
 	if err != nil || text.String() != expected {
 		t.Errorf("got %q and %v", text.String(), err)
 	}

@@ -13,7 +13,8 @@ const bytesPerMB = 1 << 20
 
 // Summary is the summary of a cluster.
 type Summary struct {
-	// Parts has one entry, "cluster". Its key "summary" has the groups, "summary_by" names what they share, and the other keys are totals.
+	// Parts has one entry, "cluster". Its key "summary" has the groups, "summary_by" names what they share, and the
+	// other keys are totals.
 	Parts map[string]Row `json:"node_id_to_summary"`
 }
 
@@ -32,7 +33,11 @@ type summaryKind struct {
 
 func summaryKinds() []summaryKind {
 	return []summaryKind{
-		{tasks(), "func_name", func() summarizer { return &taskSummary{make(map[string]*taskGroup), make(map[string]uint64)} }},
+		{
+			tasks(), "func_name", func() summarizer {
+				return &taskSummary{make(map[string]*taskGroup), make(map[string]uint64)}
+			},
+		},
 		{actors(), "class", func() summarizer { return &actorSummary{groups: make(map[string]*actorGroup)} }},
 		{objects(), "callsite", func() summarizer { return objectSummary{} }},
 	}
@@ -97,7 +102,11 @@ func (s *taskSummary) countAtNodes(ctx context.Context, l *listing) error {
 }
 
 func (s *taskSummary) result() (any, Row) {
-	return s.groups, Row{"total_tasks": s.byType["NORMAL_TASK"], "total_actor_tasks": s.byType["ACTOR_TASK"], "total_actor_scheduled": s.byType["ACTOR_CREATION_TASK"]}
+	return s.groups, Row{
+		"total_tasks":           s.byType["NORMAL_TASK"],
+		"total_actor_tasks":     s.byType["ACTOR_TASK"],
+		"total_actor_scheduled": s.byType["ACTOR_CREATION_TASK"],
+	}
 }
 
 type actorGroup struct {
@@ -135,7 +144,12 @@ type objectSummary map[string]*objectGroup
 func (s objectSummary) add(r Row) {
 	site := cmp.Or(cell[string](r, "call_site"), "unknown")
 	if s[site] == nil {
-		s[site] = &objectGroup{states: make(map[string]int), references: make(map[string]int), pids: make(map[int32]bool), nodes: make(map[string]bool)}
+		s[site] = &objectGroup{
+			states:     make(map[string]int),
+			references: make(map[string]int),
+			pids:       make(map[int32]bool),
+			nodes:      make(map[string]bool),
+		}
 	}
 	g := s[site]
 	g.objects++
@@ -152,8 +166,12 @@ func (s objectSummary) result() (any, Row) {
 	groups, objects, bytes := make(map[string]Row), 0, int64(0)
 	for site, g := range s {
 		groups[site] = Row{
-			"total_objects": g.objects, "total_size_mb": float64(g.bytes) / bytesPerMB, "total_num_workers": len(g.pids), "total_num_nodes": len(g.nodes),
-			"task_state_counts": g.states, "ref_type_counts": g.references,
+			"total_objects":     g.objects,
+			"total_size_mb":     float64(g.bytes) / bytesPerMB,
+			"total_num_workers": len(g.pids),
+			"total_num_nodes":   len(g.nodes),
+			"task_state_counts": g.states,
+			"ref_type_counts":   g.references,
 		}
 		objects, bytes = objects+g.objects, bytes+g.bytes
 	}

@@ -116,7 +116,8 @@ func (s *server) reportTo(ctx context.Context, out *json.Encoder, withTraffic bo
 	}
 }
 
-// takeLoads returns the loads of the metered deployments that have had requests since its last call. It also samples all queues.
+// takeLoads returns the loads of the metered deployments that have had requests since its last call. It also samples
+// all queues.
 func (s *server) takeLoads() map[string][2]float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +133,8 @@ func (s *server) takeLoads() map[string][2]float64 {
 	return loads
 }
 
-// findReplica looks for the actor of a replica until it is found or ctx is done. If pause is set, it waits before the first attempt too.
+// findReplica looks for the actor of a replica until it is found or ctx is done. If pause is set, it waits before the
+// first attempt too.
 func findReplica(ctx context.Context, class mobula.PythonClass, deployment, name string, pause bool) (*replica, error) {
 	for ; ; pause = true {
 		if pause {

@@ -8,15 +8,16 @@ import (
 const (
 	// batchWindow is the longest time for which a call waits for others.
 	batchWindow = 2 * time.Millisecond
-	// runningPerWaiting is how many calls a replica must have for each call that waits. The replica then has work until the waiting calls
-	// arrive, and a replica with few calls gets each one immediately.
+	// runningPerWaiting is how many calls a replica must have for each call that waits. The replica then has work until
+	// the waiting calls arrive, and a replica with few calls gets each one immediately.
 	runningPerWaiting = 4
 	// batchBodyMax is the longest body of a batched request. Submitting a longer one may wait for the object store.
 	batchBodyMax = 64 << 10
 )
 
-// batcher submits the calls for a busy replica in groups. A group takes one write to the node and one to the replica, and these writes and
-// the wake-ups that they cause are most of what a small call costs. Each request remains a call of its own. It is safe for concurrent use.
+// batcher submits the calls for a busy replica in groups. A group takes one write to the node and one to the replica,
+// and these writes and the wake-ups that they cause are most of what a small call costs. Each request remains a call of
+// its own. It is safe for concurrent use.
 type batcher struct {
 	mu      sync.Mutex // guards the fields below
 	calls   int        // added and not done, including the waiting ones
@@ -25,7 +26,8 @@ type batcher struct {
 	timer   *time.Timer // sends the waiting calls when the window ends
 }
 
-// add runs submit, either now or within batchWindow on another goroutine. The caller must call done when the replica has answered.
+// add runs submit, either now or within batchWindow on another goroutine. The caller must call done when the replica
+// has answered.
 func (b *batcher) add(submit func()) {
 	b.mu.Lock()
 	b.calls++

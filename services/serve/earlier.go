@@ -1,7 +1,8 @@
 package serve
 
-// This file serves the controller of an earlier Python package, which may be run with this program. That controller leaves it to the pools
-// to decide when replicas start and stop. This process communicates with it only by calling its methods:
+// This file serves the controller of an earlier Python package, which may be run with this program. That controller
+// leaves it to the pools to decide when replicas start and stop. This process communicates with it only by calling its
+// methods:
 //
 //	plan(serial)                          waits for a newer plan: the desired deployments and routes
 //	report(serial, states)                reports the state of the pools
@@ -24,7 +25,8 @@ import (
 
 // followController serves until ctx is done or the controller has died.
 func (s *server) followController(ctx context.Context, c Config) error {
-	controller, err := mobula.NewPythonClass("mobula.serve._controller", "ServeController", mobula.Namespace(c.Namespace)).Get(ctx, c.Controller)
+	controller, err := mobula.NewPythonClass("mobula.serve._controller", "ServeController",
+		mobula.Namespace(c.Namespace)).Get(ctx, c.Controller)
 	if err != nil {
 		return fmt.Errorf("find the controller: %w", err)
 	}
@@ -81,7 +83,13 @@ type state struct {
 }
 
 func stateOf(status pool.Status[*replica]) state {
-	s := state{Target: status.Target, Starting: status.Starting, Running: []string{}, Stopping: status.Stopping, Settled: status.Settled}
+	s := state{
+		Target:   status.Target,
+		Starting: status.Starting,
+		Running:  []string{},
+		Stopping: status.Stopping,
+		Settled:  status.Settled,
+	}
 	for _, r := range status.Replicas {
 		s.Running = append(s.Running, r.managed.id)
 	}
@@ -117,7 +125,9 @@ func (s *server) report(ctx context.Context, controller mobula.Handle) error {
 }
 
 // startReplica asks the controller to create a replica, and waits for the user's constructor.
-func startReplica(ctx context.Context, controller mobula.Handle, deployment, version string, at pool.Place) (*replica, error) {
+func startReplica(
+	ctx context.Context, controller mobula.Handle, deployment, version string, at pool.Place,
+) (*replica, error) {
 	m := &managed{id: strings.ToLower(rand.Text()[:8]), controller: controller}
 	r := &replica{managed: m}
 	var err error
@@ -149,7 +159,8 @@ type managed struct {
 
 // watch returns when the controller finds the replica dead or unhealthy, and has said why.
 func (m *managed) watch(ctx context.Context) {
-	_, _ = call[any](ctx, m.controller, "watch", m.id) // it fails with ctx, or with the controller, which ends this process
+	// It fails with ctx, or with the controller, which ends this process.
+	_, _ = call[any](ctx, m.controller, "watch", m.id)
 }
 
 // stop asks the controller to stop the replica.

@@ -96,8 +96,8 @@ func (x *exchange) respond(c *httpCall) error {
 	}
 }
 
-// abandon handles a request that has lost its client or has timed out. If the application has begun its response or listens for the
-// disconnect, it is told. Otherwise the call is canceled, and so are the calls that it has made.
+// abandon handles a request that has lost its client or has timed out. If the application has begun its response or
+// listens for the disconnect, it is told. Otherwise the call is canceled, and so are the calls that it has made.
 func (x *exchange) abandon(c *httpCall) {
 	_, timedOut := errors.AsType[*proxy.StatusError](context.Cause(x.r.Context()))
 	if x.begun || x.listening && !timedOut { // The status 408 must not wait for the replica.
@@ -152,7 +152,8 @@ func (x *exchange) relay(c *httpCall) error {
 	}
 }
 
-// lastClose returns the client's Close after a send has failed. The Close may not have been read, because the application may not receive.
+// lastClose returns the client's Close after a send has failed. The Close may not have been read, because the
+// application may not receive.
 func lastClose(closed <-chan []byte) []byte {
 	select {
 	case payload := <-closed:
@@ -162,8 +163,8 @@ func lastClose(closed <-chan []byte) []byte {
 	}
 }
 
-// httpCall is the call of a replica for one request. It may continue after the response, for example for the background tasks of a web
-// framework, so a separate goroutine reads it to its end.
+// httpCall is the call of a replica for one request. It may continue after the response, for example for the background
+// tasks of a web framework, so a separate goroutine reads it to its end.
 type httpCall struct {
 	ctx      context.Context // is done when the call has finished or was canceled
 	cancel   context.CancelFunc
@@ -237,18 +238,21 @@ func (c *httpCall) deliver(ctx context.Context, op socket.Opcode, payload []byte
 	return call[bool](ctx, c.to.actor, "deliver", c.key, append([]byte{byte(op)}, payload...))
 }
 
-// disconnect tells the application that its client has disconnected, and cancels the call if the application takes no notice. It discards
-// the remaining parts, so that the application is not blocked in a send.
+// disconnect tells the application that its client has disconnected, and cancels the call if the application takes no
+// notice. It discards the remaining parts, so that the application is not blocked in a send.
 func (c *httpCall) disconnect(closePayload []byte) {
 	c.finish()
-	if noticed, _ := c.deliver(c.ctx, socket.Close, closePayload); !noticed { // An error also means that it took no notice.
+	// An error also means that it took no notice.
+	if noticed, _ := c.deliver(c.ctx, socket.Close, closePayload); !noticed {
 		c.cancel()
 	}
 }
 
-// setHeaders adds the application's headers, which are names and values in turn. They replace the proxy's own headers of the same names.
+// setHeaders adds the application's headers, which are names and values in turn. They replace the proxy's own headers
+// of the same names.
 func setHeaders(header http.Header, pairs []string) {
-	header["Content-Type"] = nil // Otherwise net/http guesses a type, and a browser might render a user's bytes as a page.
+	// Otherwise net/http guesses a type, and a browser might render a user's bytes as a page.
+	header["Content-Type"] = nil
 	for i := 0; i < len(pairs); i += 2 {
 		header.Del(pairs[i])
 	}

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// trustedProxies are the peers whose X-Forwarded-For and X-Forwarded-Proto headers are believed. The rules are those of uvicorn.
+// trustedProxies are the peers whose X-Forwarded-For and X-Forwarded-Proto headers are believed. The rules are those of
+// uvicorn.
 type trustedProxies struct {
 	all      bool
 	networks []netip.Prefix
@@ -71,7 +72,8 @@ func (t trustedProxies) origin(r *http.Request) (client string, secure bool) {
 			secure = false
 		}
 	}
-	// Each proxy appends the address of its peer. Entries before the last untrusted one come from the client, and may be forged.
+	// Each proxy appends the address of its peer. Entries before the last untrusted one come from the client, and may
+	// be forged.
 	var host string
 	var port int
 	for _, hop := range slices.Backward(strings.Split(strings.Join(hops, ","), ",")) {

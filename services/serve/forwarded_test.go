@@ -21,7 +21,9 @@ func TestOnlyTrustedPeersSayWhereARequestComesFrom(t *testing.T) {
 		{"10.0.0.0/8", "10.0.0.1:5", "10.0.0.3, 10.0.0.2", "10.0.0.3:0", true},
 		{"*", "10.0.0.1:5", "6.6.6.6, 1.2.3.4", "6.6.6.6:0", true},
 	} {
-		r := &http.Request{RemoteAddr: c.peer, Header: http.Header{"X-Forwarded-Proto": {"https"}, "X-Forwarded-For": {c.hops}}}
+		r := &http.Request{
+			RemoteAddr: c.peer, Header: http.Header{"X-Forwarded-Proto": {"https"}, "X-Forwarded-For": {c.hops}},
+		}
 		if client, secure := parseTrusted(c.trusted).origin(r); client != c.client || secure != c.secure {
 			t.Errorf("%+v: got %s, %v", c, client, secure)
 		}
@@ -35,11 +37,13 @@ func TestOnlyANewerPackageGetsAKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.RemoteAddr = "127.0.0.1:5"
-	if head, key := newHeadEncoder(Config{Controller: "earlier"}).encode(r, "", ""); key != r.RemoteAddr || !strings.HasPrefix(string(head), "http\nGET\n/a|b%2Fc\n") {
+	if head, key := newHeadEncoder(Config{Controller: "earlier"}).encode(r, "", ""); key != r.RemoteAddr ||
+		!strings.HasPrefix(string(head), "http\nGET\n/a|b%2Fc\n") {
 		t.Errorf("got %q with the key %q", head, key)
 	}
 	head, key := newHeadEncoder(Config{}).encode(r, "", "")
-	if _, other := newHeadEncoder(Config{}).encode(r, "", ""); key == other || !strings.HasPrefix(string(head), "http "+key+"\n") {
+	if _, other := newHeadEncoder(Config{}).encode(r, "", ""); key == other ||
+		!strings.HasPrefix(string(head), "http "+key+"\n") {
 		t.Errorf("got %q with the key %q, and %q from another proxy", head, key, other)
 	}
 }

@@ -1,18 +1,20 @@
 package serve
 
-// A request is one streaming call of a replica: http(head, body). Both directions carry plain bytes, which Python parses with one split.
-// clients/python/src/mobula/serve/_asgi.py is the other side.
+// A request is one streaming call of a replica: http(head, body). Both directions carry plain bytes, which Python
+// parses with one split. clients/python/src/mobula/serve/_asgi.py is the other side.
 //
-// A head consists of lines. The lines of a request are its scheme and key with a space between them, then its method, escaped path, query, root
-// path, HTTP version, client, server, request id and model id, and then a name and a value for each header. The lines of a response are its
-// status, and then its headers in the same way. The key is unique among all proxies. For an earlier package (see Config.Controller) the
-// first line has no key, and the client's address serves as the key.
+// A head consists of lines. The lines of a request are its scheme and key with a space between them, then its method,
+// escaped path, query, root path, HTTP version, client, server, request id and model id, and then a name and a value
+// for each header. The lines of a response are its status, and then its headers in the same way. The key is unique
+// among all proxies. For an earlier package (see Config.Controller) the first line has no key, and the client's address
+// serves as the key.
 //
-// Each item of the stream is a part of the response. It has a byte of flags, then with flagHead four bytes of length and a head, and then a piece
-// of the body. After the status 101, each piece is a WebSocket message: an opcode and a payload.
+// Each item of the stream is a part of the response. It has a byte of flags, then with flagHead four bytes of length
+// and a head, and then a piece of the body. After the status 101, each piece is a WebSocket message: an opcode and a
+// payload.
 //
-// The proxy passes on a client's message by calling deliver(key, message). It reports a disconnect as a Close message, also for plain HTTP.
-// The result of that call says whether the application has noticed the disconnect.
+// The proxy passes on a client's message by calling deliver(key, message). It reports a disconnect as a Close message,
+// also for plain HTTP. The result of that call says whether the application has noticed the disconnect.
 
 import (
 	"cmp"
@@ -59,7 +61,8 @@ func newHeadEncoder(c Config) *headEncoder {
 	return e
 }
 
-// encode returns the head and the key of a request. net/http refuses a request that has a line break in any of its fields.
+// encode returns the head and the key of a request. net/http refuses a request that has a line break in any of its
+// fields.
 func (e *headEncoder) encode(r *http.Request, id, prefix string) (head []byte, key string) {
 	client, secure := e.trusted.origin(r)
 	scheme := "http"
@@ -83,7 +86,8 @@ func (e *headEncoder) encode(r *http.Request, id, prefix string) (head []byte, k
 			head = append(append(head, '\n'), line...)
 		}
 	}
-	add(r.Method, e.rootPath+rawPath(r), r.URL.RawQuery, e.rootPath+prefix, strings.TrimPrefix(r.Proto, "HTTP/"), client, server)
+	add(r.Method, e.rootPath+rawPath(r), r.URL.RawQuery, e.rootPath+prefix,
+		strings.TrimPrefix(r.Proto, "HTTP/"), client, server)
 	add(id, modelOf(r), "host", r.Host)
 	for _, encoding := range r.TransferEncoding { // net/http has removed this header.
 		add("transfer-encoding", encoding)
@@ -96,10 +100,11 @@ func (e *headEncoder) encode(r *http.Request, id, prefix string) (head []byte, k
 	return head, key
 }
 
-// rawPath returns the path as the client has escaped it. EscapedPath escapes a path again if it has a character such as "|", and then loses
-// the difference between "/" and "%2F".
+// rawPath returns the path as the client has escaped it. EscapedPath escapes a path again if it has a character such as
+// "|", and then loses the difference between "/" and "%2F".
 func rawPath(r *http.Request) string {
-	if raw := r.URL.RawPath; raw != "" && !strings.ContainsFunc(raw, func(c rune) bool { return c > unicode.MaxASCII }) {
+	if raw := r.URL.RawPath; raw != "" &&
+		!strings.ContainsFunc(raw, func(c rune) bool { return c > unicode.MaxASCII }) {
 		return raw
 	}
 	return r.URL.EscapedPath()
@@ -115,7 +120,9 @@ type part struct {
 	err       error // why the call has failed; the other fields are then unset
 }
 
-var errMalformed = errors.New("the replica's answer is malformed: are the mobula program and the Python package of the same version?")
+var errMalformed = errors.New(
+	"the replica's answer is malformed: are the mobula program and the Python package of the same version?",
+)
 
 func decodePart(b []byte) (part, error) {
 	if len(b) == 0 {

@@ -17,7 +17,9 @@ func TestAPartIsTakenApart(t *testing.T) {
 }
 
 func FuzzDecodePart(f *testing.F) {
-	for _, seed := range []string{whole, "", "\x00more", "\x01\xff\xff\xff\xff", "\x01\x00\x00\x00\x05200\na", "\x01\x00\x00\x00\x017"} {
+	for _, seed := range []string{
+		whole, "", "\x00more", "\x01\xff\xff\xff\xff", "\x01\x00\x00\x00\x05200\na", "\x01\x00\x00\x00\x017",
+	} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

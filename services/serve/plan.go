@@ -50,7 +50,9 @@ func (s *server) apply(ctx context.Context, p plan, start starter) {
 	s.serial = p.Serial
 	counts := make(map[string]func() pool.Counts, len(p.Deployments))
 	for name, wanted := range p.Deployments {
-		spec := pool.Spec[*replica]{Config: wanted.Config, Start: func(ctx context.Context, at pool.Place) (*replica, error) {
+		spec := pool.Spec[*replica]{Config: wanted.Config, Start: func(
+			ctx context.Context, at pool.Place,
+		) (*replica, error) {
 			return start(ctx, name, wanted.Version, at)
 		}}
 		d := s.deployments[name]
@@ -110,7 +112,8 @@ func (s *server) open(ctx context.Context, name string, spec pool.Spec[*replica]
 	return d
 }
 
-// goldenStep is 2³² divided by the golden ratio. Its multiples spread evenly, so that any run of requests is split very nearly by the shares.
+// goldenStep is 2³² divided by the golden ratio. Its multiples spread evenly, so that any run of requests is split very
+// nearly by the shares.
 const goldenStep = 0x9e3779b9
 
 // split returns the handler of a route, which divides its requests among deployments. The caller holds mu.

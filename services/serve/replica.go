@@ -20,8 +20,8 @@ func httpMethod(actor mobula.Handle) mobula.PythonFunc[[]byte] {
 	return mobula.PythonMethod[[]byte](actor, "http", mobula.Backpressure(partsAhead))
 }
 
-// named returns a handle of a replica whose calls are listed and traced under the key of its deployment. A Python worker finds a method by the last
-// part of the call's name.
+// named returns a handle of a replica whose calls are listed and traced under the key of its deployment. A Python
+// worker finds a method by the last part of the call's name.
 func named(h mobula.Handle, deployment string) mobula.Handle {
 	actor, err := mobula.ActorOf(h)
 	if err != nil {

@@ -1,9 +1,10 @@
 // Package serve is the HTTP proxy of Python's mobula.serve, with a queue of requests for each deployment.
 //
-// The controller, a Python actor, decides when replicas start and stop. Another actor on the proxy's node starts this process, and passes on
-// the controller's plans: the routes, and the replicas of each deployment. This process is an ordinary driver. It finds the replicas by their
-// names and calls them directly, so it keeps serving while there is no controller. assigned.go has the plans and the reports, and message.go
-// describes the messages between the proxy and a replica.
+// The controller, a Python actor, decides when replicas start and stop. Another actor on the proxy's node starts this
+// process, and passes on the controller's plans: the routes, and the replicas of each deployment. This process is an
+// ordinary driver. It finds the replicas by their names and calls them directly, so it keeps serving while there is no
+// controller. assigned.go has the plans and the reports, and message.go describes the messages between the proxy and a
+// replica.
 package serve
 
 import (
@@ -29,8 +30,8 @@ type Config struct {
 	Namespace, ReplicaPrefix string
 	// Controller names the controller of an earlier Python package; see earlier.go.
 	Controller string
-	// Listener is an inherited descriptor of a listening socket; 0 for no HTTP. The parent keeps the socket open, so that connections
-	// wait while this process is replaced.
+	// Listener is an inherited descriptor of a listening socket; 0 for no HTTP. The parent keeps the socket open, so
+	// that connections wait while this process is replaced.
 	Listener uintptr
 	// RootPath is what a proxy in front of this one has taken off the paths.
 	RootPath string
@@ -54,7 +55,8 @@ type server struct {
 
 // Run serves until ctx is done or the standard input is closed.
 func Run(ctx context.Context, c Config) error {
-	// The heap is so small that it would be collected every few hundred requests. These pages are never touched, so they take no memory.
+	// The heap is so small that it would be collected every few hundred requests. These pages are never touched, so
+	// they take no memory.
 	ballast := make([]byte, 16<<20)
 	defer runtime.KeepAlive(ballast)
 	p, err := proxy.New(c.HTTP)
@@ -62,14 +64,18 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	tracer, _ := telemetry.Open(ctx, telemetry.Config{Role: "proxy"}) // Init reports the same error.
-	defer tracer.Close(context.WithoutCancel(ctx))                    //nolint:errcheck // the exporter reports its failures
+	//nolint:errcheck // the exporter reports its failures
+	defer tracer.Close(context.WithoutCancel(ctx))
 	p.SetTracer(tracer)
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithNamespace(keyspace.Serve), mobula.WithOutput(nil), mobula.WithReconnect(false))
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithNamespace(keyspace.Serve),
+		mobula.WithOutput(nil), mobula.WithReconnect(false))
 	if err != nil {
 		return err
 	}
 	defer stop()
-	s := &server{proxy: p, heads: newHeadEncoder(c), news: make(chan struct{}, 1), deployments: map[string]*deployment{}}
+	s := &server{
+		proxy: p, heads: newHeadEncoder(c), news: make(chan struct{}, 1), deployments: map[string]*deployment{},
+	}
 	if c.Controller != "" {
 		return s.followController(ctx, c)
 	}

@@ -27,7 +27,8 @@ type sample struct {
 	Latency  map[int]int `json:"latency"`
 }
 
-// trafficMeter counts the latest requests of one deployment. It is safe for concurrent use, and its zero value is ready.
+// trafficMeter counts the latest requests of one deployment. It is safe for concurrent use, and its zero value is
+// ready.
 type trafficMeter struct {
 	mu    sync.Mutex // guards steps
 	steps map[int64]*sample

@@ -30,7 +30,9 @@ func TestOnlyTheFaultsOfADeploymentAreErrors(t *testing.T) {
 		m.add(late, began, 0, context.Cause(late))
 		m.noteQueue(5)
 		m.noteQueue(2)
-		want := map[int64]sample{time.Now().Unix() / stepSeconds: {Requests: 8, Errors: 4, Queued: 5, Latency: map[int]int{80: 7}}}
+		want := map[int64]sample{
+			time.Now().Unix() / stepSeconds: {Requests: 8, Errors: 4, Queued: 5, Latency: map[int]int{80: 7}},
+		}
 		if got := m.recent(); !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

@@ -28,7 +28,8 @@ function shown(value, most = 40) {
   return String(Number.isInteger(value) ? value : rounded);
 }
 
-const extent = (values) => values.reduce(([low, high], v) => [Math.min(low, v), Math.max(high, v)], [Infinity, -Infinity]);
+const extent = (values) =>
+  values.reduce(([low, high], v) => [Math.min(low, v), Math.max(high, v)], [Infinity, -Infinity]);
 const described = (trial) => searched.map((name) => `${name} = ${shown(trial.config[name])}`).join(", ");
 
 // Returns about five round numbers from low to high.
@@ -46,8 +47,11 @@ function numberScale(values, from, to, log) {
   const warp = log ? Math.log10 : (value) => value;
   const decades = log && high / low >= 100;
   return {
-    at: (value) => (low < high ? from + ((to - from) * (warp(value) - warp(low))) / (warp(high) - warp(low)) : (from + to) / 2),
-    labels: decades ? ticks(warp(low), warp(high), true).map((power) => 10 ** power) : ticks(low, high, values.every(Number.isInteger)),
+    at: (value) =>
+      low < high ? from + ((to - from) * (warp(value) - warp(low))) / (warp(high) - warp(low)) : (from + to) / 2,
+    labels: decades
+      ? ticks(warp(low), warp(high), true).map((power) => 10 ** power)
+      : ticks(low, high, values.every(Number.isInteger)),
   };
 }
 
@@ -94,15 +98,30 @@ function emptied(id, width) {
 function drawCurves(ranked, log) {
   const svg = emptied("curves", WIDTH);
   const points = ranked.flatMap((trial) => trial.points);
-  const x = numberScale(points.map(([n]) => n), 80, WIDTH - 20, false);
-  const y = numberScale(points.map(([, value]) => value), HEIGHT - 45, 10, log);
+  const x = numberScale(
+    points.map(([n]) => n),
+    80,
+    WIDTH - 20,
+    false,
+  );
+  const y = numberScale(
+    points.map(([, value]) => value),
+    HEIGHT - 45,
+    10,
+    log,
+  );
   for (const value of y.labels) {
     add(svg, "line", { class: "grid", x1: 70, x2: WIDTH - 10, y1: y.at(value), y2: y.at(value) });
     add(svg, "text", { x: 62, y: y.at(value) + 4, "text-anchor": "end" }, shown(value));
   }
   for (const n of x.labels) add(svg, "text", { x: x.at(n), y: HEIGHT - 24, "text-anchor": "middle" }, shown(n));
   add(svg, "text", { x: WIDTH / 2 + 30, y: HEIGHT - 4, "text-anchor": "middle" }, "iteration");
-  for (const trial of ranked.toReversed()) drawLine(svg, trial, trial.points.map(([n, value]) => [x.at(n), y.at(value)]));
+  for (const trial of ranked.toReversed())
+    drawLine(
+      svg,
+      trial,
+      trial.points.map(([n, value]) => [x.at(n), y.at(value)]),
+    );
 }
 
 function drawParallel(ranked, metric, log) {
@@ -117,12 +136,27 @@ function drawParallel(ranked, metric, log) {
   const values = ranked.map((trial) => trial.value).filter((value) => value !== undefined);
   const { at, labels } = numberScale(values, bottom, top, log);
   if (values.length < ranked.length) labels.push(undefined);
-  axes.push({ name: metric, of: (trial) => trial.value, labels, at: (value) => (value === undefined ? HEIGHT - 10 : at(value)) });
+  axes.push({
+    name: metric,
+    of: (trial) => trial.value,
+    labels,
+    at: (value) => (value === undefined ? HEIGHT - 10 : at(value)),
+  });
   for (const [i, axis] of axes.entries()) axis.x = 100 + ((width - 180) * i) / Math.max(1, axes.length - 1);
-  for (const trial of ranked.toReversed()) drawLine(svg, trial, axes.map((axis) => [axis.x, axis.at(axis.of(trial))]));
+  for (const trial of ranked.toReversed())
+    drawLine(
+      svg,
+      trial,
+      axes.map((axis) => [axis.x, axis.at(axis.of(trial))]),
+    );
   for (const axis of axes) {
     add(svg, "line", { class: "axis", x1: axis.x, x2: axis.x, y1: top - 5, y2: bottom + 5 });
-    add(svg, "text", { class: "name", x: axis.x, y: 16, "text-anchor": "middle" }, shown(axis.name.split("/").at(-1), 20));
+    add(
+      svg,
+      "text",
+      { class: "name", x: axis.x, y: 16, "text-anchor": "middle" },
+      shown(axis.name.split("/").at(-1), 20),
+    );
     const side = axis === axes.at(-1) ? { x: axis.x + 9 } : { x: axis.x - 9, "text-anchor": "end" };
     for (const value of axis.labels) add(svg, "text", { ...side, y: axis.at(value) + 4 }, shown(value, 13));
     makeSelectable(svg, axis, axes);
@@ -133,13 +167,19 @@ function makeSelectable(svg, axis, axes) {
   const range = add(svg, "rect", { class: "range", x: axis.x - 7, width: 14 });
   const handle = add(svg, "rect", { class: "handle", x: axis.x - 12, width: 24, height: HEIGHT });
   add(handle, "title", {}, axis.name);
-  const heightOf = (event) => new DOMPoint(event.clientX, event.clientY).matrixTransform(svg.getScreenCTM().inverse()).y;
+  const heightOf = (event) =>
+    new DOMPoint(event.clientX, event.clientY).matrixTransform(svg.getScreenCTM().inverse()).y;
   const select = (from, to) => {
     const [low, high] = extent([from, to]);
     axis.excludes = (trial) => high - low > 2 && (axis.at(axis.of(trial)) < low || axis.at(axis.of(trial)) > high);
     range.setAttribute("y", low);
     range.setAttribute("height", high - low);
-    for (const trial of trials) mark(trial, "out", axes.some((other) => other.excludes?.(trial)));
+    for (const trial of trials)
+      mark(
+        trial,
+        "out",
+        axes.some((other) => other.excludes?.(trial)),
+      );
   };
   handle.onpointerdown = (down) => {
     const from = heightOf(down);
@@ -156,7 +196,13 @@ function drawTable(ranked, metric) {
   for (const title of ["trial", "status", "iterations", metric, ...searched]) add(head, "th", {}, title);
   for (const trial of ranked) {
     const row = represent(trial, add(table, "tr"));
-    const cells = [trial.name, trial.status.toLowerCase(), trial.results, trial.value, ...searched.map((name) => trial.config[name])];
+    const cells = [
+      trial.name,
+      trial.status.toLowerCase(),
+      trial.results,
+      trial.value,
+      ...searched.map((name) => trial.config[name]),
+    ];
     for (const cell of cells) add(row, "td", { title: cell ?? "" }, shown(cell));
   }
 }
@@ -168,11 +214,13 @@ function rank(metric, sign) {
     trial.value = trial.curves[metric]?.diverged ? undefined : trial.points.at(-1)?.[1];
   }
   const score = (trial) => (trial.value === undefined ? -Infinity : sign * trial.value);
-  return trials.toSorted((a, b) => score(b) - score(a) || 0).map((trial, place) => {
-    const merit = (1 - place / trials.length) ** 2;
-    const color = `hsl(215 ${10 + 80 * merit}% ${62 - 14 * merit}% / ${0.4 + 0.55 * merit})`;
-    return Object.assign(trial, { best: place === 0 && trial.value !== undefined, color, elements: [] });
-  });
+  return trials
+    .toSorted((a, b) => score(b) - score(a) || 0)
+    .map((trial, place) => {
+      const merit = (1 - place / trials.length) ** 2;
+      const color = `hsl(215 ${10 + 80 * merit}% ${62 - 14 * merit}% / ${0.4 + 0.55 * merit})`;
+      return Object.assign(trial, { best: place === 0 && trial.value !== undefined, color, elements: [] });
+    });
 }
 
 function draw() {
@@ -182,8 +230,11 @@ function draw() {
   const log = byId("log").checked && !byId("log").disabled;
   const failed = trials.filter((trial) => trial.status === "ERROR").length;
   const [first] = ranked;
-  const outcome = first.best ? `Best ${metric}: ${shown(first.value)}, with ${described(first) || first.name}.` : "None has a finite result.";
-  byId("summary").textContent = `${trials.length} ${trials.length === 1 ? "trial" : "trials"}${failed ? `, ${failed} failed` : ""}. ${outcome}`;
+  const outcome = first.best
+    ? `Best ${metric}: ${shown(first.value)}, with ${described(first) || first.name}.`
+    : "None has a finite result.";
+  byId("summary").textContent =
+    `${trials.length} ${trials.length === 1 ? "trial" : "trials"}${failed ? `, ${failed} failed` : ""}. ${outcome}`;
   drawCurves(ranked, log);
   drawParallel(ranked, metric, log);
   drawTable(ranked, metric);
@@ -191,7 +242,8 @@ function draw() {
 
 function chooseMetric() {
   const metric = byId("metric").value;
-  byId("mode").value = (metric === experiment.metric && experiment.mode) || (/loss|err|mse|mae/i.test(metric) ? "min" : "max");
+  byId("mode").value =
+    (metric === experiment.metric && experiment.mode) || (/loss|err|mse|mae/i.test(metric) ? "min" : "max");
   const [low, high] = extent(trials.flatMap((trial) => trial.curves[metric]?.points ?? []).map(([, value]) => value));
   byId("log").checked = byId("mode").value === "min" && low > 0 && high / low > 100;
   draw();

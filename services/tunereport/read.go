@@ -21,10 +21,13 @@ const (
 )
 
 // bookkeeping lists the numbers that are added to every result and make no curve.
-var bookkeeping = []string{"timestamp", "training_iteration", "pid", "time_this_iter_s", "time_total_s", "time_since_restore", "iterations_since_restore"}
+var bookkeeping = []string{
+	"timestamp", "training_iteration", "pid", "time_this_iter_s", "time_total_s", "time_since_restore",
+	"iterations_since_restore",
+}
 
-// Read reads the directory of an experiment, which may be running. Its trials are those of journal.jsonl, or, in a directory that
-// Ray has written, the subdirectories with a params.json.
+// Read reads the directory of an experiment, which may be running. Its trials are those of journal.jsonl, or, in a
+// directory that Ray has written, the subdirectories with a params.json.
 func Read(dir string) (*Experiment, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -62,7 +65,10 @@ func (e *Experiment) readJournal(dir string) error {
 			clear(index)
 		case kind == "trial" && !known && filepath.IsLocal(text("directory")):
 			index[text("id")] = len(e.Trials)
-			e.Trials = append(e.Trials, Trial{Name: cmp.Or(text("name"), text("trainable")+"_"+text("id")), dir: filepath.Join(dir, text("directory"))})
+			e.Trials = append(e.Trials, Trial{
+				Name: cmp.Or(text("name"), text("trainable")+"_"+text("id")),
+				dir:  filepath.Join(dir, text("directory")),
+			})
 		case kind == "status" && known:
 			e.Trials[i].Status = text("status")
 		}
@@ -162,4 +168,6 @@ func decode(data []byte) map[string]any {
 	return object
 }
 
-var textOrNotFinite = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`"((?:[^"\\]|\\.)*)"|(NaN|-?Infinity)`) })
+var textOrNotFinite = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`"((?:[^"\\]|\\.)*)"|(NaN|-?Infinity)`)
+})

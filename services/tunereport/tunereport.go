@@ -1,5 +1,5 @@
-// Package tunereport renders the directory of a hyperparameter search as one HTML page, with the trials' curves, a parallel-coordinates
-// plot and a table. The page contains its data and its script, and needs no network.
+// Package tunereport renders the directory of a hyperparameter search as one HTML page, with the trials' curves, a
+// parallel-coordinates plot and a table. The page contains its data and its script, and needs no network.
 package tunereport
 
 import (
@@ -42,7 +42,8 @@ type Trial struct {
 	dir string
 }
 
-// Choose sets the initial metric and mode. An empty argument keeps the experiment's value, or guesses one from the names.
+// Choose sets the initial metric and mode. An empty argument keeps the experiment's value, or guesses one from the
+// names.
 func (e *Experiment) Choose(metric, mode string) error {
 	if metric != "" && !slices.Contains(e.Metrics, metric) {
 		return fmt.Errorf("no trial has reported %q, only %q", metric, e.Metrics)

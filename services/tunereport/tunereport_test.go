@@ -58,7 +58,8 @@ func TestTextOfUsersStaysText(t *testing.T) {
 	if err := e.WriteHTML(&out); err != nil {
 		t.Fatal(err)
 	}
-	if html := out.String(); strings.Contains(html, "<b>") || strings.Contains(html, "<!--") || strings.Count(html, script) != 1 {
+	if html := out.String(); strings.Contains(html, "<b>") || strings.Contains(html, "<!--") ||
+		strings.Count(html, script) != 1 {
 		t.Errorf("the page has markup of the user's:\n%s", html)
 	}
 }

@@ -9,7 +9,9 @@ def start_frisky(workers: int) -> Any:
     """Returns a local cluster whose workers have one thread each."""
     from frisky import LocalCluster
 
-    return LocalCluster(n_workers=workers, threads_per_worker=1, processes=True, dashboard_address="127.0.0.1:0", silence_summary=True)
+    return LocalCluster(
+        n_workers=workers, threads_per_worker=1, processes=True, dashboard_address="127.0.0.1:0", silence_summary=True
+    )
 
 
 def start_monarch() -> Any:
@@ -20,7 +22,10 @@ def start_monarch() -> Any:
 
 
 def monarch_actors(host: Any, cls: type, count: int) -> list[Any]:
-    """Starts a mesh with one process for each instance of a class. For each instance, it returns a function that submits a call of ``step``."""
+    """Starts a mesh with one process for each instance of a class.
+
+    For each instance, it returns a function that submits a call of ``step``.
+    """
     from monarch.actor import Actor, endpoint
 
     class Member(Actor):

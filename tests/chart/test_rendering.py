@@ -1,4 +1,7 @@
-"""What the Helm chart renders, and which values it refuses. `make chart-check` runs these tests, which need helm and no Kubernetes."""
+"""What the Helm chart renders, and which values it refuses.
+
+`make chart-check` runs these tests, which need helm and no Kubernetes.
+"""
 
 import base64
 import json
@@ -80,7 +83,9 @@ def test_pods_are_restricted_and_have_time_to_drain(default: dict[str, Object], 
 @pytest.mark.parametrize("name", ["StatefulSet/demo-server", "Deployment/demo-workers"])
 def test_mobula_has_the_flags_of_the_pods(default: dict[str, Object], name: str) -> None:
     arguments = pod_of(default[name])[1]["args"]
-    done = subprocess.run([CHECKOUT / "bin/mobula", *arguments, "--help"], capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [CHECKOUT / "bin/mobula", *arguments, "--help"], capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0, done.stderr
 
 
@@ -88,7 +93,9 @@ def test_servers_find_each_other_before_they_are_ready(default: dict[str, Object
     servers = default["StatefulSet/demo-server"]
     members = default["Deployment/demo-workers"]
     flags = flags_of(servers)
-    addresses = [flags["--advertise"].replace("$(POD_NAME)", f"demo-server-{i}") for i in range(servers["spec"]["replicas"])]
+    addresses = [
+        flags["--advertise"].replace("$(POD_NAME)", f"demo-server-{i}") for i in range(servers["spec"]["replicas"])
+    ]
     assert addresses[2] == "demo-server-2.demo-server.team.svc.cluster.local:6380"
     assert flags["--servers"] == pod_of(members)[1]["args"][1] == ",".join(addresses)
     headless = default[f"Service/{servers['spec']['serviceName']}"]["spec"]
@@ -99,27 +106,45 @@ def test_servers_find_each_other_before_they_are_ready(default: dict[str, Object
 def test_services_and_the_budget_select_only_servers(default: dict[str, Object]) -> None:
     budget = default["PodDisruptionBudget/demo-server"]["spec"]
     assert budget["maxUnavailable"] == 1
-    for selector in (budget["selector"]["matchLabels"], *(default[f"Service/{n}"]["spec"]["selector"] for n in ("demo", "demo-server"))):
-        assert selects(selector, default["StatefulSet/demo-server"]) and not selects(selector, default["Deployment/demo-workers"])
+    for selector in (
+        budget["selector"]["matchLabels"],
+        *(default[f"Service/{n}"]["spec"]["selector"] for n in ("demo", "demo-server")),
+    ):
+        assert selects(selector, default["StatefulSet/demo-server"]) and not selects(
+            selector, default["Deployment/demo-workers"]
+        )
 
 
 def test_secrets_are_random_and_members_lack_that_of_the_servers(default: dict[str, Object]) -> None:
-    secrets = [base64.b64decode(value) for objects in (default, render({})) for value in objects["Secret/demo"]["data"].values()]
+    secrets = [
+        base64.b64decode(value)
+        for objects in (default, render({}))
+        for value in objects["Secret/demo"]["data"].values()
+    ]
     assert len(set(secrets)) == 4 and all(len(secret) >= 32 for secret in secrets)
-    [mounted] = [volume["secret"] for volume in pod_of(default["Deployment/demo-workers"])[0]["volumes"] if "secret" in volume]
+    [mounted] = [
+        volume["secret"] for volume in pod_of(default["Deployment/demo-workers"])[0]["volumes"] if "secret" in volume
+    ]
     assert [item["key"] for item in mounted["items"]] == ["token"]
 
 
 def test_the_network_policy_opens_only_the_http_port_to_others(default: dict[str, Object]) -> None:
     policy = default["NetworkPolicy/demo"]["spec"]
-    assert all(selects(policy["podSelector"]["matchLabels"], default[n]) for n in ("StatefulSet/demo-server", "Deployment/demo-workers"))
+    assert all(
+        selects(policy["podSelector"]["matchLabels"], default[n])
+        for n in ("StatefulSet/demo-server", "Deployment/demo-workers")
+    )
     own = {"from": [{"podSelector": policy["podSelector"]}]}
     assert policy["ingress"] == [own, {"from": [{"podSelector": {}}], "ports": [{"port": 8265}]}]
     assert render({"networkPolicy": {"clients": []}})["NetworkPolicy/demo"]["spec"]["ingress"] == [own]
 
 
 def test_one_server_with_an_existing_secret_and_other_groups() -> None:
-    extras = {"env": [{"name": "A", "value": "b: c"}], "tolerations": [{"operator": "Exists"}], "extraArgs": ["--resource=disk=2"]}
+    extras = {
+        "env": [{"name": "A", "value": "b: c"}],
+        "tolerations": [{"operator": "Exists"}],
+        "extraArgs": ["--resource=disk=2"],
+    }
     objects = render(
         {
             "servers": {"replicas": 1, "storage": {"className": "fast"}},
@@ -155,7 +180,9 @@ def test_pods_have_shared_memory_for_nccl(default: dict[str, Object], name: str,
 @pytest.mark.parametrize("path", ["/dev/shm", "/dev/shm/"])
 def test_a_groups_own_shared_memory_replaces_that_of_the_chart(path: str) -> None:
     volume = {"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": "1Gi"}}
-    objects = render({"groups": {"gpu": GPU_GROUP | {"volumes": [volume], "volumeMounts": [{"name": "shm", "mountPath": path}]}}})
+    objects = render(
+        {"groups": {"gpu": GPU_GROUP | {"volumes": [volume], "volumeMounts": [{"name": "shm", "mountPath": path}]}}}
+    )
     assert shared_memory_of(objects["Deployment/demo-gpu"]) == volume
     assert shared_memory_of(objects["Deployment/demo-workers"])["name"] == "mobula-shm"
 

@@ -1,6 +1,7 @@
 // Package deploy tests the files in deploy/systemd and deploy/prometheus against real nodes.
 //
-// The tests that need Prometheus or systemd-analyze are skipped without -tools. "make deploy-test" unpacks those programs, and sets the flag.
+// The tests that need Prometheus or systemd-analyze are skipped without -tools. "make deploy-test" unpacks those
+// programs, and sets the flag.
 package deploy
 
 import (
@@ -73,7 +74,10 @@ func newHome(t *testing.T) string {
 
 // environment returns the variables of a process that has nothing but a home directory.
 func environment(home string) []string {
-	return []string{"HOME=" + home, "TMPDIR=" + home, "PATH=/usr/bin:/bin", fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable)}
+	return []string{
+		"HOME=" + home, "TMPDIR=" + home, "PATH=/usr/bin:/bin",
+		fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable),
+	}
 }
 
 // run runs a command to its end, and returns both of its outputs.

@@ -62,10 +62,13 @@ var (
 func unmatched(expression string, exported map[string]*dto.MetricFamily) (missing []string) {
 	for _, s := range selector.FindAllStringSubmatch(grouping.ReplaceAllString(expression, ""), -1) {
 		name, matchers, isCall := s[1], s[2], s[3] != ""
-		if isCall || slices.Contains([]string{"and", "or", "unless"}, name) || name == "up" { // Prometheus itself records "up".
+		// Prometheus itself records "up".
+		if isCall || slices.Contains([]string{"and", "or", "unless"}, name) || name == "up" {
 			continue
 		}
-		if !slices.ContainsFunc(exported[name].GetMetric(), func(series *dto.Metric) bool { return selects(matchers, series) }) {
+		if !slices.ContainsFunc(exported[name].GetMetric(), func(series *dto.Metric) bool {
+			return selects(matchers, series)
+		}) {
 			missing = append(missing, s[0])
 		}
 	}
@@ -114,7 +117,8 @@ func TestEveryAlertSaysWhatToDoAndIsTestedAndDocumented(t *testing.T) {
 	t.Parallel()
 	tests, manual := readFile(t, "alerts_test.yml"), readFile(t, "../../docs/deploy/machines.md")
 	for _, r := range readRules(t) {
-		if r.Annotations.Summary == "" || r.Annotations.Description == "" || !strings.Contains(tests, r.Alert) || !strings.Contains(manual, r.Alert) {
+		if r.Annotations.Summary == "" || r.Annotations.Description == "" || !strings.Contains(tests, r.Alert) ||
+			!strings.Contains(manual, r.Alert) {
 			t.Errorf("%s lacks a summary, a description, a unit test or a line in the manual", r.Alert)
 		}
 	}
@@ -134,8 +138,10 @@ func TestPrometheusScrapesANodeAndNoticesTasksThatDoNotStart(t *testing.T) {
 	config := filepath.Join(dir, "prometheus.yml")
 	writeFile(t, config, strings.ReplaceAll(readFile(t, prometheusDir, "prometheus.yml"), "15s", "1s"))
 	writeFile(t, filepath.Join(dir, "alerts.yml"), readFile(t, prometheusDir, "alerts.yml"))
-	writeFile(t, filepath.Join(dir, "targets.yml"), fmt.Sprintf("[{labels: {role: server}, targets: [%q]}]", startBusyNode(t)))
-	server := start(t, environment(dir), prometheus, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", "127.0.0.1:0")
+	writeFile(t, filepath.Join(dir, "targets.yml"),
+		fmt.Sprintf("[{labels: {role: server}, targets: [%q]}]", startBusyNode(t)))
+	server := start(t, environment(dir), prometheus, "--config.file", config, "--storage.tsdb.path",
+		filepath.Join(dir, "data"), "--web.listen-address", "127.0.0.1:0")
 	address := server.awaitLog(t, `msg="Listening on".* address=(127\.0\.0\.1:\d+)\s`)[1]
 	wait.Within(waitLimit).UntilNoError(t, func() error {
 		page, err := get("http://" + address + "/api/v1/rules")

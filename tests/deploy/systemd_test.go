@@ -34,7 +34,8 @@ type service struct {
 	dir       string // of the node
 }
 
-// newService expands a unit's command line as systemd does. settings are the lines that the user has changed in the environment file.
+// newService expands a unit's command line as systemd does. settings are the lines that the user has changed in the
+// environment file.
 func newService(t *testing.T, name string, settings map[string]string) service {
 	t.Helper()
 	unit, file := assignments(readFile(t, systemdDir, name)), readFile(t, systemdDir, "mobula.env")
@@ -48,12 +49,15 @@ func newService(t *testing.T, name string, settings map[string]string) service {
 	}
 	variables["MOBULA_LISTEN"], variables["MOBULA_FLAGS"] = anyPort, variables["MOBULA_FLAGS"]+" "+smallNode
 	home := newHome(t)
-	s := service{args: []string{binary}, env: environment(home), dir: filepath.Join(home, unit["StateDirectory"], "node")}
+	s := service{
+		args: []string{binary}, env: environment(home), dir: filepath.Join(home, unit["StateDirectory"], "node"),
+	}
 	for name, value := range variables {
 		s.env = append(s.env, name+"="+value)
 	}
 	for _, word := range strings.Fields(strings.ReplaceAll(unit["ExecStart"], "%S", home))[1:] {
-		if value := os.Expand(word, func(name string) string { return variables[name] }); strings.HasPrefix(word, "${") {
+		if value := os.Expand(word, func(name string) string { return variables[name] }); strings.HasPrefix(word,
+			"${") {
 			s.args = append(s.args, value)
 		} else {
 			s.args = append(s.args, strings.Fields(value)...)
@@ -101,7 +105,8 @@ func TestCommandLinesOfTheUnitsFormAClusterAndDrainOnStop(t *testing.T) {
 	address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ask("token", "create"))
 	token := strings.TrimSpace(readFile(t, first.dir, "join-token"))
 
-	member := newService(t, "mobula-member.service", map[string]string{"MOBULA_SERVERS": address, "MOBULA_JOIN_TOKEN": token})
+	member := newService(t, "mobula-member.service",
+		map[string]string{"MOBULA_SERVERS": address, "MOBULA_JOIN_TOKEN": token})
 	stopped := member.start(t)
 	await(`\balive\b`, 2, "list", "nodes")
 	if err := stopped.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -115,7 +120,9 @@ func TestCommandLinesOfTheUnitsFormAClusterAndDrainOnStop(t *testing.T) {
 	member.start(t)
 	await(`\balive\b`, 2, "list", "nodes")
 
-	newService(t, "mobula-server.service", map[string]string{"MOBULA_COMMAND": "join " + address + " --control", "MOBULA_JOIN_TOKEN": token}).start(t)
+	newService(t, "mobula-server.service", map[string]string{
+		"MOBULA_COMMAND": "join " + address + " --control", "MOBULA_JOIN_TOKEN": token,
+	}).start(t)
 	await(`\bvoting\b`, 2, "controlplane", "servers")
 	if strings.Contains(readFile(t, server.logPath), token) {
 		t.Error("the journal would have the join token")
@@ -159,11 +166,13 @@ func TestSystemdAcceptsTheUnitsAndTheUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	writeFile(t, filepath.Join(root, "etc", "sysusers.d", "mobula.conf"), readFile(t, systemdDir, "mobula.sysusers"))
-	writeFile(t, filepath.Join(root, "etc", "systemd", "system", "sysinit.target"), "[Unit]\nDescription=What every service requires\n")
+	writeFile(t, filepath.Join(root, "etc", "systemd", "system", "sysinit.target"),
+		"[Unit]\nDescription=What every service requires\n")
 	for _, name := range units {
 		writeFile(t, filepath.Join(root, "etc", "systemd", "system", name), readFile(t, systemdDir, name))
 	}
-	if out := must(t, env, slices.Concat([]string{analyze, "verify", "--root", root}, units)...); out != "" { // A wrong line is only a warning.
+	// A wrong line is only a warning.
+	if out := must(t, env, slices.Concat([]string{analyze, "verify", "--root", root}, units)...); out != "" {
 		t.Error(out)
 	}
 	sysusers, _ := filepath.Glob(filepath.Join(*tools, "*bin", "systemd-sysusers")) // Debian 12 has it in /bin.

@@ -139,7 +139,8 @@ func (p *play) ownTmp(t *testing.T, text string) string {
 		return text
 	}
 	if p.tmp == "" {
-		dir, err := os.MkdirTemp("", "docs") //nolint:usetesting // Sockets are made below it, and their paths must be short.
+		//nolint:usetesting // Sockets are made below it, and their paths must be short.
+		dir, err := os.MkdirTemp("", "docs")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +186,8 @@ func (p *play) compile(t *testing.T, b block) error {
 	return p.script(t, fmt.Sprintf("go tool mobula-gen ./%[1]s && go vet ./%[1]s", dir))
 }
 
-// generator matches the line that differs between a user's module, which has the generator as a tool, and this repository.
+// generator matches the line that differs between a user's module, which has the generator as a tool, and this
+// repository.
 var generator = regexp.MustCompile(`(?m)^//go:generate .*\n`)
 
 func TestFirstProgramIsTheHelloExample(t *testing.T) {
@@ -243,7 +245,8 @@ func TestTheIndexLinksToEveryPageForUsers(t *testing.T) {
 	for _, path := range documents(t) {
 		page, inManual := strings.CutPrefix(path, "docs/")
 		folder, _, _ := strings.Cut(page, "/")
-		if inManual && !slices.Contains([]string{"README.md", "adr", "internals"}, folder) && !strings.Contains(index, "]("+page+")") {
+		if inManual && !slices.Contains([]string{"README.md", "adr", "internals"}, folder) &&
+			!strings.Contains(index, "]("+page+")") {
 			t.Errorf("docs/README.md does not link to %s", page)
 		}
 	}

@@ -54,8 +54,10 @@ func blocks(document string) ([]block, error) {
 		case f != nil:
 			open = &block{line: i + 1, language: f[3], mark: mark, name: name}
 			end, indent, mark, name = f[2], len(f[1]), "", ""
-			if languages, ok := marks[open.mark]; open.mark != "" && (!ok || languages != nil && !slices.Contains(languages, open.language)) {
-				problems = append(problems, fmt.Errorf("line %d: a block of %q cannot be marked %q", i+1, open.language, open.mark))
+			if languages, ok := marks[open.mark]; open.mark != "" &&
+				(!ok || languages != nil && !slices.Contains(languages, open.language)) {
+				problems = append(problems,
+					fmt.Errorf("line %d: a block of %q cannot be marked %q", i+1, open.language, open.mark))
 			}
 		default:
 			if mark != "" && marked(mark) {

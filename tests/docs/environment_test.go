@@ -49,9 +49,12 @@ func variablesInSource(t *testing.T) map[string]string {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains([]string{"__pycache__", "dist", "node_modules", "test", "testdata"}, entry.Name()):
+		case entry.IsDir() && slices.Contains([]string{
+			"__pycache__", "dist", "node_modules", "test", "testdata",
+		}, entry.Name()):
 			return fs.SkipDir
-		case slices.Contains([]string{".go", ".py", ".ts", ".service"}, path.Ext(file)) && !strings.HasSuffix(file, "_test.go"):
+		case slices.Contains([]string{".go", ".py", ".ts", ".service"}, path.Ext(file)) &&
+			!strings.HasSuffix(file, "_test.go"):
 			for _, name := range variableName.FindAllString(read(t, file), -1) {
 				used[name] = file
 			}
@@ -59,8 +62,9 @@ func variablesInSource(t *testing.T) map[string]string {
 		return nil
 	}
 	for _, source := range []string{
-		"agent", "clients/go", "clients/python/hatch_build.py", "clients/python/src", "clients/python-ray/src", "clients/typescript/src",
-		"cmd", "codegen", "controlplane", "deploy/systemd", "internal", "nodemanager", "services",
+		"agent", "clients/go", "clients/python/hatch_build.py", "clients/python/src", "clients/python-ray/src",
+		"clients/typescript/src", "cmd", "codegen", "controlplane", "deploy/systemd", "internal",
+		"nodemanager", "services",
 	} {
 		if err := fs.WalkDir(os.DirFS(root), source, visit); err != nil {
 			t.Fatal(err)

@@ -10,14 +10,20 @@ func TestMistakesInDocumentsAreFound(t *testing.T) {
 	t.Parallel()
 	const program = "package main\n\nimport \"fmt\"\n\nfunc main() { fmt.Println(%s) }\n"
 	for name, c := range map[string]struct{ document, want string }{
-		"Go that does not parse":         {"```go\nx := = 1\n```", "does not parse"},
-		"Go that is not formatted":       {"```go\nx:=1\n```", "gofmt would write it so"},
-		"a script that fails":            {"<!-- run -->\n```sh\nfalse\necho on\n```", "exit status 1"},
-		"a pipe that fails":              {"<!-- run -->\n```sh\nfalse | cat\n```", "exit status 1"},
-		"a program that does not build":  {"<!-- run -->\n```go\n" + strings.Replace(program, "%s", "one", 1) + "```", "undefined: one"},
-		"another output":                 {"<!-- run -->\n```sh\necho 1\n```\n<!-- output -->\n```text\n2\n```", "printed\n1\n"},
-		"output of nothing":              {"<!-- output -->\n```text\n2\n```", "no block ran"},
-		"a snippet that does not fit":    {"<!-- within: program -->\n```go\nx, err := mobula.Put(ctx)\n```", "not enough arguments"},
+		"Go that does not parse":   {"```go\nx := = 1\n```", "does not parse"},
+		"Go that is not formatted": {"```go\nx:=1\n```", "gofmt would write it so"},
+		"a script that fails":      {"<!-- run -->\n```sh\nfalse\necho on\n```", "exit status 1"},
+		"a pipe that fails":        {"<!-- run -->\n```sh\nfalse | cat\n```", "exit status 1"},
+		"a program that does not build": {
+			"<!-- run -->\n```go\n" + strings.Replace(program, "%s", "one", 1) + "```", "undefined: one",
+		},
+		"another output": {
+			"<!-- run -->\n```sh\necho 1\n```\n<!-- output -->\n```text\n2\n```", "printed\n1\n",
+		},
+		"output of nothing": {"<!-- output -->\n```text\n2\n```", "no block ran"},
+		"a snippet that does not fit": {
+			"<!-- within: program -->\n```go\nx, err := mobula.Put(ctx)\n```", "not enough arguments",
+		},
 		"a snippet without surroundings": {"<!-- within: nothing -->\n```go\nx := 1\n```", "no such file"},
 		"a mark in the wrong place":      {"<!-- run -->\ntext\n```sh\ntrue\n```", "not directly above a block"},
 		"a mark on another language":     {"<!-- run -->\n```json\n{}\n```", "cannot be marked"},
@@ -36,10 +42,12 @@ func TestMistakesInDocumentsAreFound(t *testing.T) {
 func TestDocumentsWithoutMistakesPass(t *testing.T) {
 	t.Parallel()
 	for name, document := range map[string]string{
-		"a script, a file and its output": "<!-- file: a.txt -->\n```text\n1\n```\n<!-- run -->\n```sh\ncat a.txt\n```\n<!-- output -->\n```text\n1\n```\n",
-		"statements that compile":         "<!-- within: program -->\n```go\nref, err := mobula.Put(ctx, 1)\nif err != nil {\n\treturn err\n}\ndefer ref.Release()\n```",
-		"an indented block":               "- item\n  ```go\n  x := 1\n  ```\n",
-		"other comments and languages":    "<!-- toc -->\n\n```json\n{\n```\n",
+		"a script, a file and its output": "<!-- file: a.txt -->\n```text\n1\n```\n<!-- run -->\n```sh\ncat a.txt\n" +
+			"```\n<!-- output -->\n```text\n1\n```\n",
+		"statements that compile": "<!-- within: program -->\n```go\nref, err := mobula.Put(ctx, 1)\n" +
+			"if err != nil {\n\treturn err\n}\ndefer ref.Release()\n```",
+		"an indented block":            "- item\n  ```go\n  x := 1\n  ```\n",
+		"other comments and languages": "<!-- toc -->\n\n```json\n{\n```\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

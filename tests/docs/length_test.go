@@ -17,6 +17,9 @@ func TestTheManualStaysWithinItsLimitOfWords(t *testing.T) {
 		}
 	}
 	if words > wordsMax {
-		t.Errorf("docs/ has %d words, want at most %d: remove what another page, a comment or an error message already says", words, wordsMax)
+		t.Errorf(
+			"docs/ has %d words, want at most %d: remove what another page, "+
+				"a comment or an error message already says", words, wordsMax,
+		)
 	}
 }

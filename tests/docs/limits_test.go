@@ -48,12 +48,33 @@ func limits(t *testing.T) []limit {
 
 var (
 	numberWords = map[string]float64{
-		"a": 1, "an": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9, "ten": 10,
+		"a":     1,
+		"an":    1,
+		"one":   1,
+		"two":   2,
+		"three": 3,
+		"four":  4,
+		"five":  5,
+		"six":   6,
+		"seven": 7,
+		"eight": 8,
+		"nine":  9,
+		"ten":   10,
 	}
 	units = map[string]float64{
-		"": 1, "%": 1, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "mb": 1e6, "second": 1, "minute": 60, "hour": 3600, "day": 86_400,
+		"":       1,
+		"%":      1,
+		"kib":    1 << 10,
+		"mib":    1 << 20,
+		"gib":    1 << 30,
+		"mb":     1e6,
+		"second": 1,
+		"minute": 60,
+		"hour":   3600,
+		"day":    86_400,
 	}
-	figure = regexp.MustCompile(`(-?\b\d+(?:[,.]\d+)*|\b(?:` + strings.Join(slices.Sorted(maps.Keys(numberWords)), "|") + `)\b)` +
+	figure = regexp.MustCompile(`(-?\b\d+(?:[,.]\d+)*|\b(?:` +
+		strings.Join(slices.Sorted(maps.Keys(numberWords)), "|") + `)\b)` +
 		` ?(%|[kmg]ib|mb|second|minute|hour|day)?`)
 )
 
@@ -189,14 +210,16 @@ func (s sources) formula(t *testing.T, text string) (float64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", m[1], err)
 		}
-		text = strings.ReplaceAll(text, m[0], fmt.Sprintf("%f", value)) // The decimal point prevents an integer division.
+		// The decimal point prevents an integer division.
+		text = strings.ReplaceAll(text, m[0], fmt.Sprintf("%f", value))
 	}
 	return evaluate(text)
 }
 
 var (
 	constantLine = regexp.MustCompile(`^\s*(?:export )?(?:const )?(\w+(?:, \w+)*)(?::? +\w+)? += ([^;\n]+)`)
-	inSeconds    = strings.NewReplacer("time.Second", "1", "time.Minute", "60", "time.Hour", "3600", "second", "1", "minute", "60")
+	inSeconds    = strings.NewReplacer("time.Second", "1", "time.Minute", "60", "time.Hour", "3600", "second",
+		"1", "minute", "60")
 )
 
 // valueOf evaluates the constant with a name. If the name is not an identifier, it is the code before an expression,

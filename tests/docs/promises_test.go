@@ -27,7 +27,8 @@ func testNames(t *testing.T) map[string]bool {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && (name[0] == '.' || slices.Contains([]string{"node_modules", "venv", "bin", "build", "dist", "site"}, name)) {
+		if entry.IsDir() && (name[0] == '.' ||
+			slices.Contains([]string{"node_modules", "venv", "bin", "build", "dist", "site"}, name)) {
 			return fs.SkipDir
 		}
 		for pattern, declaration := range testDeclarations {

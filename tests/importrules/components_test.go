@@ -14,15 +14,16 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// componentRules checks the components of the node manager. A component is a struct of the package to which a field of Node points.
-// The order of Node's fields is the order of the layers.
+// componentRules checks the components of the node manager. A component is a struct of the package to which a field of
+// Node points. The order of Node's fields is the order of the layers.
 type componentRules struct {
 	files     *token.FileSet
 	pkg       *types.Package
 	info      *types.Info
 	node      *types.Named
 	functions []*ast.FuncDecl
-	// layer maps each component to its position among Node's fields, and owner maps each field of a component to that component.
+	// layer maps each component to its position among Node's fields, and owner maps each field of a component to that
+	// component.
 	layer      map[*types.Named]int
 	owner      map[*types.Var]*types.Named
 	violations []string
@@ -47,7 +48,8 @@ func newComponentRules(files *token.FileSet, pkg *types.Package, info *types.Inf
 		layer: make(map[*types.Named]int), owner: make(map[*types.Var]*types.Named),
 	}
 	for i, field := range fieldsOf(r.node) {
-		if c := namedType(field.Type()); c != nil && c.Obj().Pkg() == pkg && isComponent(field) && len(fieldsOf(c)) > 0 {
+		if c := namedType(field.Type()); c != nil && c.Obj().Pkg() == pkg && isComponent(field) &&
+			len(fieldsOf(c)) > 0 {
 			r.layer[c] = i
 			for _, own := range fieldsOf(c) {
 				r.owner[own] = c
@@ -97,7 +99,8 @@ func fieldsOf(t types.Type) []*types.Var {
 
 func (r *componentRules) report(pos token.Pos, format string, args ...any) {
 	at := r.files.Position(pos)
-	r.violations = append(r.violations, fmt.Sprintf("%s:%d: ", filepath.Base(at.Filename), at.Line)+fmt.Sprintf(format, args...))
+	r.violations = append(r.violations,
+		fmt.Sprintf("%s:%d: ", filepath.Base(at.Filename), at.Line)+fmt.Sprintf(format, args...))
 }
 
 // checkPointers checks that no struct holds a Node, and that a component points only to lower components.
@@ -114,7 +117,8 @@ func (r *componentRules) checkPointers() {
 			} else if name != "Node" && r.mentionsRoutes(field.Type()) {
 				r.report(field.Pos(), "%s holds the routes of Node", name)
 			} else if to, ok := r.layer[namedType(field.Type())]; ok && inLayer && to >= from {
-				r.report(field.Pos(), "%s points to %s, which is not a lower component", name, namedType(field.Type()).Obj().Name())
+				r.report(field.Pos(), "%s points to %s, which is not a lower component", name,
+					namedType(field.Type()).Obj().Name())
 			}
 		}
 	}
@@ -124,7 +128,9 @@ func (r *componentRules) checkPointers() {
 func mentions(t types.Type, target *types.Named) bool {
 	switch x := t.(type) {
 	case *types.Named:
-		return x == target || slices.ContainsFunc(slices.Collect(x.TypeArgs().Types()), func(arg types.Type) bool { return mentions(arg, target) })
+		return x == target || slices.ContainsFunc(slices.Collect(x.TypeArgs().Types()), func(arg types.Type) bool {
+			return mentions(arg, target)
+		})
 	case interface{ Elem() types.Type }:
 		return mentions(x.Elem(), target)
 	default:
@@ -132,14 +138,16 @@ func mentions(t types.Type, target *types.Named) bool {
 	}
 }
 
-// checkFunction checks that a function takes no Node, and uses no field of a component unless it is a method of that component.
+// checkFunction checks that a function takes no Node, and uses no field of a component unless it is a method of that
+// component.
 func (r *componentRules) checkFunction(fn *ast.FuncDecl) {
 	var receiver *types.Named
 	if fn.Recv != nil {
 		receiver = namedType(r.info.TypeOf(fn.Recv.List[0].Type))
 	}
 	for _, parameter := range fn.Type.Params.List {
-		if mentions(r.info.TypeOf(parameter.Type), r.node) && (receiver != nil || !slices.Contains(nodeTakers, fn.Name.Name)) {
+		if mentions(r.info.TypeOf(parameter.Type), r.node) &&
+			(receiver != nil || !slices.Contains(nodeTakers, fn.Name.Name)) {
 			r.report(parameter.Pos(), "%s takes a Node", fn.Name.Name)
 		} else if r.mentionsRoutes(r.info.TypeOf(parameter.Type)) {
 			r.report(parameter.Pos(), "%s takes the routes of Node", fn.Name.Name)

@@ -43,7 +43,8 @@ func unguardedFd(t *testing.T, fsys fs.FS) (positions []string) {
 func TestOnlyPackageDescriptorCallsFd(t *testing.T) {
 	t.Parallel()
 	for _, at := range unguardedFd(t, os.DirFS(moduleRoot)) {
-		t.Errorf("%s: the number that Fd returns belongs to another file once this file is closed: call descriptor.Use instead", at)
+		t.Errorf("%s: the number that Fd returns belongs to another file once this file is closed: call "+
+			"descriptor.Use instead", at)
 	}
 }
 
@@ -51,7 +52,10 @@ func TestCallsOfFdAreFound(t *testing.T) {
 	t.Parallel()
 	code := &fstest.MapFile{Data: []byte("package p\n\n// f.Fd() in a comment is allowed.\nvar a, b = f.Fd(), f.Fd\n")}
 	got := unguardedFd(t, fstest.MapFS{
-		"go.mod": {Data: []byte("module example.com/m\n")}, "p/p_darwin.go": code, "p/p_test.go": code, "internal/descriptor/p.go": code,
+		"go.mod":                   {Data: []byte("module example.com/m\n")},
+		"p/p_darwin.go":            code,
+		"p/p_test.go":              code,
+		"internal/descriptor/p.go": code,
 	})
 	if want := []string{"p/p_darwin.go:4:14", "p/p_darwin.go:4:22"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

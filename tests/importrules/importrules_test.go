@@ -30,8 +30,8 @@ func TestModuleKeepsItsLayout(t *testing.T) {
 	}
 }
 
-// TestRulesCatchViolations shows that each rule can fail, and that it leaves alone what is right: the files of each case are a
-// module, and want holds the start of each violation that its rule must report, in order.
+// TestRulesCatchViolations shows that each rule can fail, and that it leaves alone what is right: the files of each
+// case are a module, and want holds the start of each violation that its rule must report, in order.
 func TestRulesCatchViolations(t *testing.T) {
 	t.Parallel()
 	proven := map[string]bool{}
@@ -75,8 +75,8 @@ func checkCase(t *testing.T, c violation) {
 	}
 }
 
-// source makes a Go file of a case's shorthand: an optional //go:build line, then the package's name, then what it imports, where
-// "." at the start stands for the module.
+// source makes a Go file of a case's shorthand: an optional //go:build line, then the package's name, then what it
+// imports, where "." at the start stands for the module.
 func source(short string) string {
 	var b strings.Builder
 	if rest, ok := strings.CutPrefix(short, "//"); ok {
@@ -143,7 +143,8 @@ var violations = []violation{
 		want:  []string{"clients/go/mobula/dashboard/d.go imports services/serve"},
 	},
 	{
-		rule: "only Go programs that ask for the dashboard link it", name: "another package of the client, and the way back",
+		rule: "only Go programs that ask for the dashboard link it",
+		name: "another package of the client, and the way back",
 		files: map[string]string{
 			"clients/go/mobula/dashboard/d.go": "dashboard ./services/dashboard ./clients/go/mobula",
 			"clients/go/mobula/tune/t.go":      "tune ./clients/go/mobula/dashboard",
@@ -151,10 +152,14 @@ var violations = []violation{
 			"services/dashboard/d.go":          "dashboard ./gen/v1 ./clients/go/mobula",
 			"services/dashboard/d_test.go":     "dashboard ./clients/go/mobula",
 		},
-		want: []string{"clients/go/mobula/tune/t.go imports clients/go/mobula/dashboard", "services/dashboard/d.go imports clients/go/mobula"},
+		want: []string{
+			"clients/go/mobula/tune/t.go imports clients/go/mobula/dashboard",
+			"services/dashboard/d.go imports clients/go/mobula",
+		},
 	},
 	{
-		rule: "a service imports only the Go client, gen and internal", name: "the agent, the node manager and another service",
+		rule: "a service imports only the Go client, gen and internal",
+		name: "the agent, the node manager and another service",
 		files: map[string]string{
 			"services/jobs/j.go":      "jobs ./clients/go/mobula ./gen/v1 ./internal/id ./services/jobs/store",
 			"services/jobs/j_test.go": "jobs ./agent",
@@ -169,7 +174,8 @@ var violations = []violation{
 	{
 		rule: "pure packages import only pure packages", name: "clock, goroutines, luck and I/O",
 		files: map[string]string{
-			"controlplane/state/s.go":        "state bytes errors fmt slices ./gen/v1 ./internal/id google.golang.org/protobuf/proto encoding/binary",
+			"controlplane/state/s.go": "state bytes errors fmt slices ./gen/v1 ./internal/id " +
+				"google.golang.org/protobuf/proto encoding/binary",
 			"controlplane/state/s_test.go":   "state time testing math/rand/v2",
 			"controlplane/state/s_darwin.go": "state os",
 			"nodemanager/scheduler/s.go":     "scheduler time sync ./nodemanager/resource",
@@ -194,7 +200,8 @@ var violations = []violation{
 	{
 		rule: "the Go client links the node role in one file", name: "one file under the build tag is right",
 		files: map[string]string{
-			"clients/go/mobula/node.go":        "//go:build !mobula_thin && (linux || darwin)\nmobula ./nodemanager ./controlplane",
+			"clients/go/mobula/node.go": "//go:build !mobula_thin && (linux || darwin)\n" +
+				"mobula ./nodemanager ./controlplane",
 			"clients/go/mobula/init.go":        "mobula ./internal/wire ./clients/go/mobula/stub",
 			"clients/go/mobula/mobula_test.go": "mobula ./nodemanager",
 			"clients/go/mobula/stub/s.go":      "stub ./clients/go/mobula",
@@ -203,7 +210,8 @@ var violations = []violation{
 		},
 	},
 	{
-		rule: "the Go client links only what an embedded node needs", name: "the disk store, through its package and directly",
+		rule: "the Go client links only what an embedded node needs",
+		name: "the disk store, through its package and directly",
 		files: map[string]string{
 			"clients/go/mobula/node.go":      "mobula ./controlplane/members",
 			"clients/go/mobula/cluster/c.go": "cluster ./agent/cluster",
@@ -223,7 +231,8 @@ var violations = []violation{
 		want: []string{
 			"clients/go/mobula/internal/call/c.go reaches a server package (internal/wire → nodemanager)",
 			"clients/go/mobula/internal/call/c.go links the node role and lacks",
-			"the node role is linked by more than one file: clients/go/mobula/agent.go, clients/go/mobula/internal/call/c.go",
+			"the node role is linked by more than one file: clients/go/mobula/agent.go, " +
+				"clients/go/mobula/internal/call/c.go",
 		},
 	},
 	{
@@ -260,7 +269,8 @@ var violations = []violation{
 	{
 		rule: "the binary only turns flags into a Config", name: "parts of components, and a server of its own",
 		files: map[string]string{
-			"cmd/mobula/main.go":      "main context os github.com/spf13/cobra ./controlplane ./nodemanager ./internal/build",
+			"cmd/mobula/main.go": "main context os github.com/spf13/cobra ./controlplane ./nodemanager " +
+				"./internal/build",
 			"cmd/mobula/up.go":        "main net/http ./nodemanager/scheduler ./gen/v1",
 			"cmd/mobula/main_test.go": "main net/http",
 		},
@@ -271,7 +281,8 @@ var violations = []violation{
 		},
 	},
 	{
-		rule: "the generator's stages know only the model and the schema", name: "a short cut between stages, and the runtime",
+		rule: "the generator's stages know only the model and the schema",
+		name: "a short cut between stages, and the runtime",
 		files: map[string]string{
 			"codegen/generate.go":            "codegen ./codegen/parse ./codegen/gogen",
 			"codegen/parse/p.go":             "parse ./codegen/model ./codegen/parse/directive",

@@ -17,7 +17,9 @@ import (
 const upwardLinksMax = 39
 
 // unlinkedFields lists the interfaces and functions in components that lead neither to another component nor to Node.
-var unlinkedFields = []string{"cycleFinder.serve", "eventLoop.stop", "jobFollower.stopWatch", "peerLinks.channels", "workerTable.pool"}
+var unlinkedFields = []string{
+	"cycleFinder.serve", "eventLoop.stop", "jobFollower.stopWatch", "peerLinks.channels", "workerTable.pool",
+}
 
 // linkGraph has the links between the components. A component is named by its field in Node.
 type linkGraph struct {
@@ -157,7 +159,8 @@ func (g *linkGraph) reach(from string, seen map[string]bool) map[string]bool {
 // cycles returns each largest set of components that can all reach each other. Each set is sorted by name.
 func (g *linkGraph) cycles() (found [][]string) {
 	for _, first := range g.order {
-		members := slices.DeleteFunc(slices.Sorted(maps.Keys(g.reach(first, map[string]bool{}))), func(other string) bool {
+		members := slices.DeleteFunc(slices.Sorted(maps.Keys(g.reach(first,
+			map[string]bool{}))), func(other string) bool {
 			return !g.reach(other, map[string]bool{})[first]
 		})
 		if len(members) > 0 && members[0] == first {
@@ -172,7 +175,8 @@ func (g *linkGraph) missingFrom(page string) []string {
 	want := []string{fmt.Sprintf("There are %d upward links", len(g.upward))}
 	for _, members := range g.cycles() {
 		names := "`" + strings.Join(members, "`, `") + "`"
-		want = append(want, fmt.Sprintf("%d of the %d components form one cycle: %s.", len(members), len(g.order), names))
+		want = append(want, fmt.Sprintf("%d of the %d components form one cycle: %s.", len(members),
+			len(g.order), names))
 	}
 	page = strings.Join(strings.Fields(page), " ")
 	if cycles := len(want) - 1; strings.Count(page, "form one cycle") > cycles {

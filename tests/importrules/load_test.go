@@ -1,6 +1,7 @@
-// Package importrules holds the module to its layout, as docs/ARCHITECTURE.md draws it: who may import whom, and what packages and files are like.
-// It reads the import lines of every Go file, whatever its build constraints, so that a rule holds on all platforms and for all
-// build tags at once. A rule about a package that does not exist has nothing to say.
+// Package importrules holds the module to its layout, as docs/ARCHITECTURE.md draws it: who may import whom, and what
+// packages and files are like. It reads the import lines of every Go file, whatever its build constraints, so that a
+// rule holds on all platforms and for all build tags at once. A rule about a package that does not exist has nothing to
+// say.
 package importrules
 
 import (
@@ -50,8 +51,8 @@ func withinAny(dir string, roots ...string) bool {
 	return slices.ContainsFunc(roots, func(root string) bool { return within(dir, root) })
 }
 
-// load reads a module's files as the go command sees them: without testdata, hidden directories and nested modules, and without
-// scripts that say "//go:build ignore".
+// load reads a module's files as the go command sees them: without testdata, hidden directories and nested modules, and
+// without scripts that say "//go:build ignore".
 func load(fsys fs.FS) (*module, error) {
 	name, err := moduleName(fsys)
 	if err != nil {
@@ -170,8 +171,8 @@ func ignored(expr constraint.Expr) bool {
 	return expr != nil && expr.String() == "ignore"
 }
 
-// reaches returns how dir comes to import a directory below one of the roots, as the path of imports from dir on, or nil if it
-// does not. It looks through packages of the module, tests left out.
+// reaches returns how dir comes to import a directory below one of the roots, as the path of imports from dir on, or
+// nil if it does not. It looks through packages of the module, tests left out.
 func (m *module) reaches(dir string, roots ...string) []string {
 	seen := map[string]bool{dir: true}
 	queue := [][]string{{dir}}

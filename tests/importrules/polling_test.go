@@ -10,7 +10,9 @@ import (
 
 var (
 	// takesCondition matches a whole function whose last parameter is a condition.
-	takesCondition = regexp.MustCompile(`(?m)^func (?:\(.*?\) )?(\w+)\(.*func\(\) (?:bool|error|string)\).*\{\n(?:\t.*\n|\n)*\}`)
+	takesCondition = regexp.MustCompile(
+		`(?m)^func (?:\(.*?\) )?(\w+)\(.*func\(\) (?:bool|error|string)\).*\{\n(?:\t.*\n|\n)*\}`,
+	)
 	// pausesInLoop matches a loop at the top level of a function that is followed by a pause.
 	pausesInLoop = regexp.MustCompile(`(?s)\n\tfor .*(time\.Sleep\(|time\.After\(|<-tick|pause\.Wait\()`)
 )

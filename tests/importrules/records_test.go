@@ -25,8 +25,8 @@ type recordRules struct {
 
 // mutators lists the functions that change the map or the slice that is their first argument.
 var mutators = []string{
-	"clear", "copy", "delete", "maps.Copy", "maps.DeleteFunc", "maps.Insert", "rand.Read", "slices.Delete", "slices.DeleteFunc",
-	"slices.Reverse", "slices.Sort", "slices.SortFunc", "slices.SortStableFunc", "smallsort.Func",
+	"clear", "copy", "delete", "maps.Copy", "maps.DeleteFunc", "maps.Insert", "rand.Read", "slices.Delete",
+	"slices.DeleteFunc", "slices.Reverse", "slices.Sort", "slices.SortFunc", "slices.SortStableFunc", "smallsort.Func",
 }
 
 // findWriters returns the writers of each field of a record.
@@ -168,7 +168,8 @@ func TestEachFieldOfARecordHasOneWriter(t *testing.T) {
 		t.Errorf("%s: give the change a method on the record, or on the component that owns the field", violation)
 	}
 	for _, name := range []string{
-		"job.driver", "actor.killed", "link.session", "task.Task.Run", "template.uses", "session.job", "worker.killed", "clusterRoutes.start",
+		"job.driver", "actor.killed", "link.session", "task.Task.Run", "template.uses", "session.job", "worker.killed",
+		"clusterRoutes.start",
 	} {
 		if len(r.writers[name]) == 0 {
 			t.Errorf("no writer of %s was found", name)

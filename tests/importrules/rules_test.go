@@ -33,7 +33,8 @@ var rules = []rule{
 	{"packages are named after what they do", packageNames},
 }
 
-// serverDirs hold the code of nodes, servers and services. Only one file of the Go client may link any of it into a user's program.
+// serverDirs hold the code of nodes, servers and services. Only one file of the Go client may link any of it into a
+// user's program.
 var serverDirs = []string{"agent", "controlplane", "nodemanager", "services", "cmd"}
 
 func meetOnlyThroughGen(m *module) []string {
@@ -45,7 +46,8 @@ func meetOnlyThroughGen(m *module) []string {
 			}
 			for _, dir := range f.local {
 				if way := m.reaches(dir, side[1]); way != nil {
-					bad = append(bad, fmt.Sprintf("%s reaches %s (%s): they meet only through gen", f.path, side[1], strings.Join(way, " → ")))
+					bad = append(bad, fmt.Sprintf("%s reaches %s (%s): they meet only through gen", f.path, side[1],
+						strings.Join(way, " → ")))
 				}
 			}
 		}
@@ -54,7 +56,9 @@ func meetOnlyThroughGen(m *module) []string {
 }
 
 // layers lists the parts of the module from top to bottom. Directories in one row are on the same layer.
-var layers = [][]string{{"cmd"}, {"services"}, {"clients/go"}, {"agent"}, {"controlplane", "nodemanager"}, {"internal"}, {"gen"}}
+var layers = [][]string{
+	{"cmd"}, {"services"}, {"clients/go"}, {"agent"}, {"controlplane", "nodemanager"}, {"internal"}, {"gen"},
+}
 
 // layerOf returns the index in layers of the layer that holds dir, or -1 if no layer does.
 func layerOf(dir string) int {
@@ -68,7 +72,8 @@ func importsRunOneWay(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			if imported := layerOf(dir); imported >= 0 && imported < layerOf(f.dir) && (f.dir != dashboardClientDir || dir != dashboardDir) {
+			if imported := layerOf(dir); imported >= 0 && imported < layerOf(f.dir) &&
+				(f.dir != dashboardClientDir || dir != dashboardDir) {
 				bad = append(bad, fmt.Sprintf("%s imports %s, which is on a higher layer", f.path, dir))
 			}
 		}
@@ -84,7 +89,10 @@ func servicesStayOutside(m *module) []string {
 		}
 		for _, dir := range f.local {
 			if !withinAny(dir, component(f.dir), "clients/go", "gen", "internal") {
-				bad = append(bad, fmt.Sprintf("%s imports %s: a service uses a cluster from outside, so add an RPC for what it lacks", f.path, dir))
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: a service uses a cluster from outside, so add an RPC for what it lacks", f.path,
+					dir,
+				))
 			}
 		}
 	}
@@ -93,23 +101,27 @@ func servicesStayOutside(m *module) []string {
 
 // pureDirs hold state machines and models that take events in and give effects out.
 var pureDirs = []string{
-	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler", "nodemanager/resource",
-	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
-	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan",
-	"services/jobs/submission", "services/gateway/internal/resume", "services/autoscaler/decision", "internal/smallsort", "internal/accelerator",
+	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler",
+	"nodemanager/resource",
+	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer",
+	"nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
+	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan", "services/jobs/submission",
+	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/smallsort", "internal/accelerator",
 	"internal/keyspace",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.
 var pureLocal = []string{"gen", "internal/id", "internal/labels", "internal/redact", "internal/spelling"}
 
-// pureForeign lists all else that they may import; a name that ends in a slash stands for all packages below it. The list says
-// what is allowed, so that a new source of time, luck or I/O is refused without anybody having thought of it. Time stays out even
-// for its constants: an event carries nanoseconds, and with the package so near somebody would call Now.
+// pureForeign lists all else that they may import; a name that ends in a slash stands for all packages below it. The
+// list says what is allowed, so that a new source of time, luck or I/O is refused without anybody having thought of it.
+// Time stays out even for its constants: an event carries nanoseconds, and with the package so near somebody would call
+// Now.
 var pureForeign = []string{
-	"bytes", "cmp", "container/", "crypto/sha256", "encoding/", "errors", "fmt", "hash", "hash/adler32", "hash/crc32", "hash/crc64",
-	"hash/fnv", "iter", "maps", "math", "math/bits", "math/cmplx", "regexp", "slices", "sort", "strconv", "strings", "unicode",
-	"unicode/", "unsafe",
+	"bytes", "cmp", "container/", "crypto/sha256", "encoding/", "errors", "fmt", "hash", "hash/adler32",
+	"hash/crc32", "hash/crc64",
+	"hash/fnv", "iter", "maps", "math", "math/bits", "math/cmplx", "regexp", "slices", "sort", "strconv",
+	"strings", "unicode", "unicode/", "unsafe",
 	// Interfaces, and buffers, for what the caller reads or writes; alone they do nothing.
 	"bufio", "io",
 	// Commands and snapshots are protobuf messages.
@@ -129,7 +141,9 @@ func pure(m *module) []string {
 		}
 		for _, imported := range f.foreign {
 			if !allowed(imported, pureForeign) {
-				bad = append(bad, fmt.Sprintf("%s imports %q: a pure package has no I/O, clock, goroutine or randomness", f.path, imported))
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %q: a pure package has no I/O, clock, goroutine or randomness", f.path, imported,
+				))
 			}
 		}
 	}
@@ -172,7 +186,8 @@ func clientLinksNodeOnce(m *module) []string {
 			links = append(links, f.path)
 		}
 		if f.dir != "clients/go/mobula" && !optIn {
-			bad = append(bad, fmt.Sprintf("%s reaches a server package (%s): only a file of clients/go/mobula may", f.path, strings.Join(way, " → ")))
+			bad = append(bad, fmt.Sprintf("%s reaches a server package (%s): only a file of clients/go/mobula may",
+				f.path, strings.Join(way, " → ")))
 		}
 		thin := func(on bool) bool {
 			return f.build == nil || f.build.Eval(func(tag string) bool { return tag != "mobula_thin" || on })
@@ -187,8 +202,8 @@ func clientLinksNodeOnce(m *module) []string {
 	return bad
 }
 
-// linksNode returns how a file of the client reaches a server package other than through the client's own packages, whose files
-// are looked at for themselves.
+// linksNode returns how a file of the client reaches a server package other than through the client's own packages,
+// whose files are looked at for themselves.
 func linksNode(m *module, f file) []string {
 	for _, dir := range f.local {
 		if within(dir, "clients/go") {
@@ -202,13 +217,17 @@ func linksNode(m *module, f file) []string {
 }
 
 // standingOnly lists the packages that an embedded node never runs. Each would make every user's program larger.
-var standingOnly = []string{"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "controlplane/boltlog", "controlplane/replica", "controlplane/shard"}
+var standingOnly = []string{
+	"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "controlplane/boltlog", "controlplane/replica",
+	"controlplane/shard",
+}
 
 func clientLinksEmbeddedNodeOnly(m *module) []string {
 	var bad []string
 	for _, dir := range standingOnly {
 		if way := m.reaches("clients/go/mobula", dir); way != nil {
-			bad = append(bad, fmt.Sprintf("every program would link %s (%s): pass it in through a Config", dir, strings.Join(way, " → ")))
+			bad = append(bad, fmt.Sprintf("every program would link %s (%s): pass it in through a Config", dir,
+				strings.Join(way, " → ")))
 		}
 	}
 	for _, f := range m.files {
@@ -220,7 +239,8 @@ func clientLinksEmbeddedNodeOnly(m *module) []string {
 	return bad
 }
 
-// The dashboard, and the package with which a Go program gives its own node one. That import is the only one that points to a higher layer.
+// The dashboard, and the package with which a Go program gives its own node one. That import is the only one that
+// points to a higher layer.
 const dashboardDir, dashboardClientDir = "services/dashboard", "clients/go/mobula/dashboard"
 
 func dashboardIsOptIn(m *module) []string {
@@ -231,10 +251,16 @@ func dashboardIsOptIn(m *module) []string {
 		}
 		for _, dir := range f.local {
 			switch {
-			case within(f.dir, "clients/go") && f.dir != dashboardClientDir && withinAny(dir, dashboardDir, dashboardClientDir):
-				bad = append(bad, fmt.Sprintf("%s imports %s: its importers would link an HTTP server and the pages without asking for them", f.path, dir))
+			case within(f.dir, "clients/go") && f.dir != dashboardClientDir &&
+				withinAny(dir, dashboardDir, dashboardClientDir):
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: its importers would link an HTTP server and the pages without asking for them",
+					f.path, dir,
+				))
 			case within(f.dir, dashboardDir) && within(dir, "clients/go"):
-				bad = append(bad, fmt.Sprintf("%s imports %s: the Go client may link the dashboard, so the dashboard uses only RPCs", f.path, dir))
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: the Go client may link the dashboard, so the dashboard uses only RPCs", f.path, dir,
+				))
 			}
 		}
 	}
@@ -249,7 +275,9 @@ func internalLeaves(m *module) []string {
 		}
 		for _, dir := range f.local {
 			if !withinAny(dir, "internal", "gen") {
-				bad = append(bad, fmt.Sprintf("%s imports %s: an internal package is a leaf, and imports only others and gen", f.path, dir))
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: an internal package is a leaf, and imports only others and gen", f.path, dir,
+				))
 			}
 		}
 	}
@@ -277,7 +305,9 @@ func internalUsers(m *module) []string {
 	for _, dir := range slices.Sorted(maps.Keys(users)) {
 		of := slices.Sorted(maps.Keys(users[dir]))
 		if len(of) < 2 && fewUsers[dir] == "" {
-			bad = append(bad, fmt.Sprintf("%s has %d user(s) %v: a package with one user belongs to it (tests do not count)", dir, len(of), of))
+			bad = append(bad, fmt.Sprintf(
+				"%s has %d user(s) %v: a package with one user belongs to it (tests do not count)", dir, len(of), of,
+			))
 		}
 	}
 	for _, dir := range slices.Sorted(maps.Keys(fewUsers)) {
@@ -288,8 +318,8 @@ func internalUsers(m *module) []string {
 	return bad
 }
 
-// component names the part of the system that a directory belongs to. Each internal package, client, program, example and
-// service is its own part.
+// component names the part of the system that a directory belongs to. Each internal package, client, program, example
+// and service is its own part.
 func component(dir string) string {
 	if within(dir, "internal") {
 		return dir
@@ -301,11 +331,12 @@ func component(dir string) string {
 	return parts[0]
 }
 
-// binaryForeign lists what cmd/mobula may import from outside the module: enough to read flags, print, and wait for a signal.
+// binaryForeign lists what cmd/mobula may import from outside the module: enough to read flags, print, and wait for a
+// signal.
 var binaryForeign = []string{
-	"cmp", "context", "encoding/hex", "encoding/json", "errors", "fmt", "io", "log/slog", "maps", "os", "os/exec", "os/signal", "path/filepath", "runtime", "runtime/debug", "slices",
-	"strconv", "strings", "syscall", "text/tabwriter", "time", "embed",
-	"github.com/spf13/cobra", "golang.org/x/term", "golang.org/x/sys/unix",
+	"cmp", "context", "encoding/hex", "encoding/json", "errors", "fmt", "io", "log/slog", "maps", "os", "os/exec",
+	"os/signal", "path/filepath", "runtime", "runtime/debug", "slices", "strconv", "strings", "syscall",
+	"text/tabwriter", "time", "embed", "github.com/spf13/cobra", "golang.org/x/term", "golang.org/x/sys/unix",
 }
 
 func binaryOnlyWires(m *module) []string {
@@ -315,17 +346,29 @@ func binaryOnlyWires(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/autoscaler", "services/dashboard", "services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics", "services/profiles", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
-			plugged := slices.Contains([]string{"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
+			root := slices.Contains([]string{
+				"controlplane", "nodemanager", "agent", "services/autoscaler", "services/dashboard",
+				"services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics",
+				"services/profiles", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula",
+				"codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1",
+			}, dir)
+			// By the binary, so that no embedded node links them.
+			plugged := slices.Contains([]string{
+				"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "gen/mobula/cluster/v1",
+				"gen/mobula/servers/v1",
+			}, dir)
 			// The Jobs API has a server, a client, and their messages.
 			jobs := slices.Contains([]string{"services/jobs", "services/jobs/client", "services/jobs/submission"}, dir)
 			if !root && !plugged && !jobs && !withinAny(dir, "internal", "cmd/mobula") {
-				bad = append(bad, fmt.Sprintf("%s imports %s: the binary wires the roots of components, not their parts", f.path, dir))
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: the binary wires the roots of components, not their parts", f.path, dir,
+				))
 			}
 		}
 		for _, imported := range f.foreign {
 			if !allowed(imported, binaryForeign) {
-				bad = append(bad, fmt.Sprintf("%s imports %q: the binary turns flags into a Config and nothing else", f.path, imported))
+				bad = append(bad, fmt.Sprintf("%s imports %q: the binary turns flags into a Config and nothing else",
+					f.path, imported))
 			}
 		}
 	}
@@ -333,7 +376,9 @@ func binaryOnlyWires(m *module) []string {
 }
 
 func generatorStages(m *module) []string {
-	stages := []string{"codegen/parse", "codegen/model", "codegen/schema", "codegen/gogen", "codegen/pygen", "codegen/tsgen"}
+	stages := []string{
+		"codegen/parse", "codegen/model", "codegen/schema", "codegen/gogen", "codegen/pygen", "codegen/tsgen",
+	}
 	var bad []string
 	for _, f := range m.files {
 		if f.test || !within(f.dir, "codegen") {
@@ -343,9 +388,14 @@ func generatorStages(m *module) []string {
 			if !withinAny(dir, "codegen", "internal", "gen") {
 				bad = append(bad, fmt.Sprintf("%s imports %s: the generator links nothing of the runtime", f.path, dir))
 			}
-			own := slices.ContainsFunc(stages, func(stage string) bool { return within(f.dir, stage) && within(dir, stage) })
-			if withinAny(f.dir, stages...) && withinAny(dir, stages...) && !own && !within(dir, "codegen/model") && !within(dir, "codegen/schema") {
-				bad = append(bad, fmt.Sprintf("%s imports %s: stages of the generator share the model and the schema only", f.path, dir))
+			own := slices.ContainsFunc(stages, func(stage string) bool {
+				return within(f.dir, stage) && within(dir, stage)
+			})
+			if withinAny(f.dir, stages...) && withinAny(dir, stages...) && !own && !within(dir, "codegen/model") &&
+				!within(dir, "codegen/schema") {
+				bad = append(bad, fmt.Sprintf(
+					"%s imports %s: stages of the generator share the model and the schema only", f.path, dir,
+				))
 			}
 		}
 	}
@@ -380,7 +430,8 @@ func examplesArePublic(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			inside := within(dir, "internal") || strings.Contains(dir, "/internal/") || withinAny(dir, append([]string{"gen"}, serverDirs...)...)
+			inside := within(dir, "internal") || strings.Contains(dir, "/internal/") ||
+				withinAny(dir, append([]string{"gen"}, serverDirs...)...)
 			if inside {
 				bad = append(bad, fmt.Sprintf("%s imports %s: an example uses what a user can", f.path, dir))
 			}

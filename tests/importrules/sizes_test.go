@@ -17,7 +17,8 @@ import (
 // methodsMax is how many methods a type may have. A type that nears the limit has a second job.
 const methodsMax = 60
 
-// methodLimits holds the exceptions to methodsMax. Node only wires and routes. The pure state machines have a method for every event.
+// methodLimits holds the exceptions to methodsMax. Node only wires and routes. The pure state machines have a method
+// for every event.
 var methodLimits = map[string]int{
 	"nodemanager/service.Node":        40,
 	"nodemanager/scheduler.Scheduler": 110,
@@ -26,8 +27,11 @@ var methodLimits = map[string]int{
 	"controlplane/state.State":        110,
 }
 
-// fieldLimits holds the records that many components share. What one component keeps in such a record belongs in one struct field.
-var fieldLimits = map[string]int{"nodemanager/service.job": 20, "nodemanager/service.actor": 20, "nodemanager/service.template": 20}
+// fieldLimits holds the records that many components share. What one component keeps in such a record belongs in one
+// struct field.
+var fieldLimits = map[string]int{
+	"nodemanager/service.job": 20, "nodemanager/service.actor": 20, "nodemanager/service.template": 20,
+}
 
 // typeSize describes a named type. A method that is declared for several platforms counts once.
 type typeSize struct {
@@ -133,7 +137,8 @@ func (s typeSizes) oversized() (violations []string) {
 			violations = append(violations, fmt.Sprintf("%s has %d methods, and may have %d", name, count, limit))
 		}
 		if limit, limited := fieldLimits[name]; limited && s[name].fields > limit {
-			violations = append(violations, fmt.Sprintf("%s has %d fields, and may have %d", name, s[name].fields, limit))
+			violations = append(violations,
+				fmt.Sprintf("%s has %d fields, and may have %d", name, s[name].fields, limit))
 		}
 	}
 	return violations
@@ -145,7 +150,8 @@ func TestNoTypeIsTooLarge(t *testing.T) {
 	for _, violation := range sizes.oversized() {
 		t.Errorf("%s: move one of its jobs into a new type", violation)
 	}
-	for _, name := range slices.Concat(slices.Collect(maps.Keys(methodLimits)), slices.Collect(maps.Keys(fieldLimits))) {
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(methodLimits)),
+		slices.Collect(maps.Keys(fieldLimits))) {
 		if sizes[name] == nil {
 			t.Errorf("%s has a limit, but does not exist", name)
 		}
@@ -165,8 +171,9 @@ func TestLargeTypesAreFound(t *testing.T) {
 		return &fstest.MapFile{Data: []byte("package service\n" + strings.Join(parts, "\n"))}
 	}
 	got := measureTypes(t, fstest.MapFS{
-		"go.mod":                          {Data: []byte("module example.com/m\n")},
-		"nodemanager/service/a.go":        source("type Node struct{ *base }", withMethods("Node", 40), withMethods("base", 1), withMethods("fits", 60)),
+		"go.mod": {Data: []byte("module example.com/m\n")},
+		"nodemanager/service/a.go": source("type Node struct{ *base }", withMethods("Node", 40),
+			withMethods("base", 1), withMethods("fits", 60)),
 		"nodemanager/service/a_darwin.go": source(withMethods("fits", 60), withMethods("large", 61)),
 		"nodemanager/service/a_test.go":   source(withMethods("fake", 61)),
 		"nodemanager/service/job.go":      source("type job struct{", strings.Repeat("_, _, _ int\n", 7), "}"),

@@ -137,7 +137,8 @@ func TestFailedConstructorFailsTheActorAndEveryCall(t *testing.T) {
 func checkConstructorError(t *testing.T, err error, reason string) {
 	t.Helper()
 	if reason == "panic" {
-		if all := fmt.Sprintf("%+v", err); !strings.Contains(all, "the constructor panics") || !strings.Contains(all, "NewLogFailing") {
+		if all := fmt.Sprintf("%+v", err); !strings.Contains(all, "the constructor panics") ||
+			!strings.Contains(all, "NewLogFailing") {
 			t.Errorf("the error lacks the panic or its stack: %s", all)
 		}
 		return
@@ -152,10 +153,12 @@ func TestMethodsErrorsAndPanicsLeaveTheActorAlive(t *testing.T) {
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
 		log := work.NewLogRemote(ctx, "first")
-		if e := harness.Failure(t, log.FailRemote(ctx), mobula.TaskFailed); !errors.Is(e, work.ErrEmpty) || !strings.HasSuffix(e.Function, "work.Log.Fail") {
+		if e := harness.Failure(t, log.FailRemote(ctx), mobula.TaskFailed); !errors.Is(e, work.ErrEmpty) ||
+			!strings.HasSuffix(e.Function, "work.Log.Fail") {
 			t.Errorf("the error is not the method's: %+v", e)
 		}
-		if e := harness.Failure(t, log.PanicRemote(ctx), mobula.TaskFailed); !strings.Contains(e.Stack, "work.(*Log).Panic") {
+		if e := harness.Failure(t, log.PanicRemote(ctx), mobula.TaskFailed); !strings.Contains(e.Stack,
+			"work.(*Log).Panic") {
 			t.Errorf("the stack is not the method's: %+v", e)
 		}
 		if got := harness.Get(t, log.AppendRemote(ctx, "on")); got != 2 {
@@ -219,7 +222,8 @@ func TestOneOfManyConstructorsOfANameWins(t *testing.T) {
 		ids := map[string]bool{}
 		var all sync.WaitGroup
 		handles := make([]work.LogHandle, n)
-		defer runtime.KeepAlive(handles) // The actor stops when its handles are collected, and a late constructor would create another.
+		// The actor stops when its handles are collected, and a late constructor would create another.
+		defer runtime.KeepAlive(handles)
 		for i := range n {
 			all.Go(func() {
 				handles[i] = work.NewLogRemote(ctx, fmt.Sprint(i), mobula.Name("one"), mobula.GetIfExists())

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// sizes are numbers of elements: of values that travel inline, that lie in a shared segment, and that have one of their own.
+// sizes are numbers of elements: of values that travel inline, that lie in a shared segment, and that have one of their
+// own.
 var sizes = []int{10, 5_000, 40_000, 2_000_000}
 
 func TestArgumentsMayBeKeptAndChanged(t *testing.T) {

@@ -21,11 +21,13 @@ func cancelled[T any](t *testing.T, ref mobula.Ref[T], execution mobula.Executio
 	t.Helper()
 	e := harness.Failure(t, ref, mobula.Cancelled)
 	if e.Execution != execution || !errors.Is(e, context.Canceled) {
-		t.Errorf("the error says %v (is context.Canceled: %v), want %v: %+v", e.Execution, errors.Is(e, context.Canceled), execution, e)
+		t.Errorf("the error says %v (is context.Canceled: %v), want %v: %+v", e.Execution,
+			errors.Is(e, context.Canceled), execution, e)
 	}
 }
 
-// awaitQueued waits until the node has a queued task. A worker's submission may reach the node after the worker has reached a gate.
+// awaitQueued waits until the node has a queued task. A worker's submission may reach the node after the worker has
+// reached a gate.
 func awaitQueued(ctx context.Context, t *testing.T) {
 	t.Helper()
 	wait.Until(t, "a task is queued", func() bool {
@@ -34,11 +36,12 @@ func awaitQueued(ctx context.Context, t *testing.T) {
 	})
 }
 
-// cancelGrace is how long the node waits for a cancelled task. It then abandons the task, and kills the process once no other task runs there.
+// cancelGrace is how long the node waits for a cancelled task. It then abandons the task, and kills the process once no
+// other task runs there.
 const cancelGrace = time.Second
 
-// keepWorker runs a task without CPUs in the shared worker, until the test ends. The worker then survives even if a cancelled task takes longer
-// than cancelGrace to return.
+// keepWorker runs a task without CPUs in the shared worker, until the test ends. The worker then survives even if a
+// cancelled task takes longer than cancelGrace to return.
 func keepWorker(ctx context.Context, t *testing.T, options ...mobula.Option) {
 	t.Helper()
 	g := gate.New(t)
@@ -164,7 +167,8 @@ func TestForcedCancellationKillsTheProcessAndSparesTheSiblings(t *testing.T) {
 		d.AwaitGone(t)
 		g.Open("sibling", "")
 		if w := harness.Get(t, sibling); w.Attempt != 2 || w.PID == d.PID {
-			t.Errorf("the sibling ended in attempt %d in process %d, want 2 in another than %d", w.Attempt, w.PID, d.PID)
+			t.Errorf("the sibling ended in attempt %d in process %d, want 2 in another than %d",
+				w.Attempt, w.PID, d.PID)
 		}
 		if got := g.Count("deaf"); got != 1 {
 			t.Errorf("the cancelled task ran %d times, want once", got)
@@ -277,8 +281,9 @@ func TestCancellationsThatRaceResolveEveryRef(t *testing.T) {
 	})
 }
 
-// expireWhileRunning gives submit a context whose deadline is to expire while tasks run. submit reports whether its tasks started before the
-// deadline. If they did not, it gets a longer deadline, because no fixed one is long enough for every machine.
+// expireWhileRunning gives submit a context whose deadline is to expire while tasks run. submit reports whether its
+// tasks started before the deadline. If they did not, it gets a longer deadline, because no fixed one is long enough
+// for every machine.
 func expireWhileRunning(ctx context.Context, t *testing.T, submit func(scope context.Context) (started bool)) {
 	t.Helper()
 	for limit := time.Second; limit < harness.WaitLimit; limit *= 2 {
@@ -351,7 +356,8 @@ func expired[T any](t *testing.T, ref mobula.Ref[T], execution mobula.Execution)
 	t.Helper()
 	e := harness.Failure(t, ref, mobula.DeadlineExceeded)
 	if e.Execution != execution || !errors.Is(e, context.DeadlineExceeded) {
-		t.Errorf("the error says %v (is context.DeadlineExceeded: %v), want %v: %+v", e.Execution, errors.Is(e, context.DeadlineExceeded), execution, e)
+		t.Errorf("the error says %v (is context.DeadlineExceeded: %v), want %v: %+v", e.Execution,
+			errors.Is(e, context.DeadlineExceeded), execution, e)
 	}
 }
 

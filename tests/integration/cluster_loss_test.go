@@ -60,7 +60,8 @@ func TestValuesOfAKilledNodeAreReconstructedOrLost(t *testing.T) {
 		large := work.PatternRemote(ctx, mib, 1, at("b"))
 		second := work.EchoRefs(ctx, large, at("b")) // of a value that is lost with it
 		put := harness.Get(t, work.ShelveRemote(ctx, mib, at("b")))
-		solo := work.NewSoloRemote(ctx, filepath.Join(t.TempDir(), "lives"), at("b"), mobula.MaxRestarts(1), mobula.MaxTaskRetries(1))
+		solo := work.NewSoloRemote(ctx, filepath.Join(t.TempDir(), "lives"), at("b"), mobula.MaxRestarts(1),
+			mobula.MaxTaskRetries(1))
 		called := solo.PatternRemote(ctx, mib, 1)
 		if _, _, err := mobula.Wait(ctx, []mobula.AnyRef{large, second, called}, 3, 0); err != nil {
 			t.Fatal(err)
@@ -73,7 +74,9 @@ func TestValuesOfAKilledNodeAreReconstructedOrLost(t *testing.T) {
 		}
 		member(t, a, agent.Config{Resources: map[string]float64{"any": 10, "b": 10}})
 		want := work.Sum(work.Pattern(mib, 1))
-		for what, ref := range map[string]mobula.Ref[[]byte]{"a lost result": large, "a result of a lost one": second, "a lost result of an actor": called} {
+		for what, ref := range map[string]mobula.Ref[[]byte]{
+			"a lost result": large, "a result of a lost one": second, "a lost result of an actor": called,
+		} {
 			if got := work.Sum(harness.Get(t, ref)); got != want {
 				t.Errorf("%s has the checksum %x after reconstruction, want %x", what, got, want)
 			}
@@ -113,7 +116,8 @@ func TestPausedNodeIsDeclaredDeadAndStopsWhenItResumes(t *testing.T) {
 
 // leaver is the program of a driver that ends while large values travel between the node it is connected to and others.
 func leaver(ctx context.Context, address string, out io.Writer) error {
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(address), mobula.WithWorkerEnv("MOBULA_HARNESS_MARK", os.Getenv("MOBULA_HARNESS_MARK")))
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(address),
+		mobula.WithWorkerEnv("MOBULA_HARNESS_MARK", os.Getenv("MOBULA_HARNESS_MARK")))
 	if err != nil {
 		return err
 	}

@@ -31,11 +31,14 @@ func TestProgramStartsAClusterAndLosesANode(t *testing.T) {
 	if sum, err := ledger.AddRemote(ctx, 3).Get(ctx); err != nil || sum != 3 {
 		t.Fatalf("sum = %d, %v", sum, err)
 	}
-	group, err := mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1000}}, mobula.Name("huge"))
-	if groups, listErr := mobula.ListPlacementGroups(ctx); errors.Join(err, listErr) != nil || len(groups) != 1 || groups[0].Group != group || groups[0].State != "PENDING" {
+	group, err := mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1000}},
+		mobula.Name("huge"))
+	if groups, listErr := mobula.ListPlacementGroups(ctx); errors.Join(err, listErr) != nil || len(groups) != 1 ||
+		groups[0].Group != group || groups[0].State != "PENDING" {
 		t.Errorf("the groups are %v: %v, %v", groups, err, listErr)
 	}
-	if total, free, err := mobula.ClusterResources(ctx); err != nil || total["CPU"] != 2 || total["object_store_memory"] != 300<<20 || total["far"] != 1 || free["far"] != 0 {
+	if total, free, err := mobula.ClusterResources(ctx); err != nil || total["CPU"] != 2 ||
+		total["object_store_memory"] != 300<<20 || total["far"] != 1 || free["far"] != 0 {
 		t.Errorf("the cluster has %v, and %v free: %v", total, free, err)
 	}
 	lost := nodes.Members()[1]
@@ -48,7 +51,8 @@ func TestProgramStartsAClusterAndLosesANode(t *testing.T) {
 	if _, err := nodes.Add(t.Context(), far); err != nil {
 		t.Fatal(err)
 	}
-	if sum, err := ledger.AddRemote(ctx, 4).Get(ctx); err != nil || sum != 7 && sum != 4 { // the state may have been on its way when its node was lost
+	// The state may have been on its way when its node was lost.
+	if sum, err := ledger.AddRemote(ctx, 4).Get(ctx); err != nil || sum != 7 && sum != 4 {
 		t.Errorf("sum = %d, %v", sum, err)
 	}
 }

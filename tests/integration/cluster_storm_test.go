@@ -22,8 +22,9 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// Nodes are killed and stopped at random moments while they work. Nothing hangs, each ref has the right value or an error that says what was lost, an
-// actor never has two incarnations at the same time, and in the end nothing is left at the nodes.
+// Nodes are killed and stopped at random moments while they work. Nothing hangs, each ref has the right value or an
+// error that says what was lost, an actor never has two incarnations at the same time, and in the end nothing is left
+// at the nodes.
 func TestNodesAreKilledAndStoppedUnderLoad(t *testing.T) {
 	t.Parallel()
 	seeds, most := 20, (rounds+1)*roundMost
@@ -41,7 +42,8 @@ func TestNodesAreKilledAndStoppedUnderLoad(t *testing.T) {
 const (
 	// rounds is how many a long storm has.
 	rounds = 5
-	// roundMost is how long the refs of one may take to resolve: storms share the processors, and members that get none for five seconds leave their cluster.
+	// roundMost is how long the refs of one may take to resolve: storms share the processors, and members that get none
+	// for five seconds leave their cluster.
 	roundMost = time.Minute
 )
 
@@ -110,7 +112,8 @@ func promised[T any](what string, ref mobula.Ref[T], right func(T) bool, errs ..
 func newStorm(t *testing.T, seed uint64) *storm {
 	t.Helper()
 	// The storm waits for leases to expire. It has a process of its own, so the variable affects no other test.
-	if err := os.Setenv(fixture.LeaseVariable, fixture.ShortLease); err != nil { //nolint:usetesting // t.Setenv refuses parallel tests.
+	//nolint:usetesting // t.Setenv refuses parallel tests.
+	if err := os.Setenv(fixture.LeaseVariable, fixture.ShortLease); err != nil {
 		t.Fatal(err)
 	}
 	s := &storm{t: t, random: rand.New(rand.NewPCG(seed, seed)), head: first(t, agent.Config{})}
@@ -118,7 +121,11 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	s.ctx = harness.Open(t, mobula.WithAddress(s.head.Address))
 	for i := range 3 {
 		file := filepath.Join(t.TempDir(), "incarnations")
-		s.solos = append(s.solos, &solo{file: file, SoloHandle: work.NewSoloRemote(s.ctx, file, at("any"), mobula.CPU(0), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-(i % 2)))})
+		s.solos = append(s.solos, &solo{
+			file: file,
+			SoloHandle: work.NewSoloRemote(s.ctx, file, at("any"), mobula.CPU(0), mobula.MaxRestarts(-1),
+				mobula.MaxTaskRetries(-(i % 2))),
+		})
 	}
 	return s
 }
@@ -131,7 +138,8 @@ func (s *storm) fill() {
 		name := fmt.Sprint("n", s.joined)
 		node := member(s.t, s.head, agent.Config{Resources: map[string]float64{"any": 10, name: 10}})
 		s.members = append(s.members, &storming{Node: node, name: name})
-		s.t.Cleanup(func() { // A member that the machine has stalled for a lease leaves, like one that the storm has stopped.
+		// A member that the machine has stalled for a lease leaves, like one that the storm has stopped.
+		s.t.Cleanup(func() {
 			if strings.Contains(node.Stderr(), "cut off") {
 				node.Wait(s.t)
 				node.Said(s.t, "cut off")
@@ -150,7 +158,8 @@ func (s *storm) run() {
 	if !long.Enabled() {
 		faults = []func(){s.kill, s.stop, s.goOn}
 	}
-	s.random.Shuffle(len(faults)-1, func(i, j int) { faults[i], faults[j] = faults[j], faults[i] }) // goOn is the last one
+	// goOn is the last one
+	s.random.Shuffle(len(faults)-1, func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	for round, fault := range faults {
 		promises := s.load()
 		refs := make([]mobula.AnyRef, len(promises))
@@ -207,11 +216,14 @@ func (s *storm) keep(round int, promises []promise) {
 func (s *storm) load() (all []promise) {
 	anywhere := []mobula.Option{at("any"), mobula.MaxRetries(-1)}
 	for i := range 10 {
-		all = append(all, promised("a sum", work.AddRemote(s.ctx, i, 1, anywhere...), func(v int) bool { return v == i+1 }))
+		all = append(all, promised("a sum", work.AddRemote(s.ctx, i, 1, anywhere...),
+			func(v int) bool { return v == i+1 }))
 	}
-	all = append(all, promised("a task that submits tasks", work.FanRemote(s.ctx, 10, anywhere...), func(v int) bool { return v == 55 }))
+	all = append(all, promised("a task that submits tasks", work.FanRemote(s.ctx, 10, anywhere...),
+		func(v int) bool { return v == 55 }))
 	for _, b := range s.made {
-		all = append(all, promised("the sum of a value of the last round", work.SumRefs(s.ctx, b.ref, anywhere...), func(v uint32) bool { return v == b.sum() }))
+		all = append(all, promised("the sum of a value of the last round", work.SumRefs(s.ctx, b.ref, anywhere...),
+			func(v uint32) bool { return v == b.sum() }))
 	}
 	s.made = nil
 	for range 4 {
@@ -219,12 +231,15 @@ func (s *storm) load() (all []promise) {
 		b.ref = work.PatternRemote(s.ctx, b.size, b.seed, anywhere...)
 		s.made = append(s.made, b)
 		all = append(all,
-			promised("the sum of a value", work.SumRefs(s.ctx, b.ref, anywhere...), func(v uint32) bool { return v == b.sum() }),
+			promised("the sum of a value", work.SumRefs(s.ctx, b.ref, anywhere...),
+				func(v uint32) bool { return v == b.sum() }),
 			promised("a value", b.ref, func(v []byte) bool { return work.Sum(v) == b.sum() }))
 	}
 	put := work.ShelveRemote(s.ctx, mib, anywhere...)
 	all = append(all, promised("a put", put, func(inner mobula.Ref[[]byte]) bool {
-		p := promised("what was put", inner, func(v []byte) bool { return work.Sum(v) == work.Sum(work.Pattern(mib, 0)) }, mobula.ObjectLost)
+		p := promised("what was put", inner, func(v []byte) bool {
+			return work.Sum(v) == work.Sum(work.Pattern(mib, 0))
+		}, mobula.ObjectLost)
 		ctx, cancel := context.WithTimeout(s.ctx, roundMost)
 		defer cancel()
 		err := p.check(ctx)
@@ -240,12 +255,15 @@ func (s *storm) load() (all []promise) {
 		}
 		b := bulk{size: 1 + s.random.IntN(mib), seed: s.random.Uint64()}
 		b.ref = solo.PatternRemote(s.ctx, b.size, b.seed)
-		all = append(all, promised("a large result of an actor", b.ref, func(v []byte) bool { return work.Sum(v) == b.sum() }, lost...))
+		all = append(all, promised("a large result of an actor", b.ref, func(v []byte) bool {
+			return work.Sum(v) == b.sum()
+		}, lost...))
 		for range 3 {
 			all = append(all, promised("a call of an actor", solo.NextRemote(s.ctx), func(v work.Turn) bool {
 				before := solo.last
 				solo.last = v
-				return v.Incarnation > before.Incarnation && v.Call >= 1 || v.Incarnation == before.Incarnation && v.Call > before.Call
+				return v.Incarnation > before.Incarnation && v.Call >= 1 ||
+					v.Incarnation == before.Incarnation && v.Call > before.Call
 			}, lost...))
 		}
 	}
@@ -284,7 +302,9 @@ func (s *storm) nap() {
 func (s *storm) stop() {
 	v := s.victim()
 	for used := false; !used; { // one that has just joined the cluster may not know, and cannot give up
-		ready, _, err := mobula.Wait(s.ctx, []mobula.AnyRef{work.HereRemote(s.ctx, at(v.name), mobula.MaxRetries(0))}, 1, time.Second)
+		ready, _, err := mobula.Wait(s.ctx, []mobula.AnyRef{
+			work.HereRemote(s.ctx, at(v.name), mobula.MaxRetries(0)),
+		}, 1, time.Second)
 		if err != nil {
 			s.t.Fatal(err)
 		}

@@ -27,7 +27,8 @@ func first(t *testing.T, cfg agent.Config) *harness.Node {
 	return member(t, nil, cfg)
 }
 
-// member starts a node that joins the cluster of a head, with one CPU unless cfg says otherwise. The two are as far apart as on two machines.
+// member starts a node that joins the cluster of a head, with one CPU unless cfg says otherwise. The two are as far
+// apart as on two machines.
 func member(t *testing.T, of *harness.Node, cfg agent.Config) *harness.Node {
 	t.Helper()
 	if of != nil {
@@ -63,7 +64,9 @@ func TestTasksThatMeetRunAtTwoNodes(t *testing.T) {
 		b := member(t, a, agent.Config{})
 		g := gate.New(t)
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
-		refs := []mobula.Ref[work.Where]{work.StopRemote(ctx, g.Address(), "meet"), work.StopRemote(ctx, g.Address(), "meet")}
+		refs := []mobula.Ref[work.Where]{
+			work.StopRemote(ctx, g.Address(), "meet"), work.StopRemote(ctx, g.Address(), "meet"),
+		}
 		one, other := g.Await(t, "meet"), g.Await(t, "meet") // both are there, and a node has one CPU
 		if ranAt(a, one.PID) == ranAt(a, other.PID) || ranAt(b, one.PID) == ranAt(b, other.PID) {
 			t.Errorf("the tasks run in the processes %d and %d: not one at each node", one.PID, other.PID)
@@ -79,10 +82,13 @@ func TestValuesMoveBetweenSameHostPeers(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		a := harness.StartNode(t, agent.Config{Listen: "127.0.0.1", CPUs: 1, StoreBytes: storeBytes})
-		harness.StartNode(t, agent.Config{Join: a.Join, CPUs: 1, StoreBytes: storeBytes, Resources: map[string]float64{"b": 1}})
+		harness.StartNode(t, agent.Config{
+			Join: a.Join, CPUs: 1, StoreBytes: storeBytes, Resources: map[string]float64{"b": 1},
+		})
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		b := work.PatternRemote(ctx, 10*mib, 7, at("b"))
-		if here, there := harness.Get(t, work.SumRefs(ctx, b, at("b"))), harness.Get(t, work.SumRefs(ctx, b)); here != there {
+		if here, there := harness.Get(t, work.SumRefs(ctx, b, at("b"))),
+			harness.Get(t, work.SumRefs(ctx, b)); here != there {
 			t.Errorf("the checksum is %x at one node and %x at the other", here, there)
 		}
 	})
@@ -91,7 +97,8 @@ func TestValuesMoveBetweenSameHostPeers(t *testing.T) {
 func TestLargeValueOfAnotherNodeArrivesWhole(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		size := long.Size(80*mib, 1<<30) // The quick size is more than one segment, and more than the longest range of a transfer.
+		// The quick size is more than one segment, and more than the longest range of a transfer.
+		size := long.Size(80*mib, 1<<30)
 		room := uint64(size) + storeBytes
 		a := first(t, agent.Config{StoreBytes: room})
 		member(t, a, agent.Config{StoreBytes: room, Resources: map[string]float64{"b": 1}})
@@ -144,7 +151,8 @@ func TestAnExplanationGoesOnAtTheNodeThatHasTheTask(t *testing.T) {
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		ref := work.StopRemote(ctx, g.Address(), "there", at("b"))
 		v := g.Await(t, "there")
-		if why, err := mobula.Explain(ctx, ref); err != nil || !strings.Contains(why, fmt.Sprint("runs in process ", v.PID)) {
+		if why, err := mobula.Explain(ctx, ref); err != nil ||
+			!strings.Contains(why, fmt.Sprint("runs in process ", v.PID)) {
 			t.Errorf("the explanation is %q, error %v", why, err)
 		}
 		v.Release("")
@@ -188,14 +196,18 @@ func TestErrorsCrossNodes(t *testing.T) {
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		check := func(what string, err error) {
 			var small *work.TooSmallError
-			if !errors.Is(err, work.ErrEmpty) || !errors.As(err, &small) || *small != (work.TooSmallError{Want: 7, Have: 3}) {
+			if !errors.Is(err, work.ErrEmpty) || !errors.As(err, &small) ||
+				*small != (work.TooSmallError{Want: 7, Have: 3}) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		check("of a task at another node", harness.Failure(t, work.FailRemote(ctx, work.FailJoined, at("b")), mobula.TaskFailed))
-		check("through tasks at both", harness.Failure(t, work.RelayRemote(ctx, 3, work.FailJoined, at("b")), mobula.TaskFailed))
+		check("of a task at another node",
+			harness.Failure(t, work.FailRemote(ctx, work.FailJoined, at("b")), mobula.TaskFailed))
+		check("through tasks at both",
+			harness.Failure(t, work.RelayRemote(ctx, 3, work.FailJoined, at("b")), mobula.TaskFailed))
 		failed := work.FlakyRemote(ctx, openGate(t, "joined", work.FailJoined), "joined", at("b"))
-		check("of an argument from another node", harness.Failure(t, work.AddRefs(ctx, failed, mobula.Val(1), at("a")), mobula.TaskFailed))
+		check("of an argument from another node",
+			harness.Failure(t, work.AddRefs(ctx, failed, mobula.Val(1), at("a")), mobula.TaskFailed))
 		panicked := harness.Failure(t, work.PanicRemote(ctx, "error", at("b")), mobula.TaskFailed)
 		if !errors.Is(panicked, work.ErrEmpty) || !strings.Contains(panicked.Stack, "work.Panic") {
 			t.Errorf("a panic at another node: %+v", panicked)
@@ -204,7 +216,8 @@ func TestErrorsCrossNodes(t *testing.T) {
 		if !errors.Is(method, work.ErrEmpty) {
 			t.Errorf("of an actor's method: %+v", method)
 		}
-		harness.Fails(t, work.CrashRemote(ctx, openGate(t, "crash", ""), "crash", work.CrashKill, mobula.MaxRetries(1), at("b")), mobula.WorkerCrashed)
+		harness.Fails(t, work.CrashRemote(ctx, openGate(t, "crash", ""), "crash", work.CrashKill, mobula.MaxRetries(1),
+			at("b")), mobula.WorkerCrashed)
 	})
 }
 

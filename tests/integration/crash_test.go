@@ -34,11 +34,13 @@ func TestCrashOfAnyKindIsRetriedAndThenBlamedWithItsReason(t *testing.T) {
 			t.Run(how, func(t *testing.T) {
 				g.Open(how, "")
 				const retries = 1
-				e := harness.Failure(t, work.CrashRemote(ctx, g.Address(), how, how, mobula.MaxRetries(retries)), mobula.WorkerCrashed)
+				e := harness.Failure(t, work.CrashRemote(ctx, g.Address(), how, how, mobula.MaxRetries(retries)),
+					mobula.WorkerCrashed)
 				if got := g.Count(how); got != retries+1 {
 					t.Errorf("it ran %d times, want %d: %+v", got, retries+1, e)
 				}
-				if e.Execution != mobula.MayHaveExecuted || e.PID == 0 || e.Attempt != retries+1 || !strings.HasSuffix(e.Function, "work.Crash") {
+				if e.Execution != mobula.MayHaveExecuted || e.PID == 0 || e.Attempt != retries+1 ||
+					!strings.HasSuffix(e.Function, "work.Crash") {
 					t.Errorf("error lacks something: %#v", e)
 				}
 				if all := fmt.Sprintf("%+v", e); !strings.Contains(all, crashSigns[how]) {
@@ -83,7 +85,8 @@ func TestAnActorThatCrashesTakesOnlyActorsOfItsProcessAndTheErrorSaysSo(t *testi
 		g.Open("crash", "")
 		harness.Fails(t, guilty.CrashRemote(ctx, g.Address(), "crash", work.CrashExit), mobula.ActorDied)
 		e := harness.Failure(t, neighbour.LinesRemote(ctx), mobula.ActorDied)
-		if text := e.Error(); !strings.Contains(text, "one of 2 actors in that process") || !strings.Contains(text, "isolation=process") {
+		if text := e.Error(); !strings.Contains(text, "one of 2 actors in that process") ||
+			!strings.Contains(text, "isolation=process") {
 			t.Errorf("the error does not say what the actor shared: %s", text)
 		}
 		harness.Get(t, apart.LinesRemote(ctx))
@@ -115,10 +118,12 @@ func TestWithoutRetriesATaskRunsAtMostOnce(t *testing.T) {
 		bystander := work.StopRemote(ctx, g.Address(), "bystander", mobula.MaxRetries(0))
 		seen := g.Await(t, "bystander")
 		g.Open("crash", "")
-		harness.Fails(t, work.CrashRemote(ctx, g.Address(), "crash", work.CrashKill, mobula.MaxRetries(0)), mobula.WorkerCrashed)
+		harness.Fails(t, work.CrashRemote(ctx, g.Address(), "crash", work.CrashKill, mobula.MaxRetries(0)),
+			mobula.WorkerCrashed)
 		e := harness.Failure(t, bystander, mobula.WorkerCrashed)
 		if e.Execution != mobula.MayHaveExecuted || e.PID != seen.PID {
-			t.Errorf("the bystander's error says execution %v in process %d, want %v in %d", e.Execution, e.PID, mobula.MayHaveExecuted, seen.PID)
+			t.Errorf("the bystander's error says execution %v in process %d, want %v in %d", e.Execution, e.PID,
+				mobula.MayHaveExecuted, seen.PID)
 		}
 		if a, b := g.Count("crash"), g.Count("bystander"); a != 1 || b != 1 {
 			t.Errorf("the tasks ran %d and %d times, want once", a, b)
@@ -144,7 +149,8 @@ func TestOnlyTheGuiltyFailsWhenAProcessCrashes(t *testing.T) {
 			}
 		}
 		g.Open("guilty", "")
-		allGone(t, []int{first.PID}) // The task leaves the gate before it crashes, and the siblings must not finish in between.
+		// The task leaves the gate before it crashes, and the siblings must not finish in between.
+		allGone(t, []int{first.PID})
 		for i := range siblings {
 			g.Open(fmt.Sprintf("sibling %d", i), "")
 		}
@@ -163,50 +169,69 @@ func TestOnlyTheGuiltyFailsWhenAProcessCrashes(t *testing.T) {
 	})
 }
 
-// killSteps are the steps of a call at which its worker is killed. Each returns the ref of a call that was interrupted there, and a
-// function that lets its next attempt go on.
+// killSteps are the steps of a call at which its worker is killed. Each returns the ref of a call that was interrupted
+// there, and a function that lets its next attempt go on.
 var killSteps = []struct {
 	name string
-	call func(ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option) (mobula.Ref[work.Where], func())
+	call func(
+		ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option,
+	) (mobula.Ref[work.Where], func())
 	// ran is how often the call has had its effect when the worker is killed.
 	ran int
 }{
-	{"before the worker reads it", func(ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option) (mobula.Ref[work.Where], func()) {
-		t.Helper()
-		pid := harness.Get(t, work.HereRemote(ctx)).PID
-		harness.Stop(t, pid)
-		ref := work.EffectRemote(ctx, g.Address(), "step", options...)
-		harness.Get(t, work.HereRemote(ctx, mobula.IsolateProcess())) // the node has dealt with what was submitted before
-		kill(t, pid, syscall.SIGKILL)
-		return ref, func() { openBoth(g) }
-	}, 0},
-	{"while it runs", func(ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option) (mobula.Ref[work.Where], func()) {
-		t.Helper()
-		ref := work.EffectRemote(ctx, g.Address(), "step", options...)
-		v := g.Await(t, "step")
-		kill(t, v.PID, syscall.SIGKILL)
-		v.AwaitGone(t)
-		return ref, func() { openBoth(g) }
-	}, 1},
-	{"after its effect and before its reply", func(ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option) (mobula.Ref[work.Where], func()) {
-		t.Helper()
-		ref := work.EffectRemote(ctx, g.Address(), "step", options...)
-		g.Await(t, "step").Release("")
-		v := g.Await(t, "step done")
-		kill(t, v.PID, syscall.SIGKILL)
-		v.AwaitGone(t)
-		return ref, func() { openBoth(g) }
-	}, 1},
-	{"while it is stopped", func(ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option) (mobula.Ref[work.Where], func()) {
-		t.Helper()
-		ref := work.EffectRemote(ctx, g.Address(), "step", options...)
-		v := g.Await(t, "step")
-		harness.Stop(t, v.PID)
-		v.Release("")
-		kill(t, v.PID, syscall.SIGKILL)
-		v.AwaitGone(t)
-		return ref, func() { openBoth(g) }
-	}, 1},
+	{
+		"before the worker reads it", func(
+			ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option,
+		) (mobula.Ref[work.Where], func()) {
+			t.Helper()
+			pid := harness.Get(t, work.HereRemote(ctx)).PID
+			harness.Stop(t, pid)
+			ref := work.EffectRemote(ctx, g.Address(), "step", options...)
+			// The node has dealt with what was submitted before.
+			harness.Get(t, work.HereRemote(ctx, mobula.IsolateProcess()))
+			kill(t, pid, syscall.SIGKILL)
+			return ref, func() { openBoth(g) }
+		}, 0,
+	},
+	{
+		"while it runs", func(
+			ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option,
+		) (mobula.Ref[work.Where], func()) {
+			t.Helper()
+			ref := work.EffectRemote(ctx, g.Address(), "step", options...)
+			v := g.Await(t, "step")
+			kill(t, v.PID, syscall.SIGKILL)
+			v.AwaitGone(t)
+			return ref, func() { openBoth(g) }
+		}, 1,
+	},
+	{
+		"after its effect and before its reply", func(
+			ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option,
+		) (mobula.Ref[work.Where], func()) {
+			t.Helper()
+			ref := work.EffectRemote(ctx, g.Address(), "step", options...)
+			g.Await(t, "step").Release("")
+			v := g.Await(t, "step done")
+			kill(t, v.PID, syscall.SIGKILL)
+			v.AwaitGone(t)
+			return ref, func() { openBoth(g) }
+		}, 1,
+	},
+	{
+		"while it is stopped", func(
+			ctx context.Context, t *testing.T, g *gate.Gate, options ...mobula.Option,
+		) (mobula.Ref[work.Where], func()) {
+			t.Helper()
+			ref := work.EffectRemote(ctx, g.Address(), "step", options...)
+			v := g.Await(t, "step")
+			harness.Stop(t, v.PID)
+			v.Release("")
+			kill(t, v.PID, syscall.SIGKILL)
+			v.AwaitGone(t)
+			return ref, func() { openBoth(g) }
+		}, 1,
+	},
 }
 
 func openBoth(g *gate.Gate) {
@@ -279,14 +304,28 @@ func TestUsersErrorsAreRetriedOnlyWhenAskedFor(t *testing.T) {
 		}{
 			{"not by default", work.FailSentinel, nil, 1},
 			{"any error", work.FailPlain, []mobula.Option{mobula.RetryErrors(), mobula.MaxRetries(2)}, 3},
-			{"a registered sentinel", work.FailSentinel, []mobula.Option{mobula.RetryErrors("work.ErrEmpty"), mobula.MaxRetries(2)}, 3},
-			{"a registered type", work.FailTyped, []mobula.Option{mobula.RetryErrors("work.ErrEmpty", "work.TooSmall"), mobula.MaxRetries(1)}, 2},
-			{"not another one", work.FailTyped, []mobula.Option{mobula.RetryErrors("work.ErrEmpty"), mobula.MaxRetries(2)}, 1},
+			{
+				"a registered sentinel", work.FailSentinel, []mobula.Option{
+					mobula.RetryErrors("work.ErrEmpty"), mobula.MaxRetries(2),
+				}, 3,
+			},
+			{
+				"a registered type", work.FailTyped, []mobula.Option{
+					mobula.RetryErrors("work.ErrEmpty", "work.TooSmall"), mobula.MaxRetries(1),
+				}, 2,
+			},
+			{
+				"not another one", work.FailTyped, []mobula.Option{
+					mobula.RetryErrors("work.ErrEmpty"), mobula.MaxRetries(2),
+				}, 1,
+			},
 			{"not without retries", work.FailPlain, []mobula.Option{mobula.RetryErrors(), mobula.MaxRetries(0)}, 1},
 		} {
 			t.Run(c.name, func(t *testing.T) {
 				g.Open(c.name, c.how)
-				e := harness.Failure(t, work.FlakyRemote(ctx, g.Address(), c.name, append(c.options, mobula.RetryDelay(0))...), mobula.TaskFailed)
+				e := harness.Failure(t,
+					work.FlakyRemote(ctx, g.Address(), c.name, append(c.options, mobula.RetryDelay(0))...),
+					mobula.TaskFailed)
 				if got := g.Count(c.name); got != c.runs || e.Attempt != c.runs {
 					t.Errorf("it ran %d times and the error is of attempt %d, want %d", got, e.Attempt, c.runs)
 				}
@@ -296,9 +335,11 @@ func TestUsersErrorsAreRetriedOnlyWhenAskedFor(t *testing.T) {
 			const delay = 2 * time.Second // The default is one second.
 			g.Open("delayed", work.FailPlain)
 			begun := time.Now()
-			ref := work.FlakyRemote(ctx, g.Address(), "delayed", mobula.RetryErrors(), mobula.MaxRetries(1), mobula.RetryDelay(delay))
+			ref := work.FlakyRemote(ctx, g.Address(), "delayed", mobula.RetryErrors(), mobula.MaxRetries(1),
+				mobula.RetryDelay(delay))
 			if e := harness.Failure(t, ref, mobula.TaskFailed); e.Attempt != 2 || time.Since(begun) < delay {
-				t.Errorf("attempt %d failed after %v, want attempt 2 after at least %v", e.Attempt, time.Since(begun), delay)
+				t.Errorf("attempt %d failed after %v, want attempt 2 after at least %v", e.Attempt,
+					time.Since(begun), delay)
 			}
 		})
 		t.Run("until it succeeds", func(t *testing.T) {

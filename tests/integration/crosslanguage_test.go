@@ -27,11 +27,13 @@ func TestTypedStubsCallPython(t *testing.T) {
 		ctx := openPython(t, folder)
 		t.Run("functions", func(t *testing.T) {
 			want := model.Judgement{Mood: model.MoodGood, Score: 1, Words: []string{"a", "good"}}
-			got := harness.Get(t, model.JudgeRemote(ctx, "a good day", &model.JudgeArguments{Mode: new(model.ModeExact), Limit: new(2)}))
+			got := harness.Get(t, model.JudgeRemote(ctx, "a good day",
+				&model.JudgeArguments{Mode: new(model.ModeExact), Limit: new(2)}))
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
-			if got := harness.Get(t, model.JudgeRefs(ctx, mobula.Val("rain"), nil)); got.Mood != model.MoodBad || got.Score != 0.5 {
+			if got := harness.Get(t, model.JudgeRefs(ctx, mobula.Val("rain"), nil)); got.Mood != model.MoodBad ||
+				got.Score != 0.5 {
 				t.Errorf("got %+v", got)
 			}
 			if got := harness.Get(t, model.NormRemote(ctx, []float32{3, 4})); got != 5 {
@@ -47,9 +49,11 @@ func TestTypedStubsCallPython(t *testing.T) {
 			}
 		})
 		t.Run("tensors", func(t *testing.T) {
-			got := harness.Get(t, model.ScaleRemote(ctx, mobula.TensorOf([]float64{1, 2, 3, 4}, 2, 2), &model.ScaleArguments{By: new(10.0)}))
+			got := harness.Get(t, model.ScaleRemote(ctx, mobula.TensorOf([]float64{1, 2, 3, 4}, 2, 2),
+				&model.ScaleArguments{By: new(10.0)}))
 			elements, err := mobula.Elements[float64](got)
-			if err != nil || !slices.Equal(got.Shape, []int{2, 2}) || !slices.Equal(elements, []float64{10, 20, 30, 40}) {
+			if err != nil || !slices.Equal(got.Shape, []int{2, 2}) ||
+				!slices.Equal(elements, []float64{10, 20, 30, 40}) {
 				t.Errorf("got %v of shape %v, %v", elements, got.Shape, err)
 			}
 			if _, err := mobula.Elements[float32](got); err == nil {
@@ -57,7 +61,8 @@ func TestTypedStubsCallPython(t *testing.T) {
 			}
 		})
 		t.Run("streams", func(t *testing.T) {
-			if got, err := read(ctx, model.WordsRemote(ctx, "to be or not")); err != nil || !slices.Equal(got, []string{"to", "be", "or", "not"}) {
+			if got, err := read(ctx, model.WordsRemote(ctx, "to be or not")); err != nil ||
+				!slices.Equal(got, []string{"to", "be", "or", "not"}) {
 				t.Errorf("got %v, %v", got, err)
 			}
 		})
@@ -73,17 +78,20 @@ func TestTypedStubsCallPython(t *testing.T) {
 			if got, err := read(ctx, found.StepsRemote(ctx, 2)); err != nil || !slices.Equal(got, []int{12, 13}) {
 				t.Errorf("got %v, %v", got, err)
 			}
-			if got := harness.Get(t, counter.MoodRemote(ctx, model.Judgement{Mood: model.MoodBad, Score: 1})); got != "BAD" {
+			if got := harness.Get(t,
+				counter.MoodRemote(ctx, model.Judgement{Mood: model.MoodBad, Score: 1})); got != "BAD" {
 				t.Errorf("the method got the mood %q, and no member of the enum", got)
 			}
 			boxes := map[string]model.Box{"a": {X: 5}}
-			if got := harness.Get(t, model.UseRemote(ctx, counter, boxes, model.LevelHigh, []any{"x"})); got != int64(20) {
+			if got := harness.Get(t,
+				model.UseRemote(ctx, counter, boxes, model.LevelHigh, []any{"x"})); got != int64(20) {
 				t.Errorf("got %v", got)
 			}
 		})
 		t.Run("errors", func(t *testing.T) {
 			_, err := model.JudgeRemote(ctx, "", nil).Get(ctx)
-			if e, ok := errors.AsType[*mobula.Error](err); !ok || e.Kind != mobula.TaskFailed || e.Function != "model.judge" {
+			if e, ok := errors.AsType[*mobula.Error](err); !ok || e.Kind != mobula.TaskFailed ||
+				e.Function != "model.judge" {
 				t.Errorf("got %+v", err)
 			}
 		})
@@ -120,7 +128,8 @@ func TestTypedStubsCallTypeScript(t *testing.T) { //nolint:paralleltest // it ch
 	if got := harness.Get(t, tools.RenderRemote(ctx, "four", sized)); !slices.Equal(got, []byte{4, 3, 7}) {
 		t.Errorf("got %v, want what was given", got)
 	}
-	if got, err := read(ctx, tools.LinesRemote(ctx, "so\nit\ngoes")); err != nil || !slices.Equal(got, []string{"so", "it", "goes"}) {
+	if got, err := read(ctx, tools.LinesRemote(ctx, "so\nit\ngoes")); err != nil ||
+		!slices.Equal(got, []string{"so", "it", "goes"}) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	if got := harness.Get(t, tools.LaterRemote(ctx, nil)); got != nil {

@@ -35,10 +35,18 @@ func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 		return all
 	}
 	for name, ask := range map[string]func(ctx context.Context) mobula.Ref[int]{
-		"an actor that asks itself":   func(ctx context.Context) mobula.Ref[int] { return friends(ctx, 1)[0].AskRemote(ctx, 1) },
-		"three actors":                func(ctx context.Context) mobula.Ref[int] { return friends(ctx, 3)[0].AskRemote(ctx, 3) },
-		"a goroutine without context": func(ctx context.Context) mobula.Ref[int] { return friends(ctx, 1)[0].AskLaterRemote(ctx, 1) },
-		"through a task":              func(ctx context.Context) mobula.Ref[int] { return friends(ctx, 1)[0].AskByTaskRemote(ctx) },
+		"an actor that asks itself": func(ctx context.Context) mobula.Ref[int] {
+			return friends(ctx, 1)[0].AskRemote(ctx, 1)
+		},
+		"three actors": func(ctx context.Context) mobula.Ref[int] {
+			return friends(ctx, 3)[0].AskRemote(ctx, 3)
+		},
+		"a goroutine without context": func(ctx context.Context) mobula.Ref[int] {
+			return friends(ctx, 1)[0].AskLaterRemote(ctx, 1)
+		},
+		"through a task": func(ctx context.Context) mobula.Ref[int] {
+			return friends(ctx, 1)[0].AskByTaskRemote(ctx)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -47,9 +55,11 @@ func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 				ctx := harness.Open(t, mobula.WithOutput(&out))
 				ref := ask(ctx)
 				named := func(text string) bool {
-					return strings.Contains(text, deadlockWarning) && strings.Contains(text, "user.Friend.Ask") && strings.Contains(text, "user/deadlock.go:")
+					return strings.Contains(text, deadlockWarning) && strings.Contains(text, "user.Friend.Ask") &&
+						strings.Contains(text, "user/deadlock.go:")
 				}
-				wait.Within(namedWithin).Until(t, "a warning that names the deadlock", func() bool { return named(out.String()) })
+				wait.Within(namedWithin).Until(t, "a warning that names the deadlock",
+					func() bool { return named(out.String()) })
 				if text, err := mobula.Explain(ctx, ref); err != nil || !named(text) {
 					t.Errorf("explained as %s, %v", text, err)
 				}

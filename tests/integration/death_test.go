@@ -20,14 +20,16 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// goneWithin is how soon everything that a dead process has started must be gone: at once, but for what a busy machine adds.
+// goneWithin is how soon everything that a dead process has started must be gone: at once, but for what a busy machine
+// adds.
 const goneWithin = harness.WaitLimit
 
-// busy is the program of a driver that keeps a shared worker, an isolated one and two actors busy at a gate until it is killed. Its
-// input is the gate's address and, if there is one, the node's.
+// busy is the program of a driver that keeps a shared worker, an isolated one and two actors busy at a gate until it is
+// killed. Its input is the gate's address and, if there is one, the node's.
 func busy(ctx context.Context, input string, out io.Writer) error {
 	address, node, _ := strings.Cut(input, " ")
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(node), mobula.WithCPUs(4), mobula.WithWorkerEnv("MOBULA_HARNESS_MARK", os.Getenv("MOBULA_HARNESS_MARK")))
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(node), mobula.WithCPUs(4),
+		mobula.WithWorkerEnv("MOBULA_HARNESS_MARK", os.Getenv("MOBULA_HARNESS_MARK")))
 	if err != nil {
 		return err
 	}
@@ -37,8 +39,10 @@ func busy(ctx context.Context, input string, out io.Writer) error {
 	refs := []mobula.Ref[work.Where]{
 		shared,
 		work.StopRemote(ctx, address, "isolated", mobula.IsolateProcess()),
-		work.NewLogRemote(ctx, "a", mobula.MaxRestarts(-1)).StopRemote(ctx, address, "actor", mobula.MaxTaskRetries(-1)),
-		work.NewLogRemote(ctx, "b", mobula.IsolateProcess(), mobula.Name("named"), mobula.MaxRestarts(-1)).HoldRemote(ctx, address, "deaf"),
+		work.NewLogRemote(ctx, "a", mobula.MaxRestarts(-1)).StopRemote(ctx, address, "actor",
+			mobula.MaxTaskRetries(-1)),
+		work.NewLogRemote(ctx, "b", mobula.IsolateProcess(), mobula.Name("named"),
+			mobula.MaxRestarts(-1)).HoldRemote(ctx, address, "deaf"),
 	}
 	if _, err := fmt.Fprintln(out, "busy"); err != nil {
 		return err
@@ -137,7 +141,10 @@ func TestNodeOutlivesADriverOfAnotherAndEndsItsJob(t *testing.T) {
 
 func TestDeadNodeResolvesEveryRefAndTakesItsWorkersAlong(t *testing.T) {
 	t.Parallel()
-	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGSEGV, syscall.SIGABRT} {
+	for _, s := range []syscall.Signal{
+		syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP,
+		syscall.SIGSEGV, syscall.SIGABRT,
+	} {
 		for _, embedded := range []bool{true, false} {
 			name := s.String() + " to a node of its own"
 			if embedded {
@@ -154,7 +161,8 @@ func TestDeadNodeResolvesEveryRefAndTakesItsWorkersAlong(t *testing.T) {
 	}
 }
 
-func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper // A test's body: its lines are what a failure must name.
+//nolint:thelper // A test's body: its lines are what a failure must name.
+func nodeDies(t *testing.T, s syscall.Signal, embedded bool) {
 	var options []mobula.InitOption
 	pid := 0
 	if !embedded {
@@ -197,8 +205,8 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 	allGone(t, append(descendants, pid))
 }
 
-// awaitGuard waits until a node has a guard, which kills the workers and their subprocesses if the node cannot. The node starts its guard in
-// the background.
+// awaitGuard waits until a node has a guard, which kills the workers and their subprocesses if the node cannot. The
+// node starts its guard in the background.
 func awaitGuard(t *testing.T, node int) {
 	t.Helper()
 	wait.Until(t, "the node has a guard", func() bool {
@@ -233,8 +241,8 @@ func failure[T any](t *testing.T, ref mobula.Ref[T]) error {
 	return err
 }
 
-// lost checks that an error is that of a node that ended, or of one that said so before: a node that is told to end may fail its
-// tasks and say goodbye.
+// lost checks that an error is that of a node that ended, or of one that said so before: a node that is told to end may
+// fail its tasks and say goodbye.
 func lost(t *testing.T, err error, execution mobula.Execution) {
 	t.Helper()
 	var e *mobula.Error

@@ -88,7 +88,8 @@ func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
 		a := first(t, agent.Config{})
 		b, c := member(t, a, with("shelf")), member(t, a, with("shelf"))
 		creator, end := harness.OpenUntil(t, mobula.WithAddress(b.Address), mobula.WithNamespace("shelves"))
-		made := work.NewShelfRemote(creator, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), at("shelf"))
+		made := work.NewShelfRemote(creator, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1),
+			mobula.MaxTaskRetries(-1), at("shelf"))
 		harness.Get(t, made.SizeRemote(creator, nil))
 		end()
 		ctx, s, stop := shelf(t, a)

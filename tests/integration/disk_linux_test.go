@@ -22,8 +22,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// fill makes the disk full for a process, and room again: the system refuses to write to any file of a process whose limit is reached, as it
-// does on a full disk.
+// fill makes the disk full for a process, and room again: the system refuses to write to any file of a process whose
+// limit is reached, as it does on a full disk.
 func fill(t *testing.T, pid int) (room func()) {
 	t.Helper()
 	var before unix.Rlimit
@@ -84,7 +84,9 @@ func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("a task on a node whose disk is full returns %d", got)
 		}
-		wait.Until(t, "the node says that its disk is full", func() bool { return strings.Contains(node.Stderr(), "disk is full") })
+		wait.Until(t, "the node says that its disk is full", func() bool {
+			return strings.Contains(node.Stderr(), "disk is full")
+		})
 		if err := failure(t, named); !strings.Contains(err.Error(), "disk is full") {
 			t.Errorf("a name that cannot be written down is refused without the reason: %v", err)
 		}
@@ -135,7 +137,9 @@ func TestNodeRefusesADamagedDirectory(t *testing.T) {
 		if bytes.Equal(good, bad) {
 			t.Fatal("the log does not hold the key")
 		}
-		for what, damaged := range map[string][]byte{"bit of an entry": bad, "three pages": good[:3*os.Getpagesize()], "nothing": nil} {
+		for what, damaged := range map[string][]byte{
+			"bit of an entry": bad, "three pages": good[:3*os.Getpagesize()], "nothing": nil,
+		} {
 			if err := os.WriteFile(path, damaged, 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -1,2 +1,3 @@
-// Package integration tests one node against real processes: what a user is promised, and every fault that one node can have.
+// Package integration tests one node against real processes: what a user is promised, and every fault that one node can
+// have.
 package integration

@@ -38,7 +38,8 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 		say := func(change func(*mobulav1.Hello)) func(*harness.Raw) {
 			return func(r *harness.Raw) { r.Hello(nil, change) }
 		}
-		denied, invalid := mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
+		denied, invalid := mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED,
+			mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
 		for name, c := range map[string]struct {
 			act  func(*harness.Raw)
 			want mobulav1.ErrorKind // unspecified when no answer is due
@@ -60,16 +61,22 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 				write(append(header(100, hello, 0), 1, 2, 3))(r)
 				r.End()
 			}, 0},
-			"without a secret":            {say(func(h *mobulav1.Hello) { h.Secret = nil }), denied},
-			"with a wrong secret":         {say(func(h *mobulav1.Hello) { h.Secret[0] ^= 1 }), denied},
-			"with half the secret":        {say(func(h *mobulav1.Hello) { h.Secret = h.Secret[:16] }), denied},
-			"in a worker's role":          {say(func(h *mobulav1.Hello) { h.Role = mobulav1.Role_ROLE_WORKER }), denied},
-			"in no role":                  {say(func(h *mobulav1.Hello) { h.Role = 0 }), denied},
-			"in an unknown role":          {say(func(h *mobulav1.Hello) { h.Role = 77 }), denied},
-			"of another protocol":         {say(func(h *mobulav1.Hello) { h.ProtocolVersion = 999 }), invalid},
-			"with a huge namespace":       {say(func(h *mobulav1.Hello) { h.Namespace = strings.Repeat("n", 10_000) }), invalid},
+			"without a secret":     {say(func(h *mobulav1.Hello) { h.Secret = nil }), denied},
+			"with a wrong secret":  {say(func(h *mobulav1.Hello) { h.Secret[0] ^= 1 }), denied},
+			"with half the secret": {say(func(h *mobulav1.Hello) { h.Secret = h.Secret[:16] }), denied},
+			"in a worker's role": {
+				say(func(h *mobulav1.Hello) { h.Role = mobulav1.Role_ROLE_WORKER }), denied,
+			},
+			"in no role":          {say(func(h *mobulav1.Hello) { h.Role = 0 }), denied},
+			"in an unknown role":  {say(func(h *mobulav1.Hello) { h.Role = 77 }), denied},
+			"of another protocol": {say(func(h *mobulav1.Hello) { h.ProtocolVersion = 999 }), invalid},
+			"with a huge namespace": {
+				say(func(h *mobulav1.Hello) { h.Namespace = strings.Repeat("n", 10_000) }), invalid,
+			},
 			"whose executable is missing": {say(func(h *mobulav1.Hello) { h.HasExecutable = true }), 0},
-			"with a malformed variable":   {say(func(h *mobulav1.Hello) { h.WorkerEnv = map[string]string{"A=B": "\x00"} }), invalid},
+			"with a malformed variable": {
+				say(func(h *mobulav1.Hello) { h.WorkerEnv = map[string]string{"A=B": "\x00"} }), invalid,
+			},
 		} {
 			t.Run(name, func(t *testing.T) {
 				r := harness.Connect(t, node)
@@ -118,7 +125,11 @@ func TestManyUnauthenticatedClientsKeepNobodyOut(t *testing.T) {
 // template is a template of a function without options.
 func template(id uint32, name string) *mobulav1.Template {
 	return &mobulav1.Template{
-		Id: id, Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: name, Language: mobulav1.Language_LANGUAGE_GO, NumReturns: 1,
+		Id:         id,
+		Kind:       mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION,
+		Name:       name,
+		Language:   mobulav1.Language_LANGUAGE_GO,
+		NumReturns: 1,
 	}
 }
 
@@ -158,12 +169,16 @@ func TestDriverThatBreaksTheProtocolLosesOnlyItsOwnSession(t *testing.T) {
 			"an unknown template": func(r *harness.Raw) {
 				r.Say(submit, &mobulav1.Submit{Sequence: 1, TaskId: id, Template: 9})
 			},
-			"template 0":              func(r *harness.Raw) { r.Say(submit, &mobulav1.Submit{Sequence: 1, TaskId: id}) },
+			"template 0": func(r *harness.Raw) {
+				r.Say(submit, &mobulav1.Submit{Sequence: 1, TaskId: id})
+			},
 			"a template out of order": func(r *harness.Raw) { r.Say(tmpl, template(7, "x")) },
 			"a billion results": func(r *harness.Raw) {
 				r.Say(tmpl, &mobulav1.Template{Id: 1, Name: "x", NumReturns: 1 << 30})
 			},
-			"a call site out of order": func(r *harness.Raw) { r.Say(callSite, &mobulav1.CallSite{Id: 5, Location: "x"}) },
+			"a call site out of order": func(r *harness.Raw) {
+				r.Say(callSite, &mobulav1.CallSite{Id: 5, Location: "x"})
+			},
 			"a call site without end": func(r *harness.Raw) {
 				r.Say(callSite, &mobulav1.CallSite{Id: 1, Location: strings.Repeat("x", 1<<19)})
 			},
@@ -228,7 +243,8 @@ func TestJobsCannotReachEachOther(t *testing.T) {
 				r.Say(mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: object})
 			},
 			"by cancelling it": func(r *harness.Raw) {
-				r.Say(mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: object, Force: true, Recursive: true})
+				r.Say(mobulav1.FrameKind_FRAME_KIND_CANCEL,
+					&mobulav1.Cancel{ObjectId: object, Force: true, Recursive: true})
 			},
 			"by killing its actor": func(r *harness.Raw) {
 				r.Say(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: actor, NoRestart: true})
@@ -289,7 +305,8 @@ func taskID(r *harness.Raw, i int) []byte {
 	return binary.BigEndian.AppendUint64(slices.Clone(r.Welcome.GetIdRoot()), uint64(i+1))
 }
 
-// flood submits n calls of tests.Blob with a value of that many bytes through r, as far as its credit goes, and never reads.
+// flood submits n calls of tests.Blob with a value of that many bytes through r, as far as its credit goes, and never
+// reads.
 func flood(t *testing.T, r *harness.Raw, functions []*mobulav1.FunctionInfo, n, size int) int {
 	t.Helper()
 	for i, f := range functions {
@@ -297,7 +314,9 @@ func flood(t *testing.T, r *harness.Raw, functions []*mobulav1.FunctionInfo, n, 
 		tm.Fingerprint = f.GetFingerprint()
 		r.Say(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, tm)
 	}
-	args, err := (&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: packed([]byte{0x91}, size)}).MarshalVT()
+	args, err := (&mobulav1.Value{
+		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: packed([]byte{0x91}, size),
+	}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -326,7 +345,9 @@ func TestClientThatNeverReadsIsBoundedByItsCredit(t *testing.T) {
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		const credit = 256 << 10
 		functions := []*mobulav1.FunctionInfo{{Name: "tests.Blob"}}
-		r := harness.Connect(t, node).Enter(func(h *mobulav1.Hello) { h.ResultCreditBytes, h.Functions = credit, functions })
+		r := harness.Connect(t, node).Enter(func(h *mobulav1.Hello) {
+			h.ResultCreditBytes, h.Functions = credit, functions
+		})
 		sent := flood(t, r, functions, 1000, 60<<10)
 		if !harness.Get(t, work.WholeRemote(ctx)) { // it runs when nothing of the flood does
 			t.Fatal("the other driver's task failed")
@@ -360,21 +381,33 @@ func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		functions := []*mobulav1.FunctionInfo{{Name: "tests.Blob"}}
-		r := harness.Connect(t, node).Enter(func(h *mobulav1.Hello) { h.ResultCreditBytes, h.Functions = 1<<40, functions })
+		r := harness.Connect(t, node).Enter(func(h *mobulav1.Hello) {
+			h.ResultCreditBytes, h.Functions = 1<<40, functions
+		})
 		r.Say(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, template(1, "tests.Blob"))
 		const size, calls = 90 << 10, 6000 // twice what may wait for a client
-		blob, err := (&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: packed(nil, size)}).MarshalVT()
+		blob, err := (&mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: packed(nil, size),
+		}).MarshalVT()
 		if err != nil {
 			t.Fatal(err)
 		}
 		object := append(slices.Clone(r.Welcome.GetIdRoot()), make([]byte, 12)...)
 		r.Say(mobulav1.FrameKind_FRAME_KIND_PUT, &mobulav1.Put{ObjectId: object, Value: blob})
-		args, err := (&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: []byte{0x91, 0xc0}}).MarshalVT()
+		args, err := (&mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: []byte{0x91, 0xc0},
+		}).MarshalVT()
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i := range calls {
-			m := &mobulav1.Submit{Sequence: uint64(i + 1), TaskId: taskID(r, i), Template: 1, Args: args, RefArgs: []*mobulav1.RefArg{{ObjectId: object}}}
+			m := &mobulav1.Submit{
+				Sequence: uint64(i + 1),
+				TaskId:   taskID(r, i),
+				Template: 1,
+				Args:     args,
+				RefArgs:  []*mobulav1.RefArg{{ObjectId: object}},
+			}
 			if r.Send(mobulav1.FrameKind_FRAME_KIND_SUBMIT, m) != nil || r.Flush() != nil {
 				break // cut already
 			}

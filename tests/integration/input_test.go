@@ -21,10 +21,16 @@ const envFingerprint = "MOBULA_HARNESS_FINGERPRINT"
 
 // The functions below are registered by hand, as mobula-gen would not write them.
 var (
-	staleFunc = stub.Function(stub.FuncInfo{Name: "tests.Stale", Fingerprint: fingerprint(), Handler: func(context.Context, *stub.Args, *stub.Results) error { return nil }})
-	textFunc  = stub.Function(stub.FuncInfo{Name: "tests.Text", Params: []string{"text", "more"}, Returns: 1, Handler: runText})
-	_         = stub.Function(stub.FuncInfo{Name: "tests.Blob", Returns: 1, Handler: runBlob})
-	anyFunc   = stub.Function(stub.FuncInfo{Name: "tests.Any", Returns: 1, Handler: runAny})
+	staleFunc = stub.Function(stub.FuncInfo{
+		Name:        "tests.Stale",
+		Fingerprint: fingerprint(),
+		Handler:     func(context.Context, *stub.Args, *stub.Results) error { return nil },
+	})
+	textFunc = stub.Function(stub.FuncInfo{
+		Name: "tests.Text", Params: []string{"text", "more"}, Returns: 1, Handler: runText,
+	})
+	_       = stub.Function(stub.FuncInfo{Name: "tests.Blob", Returns: 1, Handler: runBlob})
+	anyFunc = stub.Function(stub.FuncInfo{Name: "tests.Any", Returns: 1, Handler: runAny})
 )
 
 func fingerprint() uint64 {
@@ -67,7 +73,8 @@ func TestStaleStubsAreRefusedNamingTheFunctions(t *testing.T) {
 	harness.Alone(t, func() {
 		ctx := harness.Open(t, mobula.WithWorkerEnv(envFingerprint, "7"))
 		e := harness.Failure(t, work.AddRemote(ctx, 1, 2), mobula.StaleStubs)
-		if !strings.Contains(e.Message, "tests.Stale") || !strings.Contains(e.Error(), "go generate") || e.Execution != mobula.NotExecuted {
+		if !strings.Contains(e.Message, "tests.Stale") || !strings.Contains(e.Error(), "go generate") ||
+			e.Execution != mobula.NotExecuted {
 			t.Errorf("the error does not name the function, or what to do: %+v", e)
 		}
 	})
@@ -77,7 +84,9 @@ func TestUnknownFunctionIsRefused(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
-		late := stub.Function(stub.FuncInfo{Name: "tests.Late", Handler: func(context.Context, *stub.Args, *stub.Results) error { return nil }})
+		late := stub.Function(stub.FuncInfo{
+			Name: "tests.Late", Handler: func(context.Context, *stub.Args, *stub.Results) error { return nil },
+		})
 		e := harness.Failure(t, stub.Submit0(stub.NewCall(ctx, late, 0, nil)), mobula.InvalidArgument)
 		if !strings.Contains(e.Message, "tests.Late") || e.Execution != mobula.NotExecuted {
 			t.Errorf("the error does not name the function: %+v", e)
@@ -175,10 +184,12 @@ func TestUnsendableValuesNameTheirPlace(t *testing.T) {
 		}
 		call := stub.NewCall(ctx, textFunc, 1, nil)
 		stub.Arg(call, outer{In: map[string][]inner{"k": {{}}}})
-		if e := harness.Failure(t, stub.Submit1[string](call), mobula.BadValue); !strings.Contains(e.Message, "argument text") || !strings.Contains(e.Message, "Done") {
+		if e := harness.Failure(t, stub.Submit1[string](call), mobula.BadValue); !strings.Contains(e.Message,
+			"argument text") || !strings.Contains(e.Message, "Done") {
 			t.Errorf("the error does not name the argument and the field: %+v", e)
 		}
-		if e := harness.Failure(t, stub.Submit1[any](stub.NewCall(ctx, anyFunc, 0, nil)), mobula.BadValue); !strings.Contains(e.Message, "inner") {
+		if e := harness.Failure(t, stub.Submit1[any](stub.NewCall(ctx, anyFunc, 0, nil)),
+			mobula.BadValue); !strings.Contains(e.Message, "inner") {
 			t.Errorf("the error does not name the place in the result: %+v", e)
 		}
 		_, err := mobula.Put(ctx, "text")
@@ -224,7 +235,11 @@ func TestImpossibleDemandsAreRefused(t *testing.T) {
 			})
 		}
 		for want, option := range map[string]mobula.Option{
-			"CPU": mobula.CPU(3), "unicorn": mobula.Resource("unicorn", 1), "oven": mobula.Resource("oven", 2), "GPU": mobula.GPU(1), "memory": mobula.Memory(2 << 30),
+			"CPU":     mobula.CPU(3),
+			"unicorn": mobula.Resource("unicorn", 1),
+			"oven":    mobula.Resource("oven", 2),
+			"GPU":     mobula.GPU(1),
+			"memory":  mobula.Memory(2 << 30),
 		} {
 			t.Run("what this node lacks is waited for: "+want, func(t *testing.T) {
 				ref := work.AddRemote(ctx, 1, 2, option)
@@ -238,7 +253,8 @@ func TestImpossibleDemandsAreRefused(t *testing.T) {
 			})
 		}
 		t.Run("and what is possible runs", func(t *testing.T) {
-			got := harness.Get(t, work.ResourcesRemote(ctx, mobula.CPU(0.5), mobula.Resource("oven", 1.5), mobula.Memory(1<<20)))
+			got := harness.Get(t, work.ResourcesRemote(ctx, mobula.CPU(0.5), mobula.Resource("oven", 1.5),
+				mobula.Memory(1<<20)))
 			if got["CPU"] != 0.5 || got["oven"] != 1.5 || got["memory"] != 1<<20 {
 				t.Errorf("assigned: %v", got)
 			}
@@ -288,12 +304,16 @@ func TestInitSaysWhyItCannotConnect(t *testing.T) {
 			"no directory": filepath.Join(dir, "gone"), "a node that has ended": dir,
 		} {
 			_, _, err := mobula.Init(t.Context(), mobula.WithAddress(address))
-			if err == nil || !strings.Contains(err.Error(), "no node runs at "+address+": start one with \"mobula up\"") {
+			if err == nil || !strings.Contains(err.Error(),
+				"no node runs at "+address+": start one with \"mobula up\"") {
 				t.Errorf("%s: the error does not say what to do: %v", name, err)
 			}
 		}
 		for name, address := range map[string]string{
-			"nothing there": filepath.Join(dir, "none", "node.sock"), "a file": file, "no socket": "unix:" + filepath.Join(dir, "node.sock"), "nonsense": "gopher://x",
+			"nothing there": filepath.Join(dir, "none", "node.sock"),
+			"a file":        file,
+			"no socket":     "unix:" + filepath.Join(dir, "node.sock"),
+			"nonsense":      "gopher://x",
 		} {
 			_, stop, err := mobula.Init(t.Context(), mobula.WithAddress(address))
 			if err == nil {

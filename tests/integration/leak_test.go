@@ -48,7 +48,8 @@ func TestNothingIsLeftWhenNobodyHoldsIt(t *testing.T) {
 			"of failures and cancellations": func() {
 				failed := work.FailRemote(ctx, work.FailTyped)
 				harness.Fails(t, failed, mobula.TaskFailed)
-				harness.Fails(t, work.CrashRemote(ctx, g.Address(), "crash", work.CrashKill, mobula.MaxRetries(1)), mobula.WorkerCrashed)
+				harness.Fails(t, work.CrashRemote(ctx, g.Address(), "crash", work.CrashKill, mobula.MaxRetries(1)),
+					mobula.WorkerCrashed)
 				stopped := work.StopRemote(ctx, g.Address(), "stop")
 				g.Await(t, "stop")
 				if err := mobula.Cancel(stopped); err != nil {
@@ -57,11 +58,13 @@ func TestNothingIsLeftWhenNobodyHoldsIt(t *testing.T) {
 				harness.Fails(t, work.TextOfRefs(ctx, stopped), mobula.Cancelled)
 			},
 			"of actors": func() {
-				log, peer := work.NewLogRemote(ctx, "first", mobula.MaxRestarts(2)), work.NewLogRemote(ctx, "peer", mobula.Name("leaks"))
+				log, peer := work.NewLogRemote(ctx, "first", mobula.MaxRestarts(2)),
+					work.NewLogRemote(ctx, "peer", mobula.Name("leaks"))
 				harness.Get(t, log.KeepRemote(ctx, peer))
 				harness.Get(t, log.TellRemote(ctx, "x"))
 				harness.Get(t, log.ForgetRemote(ctx))
-				if err := errors.Join(mobula.KillRestart(log), mobula.Kill(work.NewLogRemote(ctx, "killed"))); err != nil {
+				if err := errors.Join(mobula.KillRestart(log),
+					mobula.Kill(work.NewLogRemote(ctx, "killed"))); err != nil {
 					t.Fatal(err)
 				}
 				harness.Get(t, log.LinesRemote(ctx))

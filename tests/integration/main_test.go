@@ -15,4 +15,12 @@ func TestMain(m *testing.M) {
 	os.Exit(harness.Main(m, programs))
 }
 
-var programs = map[string]harness.Program{"busy": busy, "neighbour": otherDriver, "traced": traced, "traced apart": tracedApart, "exits": exits, "prints twice": printsTwice, "leaver": leaver}
+var programs = map[string]harness.Program{
+	"busy":         busy,
+	"neighbour":    otherDriver,
+	"traced":       traced,
+	"traced apart": tracedApart,
+	"exits":        exits,
+	"prints twice": printsTwice,
+	"leaver":       leaver,
+}

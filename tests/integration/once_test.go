@@ -27,7 +27,9 @@ func TestIsolatedTasksWithoutRetriesFailOnlyByTheirOwnFault(t *testing.T) {
 		ctx := harness.Open(t)
 		seeds := long.Size(1, uint64(10))
 		for seed := range seeds {
-			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkRandomNotes(ctx, t, rand.New(rand.NewPCG(seed, 0))) })
+			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+				checkRandomNotes(ctx, t, rand.New(rand.NewPCG(seed, 0)))
+			})
 		}
 	})
 }

@@ -24,7 +24,9 @@ import (
 
 func TestWorkerThatDoesNotStartSaysWhy(t *testing.T) {
 	t.Parallel()
-	for how, want := range map[string]string{work.StartExits: "code 5", work.StartPanics: "while the worker starts", work.StartBlocks: "has not taken over"} {
+	for how, want := range map[string]string{
+		work.StartExits: "code 5", work.StartPanics: "while the worker starts", work.StartBlocks: "has not taken over",
+	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			if how == work.StartBlocks {
@@ -126,8 +128,12 @@ func TestSubprocessesOfWorkersEndWithThem(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		for name, end := range map[string]func(stop func(), worker, node int) error{
 			"when the session is stopped": func(stop func(), _, _ int) error { stop(); return nil },
-			"when the worker is killed":   func(_ func(), worker, _ int) error { return syscall.Kill(worker, syscall.SIGKILL) },
-			"when the node is killed":     func(_ func(), _, node int) error { return syscall.Kill(node, syscall.SIGKILL) },
+			"when the worker is killed": func(_ func(), worker, _ int) error {
+				return syscall.Kill(worker, syscall.SIGKILL)
+			},
+			"when the node is killed": func(_ func(), _, node int) error {
+				return syscall.Kill(node, syscall.SIGKILL)
+			},
 		} {
 			if session {
 				name += ", in sessions of their own"
@@ -166,8 +172,10 @@ func TestWorkersHaveTheirOwnSurroundings(t *testing.T) {
 		ctx := harness.Open(t, mobula.WithWorkerEnv("HARNESS_JOB", "job"))
 		names := []string{"HARNESS_JOB", "HARNESS_TASK", "MOBULA_ROLE", "MOBULA_ROLE_FD", "MOBULA_ROLE_PROOF"}
 		shared := harness.Get(t, work.LookRemote(ctx, names))
-		own := harness.Get(t, work.LookRemote(ctx, names, mobula.Env("HARNESS_TASK", "task"), mobula.Env("HARNESS_JOB", "over")))
-		if shared.Env["HARNESS_JOB"] != "job" || len(shared.Env) != 1 || own.Env["HARNESS_TASK"] != "task" || own.Env["HARNESS_JOB"] != "over" || len(own.Env) != 2 {
+		own := harness.Get(t, work.LookRemote(ctx, names, mobula.Env("HARNESS_TASK", "task"),
+			mobula.Env("HARNESS_JOB", "over")))
+		if shared.Env["HARNESS_JOB"] != "job" || len(shared.Env) != 1 || own.Env["HARNESS_TASK"] != "task" ||
+			own.Env["HARNESS_JOB"] != "over" || len(own.Env) != 2 {
 			t.Errorf("the environments are %v and %v", shared.Env, own.Env)
 		}
 		dir, err := os.Getwd()
@@ -175,13 +183,14 @@ func TestWorkersHaveTheirOwnSurroundings(t *testing.T) {
 			t.Fatal(err)
 		}
 		if shared.Dir != dir || shared.Stdin != 0 {
-			t.Errorf("the worker is in %s and reads %d bytes from its standard input; want %s and none", shared.Dir, shared.Stdin, dir)
+			t.Errorf("the worker is in %s and reads %d bytes from its standard input; want %s and none",
+				shared.Dir, shared.Stdin, dir)
 		}
 	})
 }
 
-// otherDriver is the program of a driver that finds an actor of another driver by its name and talks to it. Its input is the node's
-// address and the gate's.
+// otherDriver is the program of a driver that finds an actor of another driver by its name and talks to it. Its input
+// is the node's address and the gate's.
 func otherDriver(ctx context.Context, input string, out io.Writer) error {
 	node, address, _ := strings.Cut(input, " ")
 	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(node), mobula.WithNamespace("village"))

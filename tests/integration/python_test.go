@@ -19,18 +19,24 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// openPython opens a session whose Python workers find the client of this checkout, testdata/pyside.py, and what is in further folders. Without a Python that has what the client
-// needs (that of MOBULA_PYTHON, or .venv, which make python makes) the test is skipped.
+// openPython opens a session whose Python workers find the client of this checkout, testdata/pyside.py, and what is in
+// further folders. Without a Python that has what the client needs (that of MOBULA_PYTHON, or .venv, which make python
+// makes) the test is skipped.
 func openPython(t *testing.T, folders ...string) context.Context {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := strings.Join(append(folders, filepath.Join(root, "clients", "python", "src"), filepath.Join(root, "tests", "integration", "testdata")), ":")
-	for _, python := range []string{os.Getenv("MOBULA_PYTHON"), filepath.Join(root, ".venv", "bin", "python"), "python3"} {
-		if python != "" && exec.CommandContext(t.Context(), python, "-c", "import google.protobuf, cloudpickle, sys; sys.exit(sys.version_info < (3, 11))").Run() == nil {
-			return harness.Open(t, mobula.WithWorkerEnv("MOBULA_PYTHON", python), mobula.WithWorkerEnv("PYTHONPATH", path))
+	path := strings.Join(append(folders, filepath.Join(root, "clients", "python", "src"),
+		filepath.Join(root, "tests", "integration", "testdata")), ":")
+	for _, python := range []string{
+		os.Getenv("MOBULA_PYTHON"), filepath.Join(root, ".venv", "bin", "python"), "python3",
+	} {
+		if python != "" && exec.CommandContext(t.Context(), python, "-c",
+			"import google.protobuf, cloudpickle, sys; sys.exit(sys.version_info < (3, 11))").Run() == nil {
+			return harness.Open(t, mobula.WithWorkerEnv("MOBULA_PYTHON", python),
+				mobula.WithWorkerEnv("PYTHONPATH", path))
 		}
 	}
 	t.Skip("there is no Python with protobuf and cloudpickle: run make python, or set MOBULA_PYTHON")
@@ -89,22 +95,32 @@ func TestValuesCrossBetweenGoAndPython(t *testing.T) {
 		sameAs(ctx, t, "a duration", 90*time.Minute+time.Nanosecond)
 		sameAs(ctx, t, "a struct", person{Name: "Ann", Age: 40, Notes: []string{"x"}})
 		for want, in := range map[string]any{
-			"dict": person{}, "bytes": []byte("b"), "str": "s", "int": 7, "float": 1.0, "list": []string{"s"}, "NoneType": (*int)(nil), "complex": 1i,
+			"dict":     person{},
+			"bytes":    []byte("b"),
+			"str":      "s",
+			"int":      7,
+			"float":    1.0,
+			"list":     []string{"s"},
+			"NoneType": (*int)(nil),
+			"complex":  1i,
 		} {
 			if got := harness.Get(t, py[string]("kind").Remote(ctx, in)); got != want {
 				t.Errorf("%T is a %s in Python, want %s", in, got, want)
 			}
 		}
-		if got, want := harness.Get(t, py[greeting]("greet").Remote(ctx, person{Name: "Ann"})), (greeting{"hello Ann", 3}); got != want {
+		if got, want := harness.Get(t, py[greeting]("greet").Remote(ctx, person{Name: "Ann"})),
+			(greeting{"hello Ann", 3}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 		if got := harness.Get(t, py[[]float64]("array").Remote(ctx, 3)); !reflect.DeepEqual(got, []float64{0, 0.5, 1}) {
 			t.Errorf("got %v, want an array of Python", got)
 		}
-		if got := harness.Get(t, mobula.PythonFunction[float64]("statistics", "mean").Remote(ctx, []float64{1, 2, 6})); got != 3 {
+		if got := harness.Get(t,
+			mobula.PythonFunction[float64]("statistics", "mean").Remote(ctx, []float64{1, 2, 6})); got != 3 {
 			t.Errorf("got %v, want the mean that the library of Python computes", got)
 		}
-		if got := harness.Get(t, py[time.Time]("moment").Remote(ctx)); !got.Equal(time.Date(2026, 2, 3, 4, 5, 6, 789e6, time.UTC)) {
+		if got := harness.Get(t, py[time.Time]("moment").Remote(ctx)); !got.Equal(time.Date(2026, 2, 3, 4, 5,
+			6, 789e6, time.UTC)) {
 			t.Errorf("got %v, want the time that Python made", got)
 		}
 		if got := harness.Get(t, py[int]("add").Remote(ctx, 1)); got != 101 {
@@ -148,7 +164,9 @@ func TestPythonErrorsAreTypedInGo(t *testing.T) {
 			if e.Message != "BoxError: the box is shut" || e.Execution != mobula.Failed || e.Function != "pyside.fail" {
 				t.Errorf("got %+v", e)
 			}
-			for _, part := range []string{"KeyError: 'inner'", "pyside.BoxError: the box is shut", "pyside.py", "in fail"} {
+			for _, part := range []string{
+				"KeyError: 'inner'", "pyside.BoxError: the box is shut", "pyside.py", "in fail",
+			} {
 				if !strings.Contains(e.Stack, part) {
 					t.Errorf("the stack lacks %q:\n%s", part, e.Stack)
 				}
@@ -158,7 +176,8 @@ func TestPythonErrorsAreTypedInGo(t *testing.T) {
 			}
 		})
 		t.Run("an exception that cannot be pickled", func(t *testing.T) {
-			if e := harness.Failure(t, py[any]("fail_oddly").Remote(ctx), mobula.TaskFailed); !strings.Contains(e.Message, "not to be pickled") {
+			if e := harness.Failure(t, py[any]("fail_oddly").Remote(ctx),
+				mobula.TaskFailed); !strings.Contains(e.Message, "not to be pickled") {
 				t.Errorf("got %v", e)
 			}
 		})
@@ -170,7 +189,8 @@ func TestPythonErrorsAreTypedInGo(t *testing.T) {
 			}
 		})
 		t.Run("wrong arguments", func(t *testing.T) {
-			if e := harness.Failure(t, py[any]("echo").Remote(ctx), mobula.TaskFailed); !strings.Contains(e.Message, "TypeError: echo() missing 1") {
+			if e := harness.Failure(t, py[any]("echo").Remote(ctx), mobula.TaskFailed); !strings.Contains(e.Message,
+				"TypeError: echo() missing 1") {
 				t.Errorf("got %v", e)
 			}
 		})
@@ -185,12 +205,14 @@ func TestPythonErrorsAreTypedInGo(t *testing.T) {
 			harness.Fails(t, py[int]("echo").Remote(ctx, "text"), mobula.BadValue)
 		})
 		t.Run("an argument that cannot be sent", func(t *testing.T) {
-			if e := harness.Failure(t, py[any]("echo").Remote(ctx, map[string]any{"f": func() {}}), mobula.BadValue); !strings.Contains(e.Message, "pyside.echo") {
+			if e := harness.Failure(t, py[any]("echo").Remote(ctx, map[string]any{"f": func() {}}),
+				mobula.BadValue); !strings.Contains(e.Message, "pyside.echo") {
 				t.Errorf("got %v", e)
 			}
 		})
 		t.Run("an unknown function", func(t *testing.T) {
-			if e := harness.Failure(t, py[any]("nothing").Remote(ctx), mobula.NotFound); !strings.Contains(e.Message, "module pyside has no nothing") {
+			if e := harness.Failure(t, py[any]("nothing").Remote(ctx), mobula.NotFound); !strings.Contains(e.Message,
+				"module pyside has no nothing") {
 				t.Errorf("got %v", e)
 			}
 		})
@@ -311,7 +333,8 @@ func TestPythonActorsServeGo(t *testing.T) {
 					t.Errorf("%s: call %d: got %d, want %d", class, i, got, want)
 				}
 			}
-			if e := harness.Failure(t, mobula.PythonMethod[any](counter, "fail").Remote(ctx), mobula.TaskFailed); e.Message != "BoxError: of the counter" {
+			if e := harness.Failure(t, mobula.PythonMethod[any](counter, "fail").Remote(ctx),
+				mobula.TaskFailed); e.Message != "BoxError: of the counter" {
 				t.Errorf("got %v", e)
 			}
 			harness.Fails(t, mobula.PythonMethod[any](counter, "nothing").Remote(ctx), mobula.TaskFailed)
@@ -325,7 +348,8 @@ func TestPythonActorsServeGo(t *testing.T) {
 			t.Errorf("got %d, want 8 from an async method", got)
 		}
 		broken := mobula.NewPythonClass("pyside", "Counter").Remote(ctx, -1)
-		if e := harness.Failure(t, mobula.PythonMethod[int](broken, "add").Remote(ctx, 1), mobula.ActorDied); !strings.Contains(e.Error(), "below zero") {
+		if e := harness.Failure(t, mobula.PythonMethod[int](broken, "add").Remote(ctx, 1),
+			mobula.ActorDied); !strings.Contains(e.Error(), "below zero") {
 			t.Errorf("got %+v, want what the constructor raised", e)
 		}
 		harness.Fails(t, mobula.PythonMethod[int](mobula.Handle{}, "add").Remote(ctx, 1), mobula.InvalidArgument)

@@ -20,7 +20,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// up runs "mobula up" until the test ends, and sets the variables that a remote driver needs. It returns a proxy to the node's gateway.
+// up runs "mobula up" until the test ends, and sets the variables that a remote driver needs. It returns a proxy to the
+// node's gateway.
 func up(t *testing.T) *cutproxy.Proxy {
 	t.Helper()
 	program, _, err := fixture.Binary(t.TempDir())
@@ -30,7 +31,10 @@ func up(t *testing.T) *cutproxy.Proxy {
 	node := fixture.NewNode(t, program, "up", "--dashboard-port=0", "--cpus=2", "--spill-bytes=64MiB")
 	home := filepath.Dir(node.Dir)
 	node.Host = ""
-	node.Env = []string{"XDG_STATE_HOME=" + home, "XDG_RUNTIME_DIR=" + home, "TMPDIR=" + home, "RAY_AUTH_TOKEN=", "OTEL_SECRET=of the node"}
+	node.Env = []string{
+		"XDG_STATE_HOME=" + home, "XDG_RUNTIME_DIR=" + home, "TMPDIR=" + home, "RAY_AUTH_TOKEN=",
+		"OTEL_SECRET=of the node",
+	}
 	node.Start()
 	t.Cleanup(func() {
 		down := exec.Command(program, "down", "--address", node.Dir)
@@ -61,15 +65,18 @@ func TestRemoteDriver(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out output
-		ctx, stop, err := mobula.Init(t.Context(), mobula.WithOutput(&out), mobula.WithWorkerEnv("COLOUR", "blue"), mobula.WithWorkingDir(files))
+		ctx, stop, err := mobula.Init(t.Context(), mobula.WithOutput(&out), mobula.WithWorkerEnv("COLOUR", "blue"),
+			mobula.WithWorkingDir(files))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer stop()
 
 		seen := harness.Get(t, work.LookRemote(ctx, []string{"OTEL_SECRET", "COLOUR"}))
-		if _, err := os.Stat(filepath.Join(seen.Dir, "data")); err != nil || seen.Dir == files || seen.Env["OTEL_SECRET"] != "of the node" || seen.Env["COLOUR"] != "blue" {
-			t.Errorf("a worker has %+v (%v), want a copy of the directory, the node's variables and the option's", seen, err)
+		if _, err := os.Stat(filepath.Join(seen.Dir, "data")); err != nil || seen.Dir == files ||
+			seen.Env["OTEL_SECRET"] != "of the node" || seen.Env["COLOUR"] != "blue" {
+			t.Errorf("a worker has %+v (%v), want a copy of the directory, the node's variables and the option's",
+				seen, err)
 		}
 		harness.Get(t, work.PrintRemote(ctx, 1, 3))
 		wait.Until(t, "the worker's output arrives", func() bool { return out.has("out 0 xxx") })

@@ -15,7 +15,9 @@ import (
 
 func TestKilledActorFailsQueuedRunningAndLaterCalls(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string][]mobula.Option{"in a shared process": nil, "in its own process": {mobula.IsolateProcess()}} {
+	for name, options := range map[string][]mobula.Option{
+		"in a shared process": nil, "in its own process": {mobula.IsolateProcess()},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			harness.Alone(t, func() {
@@ -38,7 +40,8 @@ func TestKilledActorFailsQueuedRunningAndLaterCalls(t *testing.T) {
 					harness.Fails(t, r, mobula.ActorDied)
 				}
 				late := harness.Failure(t, log.AppendRemote(ctx, "late"), mobula.ActorDied)
-				if late.Execution != mobula.NotExecuted || late.Reason != mobula.ReasonActorKilled || len(late.ActorID) != 32 || !strings.Contains(late.Message, late.ActorID+") was killed") {
+				if late.Execution != mobula.NotExecuted || late.Reason != mobula.ReasonActorKilled ||
+					len(late.ActorID) != 32 || !strings.Contains(late.Message, late.ActorID+") was killed") {
 					t.Errorf("the late call's error lacks why, or that it did not run: %+v", late)
 				}
 				v.AwaitGone(t) // the method's context has ended, or its process
@@ -60,7 +63,8 @@ func TestActorsProcessDies(t *testing.T) {
 		queued := log.AppendRemote(ctx, "queued")
 		g.Await(t, "crash").Release("")
 		e := harness.Failure(t, crash, mobula.ActorDied)
-		if e.Execution != mobula.MayHaveExecuted || !strings.Contains(e.Error(), "SIGKILL") || e.PID == 0 || e.Reason != mobula.ReasonActorProcessDied {
+		if e.Execution != mobula.MayHaveExecuted || !strings.Contains(e.Error(), "SIGKILL") || e.PID == 0 ||
+			e.Reason != mobula.ReasonActorProcessDied {
 			t.Errorf("the error lacks how the process ended, or that the call may have run: %+v", e)
 		}
 		harness.Fails(t, queued, mobula.ActorDied)
@@ -68,7 +72,8 @@ func TestActorsProcessDies(t *testing.T) {
 			t.Errorf("a call after the death says %v", e.Execution)
 		}
 		dependent := work.AddRefs(ctx, queued, mobula.Val(1))
-		if e := harness.Failure(t, dependent, mobula.ActorDied); e.Execution != mobula.NotExecuted || e.Reason != mobula.ReasonArgumentFailed {
+		if e := harness.Failure(t, dependent, mobula.ActorDied); e.Execution != mobula.NotExecuted ||
+			e.Reason != mobula.ReasonArgumentFailed {
 			t.Errorf("the task that depends on it says %v, %v", e.Execution, e.Reason)
 		}
 	})
@@ -163,7 +168,8 @@ func TestActorThatLeavesIsNotRestarted(t *testing.T) {
 			t.Errorf("the last call returned %q", got)
 		}
 		harness.Fails(t, after, mobula.ActorDied)
-		if e := harness.Failure(t, log.LinesRemote(ctx), mobula.ActorDied); e.Execution != mobula.NotExecuted || e.Reason != mobula.ReasonActorExited {
+		if e := harness.Failure(t, log.LinesRemote(ctx), mobula.ActorDied); e.Execution != mobula.NotExecuted ||
+			e.Reason != mobula.ReasonActorExited {
 			t.Errorf("a call after it left says %v, %v", e.Execution, e.Reason)
 		}
 	})

@@ -89,11 +89,15 @@ func TestARefOfAnotherSessionIsRefusedAtAnyDepth(t *testing.T) {
 		one, two := harness.Open(t), harness.Open(t)
 		ref, actor := work.AddRemote(two, 1, 2), user.NewFriendRemote(two)
 		for name, put := range map[string]func() error{
-			"a ref":     func() error { _, err := mobula.Put(one, ref); return err },
-			"many refs": func() error { _, err := mobula.Put(one, map[string]any{"a": []mobula.Ref[int]{ref}}); return err },
-			"an actor":  func() error { _, err := mobula.Put(one, actor); return err },
+			"a ref": func() error { _, err := mobula.Put(one, ref); return err },
+			"many refs": func() error {
+				_, err := mobula.Put(one, map[string]any{"a": []mobula.Ref[int]{ref}})
+				return err
+			},
+			"an actor": func() error { _, err := mobula.Put(one, actor); return err },
 		} {
-			if e, ok := errors.AsType[*mobula.Error](put()); !ok || e.Kind != mobula.BadValue || !strings.Contains(e.Message, "another session") {
+			if e, ok := errors.AsType[*mobula.Error](put()); !ok || e.Kind != mobula.BadValue ||
+				!strings.Contains(e.Message, "another session") {
 				t.Errorf("%s of another session: %v", name, e)
 			}
 		}
@@ -122,7 +126,8 @@ func TestWhatWorkersPrintedIsThereWhenStopReturns(t *testing.T) {
 		const lines = 2000
 		harness.Get(t, user.PrintRemote(ctx, lines))
 		stop()
-		if got := strings.Count(out.String(), "line "); got != lines || !strings.Contains(out.String(), fmt.Sprintf("line %d\n", lines-1)) {
+		if got := strings.Count(out.String(), "line "); got != lines ||
+			!strings.Contains(out.String(), fmt.Sprintf("line %d\n", lines-1)) {
 			t.Errorf("%d lines came, want %d", got, lines)
 		}
 	})
@@ -134,7 +139,8 @@ func TestWhatAProcessPrintedLastIsThereBeforeItsError(t *testing.T) {
 		var out safeBuilder
 		ctx := harness.Open(t, mobula.WithOutput(&out))
 		harness.Fails(t, user.CrashRemote(ctx), mobula.WorkerCrashed)
-		if text := out.String(); !strings.Contains(text, "last words") || !strings.Contains(text, "panic: in a goroutine") || !strings.Contains(text, "user.Crash") {
+		if text := out.String(); !strings.Contains(text, "last words") ||
+			!strings.Contains(text, "panic: in a goroutine") || !strings.Contains(text, "user.Crash") {
 			t.Errorf("when the error came, the output was %q", text)
 		}
 	})
@@ -157,7 +163,8 @@ func TestWhatWorkersPrintedIsSeenWhenTheDriverExits(t *testing.T) {
 	wait.Until(t, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
 }
 
-// printsTwice is a program whose worker prints two lines, and then 2,000 more when the test lets a task pass the gate, which is the input.
+// printsTwice is a program whose worker prints two lines, and then 2,000 more when the test lets a task pass the gate,
+// which is the input.
 func printsTwice(ctx context.Context, address string, _ io.Writer) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {
@@ -184,7 +191,9 @@ func TestTheNodePrintsWhatItsKilledDriverHadNotWritten(t *testing.T) {
 		g.Open("driver", "")
 		g.Await(t, "submitted")
 		task, node := g.Await(t, "task"), harness.Embedded(t)
-		wait.Until(t, "the node has the tasks", func() bool { return harness.Status(t, node).GetTasks().GetWaiting() == 2 })
+		wait.Until(t, "the node has the tasks", func() bool {
+			return harness.Status(t, node).GetTasks().GetWaiting() == 2
+		})
 		harness.Stop(t, d.PID())
 		task.Release("")
 		wait.Until(t, "the tasks finish", func() bool {
@@ -193,7 +202,9 @@ func TestTheNodePrintsWhatItsKilledDriverHadNotWritten(t *testing.T) {
 		})
 		d.Signal(t, syscall.SIGKILL)
 		d.Wait(t)
-		wait.Until(t, "the node writes the last line", func() bool { return strings.Contains(d.Stderr(), "line 1999\n") })
+		wait.Until(t, "the node writes the last line", func() bool {
+			return strings.Contains(d.Stderr(), "line 1999\n")
+		})
 		if got := strings.Count(d.Stderr(), ") line "); got != 2000 {
 			t.Errorf("%d lines were written, want 2000", got)
 		}

@@ -57,7 +57,8 @@ func TestWhatDoesNotFitTheStoreGoesToDiskAndComesBack(t *testing.T) {
 		}
 		use := harness.Status(t, harness.Embedded(t)).GetNode().GetStore()
 		if use.GetDiskBytes() < uint64(n*size-store) || use.GetUsedBytes() > store {
-			t.Errorf("of %d bytes %d lie on disk, and the store uses %d", n*size, use.GetDiskBytes(), use.GetUsedBytes())
+			t.Errorf("of %d bytes %d lie on disk, and the store uses %d", n*size,
+				use.GetDiskBytes(), use.GetUsedBytes())
 		}
 		for i, ref := range refs {
 			checkNumbered(t, i, harness.Get(t, ref))
@@ -91,7 +92,8 @@ func TestAPutThatFitsNowhereFailsInSecondsAndSaysWhoHoldsWhat(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		const store, disk, size = 32 * mib, 16 * mib, 4 * mib
-		ctx := harness.Open(t, mobula.WithStoreBytes(store), mobula.WithSpillDir(t.TempDir()), mobula.WithSpillBytes(disk))
+		ctx := harness.Open(t, mobula.WithStoreBytes(store), mobula.WithSpillDir(t.TempDir()),
+			mobula.WithSpillBytes(disk))
 		var refs []mobula.Ref[[]byte]
 		var err error
 		var began time.Time
@@ -104,11 +106,14 @@ func TestAPutThatFitsNowhereFailsInSecondsAndSaysWhoHoldsWhat(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%d values of %d bytes fit into %d", len(refs), size, store+disk)
 		}
-		if took := time.Since(began); took >= objectstore.DefaultWaitMax { // A put that others may yet make room for waits so long.
+		// A put that others may yet make room for waits so long.
+		if took := time.Since(began); took >= objectstore.DefaultWaitMax {
 			t.Errorf("it took %v", took)
 		}
 		said := harness.Kind(t, err, mobula.OutOfDisk).Error()
-		for _, want := range []string{"capacity 32.0 MiB", "exceed the limit of 16.0 MiB", "session 1: holds 28.0 MiB", "spill_linux_test.go:"} {
+		for _, want := range []string{
+			"capacity 32.0 MiB", "exceed the limit of 16.0 MiB", "session 1: holds 28.0 MiB", "spill_linux_test.go:",
+		} {
 			if !strings.Contains(said, want) {
 				t.Errorf("the error does not say %q:\n%s", want, said)
 			}

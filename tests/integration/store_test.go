@@ -32,7 +32,8 @@ func TestWhatCanNeverFitTheStoreIsRefused(t *testing.T) {
 		if e := harness.Failure(t, work.MakeRemote(ctx, capacity+1), mobula.StoreFull); e.Execution != mobula.Failed {
 			t.Errorf("a function whose result does not fit has run, and its error says %v", e.Execution)
 		}
-		if e := harness.Failure(t, work.EchoRemote(ctx, make([]byte, capacity+1)), mobula.StoreFull); e.Execution != mobula.NotExecuted {
+		if e := harness.Failure(t, work.EchoRemote(ctx, make([]byte, capacity+1)),
+			mobula.StoreFull); e.Execution != mobula.NotExecuted {
 			t.Errorf("a function whose argument does not fit has not run, and its error says %v", e.Execution)
 		}
 		log := work.NewLogRemote(ctx, "first")
@@ -89,7 +90,8 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 			}
 			held = append(held, ref)
 		}
-		// A remote driver's put returns before its last bytes have arrived. The answer to a query shows that the next put will not queue behind them.
+		// A remote driver's put returns before its last bytes have arrived. The answer to a query shows that the next
+		// put will not queue behind them.
 		if _, err := mobula.Explain(ctx, held[1]); err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +111,8 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 			}
 		})
 		t.Run("until there is room", func(t *testing.T) {
-			keepWorker(ctx, t) // If no task runs, nothing can make room, and the node refuses the put after a few seconds.
+			// If no task runs, nothing can make room, and the node refuses the put after a few seconds.
+			keepWorker(ctx, t)
 			waiting := make(chan error, 1)
 			go func() {
 				ref, err := mobula.Put(ctx, make([]byte, 80*mib))

@@ -55,7 +55,8 @@ func TestStreamsGiveTheirItemsInOrder(t *testing.T) {
 		}
 		reel := work.NewReelRemote(ctx)
 		for i := range 3 {
-			if got, err := read(ctx, reel.TurnRemote(ctx, 2)); err != nil || !slices.Equal(got, []int{2*i + 1, 2*i + 2}) {
+			if got, err := read(ctx, reel.TurnRemote(ctx, 2)); err != nil ||
+				!slices.Equal(got, []int{2*i + 1, 2*i + 2}) {
 				t.Errorf("the actor gave %v, %v", got, err)
 			}
 		}
@@ -198,7 +199,8 @@ func TestAStreamGoesOnWhenItsProcessDied(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t, mobula.WithCPUs(1))
-		if got, err := read(ctx, work.CrashOnceRemote(ctx, filepath.Join(t.TempDir(), "once"), 10)); err != nil || !slices.Equal(got, upTo(10)) {
+		if got, err := read(ctx, work.CrashOnceRemote(ctx, filepath.Join(t.TempDir(), "once"), 10)); err != nil ||
+			!slices.Equal(got, upTo(10)) {
 			t.Errorf("got %v, %v, want each item once", got, err)
 		}
 		got, err := read(ctx, work.CrashOnceRemote(ctx, filepath.Join(t.TempDir(), "once"), 10, mobula.MaxRetries(0)))
@@ -212,7 +214,8 @@ func TestAStreamGoesOnWhenItsProcessDied(t *testing.T) {
 func TestStreamsCrossBetweenNodes(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1}, cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 2}})
+		nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1},
+			cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 2}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -256,7 +259,8 @@ func TestStreamsOfPythonAreReadFromGo(t *testing.T) {
 			Turn int `mobula:"turn"`
 		}
 		reel := mobula.NewPythonClass("pyside", "Reel").Remote(ctx)
-		if got, err := read(ctx, mobula.PythonMethod[turn](reel, "turn").Stream(ctx, 2)); err != nil || !slices.Equal(got, []turn{{1}, {2}}) {
+		if got, err := read(ctx, mobula.PythonMethod[turn](reel, "turn").Stream(ctx, 2)); err != nil ||
+			!slices.Equal(got, []turn{{1}, {2}}) {
 			t.Errorf("got %v, %v", got, err)
 		}
 		for i, err := range py[int]("count").Stream(ctx, 1_000_000_000).All(ctx) {

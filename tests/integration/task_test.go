@@ -169,7 +169,8 @@ func TestErrorsOfTasksAreTheUsersOwn(t *testing.T) {
 		ctx := harness.Open(t)
 		t.Run("with the function, the attempt, the process and the call site", func(t *testing.T) {
 			e := harness.Failure(t, work.FailRemote(ctx, work.FailPlain), mobula.TaskFailed)
-			if !strings.Contains(e.Message, "something plain") || e.Execution != mobula.Failed || e.Attempt != 1 || e.PID == 0 || e.TaskID == "" {
+			if !strings.Contains(e.Message, "something plain") || e.Execution != mobula.Failed || e.Attempt != 1 ||
+				e.PID == 0 || e.TaskID == "" {
 				t.Errorf("error lacks something: %#v", e)
 			}
 			if !strings.HasSuffix(e.Function, "work.Fail") || !strings.Contains(e.CallSite, "task_test.go:") {
@@ -246,7 +247,8 @@ func TestPanicIsTheTasksFailureWithItsStack(t *testing.T) {
 		ctx := harness.Open(t)
 		pid := harness.Get(t, work.HereRemote(ctx)).PID
 		e := harness.Failure(t, work.PanicRemote(ctx, "no more fish"), mobula.TaskFailed)
-		if !strings.Contains(e.Message, "no more fish") || !strings.Contains(e.Stack, "deepPanic") || e.Execution != mobula.Failed {
+		if !strings.Contains(e.Message, "no more fish") || !strings.Contains(e.Stack, "deepPanic") ||
+			e.Execution != mobula.Failed {
 			t.Errorf("error lacks the panic's text or stack: %+v", e)
 		}
 		if e := harness.Failure(t, work.PanicRemote(ctx, "error"), mobula.TaskFailed); !errors.Is(e, work.ErrEmpty) {

@@ -19,11 +19,13 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// skew is how far the clocks of two processes may seem apart: each counts from its own start, and the system may adjust its clock meanwhile.
+// skew is how far the clocks of two processes may seem apart: each counts from its own start, and the system may adjust
+// its clock meanwhile.
 const skew = 20 * time.Millisecond
 
-// traced is the program of a driver whose node has one CPU. A task holds that at the gate, which is the input; another one, which calls itself
-// once, has to queue. It ends when the test has seen its spans: a worker that its node kills exports nothing more.
+// traced is the program of a driver whose node has one CPU. A task holds that at the gate, which is the input; another
+// one, which calls itself once, has to queue. It ends when the test has seen its spans: a worker that its node kills
+// exports nothing more.
 func traced(ctx context.Context, input string, out io.Writer) error {
 	ctx, stop, err := mobula.Init(ctx, mobula.WithCPUs(1))
 	if err != nil {
@@ -46,8 +48,8 @@ func traced(ctx context.Context, input string, out io.Writer) error {
 	return err
 }
 
-// TestOneTraceFollowsATaskThroughTheProcesses collects, over OTLP, the spans that a driver, its node and a worker export because the
-// standard variables tell them to.
+// TestOneTraceFollowsATaskThroughTheProcesses collects, over OTLP, the spans that a driver, its node and a worker
+// export because the standard variables tell them to.
 func TestOneTraceFollowsATaskThroughTheProcesses(t *testing.T) {
 	t.Parallel()
 	for protocol, endpoint := range map[string]func(*otlp.Collector) string{
@@ -62,7 +64,9 @@ func TestOneTraceFollowsATaskThroughTheProcesses(t *testing.T) {
 					"OTEL_EXPORTER_OTLP_PROTOCOL="+protocol, "OTEL_BSP_SCHEDULE_DELAY=10", "OTEL_SERVICE_NAME=")
 				held := g.Await(t, "held")
 				node := harness.Embedded(t)
-				wait.Until(t, "a task queues", func() bool { return harness.Status(t, node).GetTasks().GetQueued() == 1 })
+				wait.Until(t, "a task queues", func() bool {
+					return harness.Status(t, node).GetTasks().GetQueued() == 1
+				})
 				queuing := time.Now() // From here to there the task queues: nothing else is going on.
 				released := time.Now()
 				held.Release("")
@@ -113,8 +117,9 @@ submit work.Depth
 				s.Name, s.TraceID, s.Resource["mobula.role"], s.Message, root.TraceID, role)
 		}
 		for _, key := range [][]string{
-			{"mobula.call_site", "submit", "queue"}, {"mobula.queue_ns", "queue", "run"}, {"mobula.worker.id", "queue", "run"}, {"mobula.attempt", "queue", "run"},
-			{"mobula.task.id"}, {"mobula.function"}, {"mobula.job.id"}, {"mobula.node.id"},
+			{"mobula.call_site", "submit", "queue"}, {"mobula.queue_ns", "queue", "run"},
+			{"mobula.worker.id", "queue", "run"}, {"mobula.attempt", "queue", "run"}, {"mobula.task.id"},
+			{"mobula.function"}, {"mobula.job.id"}, {"mobula.node.id"},
 		} {
 			op, _, _ := strings.Cut(s.Name, " ")
 			if s.Attributes[key[0]] == nil && (len(key) == 1 || slices.Contains(key[1:], op)) {
@@ -125,14 +130,17 @@ submit work.Depth
 			t.Errorf("span %q is of another job than the root", s.Name)
 		}
 	}
-	if path[0].Resource["process.pid"] != int64(driver) || path[2].Resource["process.pid"] != int64(worker) || path[1].Resource["service.name"] != "mobula" {
+	if path[0].Resource["process.pid"] != int64(driver) || path[2].Resource["process.pid"] != int64(worker) ||
+		path[1].Resource["service.name"] != "mobula" {
 		t.Errorf("the resources are %v, %v and %v", path[0].Resource, path[1].Resource, path[2].Resource)
 	}
 	submit, queue, run := path[0], path[1], path[2]
-	if site, _ := submit.Attributes["mobula.call_site"].(string); !strings.Contains(site, "trace_test.go:") || site != queue.Attributes["mobula.call_site"] {
+	if site, _ := submit.Attributes["mobula.call_site"].(string); !strings.Contains(site, "trace_test.go:") ||
+		site != queue.Attributes["mobula.call_site"] {
 		t.Errorf("the call was at %v, it queued for that at %v", site, queue.Attributes["mobula.call_site"])
 	}
-	if queue.Attributes["mobula.worker.id"] != run.Attributes["mobula.worker.id"] || queue.Attributes["mobula.queue_ns"] != run.Attributes["mobula.queue_ns"] {
+	if queue.Attributes["mobula.worker.id"] != run.Attributes["mobula.worker.id"] ||
+		queue.Attributes["mobula.queue_ns"] != run.Attributes["mobula.queue_ns"] {
 		t.Errorf("the queue says %v, the run %v", queue.Attributes, run.Attributes)
 	}
 	for _, c := range []struct {
@@ -180,7 +188,8 @@ func TestATaskQueuesInItsTraceAtBothNodes(t *testing.T) {
 	harness.Alone(t, func() {
 		collector := otlp.Start(t)
 		g := gate.New(t)
-		d := harness.StartDriver(t, "traced apart", g.Address(), "OTEL_EXPORTER_OTLP_ENDPOINT="+collector.Endpoint(), "OTEL_BSP_SCHEDULE_DELAY=10", "OTEL_SERVICE_NAME=")
+		d := harness.StartDriver(t, "traced apart", g.Address(), "OTEL_EXPORTER_OTLP_ENDPOINT="+collector.Endpoint(),
+			"OTEL_BSP_SCHEDULE_DELAY=10", "OTEL_SERVICE_NAME=")
 		if line := d.Line(t); line != "3" {
 			t.Errorf("the driver says %q", line)
 		}
@@ -201,7 +210,8 @@ func TestATaskQueuesInItsTraceAtBothNodes(t *testing.T) {
 		submit, _ := spans.Named("submit work.Add").First()
 		here := spans.Children(submit)[0]
 		there := spans.Children(here)[0]
-		if at := there.Attributes["mobula.node.id"]; here.Attributes["mobula.sent_to"] != at || here.Attributes["mobula.node.id"] == at || there.Attributes["mobula.sent_to"] != nil {
+		if at := there.Attributes["mobula.node.id"]; here.Attributes["mobula.sent_to"] != at ||
+			here.Attributes["mobula.node.id"] == at || there.Attributes["mobula.sent_to"] != nil {
 			t.Errorf("it queued with %v, then with %v", here.Attributes, there.Attributes)
 		}
 		g.Await(t, "finished").Release("")

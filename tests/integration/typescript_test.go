@@ -30,7 +30,8 @@ export class Counter {
 }
 `
 
-// openTypeScript opens a session in a directory with a module, and the npm package of this checkout if it is built (make typescript).
+// openTypeScript opens a session in a directory with a module, and the npm package of this checkout if it is built
+// (make typescript).
 func openTypeScript(t *testing.T) context.Context {
 	t.Helper()
 	node, err := exec.LookPath("node")
@@ -47,7 +48,8 @@ func openTypeScript(t *testing.T) context.Context {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for _, err := range []error{
-		os.WriteFile("tools.mjs", []byte(typescriptTools), 0o600), os.Mkdir("node_modules", 0o700), os.Symlink(npm, filepath.Join("node_modules", "mobula")),
+		os.WriteFile("tools.mjs", []byte(typescriptTools), 0o600), os.Mkdir("node_modules", 0o700),
+		os.Symlink(npm, filepath.Join("node_modules", "mobula")),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -58,7 +60,9 @@ func openTypeScript(t *testing.T) context.Context {
 
 func TestGoCallsTypeScript(t *testing.T) { //nolint:paralleltest // it changes the working directory
 	ctx := openTypeScript(t)
-	if got := harness.Get(t, mobula.TypeScriptFunction[[]string]("./tools.mjs", "words").Remote(ctx, "so it goes")); len(got) != 3 || got[2] != "goes" {
+	if got := harness.Get(t,
+		mobula.TypeScriptFunction[[]string]("./tools.mjs", "words").Remote(ctx, "so it goes")); len(got) != 3 ||
+		got[2] != "goes" {
 		t.Errorf("got %q", got)
 	}
 	var letters string

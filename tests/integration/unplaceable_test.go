@@ -29,7 +29,8 @@ func TestWhatNoNodeCanRunWaitsAndTheDriverIsTold(t *testing.T) {
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("a task beside it returned %d", got)
 		}
-		if text := <-output; !strings.Contains(text, "it needs CPU 100, and this node has CPU 2") || !strings.Contains(text, "unplaceable_test.go:") {
+		if text := <-output; !strings.Contains(text, "it needs CPU 100, and this node has CPU 2") ||
+			!strings.Contains(text, "unplaceable_test.go:") {
 			t.Errorf("the driver is told %q", text)
 		}
 		brief, cancel := context.WithTimeout(ctx, 50*time.Millisecond)

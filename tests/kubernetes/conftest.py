@@ -13,7 +13,9 @@ from harness.waiting import wait_for
 
 def pytest_sessionstart() -> None:
     if socket.gethostname() != NODE_NAME:
-        raise pytest.UsageError("These tests need a cluster of their own. Run `make kubernetes-test`, or see `python -m harness`.")
+        raise pytest.UsageError(
+            "These tests need a cluster of their own. Run `make kubernetes-test`, or see `python -m harness`."
+        )
 
 
 @pytest.fixture(scope="session")
@@ -44,10 +46,16 @@ def kuberay() -> Iterator[None]:
     for resource in resources:
         if not cluster.run("get", f"crd/{resource}.ray.io", "--ignore-not-found", "--output=name"):
             cluster.run("create", "--validate=false", f"--filename={KUBERAY}/ray.io_{resource}.yaml")
-    wait_for("the resources are served", lambda: all(has_condition(cluster.get(f"crd/{name}.ray.io"), "Established") for name in resources))
+    wait_for(
+        "the resources are served",
+        lambda: all(has_condition(cluster.get(f"crd/{name}.ray.io"), "Established") for name in resources),
+    )
     flags = ["--enable-leader-election=false", "--metrics-addr=0", "--health-probe-bind-address=0"]
     flags.append("--feature-gates=GCSFaultToleranceEmbeddedStorage=true")  # It allows a volume for the head.
-    with open(LOGS / "ray-operator.log", "ab") as log, subprocess.Popen([KUBERAY / "ray-operator", *flags], stdout=log, stderr=log) as operator:
+    with (
+        open(LOGS / "ray-operator.log", "ab") as log,
+        subprocess.Popen([KUBERAY / "ray-operator", *flags], stdout=log, stderr=log) as operator,
+    ):
         try:
             yield
         finally:

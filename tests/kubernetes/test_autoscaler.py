@@ -54,7 +54,9 @@ def test_a_ray_cluster_grows_with_its_actors_and_shrinks_without_them(kube: Name
         return group["replicas"] == 0 and not group["scaleStrategy"].get("workersToDelete") and not worker_names(kube)
 
     wait_for("the group has no replica, and no worker to delete", is_empty)
-    scheduled = kube.run("get", "events", "--field-selector=reason=Scheduled", "--output=jsonpath={.items[*].involvedObject.name}").split()
+    scheduled = kube.run(
+        "get", "events", "--field-selector=reason=Scheduled", "--output=jsonpath={.items[*].involvedObject.name}"
+    ).split()
     assert set(scheduled) <= {head["metadata"]["name"], pod_a, pod_b}, "the operator has replaced a pod"
     assert pod_a in scheduled
     assert [c["restartCount"] for c in kube.pods(HEAD)[0]["status"]["containerStatuses"]] == [0, 0]

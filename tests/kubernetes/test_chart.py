@@ -49,15 +49,31 @@ class Release:
 
     def upgrade(self, **values: object) -> subprocess.CompletedProcess[str]:
         """Installs or upgrades the release. The values are added to those of earlier calls."""
-        command = ["helm", "upgrade", "demo", f"{CHECKOUT}/deploy/helm/mobula", "--install", "--reuse-values", "--values=-"]
+        command = [
+            "helm",
+            "upgrade",
+            "demo",
+            f"{CHECKOUT}/deploy/helm/mobula",
+            "--install",
+            "--reuse-values",
+            "--values=-",
+        ]
         return subprocess.run(
-            [*command, f"--namespace={self.kube.name}"], input=json.dumps(values), capture_output=True, text=True, timeout=300, check=False
+            [*command, f"--namespace={self.kube.name}"],
+            input=json.dumps(values),
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
         )
 
     def install(self, servers: int) -> None:
         """Installs the release, or changes its number of servers."""
         storage = {"className": self.kube.name}
-        done = self.upgrade(servers={"replicas": servers, "resources": SMALL, "storage": storage}, groups={"workers": {"resources": SMALL}})
+        done = self.upgrade(
+            servers={"replicas": servers, "resources": SMALL, "storage": storage},
+            groups={"workers": {"resources": SMALL}},
+        )
         assert done.returncode == 0, done.stderr
 
     def await_rollout(self) -> None:
@@ -99,8 +115,15 @@ def add_volume(kube: Namespace) -> None:
     """Adds an empty volume to the storage class that has the namespace's name."""
     path = tempfile.mkdtemp(dir="/var/lib")
     os.chown(path, 1000, 1000)  # fsGroup does not apply to a hostPath.
-    spec = {"storageClassName": kube.name, "capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": path}}
-    kube.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": secrets.token_hex(8)}, "spec": spec})
+    spec = {
+        "storageClassName": kube.name,
+        "capacity": {"storage": "10Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "hostPath": {"path": path},
+    }
+    kube.apply(
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": secrets.token_hex(8)}, "spec": spec}
+    )
 
 
 @pytest.fixture
@@ -110,7 +133,8 @@ def release(kube: Namespace) -> Iterator[Release]:
     for _ in range(3):
         add_volume(kube)
     yield Release(kube)
-    kube.run("delete", "statefulsets,deployments", "--all")  # They would replace the pods that the namespace's clean-up deletes.
+    # They would replace the pods that the namespace's clean-up deletes.
+    kube.run("delete", "statefulsets,deployments", "--all")
 
 
 def test_the_cluster_outlives_every_pod_a_volume_and_an_upgrade(kube: Namespace, release: Release) -> None:
@@ -127,7 +151,8 @@ def test_the_cluster_outlives_every_pod_a_volume_and_an_upgrade(kube: Namespace,
         now, _ = release.await_ready()
         assert pod["status"]["podIP"] not in [server["status"]["podIP"] for server in now]
 
-    # Server 0 hangs, so that it is killed without a drain, and loses its volume. While it waits for another volume, a new member joins.
+    # Server 0 hangs, so that it is killed without a drain, and loses its volume. While it waits for another volume, a
+    # new member joins.
     kube.exec(servers[0], "bash", "-c", "kill -STOP $(< /var/lib/mobula/node/pid)")
     kube.run("delete", "persistentvolumeclaim", "data-demo-server-0", "--wait=false")
     kube.run("delete", "pod", "demo-server-0", "--grace-period=0", "--force")

@@ -25,7 +25,9 @@ def test_the_image_runs_a_program_without_root_or_capabilities(kube: Namespace) 
     restricted = {"runAsNonRoot": True, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     container = {"name": "main", "image": IMAGE, "command": ["sleep", "infinity"], "securityContext": restricted}
     spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
-    kube.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "plain", "labels": {"app": "plain"}}, "spec": spec})
+    kube.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "plain", "labels": {"app": "plain"}}, "spec": spec}
+    )
     [pod] = kube.ready_pods("app=plain", 1)
     assert kube.python(pod, PROGRAM).split() == ["1000", "42"]
     commands = "mobula version && ray --version && serve --help && pip check && wget --version && grep --version"

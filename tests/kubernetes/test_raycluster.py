@@ -13,14 +13,16 @@ pytestmark = pytest.mark.usefixtures("kuberay")
 HEAD = "ray.io/node-type=head"
 WORKERS = "ray.io/node-type=worker"
 
-# Prints, for each live node, the pod and the group in its labels and what a task finds there. A large value travels to every node.
+# Prints, for each live node, the pod and the group in its labels and what a task finds there. A large value travels to
+# every node.
 SURVEY = """
 import json, os, socket
 import ray
 
 @ray.remote
 def look(value):
-    return {"host": socket.gethostname(), "ip": ray.util.get_node_ip_address(), "bytes": len(value), "token": "RAY_AUTH_TOKEN" in os.environ}
+    return {"host": socket.gethostname(), "ip": ray.util.get_node_ip_address(), "bytes": len(value),
+        "token": "RAY_AUTH_TOKEN" in os.environ}
 
 ray.init()
 value = ray.put(bytes(1_000_000))
@@ -38,7 +40,14 @@ def assert_tasks_run_in(kube: Namespace, pods: list[Object], driver: Object) -> 
     def expected(pod: Object) -> Object:
         name = pod["metadata"]["name"]
         group = pod["metadata"]["labels"]["ray.io/group"]
-        return {"group": group, "cpus": 1, "host": name, "ip": pod["status"]["podIP"], "bytes": 1_000_000, "token": False}
+        return {
+            "group": group,
+            "cpus": 1,
+            "host": name,
+            "ip": pod["status"]["podIP"],
+            "bytes": 1_000_000,
+            "token": False,
+        }
 
     assert json.loads(kube.python(driver, SURVEY)) == {pod["metadata"]["name"]: expected(pod) for pod in pods}
 
@@ -66,10 +75,14 @@ def test_a_cluster_runs_tasks_and_its_worker_joins_the_next_head(kube: Namespace
     assert "httpGet" in head["spec"]["containers"][0]["readinessProbe"]
     assert_tasks_run_in(kube, [head, worker], driver=head)
     assert_tasks_run_in(kube, [head, worker], driver=worker)
-    remote_driver = """import ray; ray.init("ray://example-head-svc:10001"); print(ray.get(ray.remote(lambda: 42).remote()))"""
+    remote_driver = (
+        """import ray; ray.init("ray://example-head-svc:10001"); print(ray.get(ray.remote(lambda: 42).remote()))"""
+    )
     assert kube.python(worker, remote_driver).split() == ["42"]
     assert "ray_resources" in kube.exec(worker, "wget", "-qO-", "http://example-head-svc:8080/metrics")
-    assert "http://127.0.0.1:8265/" in kube.run("exec", "service/example-head-svc", "--", "mobula", "dashboard", "--no-browser")
+    assert "http://127.0.0.1:8265/" in kube.run(
+        "exec", "service/example-head-svc", "--", "mobula", "dashboard", "--no-browser"
+    )
 
     head = replace_head(kube, head, "--now")
     [survivor] = kube.ready_pods(WORKERS, 1)
@@ -102,11 +115,16 @@ def test_a_head_with_a_volume_keeps_its_state(kube: Namespace) -> None:
     head, worker = start(kube, cluster)
     assert "wget" in head["spec"]["containers"][0]["readinessProbe"]["exec"]["command"][-1]
     kube.exec(head, "ray", "job", "submit", "--submission-id=before", "--", "true")
-    create = """ray.get(Echo.options(name="echo", lifetime="detached").remote().say.remote("")); internal_kv._internal_kv_put(b"key", b"value")"""
+    create = (
+        'ray.get(Echo.options(name="echo", lifetime="detached").remote().say.remote("")); '
+        'internal_kv._internal_kv_put(b"key", b"value")'
+    )
     kube.python(head, ECHO + create)
 
     head = replace_head(kube, head)
-    read = """print(ray.get(ray.get_actor("echo").say.remote("hello")), internal_kv._internal_kv_get(b"key").decode())"""
+    read = (
+        """print(ray.get(ray.get_actor("echo").say.remote("hello")), internal_kv._internal_kv_get(b"key").decode())"""
+    )
     assert kube.python(head, ECHO + read).split() == ["hello", "value"]
     assert "succeeded" in kube.exec(head, "ray", "job", "status", "before")
     assert "The log is gone" in kube.exec(head, "ray", "job", "logs", "before")

@@ -21,7 +21,10 @@ pytestmark = pytest.mark.usefixtures("kuberay")
 
 
 def greet(host: str, path: str = "/") -> str:
-    """Sends one request on a new connection, and returns the answer, or a description of the failure that starts with "failed"."""
+    """Sends one request on a new connection, and returns the answer.
+
+    After a failure, it returns a description of the failure that starts with "failed".
+    """
     with contextlib.closing(http.client.HTTPConnection(host, 8000, timeout=60)) as connection:
         try:
             connection.request("GET", path)
@@ -105,7 +108,11 @@ def test_a_service_is_updated_and_upgraded_without_a_failed_request(kube: Namesp
         wait_for("the second cluster is active", lambda: active_cluster(kube) != first, interval=3)
         second = active_cluster(kube)
         assert event_time(kube, "UpdatedService", "") > event_time(kube, "UpdatedHeadPodServeLabel", second) + 2
-        wait_for("the first cluster is gone", lambda: not kube.run("get", "pods", f"--selector=ray.io/cluster={first}", "--output=name"), interval=3)
+        wait_for(
+            "the first cluster is gone",
+            lambda: not kube.run("get", "pods", f"--selector=ray.io/cluster={first}", "--output=name"),
+            interval=3,
+        )
         traffic.wait_for(f"Welcome from {second}")
 
     assert set(traffic.answers) == {f"Hello from {first}", f"Welcome from {first}", f"Welcome from {second}"}
@@ -115,12 +122,17 @@ def test_a_service_is_updated_and_upgraded_without_a_failed_request(kube: Namesp
     [head] = kube.ready_pods("ray.io/node-type=head", 1)
     [worker] = kube.pods("ray.io/node-type=worker")
     addresses = (head["status"]["podIP"], worker["status"]["podIP"], host)
-    wait_for("both pods and the service answer again", lambda: all(greet(address) == f"Welcome from {second}" for address in addresses))
+    wait_for(
+        "both pods and the service answer again",
+        lambda: all(greet(address) == f"Welcome from {second}" for address in addresses),
+    )
 
 
 def test_ten_upgrades_with_slow_replicas_on_workers_refuse_no_connection(kube: Namespace) -> None:
     code, service = example("service.yaml")
-    code["data"]["greeter.py"] = code["data"]["greeter.py"].replace('self.greeting = "Hello"', 'self.greeting = "Hello"; __import__("time").sleep(6)')
+    code["data"]["greeter.py"] = code["data"]["greeter.py"].replace(
+        'self.greeting = "Hello"', 'self.greeting = "Hello"; __import__("time").sleep(6)'
+    )
     spec = service["spec"]
     spec["rayClusterDeletionDelaySeconds"] = 5
     spec["rayClusterConfig"]["headGroupSpec"]["rayStartParams"] = {"num-cpus": "0"}
@@ -132,7 +144,9 @@ def test_ten_upgrades_with_slow_replicas_on_workers_refuse_no_connection(kube: N
 
     with continuous_requests(host) as traffic:
         for release in range(10):
-            spec["rayClusterConfig"]["headGroupSpec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "RELEASE", "value": str(release)}]
+            spec["rayClusterConfig"]["headGroupSpec"]["template"]["spec"]["containers"][0]["env"] = [
+                {"name": "RELEASE", "value": str(release)}
+            ]
             kube.apply(service)
             wait_for("the next cluster is active", lambda: active_cluster(kube) not in clusters, interval=1)
             clusters.append(active_cluster(kube))
@@ -141,7 +155,8 @@ def test_ten_upgrades_with_slow_replicas_on_workers_refuse_no_connection(kube: N
     assert set(traffic.answers) == {f"Hello from {cluster}" for cluster in clusters}
 
 
-# An application as in KubeRay's own manifests: its code is in an archive with one top folder, and it has several deployments.
+# An application as in KubeRay's own manifests: its code is in an archive with one top folder, and it has several
+# deployments.
 SHOP = """
 from ray import serve
 

@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-var collectorProgram = flag.String("collector", "", "an OpenTelemetry Collector through which all spans go; make collector-test builds one")
+var collectorProgram = flag.String("collector", "",
+	"an OpenTelemetry Collector through which all spans go; make collector-test builds one")
 
 const collectorConfig = `
 receivers: {otlp: {protocols: {http: {endpoint: "127.0.0.1:0"}}}}
@@ -24,7 +25,8 @@ service:
 
 var collectorListens = regexp.MustCompile(`Starting HTTP server.*"(127\.0\.0\.1:\d+)"`)
 
-// through returns where programs send spans that are to reach an endpoint: to a collector that runs until ctx ends, if the flag names one.
+// through returns where programs send spans that are to reach an endpoint: to a collector that runs until ctx ends, if
+// the flag names one.
 func through(ctx context.Context, t *testing.T, endpoint string) string {
 	t.Helper()
 	if *collectorProgram == "" {

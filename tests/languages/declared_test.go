@@ -21,10 +21,13 @@ var (
 	seedCount = flag.Uint64("seeds", 1, "how many seeds TestTheDeclaredTypeArrives tries")
 )
 
-// TestTheDeclaredTypeArrives declares random types in Go, Python and TypeScript, and sends a random value of each through every pair of languages by every
-// route. Whoever receives a value prints it with its runtime types, and the test compares that text with what the receiver's declaration promises.
-// testdata/declared.txtar has the drivers, which explain the routes.
-func TestTheDeclaredTypeArrives(t *testing.T) { //nolint:tparallel // one seed is enough work for a machine with two cores
+// TestTheDeclaredTypeArrives declares random types in Go, Python and TypeScript, and sends a random value of each
+// through every pair of languages by every route. Whoever receives a value prints it with its runtime types, and the
+// test compares that text with what the receiver's declaration promises. testdata/declared.txtar has the drivers, which
+// explain the routes.
+//
+//nolint:tparallel // one seed is enough work for a machine with two cores
+func TestTheDeclaredTypeArrives(t *testing.T) {
 	t.Parallel()
 	generator := filepath.Join(t.TempDir(), "mobula-gen")
 	if err := build(generator, "../../codegen/cmd/mobula-gen"); err != nil {
@@ -34,7 +37,9 @@ func TestTheDeclaredTypeArrives(t *testing.T) { //nolint:tparallel // one seed i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			samples := newSamples(rand.New(rand.NewPCG(seed, 0)))
 			dir, env, python := buildSamples(t, generator, samples)
-			for caller, command := range map[language][]string{golang: {"./program"}, py: {python, "drive.py"}, ts: {"node", "drive.js"}} {
+			for caller, command := range map[language][]string{
+				golang: {"./program"}, py: {python, "drive.py"}, ts: {"node", "drive.js"},
+			} {
 				compare(t, caller, samples, run(t, dir, env, command...))
 			}
 			if t.Failed() {
@@ -44,7 +49,8 @@ func TestTheDeclaredTypeArrives(t *testing.T) { //nolint:tparallel // one seed i
 	}
 }
 
-// writeModule writes a Go module with the files of an archive in testdata. It appends the texts in more to the files of their names.
+// writeModule writes a Go module with the files of an archive in testdata. It appends the texts in more to the files of
+// their names.
 func writeModule(t *testing.T, archive string, more map[string]string) (dir string, env []string, python string) {
 	t.Helper()
 	dir, env, python = setUp(t)
@@ -60,7 +66,8 @@ func writeModule(t *testing.T, archive string, more map[string]string) (dir stri
 	}
 	_, requirements, _ := strings.Cut(read(filepath.Join(root, "go.mod")), "\n")
 	files := map[string]string{
-		"go.mod": "module example.com/gomod\n" + requirements + "\nrequire github.com/mobula-dev/mobula v0.0.0\nreplace github.com/mobula-dev/mobula => " + root + "\n",
+		"go.mod": "module example.com/gomod\n" + requirements +
+			"\nrequire github.com/mobula-dev/mobula v0.0.0\nreplace github.com/mobula-dev/mobula => " + root + "\n",
 		"go.sum": read(filepath.Join(root, "go.sum")),
 	}
 	for _, f := range txtar.Parse([]byte(read("testdata/" + archive + ".txtar"))).Files {
@@ -94,7 +101,10 @@ func buildSamples(t *testing.T, generator string, samples []sample) (dir string,
 		{"node", filepath.Join(npm, "dist", "gen-schema", "main.js"), "--beside", "tsmod.ts", "-o", "tsmod.json"},
 		{generator, "-go", "gostubs", "-python", "stubs", "-ts", "stubs", "pymod.json", "tsmod.json"},
 		{generator, "-python", "stubs", "-ts", "stubs", "."},
-		{filepath.Join(npm, "node_modules", ".bin", "tsc"), "--module", "nodenext", "--target", "es2022", "--noCheck", "tsmod.ts", "stubs/gomod.ts", "stubs/pymod.ts", "stubs/tsmod.ts"},
+		{
+			filepath.Join(npm, "node_modules", ".bin", "tsc"), "--module", "nodenext", "--target", "es2022",
+			"--noCheck", "tsmod.ts", "stubs/gomod.ts", "stubs/pymod.ts", "stubs/tsmod.ts",
+		},
 		{"go", "build", "-ldflags=-s -w", "-o", "program", "."},
 	} {
 		if run(t, dir, env, command...); t.Failed() {
@@ -118,7 +128,8 @@ func compare(t *testing.T, caller language, samples []sample, output string) {
 			for route, v := range routes(caller, callee) {
 				key := fmt.Sprint(callee, " ", s.name, " ", route)
 				if want := v.show(s.typ, s.value); got[key] != want {
-					t.Errorf("%s calls %s, of type %s:\n got %s\nwant %s", caller, key, s.typ.spell(callee), got[key], want)
+					t.Errorf("%s calls %s, of type %s:\n got %s\nwant %s", caller, key,
+						s.typ.spell(callee), got[key], want)
 					if wrong++; wrong == 10 {
 						return
 					}
@@ -132,7 +143,9 @@ func compare(t *testing.T, caller language, samples []sample, output string) {
 func routes(caller, callee language) map[string]view {
 	inCaller := view{declaredIn: callee, readIn: caller, throughStub: true, zoneless: callee == ts}
 	sentBack := view{declaredIn: callee, readIn: callee, zoneless: callee == ts || caller == ts}
-	all := map[string]view{"result": inCaller, "stream": inCaller, "direct": sentBack, "put": sentBack, "nested-put": sentBack}
+	all := map[string]view{
+		"result": inCaller, "stream": inCaller, "direct": sentBack, "put": sentBack, "nested-put": sentBack,
+	}
 	for _, maker := range languages {
 		if caller == golang && maker != callee {
 			continue // Go's compiler refuses a ref of another package's type

@@ -16,7 +16,9 @@ func TestTheProgramOfAPageIsTheSameInAllLanguages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, form := range []struct{ language, file, runner string }{{"python", "words.py", python}, {"js", "words.js", "node"}} {
+	for _, form := range []struct{ language, file, runner string }{
+		{"python", "words.py", python}, {"js", "words.js", "node"},
+	} {
 		found := regexp.MustCompile("(?s)```"+form.language+"\n(.*?)```").FindAllSubmatch(text, -1)
 		if len(found) != 1 {
 			t.Fatalf("%s has %d programs in %s, want 1", page, len(found), form.language)

@@ -1,4 +1,5 @@
-// Calls functions and actors of all languages, and prints a line for each thing that it has tried; see languages_test.go.
+// Calls functions and actors of all languages, and prints a line for each thing that it has tried; see
+// languages_test.go.
 import assert from "node:assert/strict";
 import * as mobula from "mobula";
 
@@ -69,10 +70,35 @@ const things = {
   async values({ name, of }) {
     const echo = (value) => mobula.get(of("echo").remote(value));
     const deep = Array.from({ length: 100 }).reduce((inner) => [inner], "bottom");
-    const numbers = [-(2n ** 63n), 2n ** 63n - 1n, 2n ** 64n - 1n, 10n ** 30n, Number.NaN, Infinity, -Infinity, -0, Number.MIN_VALUE];
-    const buffers = [new Uint8Array(), new Uint8Array(15 << 20).fill(7), new Float32Array([0.5]), new BigInt64Array([-(2n ** 63n)])];
+    const numbers = [
+      -(2n ** 63n),
+      2n ** 63n - 1n,
+      2n ** 64n - 1n,
+      10n ** 30n,
+      Number.NaN,
+      Infinity,
+      -Infinity,
+      -0,
+      Number.MIN_VALUE,
+    ];
+    const buffers = [
+      new Uint8Array(),
+      new Uint8Array(15 << 20).fill(7),
+      new Float32Array([0.5]),
+      new BigInt64Array([-(2n ** 63n)]),
+    ];
     const texts = ["", "Zoë \0 🐟", "é".repeat(100_000)];
-    const others = [null, true, new mobula.Complex(1, -2), new mobula.Time(1e9, 1), new mobula.Duration(1n), [], { "": [null] }, new Map([[1, 2]]), deep];
+    const others = [
+      null,
+      true,
+      new mobula.Complex(1, -2),
+      new mobula.Time(1e9, 1),
+      new mobula.Duration(1n),
+      [],
+      { "": [null] },
+      new Map([[1, 2]]),
+      deep,
+    ];
     for (const value of [...numbers, ...buffers, ...texts, ...others]) assert.deepEqual(await echo(value), value);
     assert.equal(await mobula.get((await echo([of("add").remote(1, 2)]))[0]), 3);
     const cycle = [];

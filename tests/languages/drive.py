@@ -1,4 +1,7 @@
-"""Calls functions and actors of all languages, and prints a line for each thing that it has tried; see languages_test.go."""
+"""Calls functions and actors of all languages, and prints a line for each thing that it has tried.
+
+See languages_test.go.
+"""
 
 import functools
 import math
@@ -112,7 +115,15 @@ def values(lang, _):
     arrays = [np.zeros(0), np.array([-(2**63)]), np.arange(6, dtype=np.float32).reshape(2, 3)]
     for value in [*numbers, *arrays, None, True, [], {"": [None]}, {1: 2}, deep]:
         assert repr(echo(value)) == repr(value), value
-    for value in ["", "Zoë \0 🐟", "é" * 100_000, b"", b"abc" * (5 << 20), datetime(2001, 9, 9, 1, 2, 3, 4, UTC), timedelta(microseconds=1)]:
+    for value in [
+        "",
+        "Zoë \0 🐟",
+        "é" * 100_000,
+        b"",
+        b"abc" * (5 << 20),
+        datetime(2001, 9, 9, 1, 2, 3, 4, UTC),
+        timedelta(microseconds=1),
+    ]:
         assert echo(value) == value, type(value)
     assert mobula.get(echo([lang.function("add").remote(1, 2)])[0]) == 3
     if lang.name != "python":  # whose pickles have cycles

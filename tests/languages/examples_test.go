@@ -16,7 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// start starts a server and returns the address that stands in its first line. It is told to end with the test, and has to.
+// start starts a server and returns the address that stands in its first line. It is told to end with the test, and has
+// to.
 func start(t *testing.T, dir string, env []string, command ...string) (address string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitLimit)
@@ -81,14 +82,17 @@ func example(t *testing.T, name string) (dir string) {
 	}
 	types := filepath.Join(dir, "node_modules", "@types")
 	for _, err := range []error{
-		os.CopyFS(dir, os.DirFS(filepath.Join("..", "..", "examples", name))), os.RemoveAll(filepath.Join(dir, "node_modules")), os.MkdirAll(types, 0o700),
-		os.Symlink(npm, filepath.Join(dir, "node_modules", "mobula")), os.Symlink(filepath.Join(npm, "node_modules", "@types", "node"), filepath.Join(types, "node")),
+		os.CopyFS(dir, os.DirFS(filepath.Join("..", "..", "examples", name))),
+		os.RemoveAll(filepath.Join(dir, "node_modules")), os.MkdirAll(types, 0o700),
+		os.Symlink(npm, filepath.Join(dir, "node_modules", "mobula")),
+		os.Symlink(filepath.Join(npm, "node_modules", "@types", "node"), filepath.Join(types, "node")),
 	} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if out, err := exec.CommandContext(t.Context(), filepath.Join(npm, "node_modules", ".bin", "tsc"), "-p", dir).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), filepath.Join(npm, "node_modules", ".bin", "tsc"), "-p",
+		dir).CombinedOutput(); err != nil {
 		t.Fatalf("compile %s: %v\n%s", name, err, out)
 	}
 	return dir
@@ -111,7 +115,8 @@ func TestAWebServerInTypeScriptHasGoDraw(t *testing.T) {
 	if middle, corner := picture[head+37*104+50], picture[head]; middle != 0 || corner < 200 {
 		t.Errorf("the set's middle is %d and the corner %d", middle, corner)
 	}
-	if status, text := ask(t, url+"/?rows=-1", ""); status != http.StatusBadRequest || !strings.Contains(string(text), "1 to 4096 pixels") {
+	if status, text := ask(t, url+"/?rows=-1", ""); status != http.StatusBadRequest ||
+		!strings.Contains(string(text), "1 to 4096 pixels") {
 		t.Errorf("a picture without rows: status %d, %s", status, text)
 	}
 }
@@ -126,7 +131,8 @@ func TestTheSearchServiceMatchesItsStubs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := run(t, dir, env, python, "-m", "mobula.gen", "model"); strings.TrimSpace(got) != strings.TrimSpace(string(want)) {
+	if got := run(t, dir, env, python, "-m", "mobula.gen",
+		"model"); strings.TrimSpace(got) != strings.TrimSpace(string(want)) {
 		t.Errorf("model.json is stale; the schema of model.py is:\n%s", got)
 	}
 }
@@ -147,7 +153,8 @@ func TestAServiceInGoAsksPythonAndTypeScript(t *testing.T) {
 		"sentiment.json": {python, "-m", "mobula.gen", "sentiment"},
 		"text.json":      {"node", "node_modules/mobula/dist/gen-schema/main.js", "text.ts"},
 	} {
-		if want, err := os.ReadFile(filepath.Join(dir, name)); err != nil || strings.TrimSpace(run(t, dir, append(env, "PYTHONPATH="+dir), command...)) != strings.TrimSpace(string(want)) {
+		if want, err := os.ReadFile(filepath.Join(dir, name)); err != nil || strings.TrimSpace(run(t, dir,
+			append(env, "PYTHONPATH="+dir), command...)) != strings.TrimSpace(string(want)) {
 			t.Errorf("%s is not what %s says: %v", name, strings.Join(command, " "), err)
 		}
 	}

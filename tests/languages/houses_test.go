@@ -16,8 +16,8 @@ func TestAParameterServerLearnsHousePricesInEachLanguage(t *testing.T) {
 	if err := build(filepath.Join(dir, "houses"), "../../examples/houses"); err != nil {
 		t.Fatal(err)
 	}
-	// The noise in the prices accounts for 16,000, and always guessing the mean price misses by six times that. A worker that ran alone at
-	// the end would stay below the bound too, so the order of gradients does not matter.
+	// The noise in the prices accounts for 16,000, and always guessing the mean price misses by six times that. A
+	// worker that ran alone at the end would stay below the bound too, so the order of gradients does not matter.
 	const errorMax = 20_000
 	for _, command := range [][]string{{"./houses"}, {python, "houses.py"}, {"node", "houses.js"}} {
 		printed := run(t, dir, env, command...)

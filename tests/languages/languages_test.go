@@ -1,4 +1,5 @@
-// Package languages holds that what is written in one language works when it is called from another: Go, Python and TypeScript, each from each.
+// Package languages holds that what is written in one language works when it is called from another: Go, Python and
+// TypeScript, each from each.
 package languages
 
 import (
@@ -18,11 +19,14 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// waitLimit is how long a driver may take for all that it tries; under the race detector and beside other tests that is a while.
+// waitLimit is how long a driver may take for all that it tries; under the race detector and beside other tests that is
+// a while.
 const waitLimit = 3 * time.Minute
 
 // things are what each driver tries with each language; drive.go, drive.py and drive.js say how.
-var things = []string{"task", "actor", "ref", "stream", "cancel", "deadline", "error", "crash", "array", "values", "misspelt"}
+var things = []string{
+	"task", "actor", "ref", "stream", "cancel", "deadline", "error", "crash", "array", "values", "misspelt",
+}
 
 // built is the directory for the programs that several tests use.
 var built string
@@ -71,8 +75,8 @@ func build(path, pkg string) error {
 	return nil
 }
 
-// setUp makes a directory with the modules of Python and TypeScript and their packages, and returns it with the environment of a driver there. What is
-// missing skips the test.
+// setUp makes a directory with the modules of Python and TypeScript and their packages, and returns it with the
+// environment of a driver there. What is missing skips the test.
 func setUp(t *testing.T) (dir string, env []string, python string) {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
@@ -81,7 +85,9 @@ func setUp(t *testing.T) (dir string, env []string, python string) {
 	}
 	python = filepath.Join(root, ".venv", "bin", "python")
 	npm := filepath.Join(root, "clients", "typescript")
-	for file, command := range map[string]string{python: "python", filepath.Join(npm, "dist", "worker", "index.js"): "typescript"} {
+	for file, command := range map[string]string{
+		python: "python", filepath.Join(npm, "dist", "worker", "index.js"): "typescript",
+	} {
 		if _, err := os.Stat(file); err != nil {
 			t.Skipf("%s is not there: run make %s", file, command)
 		}
@@ -89,7 +95,8 @@ func setUp(t *testing.T) (dir string, env []string, python string) {
 	dir = t.TempDir()
 	for _, err := range []error{
 		os.CopyFS(dir, os.DirFS(".")), os.RemoveAll(filepath.Join(dir, "tools")),
-		os.Mkdir(filepath.Join(dir, "node_modules"), 0o700), os.Symlink(npm, filepath.Join(dir, "node_modules", "mobula")),
+		os.Mkdir(filepath.Join(dir, "node_modules"), 0o700),
+		os.Symlink(npm, filepath.Join(dir, "node_modules", "mobula")),
 		os.WriteFile(filepath.Join(dir, "package.json"), []byte(`{"type": "module"}`), 0o600),
 	} {
 		if err != nil {
@@ -100,7 +107,8 @@ func setUp(t *testing.T) (dir string, env []string, python string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return dir, append(os.Environ(), "MOBULA_BINARY="+binary, "MOBULA_PYTHON="+python, "PYTHONPATH="+dir, "MOBULA_ADDRESS="), python
+	return dir, append(os.Environ(), "MOBULA_BINARY="+binary, "MOBULA_PYTHON="+python, "PYTHONPATH="+dir,
+		"MOBULA_ADDRESS="), python
 }
 
 // run runs a program to its end and returns what it prints.
@@ -132,17 +140,22 @@ type driver struct {
 }
 
 func drivers(python string) []driver {
-	return []driver{{"go", []string{"./tools"}}, {"python", []string{python, "drive.py"}}, {"typescript", []string{"node", "drive.js"}}}
+	return []driver{
+		{"go", []string{"./tools"}}, {"python", []string{python, "drive.py"}},
+		{"typescript", []string{"node", "drive.js"}},
+	}
 }
 
-func TestEachLanguageCallsEach(t *testing.T) { //nolint:tparallel // one driver after another: a machine with two cores has enough to do with one
+//nolint:tparallel // one driver after another: a machine with two cores has enough to do with one
+func TestEachLanguageCallsEach(t *testing.T) {
 	t.Parallel()
 	dir, env, python := setUp(t)
 	addTools(t, dir)
 	for _, caller := range drivers(python) {
 		t.Run("from "+caller.name, func(t *testing.T) {
 			if caller.name != "go" {
-				long.Test(t, "each driver starts workers of three languages, and the quick tests of its client call the other two")
+				long.Test(t, "each driver starts workers of three languages, "+
+					"and the quick tests of its client call the other two")
 			}
 			out := run(t, dir, env, caller.command...)
 			for _, language := range []string{"go", "python", "typescript"} {

@@ -20,8 +20,8 @@ const (
 	gonum      = "gonum.org/v1/gonum@v0.17.0"
 )
 
-// TestTypesOfRealLibrariesArrive sends the types of Kubernetes, gonum, image and decimal.js between the three languages. It also generates stubs for every
-// resource of Kubernetes. testdata/libraries.txtar has the programs.
+// TestTypesOfRealLibrariesArrive sends the types of Kubernetes, gonum, image and decimal.js between the three
+// languages. It also generates stubs for every resource of Kubernetes. testdata/libraries.txtar has the programs.
 func TestTypesOfRealLibrariesArrive(t *testing.T) {
 	t.Parallel()
 	generator := filepath.Join(t.TempDir(), "mobula-gen")
@@ -44,14 +44,18 @@ func TestTypesOfRealLibrariesArrive(t *testing.T) {
 		t.Fatal(err)
 	}
 	must("go", "get", kubernetes, gonum)
-	writeAllResources(t, strings.TrimSpace(must("go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/api")), filepath.Join(dir, "resources"))
+	writeAllResources(t, strings.TrimSpace(must("go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/api")),
+		filepath.Join(dir, "resources"))
 	must("node", filepath.Join(npm, "dist", "gen-schema", "main.js"), "--beside", "tsmod.ts", "-o", "tsmod.json")
 	must(generator, "-go", "gostubs", "-python", "stubs", "-ts", "stubs", "tsmod.json")
 	must("go", "list", "-deps", "./...") // adds the missing requirements
 	must(generator, "-python", "stubs", "-ts", "stubs", "./...")
-	must(filepath.Join(npm, "node_modules", ".bin", "tsc"), "--module", "nodenext", "--target", "es2022", "--lib", "es2023,esnext.disposable", "--strict", "--skipLibCheck",
-		"--types", "node", "--typeRoots", filepath.Join(npm, "node_modules", "@types"), "drive.ts", "stubs/resources.ts")
-	must(filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python, "--cache-dir="+t.TempDir(), "drive.py")
+	must(filepath.Join(npm, "node_modules", ".bin", "tsc"), "--module", "nodenext", "--target", "es2022", "--lib",
+		"es2023,esnext.disposable", "--strict", "--skipLibCheck",
+		"--types", "node", "--typeRoots", filepath.Join(npm, "node_modules", "@types"), "drive.ts",
+		"stubs/resources.ts")
+	must(filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python,
+		"--cache-dir="+t.TempDir(), "drive.py")
 	must("go", "build", "-ldflags=-s -w", "-o", "program", ".")
 	for _, command := range [][]string{{"./program"}, {python, "drive.py"}, {"node", "drive.js"}} {
 		if out := must(command...); out != "ok\n" {
@@ -90,7 +94,9 @@ func writeAllResources(t *testing.T, module, dir string) {
 	if t.Logf("%d resources in %d packages", count, len(files)); count < 200 {
 		t.Fatal("most resources were not found")
 	}
-	if err := os.CopyFS(dir, fstest.MapFS{"resources.go": {Data: []byte("package resources\n" + imports.String() + functions.String())}}); err != nil {
+	if err := os.CopyFS(dir, fstest.MapFS{
+		"resources.go": {Data: []byte("package resources\n" + imports.String() + functions.String())},
+	}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -18,15 +18,18 @@ func readmeModule(t *testing.T) *module.Module {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range regexp.MustCompile("(?s)<!-- file: (\\S+) -->\n```\\w+\n(.*?)```").FindAllSubmatch(readme, -1) {
+	for _, file := range regexp.MustCompile("(?s)<!-- file: (\\S+) -->\n```\\w+\n(.*?)```").FindAllSubmatch(readme,
+		-1) {
 		m.Write(t, string(file[1]), string(file[2]))
 	}
 	script := regexp.MustCompile("(?s)```sh\n(go tool mobula-gen .*?)```").FindSubmatch(readme)
 	if script == nil {
 		t.Fatal("the README does not show how to generate stubs")
 	}
-	// Until it has stubs, the reader's module does not import the client, so it lacks the checksums of the client's dependencies.
-	m.Write(t, "go.sum", regexp.MustCompile(`(?m)^go\.opentelemetry\.io/\S+ [^/ ]+ .*\n`).ReplaceAllString(m.Read(t, "go.sum"), ""))
+	// Until it has stubs, the reader's module does not import the client, so it lacks the checksums of the client's
+	// dependencies.
+	m.Write(t, "go.sum", regexp.MustCompile(`(?m)^go\.opentelemetry\.io/\S+ [^/ ]+ .*\n`).ReplaceAllString(m.Read(t,
+		"go.sum"), ""))
 	if r := m.Run(t, "", []string{"GOSUMDB=off"}, "bash", "-euo", "pipefail", "-c", string(script[1])); r.Err != nil {
 		t.Fatalf("the README's commands: %v\n%s%s", r.Err, r.Stdout, r.Stderr)
 	}
@@ -59,11 +62,13 @@ func TestTheTypedCallsOfTheReadmeRunAndWrongTypesAreRejected(t *testing.T) {
 		{
 			file: "area.ts", output: "12\n", start: []string{"node", "area.js"},
 			check: []string{
-				filepath.Join(npm, ".bin", "tsc"), "--strict", "--skipLibCheck", "--target", "es2022", "--module", "nodenext",
-				"--typeRoots", filepath.Join(npm, "@types"), "--types", "node", "area.ts",
+				filepath.Join(npm, ".bin", "tsc"), "--strict", "--skipLibCheck", "--target", "es2022",
+				"--module", "nodenext", "--typeRoots", filepath.Join(npm, "@types"), "--types", "node", "area.ts",
 			},
 			mistakes: "shapes.area.remote({ width: \"3\", height: 4 });\nconst text: string = await mobula.get(ref);\n",
-			errors:   []string{"'string' is not assignable to type 'number'", "'number' is not assignable to type 'string'"},
+			errors: []string{
+				"'string' is not assignable to type 'number'", "'number' is not assignable to type 'string'",
+			},
 		},
 	} {
 		run(t, m.Dir, env, caller.check...)
@@ -74,7 +79,8 @@ func TestTheTypedCallsOfTheReadmeRunAndWrongTypesAreRejected(t *testing.T) {
 		r := m.Run(t, "", nil, caller.check[0], caller.check[1:]...)
 		for _, want := range caller.errors {
 			if r.Err == nil || !strings.Contains(r.Stdout, want) {
-				t.Errorf("the check of %s with mistakes does not report %q: %v\n%s%s", caller.file, want, r.Err, r.Stdout, r.Stderr)
+				t.Errorf("the check of %s with mistakes does not report %q: %v\n%s%s", caller.file, want,
+					r.Err, r.Stdout, r.Stderr)
 			}
 		}
 	}

@@ -66,7 +66,8 @@ type typ struct {
 	cases  []*typ // of a union
 	// isCase marks a struct that is a case of a union. Its name is its tag.
 	isCase bool
-	// byPointer marks a case or a codec for which Go uses a pointer, and listed marks a union whose cases Go lists in a directive.
+	// byPointer marks a case or a codec for which Go uses a pointer, and listed marks a union whose cases Go lists in a
+	// directive.
 	byPointer, listed bool
 	// hasDefault marks a field that is a list of texts, and that Python and TypeScript may leave out.
 	hasDefault bool
@@ -78,7 +79,8 @@ var (
 	mapKeys    = []string{"Some_key", "otherKey"}
 )
 
-// sample is a type and a value of it. A value is a scalar, nil, a chosen, or a []any of the elements, the entries or the fields.
+// sample is a type and a value of it. A value is a scalar, nil, a chosen, or a []any of the elements, the entries or
+// the fields.
 type sample struct {
 	name  string
 	typ   *typ
@@ -123,7 +125,10 @@ func (g *sampler) typ(k kind, depth int) *typ {
 		if depth <= 1 {
 			return &typ{kind: kind(g.IntN(int(timeKind) + 1))}
 		}
-		return g.typ([]kind{kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), listKind, structKind, unionKind, codecKind}[g.IntN(7)], depth-1)
+		return g.typ([]kind{
+			kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), listKind,
+			structKind, unionKind, codecKind,
+		}[g.IntN(7)], depth-1)
 	}
 	t := &typ{kind: k}
 	switch {
@@ -205,9 +210,18 @@ func (t *typ) spell(l language) string {
 		return t.name
 	}
 	text := l.choose(
-		[]string{"int64", "float64", "string", "bool", "[]byte", "time.Time", "[]@", "map[string]@", "map[string]@", "map[int64]@", "*@"}[t.kind],
-		[]string{"int", "float", "str", "bool", "bytes", "datetime", "list[@]", "dict[str, @]", "dict[str, @]", "dict[int, @]", "@ | None"}[t.kind],
-		[]string{"bigint", "number", "string", "boolean", "Uint8Array", "Date", "(@)[]", "Record<string, @>", "Map<string, @>", "Map<number, @>", "@ | null"}[t.kind],
+		[]string{
+			"int64", "float64", "string", "bool", "[]byte", "time.Time", "[]@", "map[string]@", "map[string]@",
+			"map[int64]@", "*@",
+		}[t.kind],
+		[]string{
+			"int", "float", "str", "bool", "bytes", "datetime", "list[@]", "dict[str, @]", "dict[str, @]",
+			"dict[int, @]", "@ | None",
+		}[t.kind],
+		[]string{
+			"bigint", "number", "string", "boolean", "Uint8Array", "Date", "(@)[]", "Record<string, @>",
+			"Map<string, @>", "Map<number, @>", "@ | null",
+		}[t.kind],
 	)
 	if t.elem == nil {
 		return text
@@ -230,7 +244,8 @@ func (t *typ) declare(l language) string {
 	}
 	var inner, fields strings.Builder
 	if t.isCase {
-		fields.WriteString(strings.ReplaceAll(l.choose("", "    kind: Literal['@'] = '@'\n", "  kind: '@';\n"), "@", t.name))
+		fields.WriteString(strings.ReplaceAll(l.choose("", "    kind: Literal['@'] = '@'\n", "  kind: '@';\n"), "@",
+			t.name))
 	}
 	for i, f := range t.fields {
 		inner.WriteString(f.declare(l))
@@ -240,7 +255,8 @@ func (t *typ) declare(l language) string {
 		}
 		fmt.Fprintf(&fields, format, l.name(fieldNames[i]), f.spell(l))
 	}
-	format := l.choose("type %s struct {\n%s}\n", "@dataclass(kw_only=True)\nclass %s:\n%s", "export interface %s {\n%s}\n")
+	format := l.choose("type %s struct {\n%s}\n", "@dataclass(kw_only=True)\nclass %s:\n%s",
+		"export interface %s {\n%s}\n")
 	return inner.String() + fmt.Sprintf(format, t.name, fields.String())
 }
 
@@ -258,7 +274,8 @@ func (t *typ) declareUnion(l language) string {
 		names = append(names, name)
 	}
 	if l != golang {
-		return text.String() + fmt.Sprintf(l.choose("", "%s = %s\n", "export type %s = %s;\n"), t.name, strings.Join(names, " | "))
+		return text.String() + fmt.Sprintf(l.choose("", "%s = %s\n", "export type %s = %s;\n"), t.name,
+			strings.Join(names, " | "))
 	}
 	if t.listed {
 		fmt.Fprintf(&text, "//mobula:union %s %s\n", t.name, strings.Join(names, " "))
@@ -284,7 +301,8 @@ mobula.codec("$N", $N, { encode: (v): $W => v.hidden, decode: (w: $W) => new $N(
 )
 
 func (t *typ) declareCodec(l language) string {
-	fill := strings.NewReplacer("$N", t.name, "$W", t.elem.spell(l), "$*", t.star(), "$&", strings.ReplaceAll(t.star(), "*", "&"))
+	fill := strings.NewReplacer("$N", t.name, "$W", t.elem.spell(l), "$*", t.star(), "$&",
+		strings.ReplaceAll(t.star(), "*", "&"))
 	return fill.Replace(l.choose(goCodec, "", typeScriptCodec))
 }
 
@@ -316,7 +334,8 @@ func (t *typ) literal(l language, value any) string {
 		return fmt.Sprintf(l.choose("append([]byte(nil), %q...)", "b%q", "new TextEncoder().encode(%q)"), v)
 	case timeKind:
 		at, _ := value.(time.Time)
-		return fmt.Sprintf(l.choose("parseTime(%q)", "datetime.fromisoformat(%q)", "new Date(%q)"), at.Format(time.RFC3339Nano))
+		return fmt.Sprintf(l.choose("parseTime(%q)", "datetime.fromisoformat(%q)", "new Date(%q)"),
+			at.Format(time.RFC3339Nano))
 	default:
 		return `"` + v + `"`
 	}
@@ -348,7 +367,11 @@ func (t *typ) composite(l language, values []any) string {
 		}
 	}
 	inGo := t.spell(golang) + "{%s}"
-	format := map[kind]string{listKind: l.choose(inGo, "[%s]", "[%s]"), structKind: l.choose(inGo, t.name+"(%s)", "{%s}"), recordKind: l.choose(inGo, "{%s}", "{%s}")}[t.kind]
+	format := map[kind]string{
+		listKind:   l.choose(inGo, "[%s]", "[%s]"),
+		structKind: l.choose(inGo, t.name+"(%s)", "{%s}"),
+		recordKind: l.choose(inGo, "{%s}", "{%s}"),
+	}[t.kind]
 	if format == "" {
 		format = l.choose(inGo, "{%s}", "new Map([%s])")
 	}
@@ -394,7 +417,8 @@ export const items$N = mobula.remote("items$N", function* (): Generator<$T> { yi
 
 // source returns the sample's types and functions in a language.
 func (s sample) source(l language) string {
-	fill := strings.NewReplacer("$n", s.name, "$N", title(s.name), "$T", s.typ.spell(l), "$V", s.typ.literal(l, s.value))
+	fill := strings.NewReplacer("$n", s.name, "$N", title(s.name), "$T", s.typ.spell(l), "$V",
+		s.typ.literal(l, s.value))
 	return s.typ.declare(l) + fill.Replace(l.choose(goFunctions, pythonFunctions, typeScriptFunctions))
 }
 
@@ -406,7 +430,8 @@ type view struct {
 	throughStub bool
 	// zoneless is true if the value has been in TypeScript, where a time has no zone.
 	zoneless bool
-	// instances is true if a value goes from TypeScript to TypeScript without a declared type, so that it keeps the classes that have codecs.
+	// instances is true if a value goes from TypeScript to TypeScript without a declared type, so that it keeps the
+	// classes that have codecs.
 	instances bool
 }
 
@@ -457,7 +482,8 @@ func (v view) show(t *typ, value any) string {
 
 func (v view) showList(elem *typ, values []any) string {
 	class, inner := "list", v
-	if v.declaredIn == golang && (v.readIn == py && elem.kind == boolKind || v.readIn != golang && elem.kind <= floatKind) {
+	if v.declaredIn == golang &&
+		(v.readIn == py && elem.kind == boolKind || v.readIn != golang && elem.kind <= floatKind) {
 		class, inner.declaredIn = "array", ts // a BigInt64Array has only bigints
 	}
 	var parts []string

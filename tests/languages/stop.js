@@ -75,6 +75,12 @@ for (const spin of [go("Spin"), python("spin"), typescript("spin")]) {
   await assert.rejects(mobula.get(spin.options({ timeLimitMs: 20 }).remote()), { code: "TIME_LIMIT_EXCEEDED" });
   console.log("time limit ok");
 }
-for (const wrong of [{ timeLimitMs: 0 }, { timeLimitMs: "1" }, { timeLimitMs: Infinity }, { retryDelayMs: -1 }, { retryDelayMs: NaN }]) {
+for (const wrong of [
+  { timeLimitMs: 0 },
+  { timeLimitMs: "1" },
+  { timeLimitMs: Infinity },
+  { retryDelayMs: -1 },
+  { retryDelayMs: NaN },
+]) {
   assert.throws(() => go("Spin").options(wrong), { code: "INVALID_ARGUMENT" });
 }

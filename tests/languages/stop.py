@@ -80,10 +80,17 @@ producers = {
     "typescript actor": typescript_clock.ticks,
     "typescript async actor": typescript_clock.aticks,
 }
-for (kind, producer), stop, backpressure in itertools.product(producers.items(), (leave, leave_async, deadline, cancel), (-1, 1)):
+for (kind, producer), stop, backpressure in itertools.product(
+    producers.items(), (leave, leave_async, deadline, cancel), (-1, 1)
+):
     path = Path(f"python stops {kind} by {stop.__name__} {backpressure}").absolute()
     print(path.name, end="", flush=True)
-    stop(partial(producer.options(num_returns="streaming", _generator_backpressure_num_objects=backpressure).remote, str(path)))
+    stop(
+        partial(
+            producer.options(num_returns="streaming", _generator_backpressure_num_objects=backpressure).remote,
+            str(path),
+        )
+    )
     while not path.exists():
         time.sleep(0.001)
     print(" ok")

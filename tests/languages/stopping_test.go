@@ -7,9 +7,12 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// Each driver stops an endless stream of every kind of producer in every way that its language has, with and without backpressure. A producer creates
-// a file in its clean-up, which a killed process cannot do. Each driver also lets a function of every language exceed a time limit.
-func TestEachLanguageStopsEach(t *testing.T) { //nolint:tparallel // the drivers run one after another, as in TestEachLanguageCallsEach
+// Each driver stops an endless stream of every kind of producer in every way that its language has, with and without
+// backpressure. A producer creates a file in its clean-up, which a killed process cannot do. Each driver also lets a
+// function of every language exceed a time limit.
+//
+//nolint:tparallel // the drivers run one after another, as in TestEachLanguageCallsEach
+func TestEachLanguageStopsEach(t *testing.T) {
 	t.Parallel()
 	const producers, languages = 14, 3
 	dir, env, python := setUp(t)

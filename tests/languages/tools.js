@@ -10,7 +10,9 @@ export const echo = (value) => value;
 export class Relay {
   add(a, b) {
     const { context, propagation } = createRequire(import.meta.resolve("mobula"))("@opentelemetry/api");
-    const baggage = propagation.createBaggage({ way: { value: `${propagation.getActiveBaggage()?.getEntry("way")?.value} typescript` } });
+    const baggage = propagation.createBaggage({
+      way: { value: `${propagation.getActiveBaggage()?.getEntry("way")?.value} typescript` },
+    });
     const add = goFunction("github.com/mobula-dev/mobula/tests/languages/tools.Add", "./tools");
     return context.with(propagation.setBaggage(context.active(), baggage), () => get(add.remote(a, b)));
   }

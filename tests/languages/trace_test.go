@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/otlp"
 )
 
-// relayed is the trace of Go's driver, which calls a task of Python, which calls an actor of TypeScript, which calls a task of Go.
+// relayed is the trace of Go's driver, which calls a task of Python, which calls an actor of TypeScript, which calls a
+// task of Go.
 const relayed = `submit tools.relay
   queue tools.relay
     run tools.relay
@@ -27,7 +28,8 @@ const relayed = `submit tools.relay
                 run tools.Add
 `
 
-func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one driver after another, as in TestEachLanguageCallsEach
+//nolint:tparallel // one driver after another, as in TestEachLanguageCallsEach
+func TestATraceGoesOnInEveryLanguage(t *testing.T) {
 	t.Parallel()
 	dir, env, python := setUp(t)
 	addTools(t, dir)
@@ -52,15 +54,18 @@ func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one d
 					t.Errorf("%s is in another trace than %s", span.Name, parent.Name)
 				}
 				const wait = "mobula.queue_ns"
-				if queue, _ := spans.Parent(span); strings.HasPrefix(span.Name, "run ") && span.Attributes[wait] != queue.Attributes[wait] {
-					t.Errorf("%s has waited %v ns, but its queue span says %v", span.Name, span.Attributes[wait], queue.Attributes[wait])
+				if queue, _ := spans.Parent(span); strings.HasPrefix(span.Name, "run ") &&
+					span.Attributes[wait] != queue.Attributes[wait] {
+					t.Errorf("%s has waited %v ns, but its queue span says %v", span.Name, span.Attributes[wait],
+						queue.Attributes[wait])
 				}
 			}
 		})
 	}
 }
 
-// collect runs a driver that traces until a collector has so many spans. The driver stays until its input ends, and its workers with it.
+// collect runs a driver that traces until a collector has so many spans. The driver stays until its input ends, and its
+// workers with it.
 func collect(t *testing.T, dir string, env, command []string, count int) otlp.Spans {
 	t.Helper()
 	collector := otlp.Start(t)
@@ -69,7 +74,8 @@ func collect(t *testing.T, dir string, env, command []string, count int) otlp.Sp
 	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{"trace"})...)
 	cmd.Dir = dir
 	cmd.Env = slices.Concat(env, []string{
-		"OTEL_EXPORTER_OTLP_ENDPOINT=" + through(ctx, t, collector.HTTPEndpoint()), "OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", "OTEL_BSP_SCHEDULE_DELAY=10",
+		"OTEL_EXPORTER_OTLP_ENDPOINT=" + through(ctx, t, collector.HTTPEndpoint()),
+		"OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", "OTEL_BSP_SCHEDULE_DELAY=10",
 		"NODE_OPTIONS=--import " + filepath.Join(dir, "tracing.js"),
 	})
 	var output strings.Builder

@@ -1,4 +1,5 @@
-// Exports the spans of a process of Node.js to the collector that the OTEL_ variables name, as docs/clusters/tracing.md says.
+// Exports the spans of a process of Node.js to the collector that the OTEL_ variables name, as docs/clusters/tracing.md
+// says.
 import { createRequire } from "node:module";
 
 const require = createRequire(import.meta.resolve("mobula")); // OpenTelemetry is installed beside the client's source

@@ -35,9 +35,11 @@ const (
 	heapMax      = 160 << 20
 	diskMax      = 224 << 20
 	snapshotsMax = 2 * 16
-	// jobsKept and actorsKept are how many finished jobs and dead actors the control plane keeps. functionsMax is per job.
+	// jobsKept and actorsKept are how many finished jobs and dead actors the control plane keeps. functionsMax is per
+	// job.
 	jobsKept, actorsKept, functionsMax = 1000, 10_000, 200
-	// After jobsToFill jobs, every list is full except that of the dead actors. The heap may then grow by growthMax bytes for each job.
+	// After jobsToFill jobs, every list is full except that of the dead actors. The heap may then grow by growthMax
+	// bytes for each job.
 	jobsToFill, growthMax = 2500, 4 << 10
 	// spare is how many more goroutines and descriptors there may be than after the first job.
 	spare = 20
@@ -72,7 +74,8 @@ func runJob(ctx context.Context, address, dir string, number int) error {
 	if err := os.WriteFile(filepath.Join(dir, "number"), []byte(strconv.Itoa(number)), 0o600); err != nil {
 		return err
 	}
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(address), mobula.WithWorkingDir(dir), mobula.WithOutput(io.Discard))
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(address), mobula.WithWorkingDir(dir),
+		mobula.WithOutput(io.Discard))
 	if err != nil {
 		return err
 	}
@@ -83,7 +86,8 @@ func runJob(ctx context.Context, address, dir string, number int) error {
 		_, taskErr := work.AddRemote(ctx, number, i, far).Get(ctx)
 		err = errors.Join(err, taskErr)
 	}
-	group, groupErr := mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, mobula.Detached())
+	group, groupErr := mobula.NewPlacementGroup(ctx, mobula.StrategyPack,
+		[]mobula.Bundle{{"CPU": 1}}, mobula.Detached())
 	if groupErr == nil {
 		groupErr = group.Remove(ctx)
 	}
@@ -104,7 +108,12 @@ func measure(root string) usage {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	snapshots, _ := filepath.Glob(filepath.Join(root, "*", "runtime", "[0-9a-f]*"))
-	u := usage{heap: int64(m.HeapAlloc), snapshots: int64(len(snapshots)), goroutines: int64(runtime.NumGoroutine()), descriptors: openDescriptors()}
+	u := usage{
+		heap:        int64(m.HeapAlloc),
+		snapshots:   int64(len(snapshots)),
+		goroutines:  int64(runtime.NumGoroutine()),
+		descriptors: openDescriptors(),
+	}
 	_ = filepath.WalkDir(root, func(_ string, e fs.DirEntry, err error) error { // Files may be deleted during the walk.
 		if err == nil {
 			if info, err := e.Info(); err == nil {
@@ -125,7 +134,8 @@ func TestFinishedJobsLeaveABoundedAmountBehind(t *testing.T) { //nolint:parallel
 	if *jobs == 0 {
 		t.Skip("it runs only with -jobs")
 	}
-	root, err := os.MkdirTemp("", "mobula-jobs-") //nolint:usetesting // the path of t.TempDir may be too long for a socket
+	//nolint:usetesting // the path of t.TempDir may be too long for a socket
+	root, err := os.MkdirTemp("", "mobula-jobs-")
 	check(t, err)
 	t.Cleanup(func() { check(t, os.RemoveAll(root)) })
 	head := start(t, filepath.Join(root, "head"), nil, nil)
@@ -145,7 +155,8 @@ func TestFinishedJobsLeaveABoundedAmountBehind(t *testing.T) { //nolint:parallel
 			t.Logf("after %d jobs: %v", i, measure(root))
 		}
 	}
-	// The archive of a working directory stays open for a minute. This wait does not call measure, which collects garbage.
+	// The archive of a working directory stays open for a minute. This wait does not call measure, which collects
+	// garbage.
 	wait.Within(3*time.Minute).Until(t, "the goroutines and descriptors of finished jobs are gone", func() bool {
 		return int64(runtime.NumGoroutine()) <= first.goroutines+spare && openDescriptors() <= first.descriptors+spare
 	})
@@ -157,7 +168,8 @@ func TestFinishedJobsLeaveABoundedAmountBehind(t *testing.T) { //nolint:parallel
 		check(t, errors.Join(pprof.WriteHeapProfile(f), f.Close()))
 	}
 	if last.heap > heapMax || last.disk > diskMax || last.snapshots > snapshotsMax {
-		t.Errorf("the bounds are %d MiB of heap, %d MiB on disk and %d snapshots", heapMax>>20, diskMax>>20, snapshotsMax)
+		t.Errorf("the bounds are %d MiB of heap, %d MiB on disk and %d snapshots", heapMax>>20,
+			diskMax>>20, snapshotsMax)
 	}
 	if *jobs >= 2*jobsToFill && last.heap-half.heap > int64(*jobs/2)*growthMax {
 		t.Errorf("the heap has grown by %d bytes for each job of the second half", (last.heap-half.heap)/int64(*jobs/2))
@@ -171,12 +183,16 @@ func checkRecords(t *testing.T, head *agent.Agent) {
 	client, err := agent.Dial(t.Context(), head.Address())
 	check(t, err)
 	defer func() { check(t, client.Close()) }()
-	shard, err := mobulav1.NewControlPlaneServiceClient(client.Conn()).GetShard(t.Context(), new(mobulav1.GetShardRequest))
+	shard, err := mobulav1.NewControlPlaneServiceClient(client.Conn()).GetShard(t.Context(),
+		new(mobulav1.GetShardRequest))
 	check(t, err)
 	for table, most := range map[mobulav1.Table]uint64{
-		mobulav1.Table_TABLE_JOBS: jobsKept, mobulav1.Table_TABLE_FUNCTIONS: jobsKept * functionsMax, mobulav1.Table_TABLE_ACTORS: actorsKept,
-		mobulav1.Table_TABLE_KEYS:  1, // the join token
-		mobulav1.Table_TABLE_NAMES: 0, mobulav1.Table_TABLE_LINEAGE: 0,
+		mobulav1.Table_TABLE_JOBS:      jobsKept,
+		mobulav1.Table_TABLE_FUNCTIONS: jobsKept * functionsMax,
+		mobulav1.Table_TABLE_ACTORS:    actorsKept,
+		mobulav1.Table_TABLE_KEYS:      1, // the join token
+		mobulav1.Table_TABLE_NAMES:     0,
+		mobulav1.Table_TABLE_LINEAGE:   0,
 	} {
 		count := shard.GetRecords()[table-1]
 		if t.Logf("%v: %d records", table, count); count > most {

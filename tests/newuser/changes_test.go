@@ -154,7 +154,8 @@ func TestFilesOfEarlierVersionsWorkAndAreReplaced(t *testing.T) {
 		}
 		m.Go(t, "test", "./...")
 	}
-	if got := strings.Join(generatedFiles(t, m), " "); got != "mobula_gen.go zz_mobula_main_gen.go zz_mobula_main_gen_test.go" {
+	if got := strings.Join(generatedFiles(t, m),
+		" "); got != "mobula_gen.go zz_mobula_main_gen.go zz_mobula_main_gen_test.go" {
 		t.Errorf("there are %s", got)
 	}
 }
@@ -169,7 +170,8 @@ func TestProgramsOfEarlierVersionsMayLeaveUnexportedFieldsBehind(t *testing.T) {
 	}
 	asOld(t, m)
 	r := m.Run(t, "", nil, "go", "run", ".")
-	if r.Err != nil || r.Stdout != "{7 0} <nil>\n" || !strings.Contains(r.Stderr, "hits") || !strings.Contains(r.Stderr, "run go generate") {
+	if r.Err != nil || r.Stdout != "{7 0} <nil>\n" || !strings.Contains(r.Stderr, "hits") ||
+		!strings.Contains(r.Stderr, "run go generate") {
 		t.Errorf("with old files: %v\n%s%s", r.Err, r.Stdout, r.Stderr)
 	}
 }
@@ -213,7 +215,8 @@ func main() {
 
 func TestGenerateFollowsWhatIsRemoved(t *testing.T) {
 	t.Parallel()
-	const work = "// Package work works.\npackage work\n\n// Do does.\n//\n//mobula:remote\nfunc Do() {}\n\n// A acts.\n//\n//mobula:actor\ntype A struct{}\n"
+	const work = "// Package work works.\npackage work\n\n// Do does.\n//\n//mobula:remote\nfunc Do() {}\n\n" +
+		"// A acts.\n//\n//mobula:actor\ntype A struct{}\n"
 	const test = "package work\n\nimport \"testing\"\n\nfunc TestNothing(*testing.T) {}\n"
 	const program = "package main\n\nimport _ \"example.com/app/tests\"\n\nfunc main() {}\n"
 	for _, old := range []bool{false, true} {
@@ -248,7 +251,8 @@ func TestGenerateFollowsWhatIsRemoved(t *testing.T) {
 			m.Go(t, "tool", "mobula-gen", "check", "./...")
 			m.Go(t, "vet", "./...")
 			m.Go(t, "generate", "./...") // removes what had to stay for the first
-			const want = "actor/mobula_gen.go actor/zz_mobula_main_gen_test.go name/mobula_gen.go name/zz_mobula_main_gen_test.go " +
+			const want = "actor/mobula_gen.go actor/zz_mobula_main_gen_test.go name/mobula_gen.go " +
+				"name/zz_mobula_main_gen_test.go " +
 				"tests/mobula_gen.go zz_mobula_main_gen.go"
 			if got := strings.Join(generatedFiles(t, m), " "); got != want {
 				t.Errorf("left are\n%s, want\n%s", got, want)

@@ -39,7 +39,8 @@ func lines(t *testing.T, m *module.Module, name string) int {
 	return strings.Count(m.Read(t, name), "\n")
 }
 
-func TestModuleOfANewcomerWorksWithTheGoCommandAlone(t *testing.T) { //nolint:tparallel // Each step goes on where the one before it ended.
+//nolint:tparallel // Each step goes on where the one before it ended.
+func TestModuleOfANewcomerWorksWithTheGoCommandAlone(t *testing.T) {
 	t.Parallel()
 	m := app(t)
 	for _, step := range []struct {
@@ -66,7 +67,9 @@ func TestModuleOfANewcomerWorksWithTheGoCommandAlone(t *testing.T) { //nolint:tp
 func generate(t *testing.T, m *module.Module) {
 	t.Helper()
 	m.Go(t, "generate", "./...")
-	written := []string{"mobula_gen.go", "zz_mobula_main_gen.go", "primes/mobula_gen.go", "primes/zz_mobula_main_gen_test.go"}
+	written := []string{
+		"mobula_gen.go", "zz_mobula_main_gen.go", "primes/mobula_gen.go", "primes/zz_mobula_main_gen_test.go",
+	}
 	var before []string
 	for _, name := range written {
 		before = append(before, m.Read(t, name))
@@ -98,7 +101,8 @@ func greetings(t *testing.T, m *module.Module, times, want string) {
 
 func run(t *testing.T, m *module.Module) {
 	t.Helper()
-	greetings(t, m, "2", "ready\nhello, Ada; elsewhere: true; its input: \"\"\nhello, Ada; elsewhere: true; its input: \"\"\n")
+	greetings(t, m, "2",
+		"ready\nhello, Ada; elsewhere: true; its input: \"\"\nhello, Ada; elsewhere: true; its input: \"\"\n")
 }
 
 func runChanged(t *testing.T, m *module.Module) {
@@ -150,8 +154,10 @@ func interrupt(t *testing.T, m *module.Module) {
 	t.Helper()
 	m.Go(t, "build", "-o", "app", ".")
 	r := ctrlC(t, m)
-	if exit, ok := errors.AsType[*exec.ExitError](r.Err); !ok || !strings.Contains(exit.String(), "interrupt") || r.Stdout != "" || r.Stderr != "" {
-		t.Errorf("the program ended with %v and printed %q, %q; want the interrupt's end and nothing", r.Err, r.Stdout, r.Stderr)
+	if exit, ok := errors.AsType[*exec.ExitError](r.Err); !ok || !strings.Contains(exit.String(), "interrupt") ||
+		r.Stdout != "" || r.Stderr != "" {
+		t.Errorf("the program ended with %v and printed %q, %q; want the interrupt's end and nothing",
+			r.Err, r.Stdout, r.Stderr)
 	}
 	m.NoneLeft(t)
 	r = ctrlC(t, m, "-patient")
@@ -160,7 +166,8 @@ func interrupt(t *testing.T, m *module.Module) {
 	}
 }
 
-// ctrlC starts the newcomer's program in a process group of its own and interrupts the group, as a terminal does, when the program is ready.
+// ctrlC starts the newcomer's program in a process group of its own and interrupts the group, as a terminal does, when
+// the program is ready.
 func ctrlC(t *testing.T, m *module.Module, flags ...string) module.Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -199,7 +206,8 @@ func ctrlC(t *testing.T, m *module.Module, flags ...string) module.Result {
 	return module.Result{Err: cmd.Wait(), Stdout: string(rest), Stderr: stderr.String()}
 }
 
-// lackMain deletes the file by which nodes and workers take over before main: main then runs in them up to Init, and no further.
+// lackMain deletes the file by which nodes and workers take over before main: main then runs in them up to Init, and no
+// further.
 func lackMain(t *testing.T, m *module.Module) {
 	t.Helper()
 	long.Test(t, "it links the program again")
@@ -208,7 +216,8 @@ func lackMain(t *testing.T, m *module.Module) {
 	}
 	before := lines(t, m, "main.log")
 	r := m.Run(t, "Ada\n", nil, "go", "run", ".")
-	if r.Err != nil || !strings.Contains(r.Stdout, ", Ada; elsewhere: true") || !strings.Contains(r.Stderr, "lacks the generated file") {
+	if r.Err != nil || !strings.Contains(r.Stdout, ", Ada; elsewhere: true") ||
+		!strings.Contains(r.Stderr, "lacks the generated file") {
 		t.Errorf("go run: %v; it printed\n%s%s\nwant a greeting and a warning", r.Err, r.Stdout, r.Stderr)
 	}
 	if got := lines(t, m, "main.log") - before; got < 3 || got > 6 {
@@ -224,16 +233,19 @@ func test(t *testing.T, m *module.Module) {
 		t.Errorf("TestMain ran in %d processes, want 1", got)
 	}
 	m.Go(t, "test", "-run=^TestCountRemotely$", "-count=1", "./primes", "-args", "-below=100")
-	m.GoFails(t, "there are 0 primes", "test", "-count=1", "./...") // the flag is missing: it reached the driver above, then
+	// The flag is missing: it reached the driver above, then.
+	m.GoFails(t, "there are 0 primes", "test", "-count=1", "./...")
 }
 
 // stale changes a signature, and goes the way back that the compiler shows.
 func stale(t *testing.T, m *module.Module) {
 	t.Helper()
-	const before, after = "Greet(ctx context.Context, name string)", "Greet(ctx context.Context, name string, loud bool)"
+	const before, after = "Greet(ctx context.Context, name string)", "Greet(ctx context.Context, name string, " +
+		"loud bool)"
 	m.Replace(t, "main.go", before, after)
 	m.GoFails(t, `Greet\b.* as GreetHasChanged_RunGoGenerate value`, "build", "-o", "app", ".")
-	m.GoFails(t, `(?m)^\+func GreetRemote\(ctx context.Context, name string, loud bool`, "tool", "mobula-gen", "check", "./...")
+	m.GoFails(t, `(?m)^\+func GreetRemote\(ctx context.Context, name string, loud bool`, "tool",
+		"mobula-gen", "check", "./...")
 	m.Go(t, "generate", "./...")
 	m.GoFails(t, `not enough arguments in call to GreetRemote`, "build", "-o", "app", ".")
 	m.Replace(t, "main.go", "strings.TrimSpace(name))", "strings.TrimSpace(name), true)")
@@ -251,18 +263,22 @@ func small(t *testing.T, m *module.Module) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const most = 35.15e6 // A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
+	// A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
+	const most = 35.15e6
 	if info.Size() > most {
 		t.Errorf("the executable has %.2f MB, want at most %.2f", float64(info.Size())/1e6, most/1e6)
 	}
-	t.Logf("the executable has %.2f MB; a change was rebuilt in %.1f s (the aim is 3 s on two idle cores)", float64(info.Size())/1e6, took.Seconds())
+	t.Logf("the executable has %.2f MB; a change was rebuilt in %.1f s (the aim is 3 s on two idle cores)",
+		float64(info.Size())/1e6, took.Seconds())
 }
 
 // unreachable is what the go command says when it wants a network that is not there.
-var unreachable = regexp.MustCompile(`module lookup disabled|dial tcp|no such host|i/o timeout|connection refused|TLS handshake|proxyconnect`)
+var unreachable = regexp.MustCompile(
+	`module lookup disabled|dial tcp|no such host|i/o timeout|connection refused|TLS handshake|proxyconnect`,
+)
 
-// TestSetUpOfTheFirstProgramWorks does what the tutorial says to make a module ready: with what the module cache has, or else from where the
-// go command gets modules. It is skipped where neither suffices.
+// TestSetUpOfTheFirstProgramWorks does what the tutorial says to make a module ready: with what the module cache has,
+// or else from where the go command gets modules. It is skipped where neither suffices.
 func TestSetUpOfTheFirstProgramWorks(t *testing.T) {
 	t.Parallel()
 	m, r := setUp(t, "GOPROXY=off")
@@ -299,7 +315,8 @@ func setUp(t *testing.T, variables ...string) (*module.Module, module.Result) {
 	if strings.Count(script, clone) != 1 {
 		t.Fatalf("the script does not name the clone once, as %q:\n%s", clone, script)
 	}
-	r := m.Run(t, "", variables, "bash", "-euo", "pipefail", "-c", strings.Replace(script, clone, "="+m.Repository+"\n", 1))
+	r := m.Run(t, "", variables, "bash", "-euo", "pipefail", "-c",
+		strings.Replace(script, clone, "="+m.Repository+"\n", 1))
 	m.Dir = filepath.Join(m.Dir, "hello")
 	return m, r
 }

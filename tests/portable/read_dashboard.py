@@ -12,7 +12,9 @@ import urllib.request
 import mobula
 
 binary, directory = sys.argv[1:]
-started = subprocess.check_output([binary, "up", "--detach", "--dir", directory, "--cpus", "1", "--dashboard-port", "0"], text=True)
+started = subprocess.check_output(
+    [binary, "up", "--detach", "--dir", directory, "--cpus", "1", "--dashboard-port", "0"], text=True
+)
 url = re.findall(r"http://\S+", started)[0]
 token = subprocess.check_output([binary, "dashboard", "--token", "--address", directory], text=True).strip()
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -39,7 +41,16 @@ greeter = Greeter.remote()
 mobula.get(greeter.greet.remote())
 
 assert "<script" in fetch("/")
-for method in "ListJobs", "ListWorkers", "ListEvents", "ListLibraries", "GetUsage", "GetWaiting", "SearchLogs", "SummarizeMemory":
+for method in (
+    "ListJobs",
+    "ListWorkers",
+    "ListEvents",
+    "ListLibraries",
+    "GetUsage",
+    "GetWaiting",
+    "SearchLogs",
+    "SummarizeMemory",
+):
     call(method)
 for method in "ListTasks", "ListActors":
     assert "Greeter" in call(method), method

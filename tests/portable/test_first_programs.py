@@ -24,7 +24,8 @@ assert mobula.get(add.options(num_cpus=mobula.cluster_resources()["CPU"]).remote
 """,
     "js": """
 const data = Array.from({ length: 400000 }, (_, i) => i).join();
-if ((await mobula.get(add.remote(await mobula.put(data), data))) !== data + data) throw new Error("the value has changed");
+if ((await mobula.get(add.remote(await mobula.put(data),
+    data))) !== data + data) throw new Error("the value has changed");
 """,
 }
 
@@ -34,7 +35,9 @@ def run(*command: str | Path, cwd: Path | None = None) -> subprocess.CompletedPr
     return subprocess.run([*WITHOUT_LINUX, *command], cwd=cwd, env=env, capture_output=True, text=True, timeout=300)
 
 
-@pytest.mark.parametrize(("language", "interpreter", "file"), [("python", sys.executable, "hello.py"), ("js", "node", "main.mjs")], ids=LARGE)
+@pytest.mark.parametrize(
+    ("language", "interpreter", "file"), [("python", sys.executable, "hello.py"), ("js", "node", "main.mjs")], ids=LARGE
+)
 def test_the_first_program_runs(tmp_path: Path, language: str, interpreter: str, file: str) -> None:
     program = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/start/first-program.md").read_text(), re.DOTALL)[0]
     (tmp_path / file).write_text(program + LARGE[language])
@@ -50,7 +53,10 @@ def test_the_first_go_program_runs() -> None:
 
 
 def test_the_report_of_the_dashboard_is_written(tmp_path: Path) -> None:
-    script = '"$0" up --detach --dir "$1" && export MOBULA_ADDRESS="$1" && "$2" && "$0" report --output report.html && "$0" down'
+    script = (
+        '"$0" up --detach --dir "$1" && export MOBULA_ADDRESS="$1" && "$2" && "$0" report --output report.html '
+        '&& "$0" down'
+    )
     with tempfile.TemporaryDirectory() as directory:
         done = run("sh", "-c", script, BINARY, directory, BINARY.with_name("hello"), cwd=tmp_path)
     assert done.returncode == 0 and (tmp_path / "report.html").stat().st_size, done.stderr
@@ -78,7 +84,8 @@ print(*commands)
 """
     (tmp_path / "manifest").write_text("content")
     done = run(sys.executable, "-c", program, tmp_path / "manifest", tmp_path)
-    assert (done.returncode, done.stdout.split()) == (0, ["51", "51"] if sys.platform == "darwin" else []), done.stderr  # 51 is F_FULLFSYNC.
+    # 51 is F_FULLFSYNC.
+    assert (done.returncode, done.stdout.split()) == (0, ["51", "51"] if sys.platform == "darwin" else []), done.stderr
 
 
 def test_doctor_says_that_a_node_serves_one_machine() -> None:
@@ -88,7 +95,11 @@ def test_doctor_says_that_a_node_serves_one_machine() -> None:
 @pytest.mark.skipif(not WITHOUT_LINUX, reason="only Linux has features to hide")
 @pytest.mark.parametrize(
     ("code", "error"),
-    [("open('/proc/self/maps')", "Permission"), ("os.listdir('/proc/1/fd')", "No such file"), ("os.waitid(0, 0, os.WEXITED)", "not implemented")],
+    [
+        ("open('/proc/self/maps')", "Permission"),
+        ("os.listdir('/proc/1/fd')", "No such file"),
+        ("os.waitid(0, 0, os.WEXITED)", "not implemented"),
+    ],
 )
 def test_the_features_of_linux_are_missing(code: str, error: str) -> None:
     done = run(sys.executable, "-c", f"import os; {code}")

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Runs a command without the features of Linux that macOS lacks: ``without_linux.py COMMAND...``.
 
-The command selects the portable back end, in Python and in all Go programs that it builds. /sys is empty. /proc has no other process, and no
-file of /proc/self can be read. Its links remain, because Go and Node.js find their executables there, and /dev/fd leads there.
-Tests watch processes through another mount of /proc, which MOBULA_TEST_PROC names. All processes are killed when the command exits.
+The command selects the portable back end, in Python and in all Go programs that it builds. /sys is empty. /proc has no
+other process, and no file of /proc/self can be read. Its links remain, because Go and Node.js find their executables
+there, and /dev/fd leads there. Tests watch processes through another mount of /proc, which MOBULA_TEST_PROC names. All
+processes are killed when the command exits.
 
 It needs Linux 5.19 with Landlock, and either root or user namespaces.
 """
@@ -55,7 +56,10 @@ def hide_proc() -> None:
     rights = 1 << 2 | 1 << 13  # reading files, and moving them, which Landlock always restricts
     rules = checked(libc.syscall(create_ruleset, struct.pack("Q", rights), 8, 0), "create the rules of Landlock")
     for place in [TEST_PROC, *(entry.path for entry in os.scandir("/") if entry.is_dir() and entry.name != "proc")]:
-        checked(libc.syscall(add_rule, rules, path_beneath, struct.pack("=Qi", rights, os.open(place, os.O_PATH)), 0), f"allow {place}")
+        checked(
+            libc.syscall(add_rule, rules, path_beneath, struct.pack("=Qi", rights, os.open(place, os.O_PATH)), 0),
+            f"allow {place}",
+        )
     checked(libc.syscall(restrict_self, rules, 0), "apply the rules of Landlock")
 
 
@@ -74,7 +78,10 @@ def refuse_system_calls() -> None:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     set_seccomp = 22
     mode_filter = 2
-    checked(libc.prctl(set_seccomp, mode_filter, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0), "install the seccomp filter")
+    checked(
+        libc.prctl(set_seccomp, mode_filter, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0),
+        "install the seccomp filter",
+    )
 
 
 def main() -> None:
@@ -82,12 +89,17 @@ def main() -> None:
         sys.exit(__doc__)
     if sys.argv[1] != "--inside":
         user = ["--map-root-user"] if os.getuid() else []
-        os.execvp("unshare", ["unshare", *user, "--mount", "--pid", "--kill-child", sys.executable, __file__, "--inside", *sys.argv[1:]])
+        os.execvp(
+            "unshare",
+            ["unshare", *user, "--mount", "--pid", "--kill-child", sys.executable, __file__, "--inside", *sys.argv[1:]],
+        )
     if os.getpid() != 1:
         sys.exit("without_linux.py: --inside is only for its own namespaces")
     hide_proc()
     refuse_system_calls()
-    os.environ.update(MOBULA_PORTABLE="1", MOBULA_TEST_PROC=TEST_PROC, GOFLAGS=os.environ.get("GOFLAGS", "") + " -tags=portable")
+    os.environ.update(
+        MOBULA_PORTABLE="1", MOBULA_TEST_PROC=TEST_PROC, GOFLAGS=os.environ.get("GOFLAGS", "") + " -tags=portable"
+    )
     command = subprocess.Popen(sys.argv[2:])
     while (exited := os.wait())[0] != command.pid:  # The first process of a namespace also reaps the orphans.
         pass

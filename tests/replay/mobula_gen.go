@@ -210,7 +210,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/replay", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/replay","name":"replay","doc":"Package replay tests that a failed Go task can run again without its cluster. The stored sample needs the name and the signature of Digest.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/replay","name":"replay","doc":"Package replay tests that a failed Go task can run again without its cluster. The stored sample needs the name and\nthe signature of Digest.","functions":[
 {"name":"Attempt","id":"github.com/mobula-dev/mobula/tests/replay.Attempt","doc":"Attempt panics in a worker. Otherwise it returns its argument and the number of its attempt.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}},{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Count","id":"github.com/mobula-dev/mobula/tests/replay.Count","doc":"Count yields the numbers below n. In a worker, it then fails.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Digest","id":"github.com/mobula-dev/mobula/tests/replay.Digest","doc":"Digest hashes its arguments, changes them, and fails with the hash.","parameters":[{"name":"name","type":{"kind":"KIND_STRING"}},{"name":"data","type":{"kind":"KIND_BYTES"}},{"name":"counts","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_INT","bits":64}}}]},

@@ -1,4 +1,5 @@
-// Package replay tests that a failed Go task can run again without its cluster. The stored sample needs the name and the signature of Digest.
+// Package replay tests that a failed Go task can run again without its cluster. The stored sample needs the name and
+// the signature of Digest.
 package replay
 
 import (

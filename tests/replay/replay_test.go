@@ -36,7 +36,8 @@ func TestMain(m *testing.M) {
 
 func start(t *testing.T, options ...mobula.InitOption) (context.Context, func()) {
 	t.Helper()
-	ctx, stop, err := mobula.Init(t.Context(), append(options, mobula.WithAddress(""), mobula.WithCPUs(1), mobula.WithStoreBytes(64<<20))...)
+	ctx, stop, err := mobula.Init(t.Context(),
+		append(options, mobula.WithAddress(""), mobula.WithCPUs(1), mobula.WithStoreBytes(64<<20))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,8 @@ func TestReplayGetsTheArgumentsOfTheFailedAttempt(t *testing.T) {
 	ctx, stop := start(t)
 	random, digests := rand.NewChaCha8([32]byte{1}), map[string]string{}
 	for i := range 12 {
-		name, data, counts := fmt.Sprint(random.Uint64()), make([]byte, random.Uint64()%(1<<(2*i))), map[string]int{"n": i}
+		name, data, counts := fmt.Sprint(random.Uint64()), make([]byte, random.Uint64()%(1<<(2*i))),
+			map[string]int{"n": i}
 		_, _ = random.Read(data)
 		want := Digest(name, bytes.Clone(data), maps.Clone(counts)).Error()
 		argument := mobula.Val(data)
@@ -176,10 +178,12 @@ func TestDelveStopsInsideTheFunction(t *testing.T) {
 	}
 	program := filepath.Join(t.TempDir(), "replay.test")
 	// The empty -ldflags restores the debug information.
-	if output, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-gcflags=-N -l", "-ldflags=", "-o", program).CombinedOutput(); err != nil {
+	if output, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-gcflags=-N -l", "-ldflags=",
+		"-o", program).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
-	cmd := exec.CommandContext(t.Context(), *delve, "exec", "--allow-non-terminal-interactive", program, "--", "-test.run=TestStoredSampleReplays")
+	cmd := exec.CommandContext(t.Context(), *delve, "exec", "--allow-non-terminal-interactive", program, "--",
+		"-test.run=TestStoredSampleReplays")
 	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+t.TempDir(), "TERM=dumb", "DEBUGINFOD_URLS=")
 	cmd.Stdin = strings.NewReader("break replay.Digest\ncontinue\nnext\nargs\nprint data\nstack\nexit\n")
 	output, err := cmd.CombinedOutput()

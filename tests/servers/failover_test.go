@@ -29,7 +29,8 @@ import (
 
 var rounds = flag.Int("rounds", 50, "how often each fault is injected into the leader in the long tests")
 
-// program is a driver with work that no trouble of the servers may touch: a task that runs and an actor, both at another member, and an object.
+// program is a driver with work that no trouble of the servers may touch: a task that runs and an actor, both at
+// another member, and an object.
 type program struct {
 	t      *testing.T
 	ctx    context.Context
@@ -46,7 +47,12 @@ const objectBytes = 1 << 20
 
 func startProgram(t *testing.T, at *node, flags ...string) *program {
 	t.Helper()
-	p := &program{t: t, gate: gate.New(t), near: at.joiner(append(flags, "--cpus=1")...).start(), far: at.joiner(append(flags, "--cpus=2", "--resource=far=2")...).start()}
+	p := &program{
+		t:    t,
+		gate: gate.New(t),
+		near: at.joiner(append(flags, "--cpus=1")...).start(),
+		far:  at.joiner(append(flags, "--cpus=2", "--resource=far=2")...).start(),
+	}
 	p.ctx = p.near.open()
 	p.task = work.StopRemote(p.ctx, p.gate.Address(), "task", mobula.Resource("far", 1), mobula.MaxRetries(0))
 	p.actor = work.NewLogRemote(p.ctx, "first", mobula.Resource("far", 1), mobula.Name("log"))
@@ -85,7 +91,9 @@ func (n *node) knows(servers ...*node) {
 	n.t.Helper()
 	wait.Until(n.t, "the node knows the servers", func() bool {
 		text, err := os.ReadFile(filepath.Join(n.Dir, "addresses"))
-		return err == nil && !slices.ContainsFunc(servers, func(s *node) bool { return !bytes.Contains(text, []byte(s.Host+":")) })
+		return err == nil && !slices.ContainsFunc(servers, func(s *node) bool {
+			return !bytes.Contains(text, []byte(s.Host+":"))
+		})
 	})
 }
 
@@ -158,7 +166,9 @@ func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 	all[0].Kill()
 	all[1].Kill()
 	leaseOver := time.After(modestLease + time.Second)
-	if _, err := mobula.GetKey(p.ctx, "before"); err == nil || !strings.Contains(err.Error(), "no majority of the 3 servers") || !strings.Contains(err.Error(), "keep working") {
+	if _, err := mobula.GetKey(p.ctx, "before"); err == nil ||
+		!strings.Contains(err.Error(), "no majority of the 3 servers") ||
+		!strings.Contains(err.Error(), "keep working") {
 		t.Errorf("a read: %v", err)
 	}
 	refused(t, "majority", "list", "jobs", p.near.at())
@@ -224,14 +234,15 @@ func startVictims(t *testing.T) (all []*node, victims map[*node]victim) {
 		v := victim{node: newNode(t, command...)}
 		inside := net.JoinHostPort(v.Host, "6381")
 		v.inbound = openValve(t, inside)
-		v.Command = append(v.Command, "--listen="+inside, "--advertise="+v.inbound.address, "--fault=disk:hang-while="+v.hangFile())
+		v.Command = append(v.Command, "--listen="+inside, "--advertise="+v.inbound.address,
+			"--fault=disk:hang-while="+v.hangFile())
 		all, victims[v.node] = append(all, v.start()), v
 	}
 	return all, victims
 }
 
-// count raises a number in the control plane until stop is called, which returns how often. Each write builds on the version that was acknowledged
-// last, so it fails if that was lost, or if it is applied twice.
+// count raises a number in the control plane until stop is called, which returns how often. Each write builds on the
+// version that was acknowledged last, so it fails if that was lost, or if it is applied twice.
 func count(ctx context.Context, t *testing.T) (stop func() int) {
 	t.Helper()
 	version, err := mobula.PutKey(ctx, "count", nil)
@@ -264,8 +275,15 @@ func TestFailoverIsAPause(t *testing.T) {
 	}{
 		{"killed", victim.Kill, func(v victim) { v.start() }},
 		{"paused", func(v victim) { v.Signal(syscall.SIGSTOP) }, func(v victim) { v.Signal(syscall.SIGCONT) }},
-		{"cut off one way", func(v victim) { v.inbound.shut.Store(true) }, func(v victim) { v.inbound.shut.Store(false) }},
-		{"disk hangs", func(v victim) { check(v.t, os.WriteFile(v.hangFile(), nil, 0o600)) }, func(v victim) { check(v.t, os.Remove(v.hangFile())) }},
+		{
+			"cut off one way", func(v victim) { v.inbound.shut.Store(true) },
+			func(v victim) { v.inbound.shut.Store(false) },
+		},
+		{
+			"disk hangs", func(v victim) { check(v.t, os.WriteFile(v.hangFile(), nil, 0o600)) }, func(v victim) {
+				check(v.t, os.Remove(v.hangFile()))
+			},
+		},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
 			if fault.name != "killed" {
@@ -293,7 +311,8 @@ func TestFailoverIsAPause(t *testing.T) {
 			p.finish()
 			slices.Sort(pauses)
 			p99 := pauses[(len(pauses)*99+99)/100-1]
-			t.Logf("%d rounds, %d writes beside them; from the fault to the next write: median %v, p99 %v", len(pauses), writes, pauses[len(pauses)/2], p99)
+			t.Logf("%d rounds, %d writes beside them; from the fault to the next write: median %v, p99 %v",
+				len(pauses), writes, pauses[len(pauses)/2], p99)
 			if long.Enabled() && p99 >= 3*time.Second {
 				t.Errorf("p99 is not below three seconds: %v", pauses)
 			}
@@ -310,7 +329,9 @@ func TestWritesHappenOnceWhateverBecomesOfTheirRPCs(t *testing.T) {
 	server := newNode(t, command...).start()
 	stop := count(server.joiner().start().open(), t)
 	for _, kind := range kinds {
-		wait.Until(t, kind+" has fired", func() bool { return strings.Count(server.Log(), "fault="+strings.TrimSuffix(kind, "=5ms")) >= 8 })
+		wait.Until(t, kind+" has fired", func() bool {
+			return strings.Count(server.Log(), "fault="+strings.TrimSuffix(kind, "=5ms")) >= 8
+		})
 	}
 	writes := stop()
 	if got, err := mobula.GetKey(server.open(), "count"); err != nil || string(got.Value) != fmt.Sprint(writes) {

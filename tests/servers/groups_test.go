@@ -50,7 +50,11 @@ func (n *node) session() *wire.Conn {
 	conn := wire.NewConn(nc, 0)
 	n.t.Cleanup(func() { _ = conn.Close() }) // its node may have ended
 	check(n.t, conn.Send(mobulav1.FrameKind_FRAME_KIND_HELLO, &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Role: mobulav1.Role_ROLE_DRIVER, Secret: secret, Pid: int32(os.Getpid()), Namespace: "groups",
+		ProtocolVersion: wire.ProtocolVersion,
+		Role:            mobulav1.Role_ROLE_DRIVER,
+		Secret:          secret,
+		Pid:             int32(os.Getpid()),
+		Namespace:       "groups",
 	}))
 	check(n.t, conn.Flush())
 	return conn
@@ -59,14 +63,24 @@ func (n *node) session() *wire.Conn {
 func (op groupOp) query() *mobulav1.Query {
 	switch op.verb {
 	case "make":
-		return &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: &mobulav1.CreatePlacementGroup{
-			PlacementGroupId: []byte(op.group), Name: "one", Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-			Bundles: []*mobulav1.Bundle{{Resources: map[string]int64{"CPU": 1}}},
-		}}}
+		return &mobulav1.Query{
+			Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: &mobulav1.CreatePlacementGroup{
+				PlacementGroupId: []byte(op.group),
+				Name:             "one",
+				Strategy:         mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+				Bundles:          []*mobulav1.Bundle{{Resources: map[string]int64{"CPU": 1}}},
+			}},
+		}
 	case "remove":
-		return &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: []byte(op.group)}}}
+		return &mobulav1.Query{
+			Kind: &mobulav1.Query_RemovePlacementGroup{
+				RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: []byte(op.group)},
+			},
+		}
 	default:
-		return &mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: &mobulav1.ListPlacementGroups{Name: "one"}}}
+		return &mobulav1.Query{
+			Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: &mobulav1.ListPlacementGroups{Name: "one"}},
+		}
 	}
 }
 
@@ -115,7 +129,13 @@ func TestHistoryOfPlacementGroupsIsLinearizable(t *testing.T) {
 					found = output
 				}
 				if answered {
-					done <- porcupine.Operation{ClientId: client, Input: op, Output: output, Call: int64(call), Return: int64(time.Since(began))}
+					done <- porcupine.Operation{
+						ClientId: client,
+						Input:    op,
+						Output:   output,
+						Call:     int64(call),
+						Return:   int64(time.Since(began)),
+					}
 				}
 			}
 		})

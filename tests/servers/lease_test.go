@@ -29,7 +29,9 @@ func (n *node) startsWithLease(want string) *node {
 	status, err := client.GetStatus(n.t.Context(), new(mobulav1.GetStatusRequest))
 	check(n.t, err)
 	labels := status.GetNode().GetRecord().GetLabels()
-	if !slices.ContainsFunc(labels, func(l *mobulav1.NodeLabel) bool { return l.GetName() == lease.Label && l.GetValue() == want }) {
+	if !slices.ContainsFunc(labels, func(l *mobulav1.NodeLabel) bool {
+		return l.GetName() == lease.Label && l.GetValue() == want
+	}) {
 		n.t.Errorf("%v has the labels %v, want a lease of %s", n.Command, labels, want)
 	}
 	return n
@@ -67,7 +69,8 @@ func TestAKilledNodeIsDeclaredDeadWithoutWaitingForItsLease(t *testing.T) {
 func TestAMemberJoinsAgainUnlessItIsToldToExitOrIsDraining(t *testing.T) {
 	t.Parallel()
 	head := newNode(t, "up", "--lease="+modestLease.String()).start()
-	returning, leaving := head.joiner("--cpus=1", "--resource=returning=1").start(), head.joiner("--rejoin-timeout=0").start()
+	returning, leaving := head.joiner("--cpus=1", "--resource=returning=1").start(),
+		head.joiner("--rejoin-timeout=0").start()
 	draining := head.joiner("--cpus=1", "--resource=draining=1").start()
 	ctx, g := head.open(), gate.New(t)
 	for _, name := range []string{"returning", "draining"} {
@@ -76,7 +79,8 @@ func TestAMemberJoinsAgainUnlessItIsToldToExitOrIsDraining(t *testing.T) {
 	task := g.Await(t, "returning")
 	g.Await(t, "draining")
 	wait.Until(t, "the drain starts", func() bool {
-		_, _ = run(t, "drain", draining.ID(), head.at(), "--timeout=1s") // It times out, because the task keeps running.
+		// It times out, because the task keeps running.
+		_, _ = run(t, "drain", draining.ID(), head.at(), "--timeout=1s")
 		return strings.Contains(draining.Log(), "draining the node")
 	})
 

@@ -27,7 +27,8 @@ func TestOneServerGoesOnAfterRecover(t *testing.T) {
 	must(t, "down", left.at())
 	report := must(t, "controlplane", "recover", "--dir", left.Dir)
 	t.Log(report)
-	if !strings.Contains(report, "lost") || !strings.Contains(report, all[0].Host) || !strings.Contains(report, "Nothing was changed") {
+	if !strings.Contains(report, "lost") || !strings.Contains(report, all[0].Host) ||
+		!strings.Contains(report, "Nothing was changed") {
 		t.Error("the report does not say what may be lost, and with whom")
 	}
 	refused(t, "one of several servers", "up", "--dir", left.Dir)
@@ -118,7 +119,9 @@ func TestBuildsWithTheSameProtocolAreReplacedNodeByNode(t *testing.T) {
 		must(t, "drain", n.ID(), driverNode.at())
 		n.AwaitExit("node is stopping")
 		if i == 0 {
-			wait.Until(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent") })
+			wait.Until(t, "it is missed", func() bool {
+				return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent")
+			})
 			refused(t, "not a majority", "drain", all[1].ID(), driverNode.at())
 		}
 		n.Binary = next

@@ -41,7 +41,9 @@ func TestEveryServerIsReplacedWhileAProgramRuns(t *testing.T) {
 	healthy(a, b, c.start())
 
 	must(t, "controlplane", "shards", "3", c.at())
-	wait.Until(t, "there are three shards", func() bool { return poll[serverList](p.near, "controlplane", "servers").Shards == 3 })
+	wait.Until(t, "there are three shards", func() bool {
+		return poll[serverList](p.near, "controlplane", "servers").Shards == 3
+	})
 	stop()
 	p.finish()
 	refused(t, "matches 0 servers", "controlplane", "remove", "nobody", a.at())
@@ -73,7 +75,9 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 	refused(t, "join with --control", joinIn(second.Log(), "--dir", first.Dir)...)
 	refused(t, "another cluster", joinIn(newNode(t, "up").start().Log(), "--control", "--dir", first.Dir)...)
 
-	wait.Until(t, "the others have elected a leader", func() bool { return poll[serverList](second, "controlplane", "servers").Majority })
+	wait.Until(t, "the others have elected a leader", func() bool {
+		return poll[serverList](second, "controlplane", "servers").Majority
+	})
 	must(t, "controlplane", "remove", first.ID(), second.at())
 	refused(t, "removed", first.Args()...)
 	healthy(second, third)
@@ -162,7 +166,9 @@ func TestCertificatesRotateUnderARunningProgram(t *testing.T) {
 	p := startProgram(t, first)
 	first.Kill()
 	for _, n := range []*node{second, p.near, p.far} {
-		wait.Until(t, "its first certificates have expired", func() bool { return strings.Count(n.Log(), "a new key and certificate") >= 3 })
+		wait.Until(t, "its first certificates have expired", func() bool {
+			return strings.Count(n.Log(), "a new key and certificate") >= 3
+		})
 	}
 	harness.Get(t, work.AddRemote(second.open(), 1, 2)) // over new connections
 	p.finish()

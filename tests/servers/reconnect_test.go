@@ -46,7 +46,8 @@ func awaitState(ctx context.Context, t *testing.T, want mobula.ConnectionState) 
 func awaitDurable(ctx context.Context, n *node) {
 	n.t.Helper()
 	wait.Until(n.t, "the node has kept the program", func() bool {
-		kept, _ := filepath.Glob(filepath.Join(n.Dir, "programs", strings.Repeat("[0-9a-f]", 64))) // The pattern is valid.
+		// The pattern is valid.
+		kept, _ := filepath.Glob(filepath.Join(n.Dir, "programs", strings.Repeat("[0-9a-f]", 64)))
 		return len(kept) > 0
 	})
 	put(ctx, n.t, "a write that follows the actor's spec")
@@ -96,7 +97,9 @@ func TestServeAnswersAndTracesAfterAReconnection(t *testing.T) {
 	n := newNode(t, "up", "--cpus=2")
 	n.Host = ""
 	ctx, _ := openService(t, n.start().Dir)
-	shelves, err := serve.Deploy(ctx, serve.Config{Name: "shelves"}, func(ctx context.Context) work.ShelfHandle { return work.NewShelfRemote(ctx) })
+	shelves, err := serve.Deploy(ctx, serve.Config{Name: "shelves"}, func(ctx context.Context) work.ShelfHandle {
+		return work.NewShelfRemote(ctx)
+	})
 	check(t, err)
 	defer shelves.Close()
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
@@ -108,7 +111,8 @@ func TestServeAnswersAndTracesAfterAReconnection(t *testing.T) {
 		served <- serve.HTTP(serving, l, serve.HTTPConfig{}, serve.Routes{"/before": endpoint, "/after": endpoint})
 	}()
 	post := func(path string) {
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+path, strings.NewReader("1"))
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+path,
+			strings.NewReader("1"))
 		check(t, err)
 		response, err := (&http.Client{Timeout: waitLimit}).Do(request)
 		check(t, err)
@@ -123,7 +127,9 @@ func TestServeAnswersAndTracesAfterAReconnection(t *testing.T) {
 	n.Start()
 	awaitState(ctx, t, mobula.Connected)
 	post("/after")
-	wait.Until(t, "the later request has a span", func() bool { return strings.Contains(collector.Spans().Tree(), "POST /after") })
+	wait.Until(t, "the later request has a span", func() bool {
+		return strings.Contains(collector.Spans().Tree(), "POST /after")
+	})
 	cancel()
 	check(t, <-served)
 }
@@ -140,7 +146,8 @@ func TestAServiceLeavesADrainingNodeWithoutAFailedCall(t *testing.T) {
 func drainUnderLoad(ctx context.Context, head, drained *node) {
 	t := head.t
 	options := durable("ledger", mobula.OnNode(head.ID()), mobula.Namespace("tests"))
-	check(t, work.NewLedgerRemote(head.open(), options...).WaitReady(ctx)) // The head owns the actor, so it keeps its state.
+	// The head owns the actor, so it keeps its state.
+	check(t, work.NewLedgerRemote(head.open(), options...).WaitReady(ctx))
 	ledger := work.NewLedgerRemote(ctx, options...)
 	var served atomic.Int64
 	var over atomic.Bool
@@ -207,7 +214,9 @@ func TestARemoteServiceKeepsNothingOfItsLostSessions(t *testing.T) {
 			goroutines, heap = usage()
 		}
 		members[round%2].Kill()
-		wait.Until(t, "the service uses the other node", func() bool { return mobula.NodeAddress(ctx) == "mobula://"+members[1-round%2].Host })
+		wait.Until(t, "the service uses the other node", func() bool {
+			return mobula.NodeAddress(ctx) == "mobula://"+members[1-round%2].Host
+		})
 		members[round%2].Start()
 	}
 	wait.Until(t, "the lost sessions are freed", func() bool {

@@ -133,7 +133,8 @@ func ask[T any](n *node, args ...string) (answer T) {
 // poll is ask for who asks again: without an answer, as during an election, it returns the zero.
 func poll[T any](n *node, args ...string) (answer T) {
 	n.t.Helper()
-	if out, err := run(n.t, append(args, n.at(), "--json")...); err != nil || json.Unmarshal([]byte(out), &answer) != nil {
+	if out, err := run(n.t, append(args, n.at(), "--json")...); err != nil ||
+		json.Unmarshal([]byte(out), &answer) != nil {
 		n.t.Logf("mobula %v: %v\n%s", args, err, out)
 	}
 	return answer
@@ -175,11 +176,13 @@ func healthy(all ...*node) (leader *node) {
 		wait.Until(n.t, "all servers vote", func() bool {
 			var list serverList
 			out, err := run(n.t, "controlplane", "servers", "--json", n.at())
-			well := err == nil && json.Unmarshal([]byte(out), &list) == nil && list.Majority && len(list.Servers) == len(all)
+			well := err == nil && json.Unmarshal([]byte(out), &list) == nil && list.Majority &&
+				len(list.Servers) == len(all)
 			leader = nil
 			for _, s := range list.Servers {
 				i := slices.IndexFunc(all, func(n *node) bool { return n.ID() == s.Node })
-				if well = well && i >= 0 && s.State == "voting" && s.Trouble == ""; well && slices.Contains(s.Leads, 0) {
+				if well = well && i >= 0 && s.State == "voting" && s.Trouble == ""; well &&
+					slices.Contains(s.Leads, 0) {
 					leader = all[i]
 				}
 			}

@@ -15,7 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// The README in this directory describes the samples. Package replica compares all their records; these tests run the binary on them.
+// The README in this directory describes the samples. Package replica compares all their records; these tests run the
+// binary on them.
 const samples = "../../controlplane/replica/testdata/"
 
 func (n *node) hasTheSampleKeys() {
@@ -31,7 +32,9 @@ func (n *node) hasTheSampleKeys() {
 		check(n.t, err)
 		got[e.Key] = string(entry.Value)
 	}
-	want := map[string]string{"model": "version 2", "bytes": "\x00\x01\x02\xfe\xff", "empty": "", "größe/表": strings.Repeat("0123456789", 30)}
+	want := map[string]string{
+		"model": "version 2", "bytes": "\x00\x01\x02\xfe\xff", "empty": "", "größe/表": strings.Repeat("0123456789", 30),
+	}
 	if !maps.Equal(got, want) {
 		n.t.Errorf("the keys are %q, want %q", got, want)
 	}
@@ -81,7 +84,9 @@ func TestNodeStartsOnAStoredDirectoryOfCommit70f1692(t *testing.T) {
 	t.Parallel()
 	n := startOnSample(t, "70f1692.zip", "9f1462733ca9aa51f36669ffc7255c2a")
 	n.hasTheSampleKeys()
-	for command, want := range map[string]string{"list jobs": "three is not allowed", "list actors": "orders", "submission list": "nightly"} {
+	for command, want := range map[string]string{
+		"list jobs": "three is not allowed", "list actors": "orders", "submission list": "nightly",
+	} {
 		if out := must(t, append(strings.Fields(command), n.at())...); !strings.Contains(out, want) {
 			t.Errorf("the output of mobula %s lacks %q:\n%s", command, want, out)
 		}
@@ -101,7 +106,9 @@ func TestStoredWorkOfVersion020Continues(t *testing.T) {
 	check(t, err)
 	for name, fill := range map[string]func(*node){
 		"directory": func(n *node) { n.unpack("0.2.0.zip") },
-		"backup":    func(n *node) { must(n.t, "restore", samples+"0.2.0.backup", "--restart-detached", "--dir", n.Dir) },
+		"backup": func(n *node) {
+			must(n.t, "restore", samples+"0.2.0.backup", "--restart-detached", "--dir", n.Dir)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -111,7 +118,9 @@ func TestStoredWorkOfVersion020Continues(t *testing.T) {
 			n.Env = []string{"MOBULA_PYTHON=", "PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")}
 			fill(n)
 			n.start().runsTheWaitingSubmission()
-			t.Run("actors and placement group", func(t *testing.T) { useDetached(t, filepath.Join(programs, "python"), n.Dir) })
+			t.Run("actors and placement group", func(t *testing.T) {
+				useDetached(t, filepath.Join(programs, "python"), n.Dir)
+			})
 		})
 	}
 }
@@ -124,12 +133,14 @@ func (n *node) runsTheWaitingSubmission() {
 		}
 		return ""
 	})
-	if log, want := must(n.t, "submission", "logs", "nightly", n.at()), "the report of night is ready"; !strings.Contains(log, want) {
+	if log, want := must(n.t, "submission", "logs", "nightly", n.at()),
+		"the report of night is ready"; !strings.Contains(log, want) {
 		n.t.Errorf("the submission's log lacks %q:\n%s", want, log)
 	}
 }
 
-// useDetached calls the sample's actors, which restart with their first arguments, and runs a task in its placement group.
+// useDetached calls the sample's actors, which restart with their first arguments, and runs a task in its placement
+// group.
 func useDetached(t *testing.T, python, address string) {
 	t.Helper()
 	if _, err := os.Stat(python); err != nil {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// valve passes connections on to a node. While it is shut nothing moves on them, and those that the node makes itself go on.
+// valve passes connections on to a node. While it is shut nothing moves on them, and those that the node makes itself
+// go on.
 type valve struct {
 	address string
 	shut    atomic.Bool

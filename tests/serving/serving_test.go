@@ -43,7 +43,8 @@ func TestOnlyTheCallInsideADyingReplicaFails(t *testing.T) {
 	one := serve.Method(d, ModelHandle.OneRemote)
 	_, err := one.Call(ctx, -1)
 	harness.HasKind(t, err, mobula.ActorDied)
-	if err := d.Do(ctx, func(h ModelHandle) error { return mobula.Kill(h) }); err != nil { // a death of which the deployment does not know
+	// A death of which the deployment does not know.
+	if err := d.Do(ctx, func(h ModelHandle) error { return mobula.Kill(h) }); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := one.Call(ctx, 4); got != 8 || d.Counts().Lost != 2 {
@@ -105,7 +106,10 @@ func TestDeploySaysWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	ctx := harness.Open(t)
 	for want, c := range map[string]serve.Config{
-		"no factor": {Name: "m"}, "needs a Name": {}, "negative": {Name: "m", Replicas: -1}, "Autoscale needs": {Name: "m", Autoscale: &serve.Autoscale{}},
+		"no factor":       {Name: "m"},
+		"needs a Name":    {},
+		"negative":        {Name: "m", Replicas: -1},
+		"Autoscale needs": {Name: "m", Autoscale: &serve.Autoscale{}},
 	} {
 		if _, err := serve.Deploy(ctx, c, times(0)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

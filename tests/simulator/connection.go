@@ -28,7 +28,9 @@ func (c *connection) onWrite(h *history, end int, data []byte) {
 	for frame := range network.Frames(data) {
 		f := wire.Frame(frame)
 		if f.Channel() != 0 && f.Kind() == mobulav1.FrameKind_FRAME_KIND_HELLO {
-			c.channels[f.Channel()] = &link{nodes: [2]*node{c.nodes[end], c.nodes[1-end]}, closed: c.closed, broken: c.broken}
+			c.channels[f.Channel()] = &link{
+				nodes: [2]*node{c.nodes[end], c.nodes[1-end]}, closed: c.closed, broken: c.broken,
+			}
 			h.links = append(h.links, c.channels[f.Channel()])
 		}
 		switch l := c.channels[f.Channel()]; {

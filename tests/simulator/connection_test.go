@@ -7,20 +7,29 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// tasksOn is a job that waits in the operation first, and then runs a task on a node three times. Only the later tasks have a retry.
+// tasksOn is a job that waits in the operation first, and then runs a task on a node three times. Only the later tasks
+// have a retry.
 func tasksOn(from, to scenario.Node, first scenario.Var, work time.Duration) scenario.Job {
-	j := scenario.Job{Node: from, Script: []scenario.Op{{ID: first, Kind: scenario.Sleep, Duration: 100 * time.Millisecond}}}
+	j := scenario.Job{
+		Node: from, Script: []scenario.Op{{ID: first, Kind: scenario.Sleep, Duration: 100 * time.Millisecond}},
+	}
 	for i := range scenario.Var(3) {
 		task := first + 1 + 3*i
 		j.Script = append(j.Script,
-			scenario.Op{ID: task, Kind: scenario.Task, On: to, Retries: min(int(i), 1), Body: []scenario.Op{{ID: task + 1, Kind: scenario.Sleep, Duration: work}}},
+			scenario.Op{
+				ID:      task,
+				Kind:    scenario.Task,
+				On:      to,
+				Retries: min(int(i), 1),
+				Body:    []scenario.Op{{ID: task + 1, Kind: scenario.Sleep, Duration: work}},
+			},
 			scenario.Op{ID: task + 2, Kind: scenario.Get, Target: task})
 	}
 	return j
 }
 
-// In each scenario, one job ends while the other still has work on the same connection. Each must have its race under some schedule, and no
-// violation under any.
+// In each scenario, one job ends while the other still has work on the same connection. Each must have its race under
+// some schedule, and no violation under any.
 func TestTwoNodesShareOneConnection(t *testing.T) {
 	t.Parallel()
 	opposite := []scenario.Job{tasksOn(1, 2, 1, time.Millisecond), tasksOn(2, 1, 11, time.Second)}
@@ -39,7 +48,8 @@ func TestTwoNodesShareOneConnection(t *testing.T) {
 				outcome, _ := r.run(s, Silent)
 				if races += outcome.Counts[c.race]; len(outcome.Violations) > 0 {
 					_, trace := r.run(s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom, outcome.Violations[0].Text, s, trace)
+					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
+						outcome.Violations[0].Text, s, trace)
 				}
 			}
 			if races == 0 {

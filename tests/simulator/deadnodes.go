@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 )
 
-// This file has invariant 9: a dead node changes nothing. A node handles each message without delay, so whatever it does at a later time
-// than a message has arrived, it does with the knowledge of that message.
+// This file has invariant 9: a dead node changes nothing. A node handles each message without delay, so whatever it
+// does at a later time than a message has arrived, it does with the knowledge of that message.
 
 // These counts show which races a run has had.
 const (
@@ -30,8 +30,10 @@ func (h *history) checkDeadSender(sender *node, before, after *state.View) {
 	}
 	for _, x := range h.works {
 		if in := x.liveIncarnation(); in != nil && !in.process.node.isDown() && h.mustRun(x) && h.isHeld(x) {
-			if was, is := actorRecord(before, x), actorRecord(after, x); isLive(was) && (!isLive(is) || was.GetIncarnation() != is.GetIncarnation()) {
-				h.report(deadNodeKills, x, "%v has recorded the death of %v, which runs in %s", sender, x, in.process.name)
+			if was, is := actorRecord(before, x), actorRecord(after, x); isLive(was) &&
+				(!isLive(is) || was.GetIncarnation() != is.GetIncarnation()) {
+				h.report(deadNodeKills, x, "%v has recorded the death of %v, which runs in %s",
+					sender, x, in.process.name)
 				x.broken = true
 				return
 			}
@@ -65,21 +67,23 @@ func (h *history) checkLease(n *node, what string) {
 	}
 }
 
-// checkWrite checks the frames that a node writes to a peer. A node that opens a connection cannot know which epoch will answer.
+// checkWrite checks the frames that a node writes to a peer. A node that opens a connection cannot know which epoch
+// will answer.
 func (h *history) checkWrite(n, peer *node, data []byte) {
 	h.checkLease(n, "a frame")
 	if !h.knowsDead(n, peer) {
 		return
 	}
 	for frame := range network.Frames(data) {
-		if kind := kindOf(frame); wire.Frame(frame).Channel() != 0 || kind != mobulav1.FrameKind_FRAME_KIND_HELLO && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
+		if kind := kindOf(frame); wire.Frame(frame).Channel() != 0 ||
+			kind != mobulav1.FrameKind_FRAME_KIND_HELLO && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
 			h.report(deadNodeIsHeard, nil, "%v sends %v to %v", n, kind, peer)
 		}
 	}
 }
 
-// checkReceipt checks a message that arrives at an open end of a connection. Only the first message of a connection may come from a dead epoch, because
-// it names that epoch.
+// checkReceipt checks a message that arrives at an open end of a connection. Only the first message of a connection may
+// come from a dead epoch, because it names that epoch.
 func (h *history) checkReceipt(n, peer *node, data []byte) {
 	if !h.knowsDead(n, peer) {
 		return

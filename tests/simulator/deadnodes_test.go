@@ -7,8 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// deployed is a job on node 1. Its task v1 on node 2 creates a detached actor on node 3. The driver calls that actor, starts the sleep v7, and
-// calls the actor again when the faults are over.
+// deployed is a job on node 1. Its task v1 on node 2 creates a detached actor on node 3. The driver calls that actor,
+// starts the sleep v7, and calls the actor again when the faults are over.
 var deployed = []scenario.Job{{Node: 1, Script: []scenario.Op{
 	{ID: 1, Kind: scenario.Task, On: 2, Body: []scenario.Op{
 		{ID: 2, Kind: scenario.Actor, On: 3, Name: "name1", Detached: true, Retries: 5},
@@ -40,18 +40,30 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 		fault scenario.Fault
 		race  string
 	}{
-		"the frozen creator of an actor wakes": {deployed, scenario.Fault{Kind: scenario.Pause, Trigger: 7, Node: 2, Duration: long}, leaseEnds},
-		"the frozen host of an actor wakes":    {deployed, scenario.Fault{Kind: scenario.Pause, Trigger: 7, Node: 3, Duration: long}, leaseEnds},
+		"the frozen creator of an actor wakes": {
+			deployed, scenario.Fault{Kind: scenario.Pause, Trigger: 7, Node: 2, Duration: long}, leaseEnds,
+		},
+		"the frozen host of an actor wakes": {
+			deployed, scenario.Fault{Kind: scenario.Pause, Trigger: 7, Node: 3, Duration: long}, leaseEnds,
+		},
 		"a command arrives after the death of its sender": {
 			deployed, scenario.Fault{Kind: scenario.CutServers, Trigger: 2, Node: 3, Duration: long}, commandOfDeadNode,
 		},
-		"a dead creator sees its links close": {deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 2}, helloOfDeadNode},
-		"a dead host sees its workers exit":   {deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 3}, commandOfDeadNode},
+		"a dead creator sees its links close": {
+			deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 2}, helloOfDeadNode,
+		},
+		"a dead host sees its workers exit": {
+			deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 3}, commandOfDeadNode,
+		},
 		"a dead node opens a link": {
-			forwarding, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 1, Delay: 99 * time.Millisecond, Node: 1}, helloOfDeadNode,
+			forwarding, scenario.Fault{
+				Kind: scenario.DeclareDead, Trigger: 1, Delay: 99 * time.Millisecond, Node: 1,
+			}, helloOfDeadNode,
 		},
 		"a dead node accepts a link": {
-			forwarding, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 1, Delay: 100 * time.Millisecond, Node: 2}, welcomeOfDeadNode,
+			forwarding, scenario.Fault{
+				Kind: scenario.DeclareDead, Trigger: 1, Delay: 100 * time.Millisecond, Node: 2,
+			}, welcomeOfDeadNode,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +77,8 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 				races += outcome.Counts[c.race]
 				if len(outcome.Violations) > 0 {
 					_, trace := r.run(s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom, outcome.Violations[0].Text, s, trace)
+					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
+						outcome.Violations[0].Text, s, trace)
 				}
 			}
 			if races == 0 {

@@ -8,10 +8,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// startDriver starts a job with some variables. If the job's node takes no jobs, it uses the first node that does, or waits for one.
+// startDriver starts a job with some variables. If the job's node takes no jobs, it uses the first node that does, or
+// waits for one.
 func (w *world) startDriver(j *job, vars variables) {
 	candidates := slices.Concat(w.machines[j.Node-1:], w.machines)
-	i := slices.IndexFunc(candidates, func(m *machine) bool { return m.node.heard && !m.node.isDown() && !m.node.draining })
+	i := slices.IndexFunc(candidates, func(m *machine) bool {
+		return m.node.heard && !m.node.isDown() && !m.node.draining
+	})
 	if i < 0 {
 		w.faults.after(time.Second, func() { w.startDriver(j, vars) })
 		return

@@ -10,14 +10,21 @@ import (
 
 func durable(o *op) { o.Detached, o.Retries = true, 5 }
 
-// lostWithItsOwner is a driver on node 2 whose task on node 3 runs a script, and then creates the durable actor v1 there. That actor keeps the ref
-// v20, and reads it in its constructor. The driver waits for the rest, unless it exits. Node 3 is lost after v8, and a second job then calls v1.
+// lostWithItsOwner is a driver on node 2 whose task on node 3 runs a script, and then creates the durable actor v1
+// there. That actor keeps the ref v20, and reads it in its constructor. The driver waits for the rest, unless it exits.
+// Node 3 is lost after v8, and a second job then calls v1.
 func lostWithItsOwner(exits bool, before, inTask ops, faults ...scenario.Fault) raceCase {
 	actor := with(named(1, 3), func(o *op) {
 		durable(o)
 		o.Refs, o.Body = vars{20}, ops{keep(21, 20), get(22, 20)}
 	})
-	task := op{ID: 2, Kind: scenario.Task, On: 3, Refs: vars{20}, Body: slices.Concat(inTask, ops{actor, call(3, 1, 0), get(4, 3)})}
+	task := op{
+		ID:   2,
+		Kind: scenario.Task,
+		On:   3,
+		Refs: vars{20},
+		Body: slices.Concat(inTask, ops{actor, call(3, 1, 0), get(4, 3)}),
+	}
 	script := slices.Concat(before, ops{task, get(5, 2)})
 	if !exits {
 		script = append(script, settle(6))
@@ -25,10 +32,17 @@ func lostWithItsOwner(exits bool, before, inTask ops, faults ...scenario.Fault) 
 	return raceCase{
 		jobs: []scenario.Job{
 			{Node: 2, Script: script},
-			{Node: 4, Script: ops{pause(7, 4*time.Second), pause(8, time.Second), settle(9), {ID: 10, Kind: scenario.Lookup, Name: "child"}, call(11, 10, 0), get(12, 11)}},
+			{
+				Node: 4,
+				Script: ops{
+					pause(7, 4*time.Second), pause(8, time.Second), settle(9),
+					{ID: 10, Kind: scenario.Lookup, Name: "child"}, call(11, 10, 0), get(12, 11),
+				},
+			},
 		},
 		faults: append(faults, fault(scenario.KillNode, 8, 0, 3, 1)),
-		want:   []string{"n3 is declared dead", `v1 in \S+ starts`, `v11 in \S+ returns`}, never: []string{"gets an error"},
+		want:   []string{"n3 is declared dead", `v1 in \S+ starts`, `v11 in \S+ returns`},
+		never:  []string{"gets an error"},
 	}
 }
 
@@ -37,11 +51,14 @@ func TestADurableActorThatIsLostWithItsOwnerRestartsInItsJob(t *testing.T) {
 	small, large := ops{{ID: 20, Kind: scenario.Put}}, ops{{ID: 20, Kind: scenario.Put, Stored: true}}
 	computed := ops{{ID: 20, Kind: scenario.Task, On: 3, Retries: 1, Stored: true}}
 	runRaces(t, map[string]raceCase{
-		"the driver runs":                          lostWithItsOwner(false, small, nil),
-		"the driver has exited":                    lostWithItsOwner(true, small, nil),
-		"the driver's node is draining":            lostWithItsOwner(false, small, nil, fault(scenario.Drain, 7, 3*time.Second, 2, 1)),
-		"a draining node has a large argument":     lostWithItsOwner(false, large, nil, fault(scenario.Drain, 7, 3*time.Second, 2, 1)),
-		"a large argument is reconstructed":        lostWithItsOwner(false, nil, computed),
-		"the node that is asked first has stopped": lostWithItsOwner(false, small, nil, fault(scenario.PowerOff, 8, 0, 2, 1)),
+		"the driver runs":       lostWithItsOwner(false, small, nil),
+		"the driver has exited": lostWithItsOwner(true, small, nil),
+		"the driver's node is draining": lostWithItsOwner(false, small, nil,
+			fault(scenario.Drain, 7, 3*time.Second, 2, 1)),
+		"a draining node has a large argument": lostWithItsOwner(false, large, nil,
+			fault(scenario.Drain, 7, 3*time.Second, 2, 1)),
+		"a large argument is reconstructed": lostWithItsOwner(false, nil, computed),
+		"the node that is asked first has stopped": lostWithItsOwner(false, small, nil,
+			fault(scenario.PowerOff, 8, 0, 2, 1)),
 	})
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// example is a shrunk scenario in testdata. Any change of the product can change its schedule, so the tests try many schedules.
+// example is a shrunk scenario in testdata. Any change of the product can change its schedule, so the tests try many
+// schedules.
 type example struct {
 	Symptom  Symptom
 	Scenario *scenario.Scenario
@@ -67,7 +68,8 @@ func TestFixedFaultsStayFixed(t *testing.T) {
 				s.Seed += i
 				if outcome, _ := r.run(&s, Silent); len(outcome.Violations) > 0 {
 					_, trace := r.run(&s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom, outcome.Violations[0].Text, &s, trace)
+					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
+						outcome.Violations[0].Text, &s, trace)
 				}
 			}
 		})

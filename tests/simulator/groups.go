@@ -21,7 +21,8 @@ func groupRecord(view *state.View, x *work) *mobulav1.GroupRecord {
 
 // isClosed reports whether a job is recorded as closed. Whether it should be is a matter of invariant 6.
 func isClosed(view *state.View, job []byte) bool {
-	record, _ := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: job}) // Without an id, there is no record.
+	// Without an id, there is no record.
+	record, _ := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: job})
 	return record.GetJob().GetEndedRevision() != 0 && !record.GetJob().GetOpen()
 }
 
@@ -34,14 +35,16 @@ func (h *history) noteRecordedGroups(view *state.View) {
 		record := groupRecord(view, x)
 		x.recorded = x.recorded || record != nil
 		for _, host := range record.GetHosts() {
-			isNew := func(n *node) bool { return !slices.Contains(x.bundleHosts, n) && proto.Equal(n.ref, host.GetNode()) }
+			isNew := func(n *node) bool {
+				return !slices.Contains(x.bundleHosts, n) && proto.Equal(n.ref, host.GetNode())
+			}
 			x.bundleHosts = append(x.bundleHosts, filter(h.nodes, isNew)...)
 		}
 	}
 }
 
-// isCutOffFromBundle reports whether some work runs in a group, and its node has been cut off from a host of that group. After the loss of its
-// node, that may be any node that has had its ref.
+// isCutOffFromBundle reports whether some work runs in a group, and its node has been cut off from a host of that
+// group. After the loss of its node, that may be any node that has had its ref.
 func (h *history) isCutOffFromBundle(x *work) bool {
 	return x.group != nil && slices.ContainsFunc(h.nodes, func(n *node) bool {
 		mayOwn := n == x.owner() || x.owner().isDown() && (x.kept[n] != 0 || x.op.Detached)
@@ -49,14 +52,16 @@ func (h *history) isCutOffFromBundle(x *work) bool {
 	})
 }
 
-// isLostUnrecorded reports whether some work is a group whose creator's node could not reach the control plane, and was then lost.
+// isLostUnrecorded reports whether some work is a group whose creator's node could not reach the control plane, and was
+// then lost.
 func (h *history) isLostUnrecorded(x *work) bool {
 	n := x.owner()
-	return x.op.Kind == scenario.Group && !x.recorded && n.isDown() && (!x.created || h.disturbed(n, x.at-commitTime, x.at+commitTime))
+	return x.op.Kind == scenario.Group && !x.recorded && n.isDown() &&
+		(!x.created || h.disturbed(n, x.at-commitTime, x.at+commitTime))
 }
 
-// groupRecords checks that a group is recorded for exactly as long as it must exist, that its record has live nodes, and that these nodes
-// have reserved what the records say and nothing else.
+// groupRecords checks that a group is recorded for exactly as long as it must exist, that its record has live nodes,
+// and that these nodes have reserved what the records say and nothing else.
 func (w *world) groupRecords(fail failure) {
 	h, view := w.history, w.servers.Stale()
 	var live []*node
@@ -80,7 +85,8 @@ func (w *world) groupRecords(fail failure) {
 		keeps := func(member *work) bool {
 			return member.group == x && member.op.Kind == scenario.Actor && member.outlivesDriver
 		}
-		mayOutlive := slices.ContainsFunc(x.parent.process.runs, (*run).outlivesDriver) // A request does not say which work of a process has sent it.
+		// A request does not say which work of a process has sent it.
+		mayOutlive := slices.ContainsFunc(x.parent.process.runs, (*run).outlivesDriver)
 		if x.job.exited != 0 && !x.outlivesDriver && !slices.ContainsFunc(h.works, keeps) && !mayOutlive {
 			fail(survivesDriver, x, "%v is not recorded as removed", x)
 		}
@@ -90,7 +96,8 @@ func (w *world) groupRecords(fail failure) {
 			if n == nil || !host.GetReady() {
 				fail(wrongGroupRecord, x, "%v has the host {%v}", x, host)
 			}
-			bundles, reserved[n] = bundles+len(host.GetBundles()), reserved[n]+int64(len(host.GetBundles()))*slotsPerBundle*resource.Unit
+			bundles, reserved[n] = bundles+len(host.GetBundles()),
+				reserved[n]+int64(len(host.GetBundles()))*slotsPerBundle*resource.Unit
 		}
 		if find(record.GetManager()) == nil || bundles != x.op.Bundles {
 			fail(wrongGroupRecord, x, "%v has the record {%v}", x, record)
@@ -100,7 +107,8 @@ func (w *world) groupRecords(fail failure) {
 		free, _ := n.manager.Membership().Load()
 		i := slices.IndexFunc(free, func(q *mobulav1.Quantity) bool { return q.GetName() == slots })
 		if used := slotsPerNode*resource.Unit - free[i].GetUnits(); used != reserved[n] {
-			fail(wrongGroupRecord, nil, "%v has reserved %d slots, and the records say %d", n, used/resource.Unit, reserved[n]/resource.Unit)
+			fail(wrongGroupRecord, nil, "%v has reserved %d slots, and the records say %d", n, used/resource.Unit,
+				reserved[n]/resource.Unit)
 		}
 	}
 }

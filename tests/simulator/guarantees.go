@@ -8,8 +8,9 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// This file restates the table of guarantees in docs/clusters/failures.md. Its functions return a reason that allows a loss, or "".
-// A reason depends only on what the program and the faults have done. It never depends on the route that a ref or a call has taken.
+// This file restates the table of guarantees in docs/clusters/failures.md. Its functions return a reason that allows a
+// loss, or "". A reason depends only on what the program and the faults have done. It never depends on the route that a
+// ref or a call has taken.
 
 // commitTime is how long a record may take to be committed in the background, while nothing disturbs the control plane.
 const commitTime = time.Second
@@ -17,28 +18,37 @@ const commitTime = time.Second
 // The kinds of errors with which each sort of loss may be reported.
 var (
 	stoppedKinds = []mobulav1.ErrorKind{
-		mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
-		mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+		mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+		mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST,
+		mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 	}
-	lostKinds        = []mobulav1.ErrorKind{mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST}
+	lostKinds = []mobulav1.ErrorKind{
+		mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+	}
 	crashedKinds     = append(slices.Clone(lostKinds), mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED)
 	interruptedKinds = append(slices.Clone(lostKinds), mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
-	deadKinds        = append(slices.Clone(stoppedKinds), mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
+	deadKinds        = append(slices.Clone(stoppedKinds), mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
 )
 
 // allows returns why a node may get an error of some kind for the value of some work.
 func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string {
 	if x.op.Kind == scenario.Group {
-		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()), "there is no majority")
+		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()),
+			"there is no majority")
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() && h.hasLostALink() {
+	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled &&
+		reader == x.owner() && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
-	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 && x.op.Kind == scenario.Task && len(x.runs) == 0 &&
+	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 &&
+		x.op.Kind == scenario.Task && len(x.runs) == 0 &&
 		in.ended < x.at+time.Millisecond {
 		return "its actor had died when the node got it"
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && x.group.job.hasEnded() && h.reasonToStop(x.group) != "" {
+	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && x.group.job.hasEnded() &&
+		h.reasonToStop(x.group) != "" {
 		return "its group is forgotten with its job"
 	}
 	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && h.isLostUnrecorded(x.group) {
@@ -68,7 +78,8 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return "the task is cut off from its bundle"
 	}
 	if x.op.Kind == scenario.Task {
-		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries, "the task has no retries left")
+		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries,
+			"the task has no retries left")
 	}
 	if x.op.Kind == scenario.Call {
 		return h.reasonToFailCall(x, kind)
@@ -79,7 +90,9 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 // hasLostALink reports whether a session between two nodes has closed, or one of its nodes is down.
 func (h *history) hasLostALink() bool {
 	return slices.ContainsFunc(h.links, func(l *link) bool {
-		return l.closed != 0 || slices.ContainsFunc(l.nodes[:], func(n *node) bool { return n.lost != 0 || n.declaredDead != 0 || n.exited != 0 })
+		return l.closed != 0 || slices.ContainsFunc(l.nodes[:], func(n *node) bool {
+			return n.lost != 0 || n.declaredDead != 0 || n.exited != 0
+		})
 	})
 }
 
@@ -90,7 +103,8 @@ func when(condition bool, reason string) string {
 	return ""
 }
 
-// isSafe reports whether a result has long been at its owner or in a store, and these nodes have not been disturbed since.
+// isSafe reports whether a result has long been at its owner or in a store, and these nodes have not been disturbed
+// since.
 func (h *history) isSafe(x *work) bool {
 	if x.op.Kind == scenario.Put {
 		return !x.owner().isDown() && h.partitionsOf(x.owner()) == 0
@@ -100,9 +114,10 @@ func (h *history) isSafe(x *work) bool {
 	}
 	r := x.runs[0]
 	ended := x.job.exited != 0 && x.job.exited < r.finished+commitTime || x.group != nil && x.group.stopped != 0
-	return !ended && r.process.end != crashed && !slices.ContainsFunc([]*node{r.process.node, x.owner()}, func(n *node) bool {
-		return n.isDown() || h.partitionsOf(n) > 0 || h.disturbed(n, r.began, h.clock.Now())
-	}) && (x.actor == nil || x.actor.kills == 0 && r.incarnation.ended == 0)
+	return !ended && r.process.end != crashed &&
+		!slices.ContainsFunc([]*node{r.process.node, x.owner()}, func(n *node) bool {
+			return n.isDown() || h.partitionsOf(n) > 0 || h.disturbed(n, r.began, h.clock.Now())
+		}) && (x.actor == nil || x.actor.kills == 0 && r.incarnation.ended == 0)
 }
 
 // reasonToStop returns why the program or the end of a job may have stopped some work.
@@ -127,7 +142,8 @@ func (h *history) reasonToStop(x *work) string {
 	}
 }
 
-// hasEnded reports whether a job's driver has exited, or its node was declared dead. The driver of a paused node exits only when it wakes.
+// hasEnded reports whether a job's driver has exited, or its node was declared dead. The driver of a paused node exits
+// only when it wakes.
 func (j *job) hasEnded() bool {
 	return j.exited != 0 || j.driver != nil && j.driver.node.declaredDead != 0
 }
@@ -135,7 +151,8 @@ func (j *job) hasEnded() bool {
 // hasDetachedActor reports whether a job has a detached actor that must still be alive.
 func (h *history) hasDetachedActor(j *job) bool {
 	return slices.ContainsFunc(h.works, func(x *work) bool {
-		return x.job == j && x.op.Kind == scenario.Actor && x.op.Detached && len(x.runs) > 0 && x.stopped == 0 && !x.broken &&
+		return x.job == j && x.op.Kind == scenario.Actor && x.op.Detached && len(x.runs) > 0 &&
+			x.stopped == 0 && !x.broken &&
 			(x.liveIncarnation() != nil || x.group == nil && len(x.args) == 0 && h.deaths(x) <= x.op.Retries)
 	})
 }
@@ -150,7 +167,8 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 		}
 	}
 	if x.op.Stored && slices.ContainsFunc(h.works, func(a *work) bool {
-		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isLost() && (x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded())
+		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isLost() &&
+			(x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded())
 	}) {
 		return "it is a large value in the arguments of a detached actor, whose owner was lost"
 	}
@@ -163,7 +181,8 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 			first = min(first, at)
 		}
 	}
-	isSmallResult := !x.op.Stored && x.op.Items == 0 && slices.ContainsFunc(x.runs, func(r *run) bool { return r.finished != 0 && h.isCommitted(owner, r.finished) })
+	isSmallResult := !x.op.Stored && x.op.Items == 0 &&
+		slices.ContainsFunc(x.runs, func(r *run) bool { return r.finished != 0 && h.isCommitted(owner, r.finished) })
 	switch {
 	case !h.isCommitted(owner, first):
 		return "its owner was lost before its record was committed"
@@ -176,21 +195,26 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	case slices.ContainsFunc(x.passed, func(y *work) bool { return preventsRecord(y, x) }):
 		return "its owner was lost, and a ref inside its arguments had no record"
 	default:
-		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x) >= x.op.Retries, "its owner was lost, and it cannot be replayed")
+		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x) >= x.op.Retries,
+			"its owner was lost, and it cannot be replayed")
 	}
 }
 
-// preventsRecord reports whether a task's spec cannot be recorded, because it names work of the same owner that cannot be replayed, and that
-// is large or had no value when the task ended.
+// preventsRecord reports whether a task's spec cannot be recorded, because it names work of the same owner that cannot
+// be replayed, and that is large or had no value when the task ended.
 func preventsRecord(named, task *work) bool {
-	if named.owner() != task.owner() || named.op.Kind != scenario.Call && (named.op.Kind != scenario.Task || named.op.Retries > 0) || len(task.runs) == 0 {
+	if named.owner() != task.owner() ||
+		named.op.Kind != scenario.Call && (named.op.Kind != scenario.Task || named.op.Retries > 0) ||
+		len(task.runs) == 0 {
 		return false
 	}
 	if named.op.Stored {
 		return true
 	}
 	ended := task.runs[len(task.runs)-1].finished
-	return !slices.ContainsFunc(named.runs, func(r *run) bool { return r.finished != 0 && (ended == 0 || r.finished < ended) })
+	return !slices.ContainsFunc(named.runs, func(r *run) bool {
+		return r.finished != 0 && (ended == 0 || r.finished < ended)
+	})
 }
 
 // isCommitted reports whether what a node has recorded at some time must have been committed before the node was lost.
@@ -200,10 +224,13 @@ func (h *history) isCommitted(n *node, at time.Duration) bool {
 
 // hasCopy reports whether a live process has read a value, and still holds it.
 func (h *history) hasCopy(x *work) bool {
-	return slices.ContainsFunc(h.processes, func(p *process) bool { return h.holds(p, x) && p.objects[x.id.Object(0)].copied })
+	return slices.ContainsFunc(h.processes, func(p *process) bool {
+		return h.holds(p, x) && p.objects[x.id.Object(0)].copied
+	})
 }
 
-// handlers returns the owner of some work, and the nodes that were asked to run it. For a call, these are the hosts of its actor.
+// handlers returns the owner of some work, and the nodes that were asked to run it. For a call, these are the hosts of
+// its actor.
 func (h *history) handlers(x *work) []*node {
 	nodes := []*node{x.owner()}
 	if x.actor != nil {
@@ -232,18 +259,23 @@ func (h *history) hosts(x *work) (nodes []*node) {
 	return nodes
 }
 
-// lostAttempts counts the faults that can have used up a retry of a task, or a restart of an actor that had not started yet.
+// lostAttempts counts the faults that can have used up a retry of a task, or a restart of an actor that had not started
+// yet.
 func (h *history) lostAttempts(x *work) int {
-	lost := count(x.received, func(p *process) bool { return p.end == crashed || p.node.isLost() && p.node == x.owner() })
+	lost := count(x.received, func(p *process) bool {
+		return p.end == crashed || p.node.isLost() && p.node == x.owner()
+	})
 	return lost + count(h.hops(x), func(hop hop) bool { return hop.to.isLost() || hop.link.broken })
 }
 
 // deaths counts the faults and the kills that can have used up a restart of an actor.
 func (h *history) deaths(x *work) int {
 	deaths := x.kills + count(x.received, func(p *process) bool { return p.end == crashed || p.node.isLost() })
-	deaths += count(x.received, func(p *process) bool { // Nobody knows whether the lost node had restarted the actor after the crash.
+	// Nobody knows whether the lost node had restarted the actor after the crash.
+	deaths += count(x.received, func(p *process) bool {
 		later := x.received[slices.Index(x.received, p)+1:]
-		return p.end == crashed && p.node.isLost() && !slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
+		return p.end == crashed && p.node.isLost() &&
+			!slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
 	})
 	return deaths + count(h.hops(x), func(hop hop) bool {
 		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
@@ -272,7 +304,8 @@ func (h *history) reasonToDie(x *work) string {
 	case creator.isLost() && slices.ContainsFunc(x.args, func(arg *work) bool { return arg.op.Stored }) &&
 		slices.ContainsFunc(h.hosts(x), (*node).isLost) && x.liveIncarnation() == nil:
 		return "the actor's large argument is lost with its creator and its host"
-	case len(x.runs) == 0 && x.op.GetIfExists && slices.ContainsFunc(h.named(x.op.Name), func(other *work) bool { return h.cutOff(creator, other.owner()) }):
+	case len(x.runs) == 0 && x.op.GetIfExists &&
+		slices.ContainsFunc(h.named(x.op.Name), func(other *work) bool { return h.cutOff(creator, other.owner()) }):
 		return "get-if-exists cannot reach the actor that has the name"
 	case len(x.runs) == 0 && x.op.Name != "" && h.disturbed(creator, x.at, h.clock.Now()):
 		return "there is no majority"
@@ -281,7 +314,8 @@ func (h *history) reasonToDie(x *work) string {
 	}
 	for _, arg := range x.args {
 		for _, at := range h.handlers(x) {
-			if h.allows(arg, at, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST) != "" && (x.liveIncarnation() == nil || len(x.runs) == 0) {
+			if h.allows(arg, at, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST) != "" &&
+				(x.liveIncarnation() == nil || len(x.runs) == 0) {
 				return "an argument of the actor has failed"
 			}
 		}
@@ -299,16 +333,21 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 			return "the actor is cut off from its bundle"
 		}
 		// A call may also wait on a host that is lost while it restarts the actor.
-		interruptions := h.deaths(actor) + count(actor.received, func(p *process) bool { return p.end == crashed && p.node.isLost() })
+		interruptions := h.deaths(actor) + count(actor.received, func(p *process) bool {
+			return p.end == crashed && p.node.isLost()
+		})
 		hosts := h.hosts(actor)
-		if slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.to == actor.owner() }) && !slices.Contains(hosts, actor.owner()) {
+		if slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.to == actor.owner() }) &&
+			!slices.Contains(hosts, actor.owner()) {
 			hosts = append(hosts, actor.owner()) // The owner keeps the calls until the actor has started.
 		}
 		for _, host := range hosts {
 			if h.cutOff(x.owner(), host) && slices.Contains(interruptedKinds, kind) {
 				return "the caller is cut off from the actor"
 			}
-			interruptions += count(h.partitions, func(p *partition) bool { return p.separates(x.owner(), host) && p.isReset() })
+			interruptions += count(h.partitions, func(p *partition) bool {
+				return p.separates(x.owner(), host) && p.isReset()
+			})
 		}
 		if interruptions > x.op.Retries && slices.Contains(interruptedKinds, kind) {
 			return "the call has no retries left"
@@ -336,7 +375,8 @@ func (h *history) cutOff(a, b *node) bool {
 		if p.from > silence.until {
 			silence.from = p.from
 		}
-		if silence.until = max(silence.until, p.until); min(silence.until, h.clock.Now())-silence.from >= scenario.Lease-keepAliveIdle {
+		if silence.until = max(silence.until, p.until); min(silence.until,
+			h.clock.Now())-silence.from >= scenario.Lease-keepAliveIdle {
 			return true
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// history is what has really happened in a run, as an observer of all machines sees it. It takes nothing from the nodes' own state.
-// Its times are virtual. The time 0 means that something has not happened.
+// history is what has really happened in a run, as an observer of all machines sees it. It takes nothing from the
+// nodes' own state. Its times are virtual. The time 0 means that something has not happened.
 type history struct {
 	clock  *network.Scheduler
 	trace  *trace
@@ -105,11 +105,13 @@ type work struct {
 	incarnations []*incarnation
 	failed       bool   // its submitter has got an error for it
 	abandoned    string // why it may be stopped as an orphan
-	// created and recorded say that the creator of a group has got its answer, and that the control plane has recorded the group.
+	// created and recorded say that the creator of a group has got its answer, and that the control plane has recorded
+	// the group.
 	created, recorded bool
 	// bundleHosts has the nodes that the record of a group has ever listed.
 	bundleHosts []*node
-	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only consequences.
+	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only
+	// consequences.
 	broken bool
 }
 
@@ -121,7 +123,15 @@ func (x *work) owner() *node { return x.parent.process.node }
 
 // addWork records that a script is creating something.
 func (h *history) addWork(parent *run, op *scenario.Op, task id.Task) *work {
-	x := &work{name: op.ID.String(), number: len(h.works), id: task, op: op, at: h.clock.Now(), job: parent.job, parent: parent}
+	x := &work{
+		name:   op.ID.String(),
+		number: len(h.works),
+		id:     task,
+		op:     op,
+		at:     h.clock.Now(),
+		job:    parent.job,
+		parent: parent,
+	}
 	x.outlivesDriver, x.kept = op.Detached || parent.outlivesDriver(), make(map[*node]time.Duration)
 	if earlier := count(h.works, func(other *work) bool { return other.op == op }); earlier > 0 {
 		x.name += fmt.Sprintf("%c", 'a'+earlier)
@@ -228,7 +238,8 @@ func (h *history) hops(x *work) (hops []hop) {
 			}
 			for frame := range network.Frames(sent) {
 				var m mobulav1.Submit
-				if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_SUBMIT && m.UnmarshalVT(frame[wire.HeaderSize:]) == nil && bytes.Equal(m.GetTaskId(), x.id[:]) {
+				if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_SUBMIT &&
+					m.UnmarshalVT(frame[wire.HeaderSize:]) == nil && bytes.Equal(m.GetTaskId(), x.id[:]) {
 					hops = append(hops, hop{l, l.nodes[end], l.nodes[1-end]})
 				}
 			}

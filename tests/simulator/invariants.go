@@ -18,18 +18,22 @@ func (h *history) checkStart(r *run) {
 		h.checkIncarnation(r)
 	case scenario.Call:
 		h.checkOrder(r)
-		if slices.ContainsFunc(x.runs, func(earlier *run) bool { return earlier.incarnation == r.incarnation && earlier.isRunning() }) {
+		if slices.ContainsFunc(x.runs, func(earlier *run) bool {
+			return earlier.incarnation == r.incarnation && earlier.isRunning()
+		}) {
 			h.report(attemptsOverlap, x, "%v starts while an earlier attempt still runs", r)
 		}
 		if runs := len(x.runs) + 1; runs > 1+x.op.Retries {
-			h.report(callRunsTooOften, x, "call %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
+			h.report(callRunsTooOften, x, "call %v with %d retries starts for the %s time", x,
+				x.op.Retries, ordinal(runs))
 		}
 	default: // A task uses no retry if it dies together with others.
 		counted := func(earlier *run) bool {
 			return earlier.finished != 0 || earlier.process.worker.isolated || earlier.process.end == withNode
 		}
 		if runs := count(x.runs, counted) + 1; runs > 1+x.op.Retries {
-			h.report(taskRunsTooOften, x, "task %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
+			h.report(taskRunsTooOften, x, "task %v with %d retries starts for the %s time", x,
+				x.op.Retries, ordinal(runs))
 		}
 	}
 }
@@ -49,7 +53,8 @@ func (h *history) checkIncarnation(r *run) {
 	// A drain uses no restart. Neither does a restart that the lost node may not have recorded.
 	counted := func(in *incarnation) bool { return !in.process.node.draining && !in.process.node.isLost() }
 	if count(x.incarnations, counted) > x.op.Retries || x.op.Retries == 0 && len(x.incarnations) > 0 {
-		h.report(tooManyRestarts, x, "actor %v with %d restarts starts for the %s time", x, x.op.Retries, ordinal(len(x.incarnations)+1))
+		h.report(tooManyRestarts, x, "actor %v with %d restarts starts for the %s time", x, x.op.Retries,
+			ordinal(len(x.incarnations)+1))
 	}
 	if x.op.Name == "" {
 		return
@@ -64,15 +69,19 @@ func (h *history) checkIncarnation(r *run) {
 // isStopping reports whether the incarnation's process has got SIGKILL, so that it runs no more code.
 func (in *incarnation) isStopping() bool { return in.process.killed }
 
-// checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed has had its turn.
-// A get-if-exists stands for no actor until it is answered, so its calls keep their order only among themselves until then.
+// checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed has had its
+// turn. A get-if-exists stands for no actor until it is answered, so its calls keep their order only among themselves
+// until then.
 func (h *history) checkOrder(r *run) {
 	x, in := r.work, r.incarnation
-	if slices.Contains(in.started, x) || slices.ContainsFunc(x.runs, func(earlier *run) bool { return earlier.finished != 0 && x.op.Stored }) {
+	if slices.Contains(in.started, x) || slices.ContainsFunc(x.runs, func(earlier *run) bool {
+		return earlier.finished != 0 && x.op.Stored
+	}) {
 		return
 	}
 	for _, other := range in.started {
-		if other.parent.process == x.parent.process && (other.handle == x.handle || !x.unresolved) && other.sequence > x.sequence && !in.actor.op.Concurrent {
+		if other.parent.process == x.parent.process && (other.handle == x.handle || !x.unresolved) &&
+			other.sequence > x.sequence && !in.actor.op.Concurrent {
 			h.report(outOfOrder, x, "call %v starts after %v, which %s has made later", x, other, x.parent.process.name)
 		}
 	}
@@ -103,9 +112,11 @@ func (h *history) checkStop(in *incarnation) {
 // mustRun reports whether nothing has happened that allows a node to stop a running actor.
 func (h *history) mustRun(x *work) bool { return !x.broken && h.reasonToStop(x) == "" }
 
-// needsNoHolder reports whether unfinished work must continue even if nobody holds it. That is all work but idle actors without a name.
+// needsNoHolder reports whether unfinished work must continue even if nobody holds it. That is all work but idle actors
+// without a name.
 func needsNoHolder(x *work) bool {
-	return x.op.Kind != scenario.Actor || x.op.Name != "" || x.op.Detached || x.liveIncarnation() == nil || slices.ContainsFunc(x.runs, (*run).isRunning)
+	return x.op.Kind != scenario.Actor || x.op.Name != "" || x.op.Detached || x.liveIncarnation() == nil ||
+		slices.ContainsFunc(x.runs, (*run).isRunning)
 }
 
 // isHeld reports whether an actor is detached, or a process that will continue has its handle.
@@ -127,7 +138,8 @@ func (h *history) holds(p *process, x *work) bool {
 		return false
 	}
 	return slices.ContainsFunc(p.runs, func(r *run) bool {
-		return (r.isRunning() && has(r.vars) || r.incarnation != nil && r.incarnation.ended == 0 && has(r.incarnation.state)) && h.continues(r)
+		return (r.isRunning() && has(r.vars) ||
+			r.incarnation != nil && r.incarnation.ended == 0 && has(r.incarnation.state)) && h.continues(r)
 	})
 }
 
@@ -181,11 +193,13 @@ func (h *history) checkFailedLookup(name string, reader *run, asked time.Duratio
 	h.event("%v does not find %q: %s", reader, name, describe(e))
 	for _, x := range h.named(name) {
 		in := x.liveIncarnation()
-		if in == nil || in.began > asked || !h.mustRun(x) || !h.isHeld(x) || !h.continues(reader) || h.reasonToDie(x) != "" {
+		if in == nil || in.began > asked || !h.mustRun(x) || !h.isHeld(x) || !h.continues(reader) ||
+			h.reasonToDie(x) != "" {
 			continue
 		}
 		at, host := reader.process.node, in.process.node
-		if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && (h.disturbed(at, asked, h.clock.Now()) || h.partitioned(at, host) || host.isDown()) {
+		if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE &&
+			(h.disturbed(at, asked, h.clock.Now()) || h.partitioned(at, host) || host.isDown()) {
 			continue
 		}
 		h.report(lookupFails, x, "%v does not find %v: %s", reader, x, describe(e))

@@ -29,7 +29,8 @@ const (
 	slots, slotsPerNode, slotsPerBundle = "slots", 10_000, 100
 )
 
-// node is one epoch of a node. It takes the place of agent.Agent: it starts and stops the node manager and its heartbeats.
+// node is one epoch of a node. It takes the place of agent.Agent: it starts and stops the node manager and its
+// heartbeats.
 type node struct {
 	name    string
 	machine *machine
@@ -77,7 +78,12 @@ func (n *node) endLease() {
 
 func startNode(m *machine) *node {
 	w, self := m.world, m.id()
-	n := &node{name: m.number.String(), machine: m, ref: &mobulav1.NodeRef{NodeId: self[:], Epoch: 1}, toldDead: make(map[*node]time.Duration)}
+	n := &node{
+		name:     m.number.String(),
+		machine:  m,
+		ref:      &mobulav1.NodeRef{NodeId: self[:], Epoch: 1},
+		toldDead: make(map[*node]time.Duration),
+	}
 	if m.node != nil {
 		n.ref.Epoch = m.node.ref.GetEpoch() + 1
 		n.name = fmt.Sprintf("%v.%d", m.number, n.ref.GetEpoch())
@@ -91,11 +97,35 @@ func startNode(m *machine) *node {
 	log := slog.New(logHandler{w.history.trace, n.name})
 	drained := func(string) { n.stop() }
 	cfg := service.Config{
-		NodeID: self, Epoch: n.ref.GetEpoch(), Hostname: "host", Build: "simulated", Logger: log, Labels: make(map[string]string),
+		NodeID: self,
+
+		Epoch: n.ref.GetEpoch(),
+
+		Hostname: "host",
+
+		Build: "simulated",
+
+		Logger: log,
+
+		Labels:  make(map[string]string),
 		Address: "unix:/dev/null/node.sock", // No file can be created in that directory.
-		Network: n, NetworkAddress: m.number.String(), ControlPlane: mobulav1.NewControlPlaneServiceClient(n.control), Shutdown: drained,
-		CPUs: nodeCPUs, Resources: resource.Request{CPUs: nodeCPUs * resource.Unit, Custom: map[string]int64{slots: slotsPerNode * resource.Unit}},
-		StoreBytes: 64 << 20, Memory: oom.Config{Threshold: 1, Source: idleMemory{}}, CollectHandles: true,
+		Network: n,
+
+		NetworkAddress: m.number.String(),
+
+		ControlPlane: mobulav1.NewControlPlaneServiceClient(n.control),
+
+		Shutdown: drained,
+		CPUs:     nodeCPUs,
+
+		Resources: resource.Request{
+			CPUs: nodeCPUs * resource.Unit, Custom: map[string]int64{slots: slotsPerNode * resource.Unit},
+		},
+		StoreBytes: 64 << 20,
+
+		Memory: oom.Config{Threshold: 1, Source: idleMemory{}},
+
+		CollectHandles: true,
 	}
 	heartbeat.Configure(&cfg, scenario.Lease)
 	n.manager, err = service.NewSimulated(cfg, service.Simulation{OpenPool: n.pool.open, InMemory: true})
@@ -111,7 +141,12 @@ func startNode(m *machine) *node {
 
 func (n *node) sendHeartbeats(ctx context.Context, log *slog.Logger) {
 	sender := heartbeat.Sender{
-		Ref: n.ref, Node: n.manager.Membership(), Control: n.control, Lease: scenario.Lease, Log: log, Replaced: func() bool { return false },
+		Ref:      n.ref,
+		Node:     n.manager.Membership(),
+		Control:  n.control,
+		Lease:    scenario.Lease,
+		Log:      log,
+		Replaced: func() bool { return false },
 		Learn: func(servers []string) {
 			_, err := n.control.Learn(servers)
 			must(err)
@@ -124,7 +159,8 @@ func (n *node) sendHeartbeats(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// stop shuts the node down in the order in which an agent does. A node that has lost its lease then joins again, unless it was draining.
+// stop shuts the node down in the order in which an agent does. A node that has lost its lease then joins again, unless
+// it was draining.
 func (n *node) stop() {
 	if n.stopping || n.exited != 0 {
 		return
@@ -132,13 +168,15 @@ func (n *node) stop() {
 	n.stopping = true
 	m, w := n.machine, n.machine.world
 	go func() {
-		time.Sleep(time.Duration(w.wiring.rand.Int64N(int64(5 * time.Millisecond)))) // An agent closes its other parts first.
+		// An agent closes its other parts first.
+		time.Sleep(time.Duration(w.wiring.rand.Int64N(int64(5 * time.Millisecond))))
 		w.history.event("%v shuts down", n)
 		must(n.manager.Close())
 		if n.stopHeartbeats(); !n.isLost() {
 			ctx, cancel := context.WithTimeout(context.Background(), heartbeat.Timeout)
 			defer cancel()
-			_ = agent.RecordShutdown(ctx, mobulav1.NewControlPlaneServiceClient(n.control), n.ref, true) // Otherwise its lease expires.
+			// Otherwise its lease expires.
+			_ = agent.RecordShutdown(ctx, mobulav1.NewControlPlaneServiceClient(n.control), n.ref, true)
 		}
 		if n.exited == 0 {
 			if n.exit(); !n.draining {
@@ -197,7 +235,8 @@ func (n *node) drain() {
 // Dial implements service.Network.
 func (n *node) Dial(ctx context.Context, to id.Node, _, protocol string) (net.Conn, error) {
 	w := n.machine.world
-	return w.wiring.dial(ctx, n, w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.id() == to })], protocol)
+	return w.wiring.dial(ctx, n,
+		w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.id() == to })], protocol)
 }
 
 // serve serves a connection from another node until it closes.

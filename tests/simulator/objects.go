@@ -34,17 +34,20 @@ func hasLineageRecord(view *state.View, x *work) (found bool) {
 	return found
 }
 
-// isNamedElsewhere reports whether the ref of some work is in a value or in arguments, from where another node or a record may have got it.
+// isNamedElsewhere reports whether the ref of some work is in a value or in arguments, from where another node or a
+// record may have got it.
 func (h *history) isNamedElsewhere(x *work) bool {
 	return slices.ContainsFunc(h.works, func(y *work) bool {
 		return slices.Contains(y.contains, x) || slices.Contains(y.passed, x) || slices.Contains(y.args, x)
 	})
 }
 
-// needsRecord reports whether some work has a small value that another node keeps, and that its job may need after the loss of its owner.
+// needsRecord reports whether some work has a small value that another node keeps, and that its job may need after the
+// loss of its owner.
 func (h *history) needsRecord(x *work) bool {
 	owner, j := x.owner(), x.parent.job
-	if x.op.Stored || x.failed || !h.isSafe(x) || h.reasonToStop(x) != "" || j.hasEnded() && !h.hasDetachedActor(j) || owner == j.driver.node && !x.outlivesDriver {
+	if x.op.Stored || x.failed || !h.isSafe(x) || h.reasonToStop(x) != "" || j.hasEnded() && !h.hasDetachedActor(j) ||
+		owner == j.driver.node && !x.outlivesDriver {
 		return false
 	}
 	return slices.ContainsFunc(h.processes, func(p *process) bool { return p.node != owner && h.holds(p, x) })

@@ -6,11 +6,11 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// This file says which work is an orphan, when an orphan may be stopped, and when it must be. It covers the deaths of processes and
-// of nodes.
+// This file says which work is an orphan, when an orphan may be stopped, and when it must be. It covers the deaths of
+// processes and of nodes.
 
-// hasLostCreator reports whether the actor or the running task that has created some work was killed or has crashed. A placement group
-// also loses an actor that has exited in an orderly way.
+// hasLostCreator reports whether the actor or the running task that has created some work was killed or has crashed. A
+// placement group also loses an actor that has exited in an orderly way.
 func (h *history) hasLostCreator(x *work) bool {
 	r := x.parent
 	if r.work == nil || x.op.Detached || x.op.Kind == scenario.Put {
@@ -22,7 +22,8 @@ func (h *history) hasLostCreator(x *work) bool {
 	}
 	died := p.end == crashed || p.killed || p.end == byNode
 	if in := r.incarnation; in != nil {
-		return died && (in.ended == 0 || in.ended == p.exited) || in.ended != 0 && (x.op.Kind == scenario.Group || in.actor.kills > 0 || in.actor.abandoned != "")
+		return died && (in.ended == 0 || in.ended == p.exited) ||
+			in.ended != 0 && (x.op.Kind == scenario.Group || in.actor.kills > 0 || in.actor.abandoned != "")
 	}
 	return died && r.finished == 0 || r.work.abandoned != ""
 }
@@ -32,7 +33,8 @@ func (x *work) isUnfinished() bool {
 	if x.op.Kind == scenario.Actor {
 		return x.liveIncarnation() != nil || len(x.runs) == 0 && x.stopped == 0
 	}
-	return x.op.HasBody() && (slices.ContainsFunc(x.runs, (*run).isRunning) || len(x.runs) == 0 && x.stopped == 0 && !x.failed)
+	return x.op.HasBody() &&
+		(slices.ContainsFunc(x.runs, (*run).isRunning) || len(x.runs) == 0 && x.stopped == 0 && !x.failed)
 }
 
 // keepsItself reports whether a running actor has its own handle in its state.
@@ -113,8 +115,10 @@ func (h *history) abandonOrphans() {
 			continue
 		}
 		if !h.hasLostCreator(x) {
-			// The host of a named actor may have become its owner. The actor is then an orphan after the loss of that host.
-			if x.op.Name != "" && !x.op.Detached && x.parent.work != nil && slices.ContainsFunc(h.hosts(x), (*node).isLost) {
+			// The host of a named actor may have become its owner. The actor is then an orphan after the loss of that
+			// host.
+			if x.op.Name != "" && !x.op.Detached && x.parent.work != nil &&
+				slices.ContainsFunc(h.hosts(x), (*node).isLost) {
 				h.abandonIfNameIsWanted(x)
 			}
 			continue
@@ -124,7 +128,9 @@ func (h *history) abandonOrphans() {
 		}
 		switch {
 		case x.op.Kind == scenario.Group:
-			inUse := func(member *work) bool { return member.group == x && len(member.runs) > 0 && member.isUnfinished() }
+			inUse := func(member *work) bool {
+				return member.group == x && len(member.runs) > 0 && member.isUnfinished()
+			}
 			x.abandoned = when(!slices.ContainsFunc(h.works, inUse), "it is an orphaned group without work")
 		case !reached[x]:
 			x.abandoned = "it is an orphan that nobody can reach"
@@ -138,7 +144,8 @@ func (h *history) abandonIfNameIsWanted(x *work) {
 	wantsName := func(other *work) bool {
 		return other != x && other.job == x.job && !other.op.GetIfExists && len(other.runs) == 0 && !other.failed
 	}
-	x.abandoned = when(slices.ContainsFunc(h.named(x.op.Name), wantsName), "it is an orphan whose name another actor takes")
+	x.abandoned = when(slices.ContainsFunc(h.named(x.op.Name), wantsName),
+		"it is an orphan whose name another actor takes")
 }
 
 // mustStopOrphan reports whether the nodes can tell that some work is an orphan, and what it holds.
@@ -151,9 +158,11 @@ func (h *history) mustStopOrphan(x *work) bool {
 		return x.op.Kind == scenario.Actor && n.isLost() && !n.draining
 	}
 	if in := r.incarnation; in != nil {
-		return in.ended != 0 && (r.process.end == crashed && in.ended == r.process.exited || in.killed || in.actor.stopped != 0 && in.actor.stopped <= in.ended)
+		return in.ended != 0 && (r.process.end == crashed && in.ended == r.process.exited || in.killed ||
+			in.actor.stopped != 0 && in.actor.stopped <= in.ended)
 	}
-	return r.process.exited != 0 && r.finished == 0 && !r.cancelled && !r.work.isUnfinished() // A retry may join the task.
+	// A retry may join the task.
+	return r.process.exited != 0 && r.finished == 0 && !r.cancelled && !r.work.isUnfinished()
 }
 
 // orphans finds the orphans that run although nobody can reach them. A cut that lasts may hide an orphan's holders.
@@ -163,8 +172,10 @@ func (w *world) orphans(fail failure) {
 		return
 	}
 	reached := h.reachable(func(x *work) bool { return !h.mustStopOrphan(x) })
-	for _, x := range h.works { // A node cannot tell which work in a process holds a ref, unless an actor has the process to itself.
-		if !x.isUnfinished() || x.op.Kind == scenario.Call || x.op.Kind == scenario.Actor && x.op.Isolated || reached[x] {
+	// A node cannot tell which work in a process holds a ref, unless an actor has the process to itself.
+	for _, x := range h.works {
+		if !x.isUnfinished() || x.op.Kind == scenario.Call ||
+			x.op.Kind == scenario.Actor && x.op.Isolated || reached[x] {
 			continue
 		}
 		for held := range h.reachable(func(root *work) bool { return root == x }) {
@@ -179,16 +190,18 @@ func (w *world) orphans(fail failure) {
 	}
 }
 
-// checkCancellation checks that a node may stop a task that runs, if the task's creator has died. A task that was created by a task that has
-// returned is no orphan, and neither is anything that a live process has created.
+// checkCancellation checks that a node may stop a task that runs, if the task's creator has died. A task that was
+// created by a task that has returned is no orphan, and neither is anything that a live process has created.
 func (h *history) checkCancellation(r *run) {
 	x := r.work
-	if x.op.Kind != scenario.Task || x.op.Items > 0 || x.parent.work == nil || x.parent.process.exited == 0 || x.parent.process.end == withNode {
+	if x.op.Kind != scenario.Task || x.op.Items > 0 || x.parent.work == nil || x.parent.process.exited == 0 ||
+		x.parent.process.end == withNode {
 		return
 	}
 	if x.abandoned != "" {
 		h.counts["stopped orphan"]++
-	} else if h.reasonToStop(x) == "" && x.job.exited == 0 && len(h.partitions) == 0 && !slices.ContainsFunc(h.nodes, (*node).isDown) {
+	} else if h.reasonToStop(x) == "" && x.job.exited == 0 && len(h.partitions) == 0 &&
+		!slices.ContainsFunc(h.nodes, (*node).isDown) {
 		h.report(liveWorkStops, x, "%v is stopped", r)
 	}
 }

@@ -15,10 +15,12 @@ type (
 	vars = []scenario.Var
 )
 
-// orphanCase is a driver on node 1 whose work loses its creator. The process that runs the operation 1 crashes after a second.
+// orphanCase is a driver on node 1 whose work loses its creator. The process that runs the operation 1 crashes after a
+// second.
 type orphanCase struct {
 	script ops
-	// want has the beginnings of events that must happen, in this order, before the cluster is at rest. No event in never may happen until then.
+	// want has the beginnings of events that must happen, in this order, before the cluster is at rest. No event in
+	// never may happen until then.
 	want, never []string
 }
 
@@ -67,7 +69,10 @@ func with(o op, change func(*op)) op {
 
 var orphanCases = map[string]orphanCase{
 	"the tasks of a crashed actor stop on every node": {
-		script: ops{isolated(1, 2, endlessTask(2, 2), endlessTask(3, 3), with(endlessTask(4, 4), func(o *op) { o.Isolated = false }))},
+		script: ops{
+			isolated(1, 2, endlessTask(2, 2), endlessTask(3, 3),
+				with(endlessTask(4, 4), func(o *op) { o.Isolated = false })),
+		},
 	},
 	"a pooled worker crashes in a later task": {
 		script: ops{
@@ -81,12 +86,18 @@ var orphanCases = map[string]orphanCase{
 		want:   []string{"actor v2 in w1@n3 stops"},
 	},
 	"the dead process has called the orphan from a third node": {
-		script: ops{isolated(1, 2, isolated(2, 3), with(isolated(3, 4, endlessCall(4, 2)), func(o *op) { o.Refs = vars{2} }), endlessCall(5, 3))},
-		want:   []string{"actor v2 in w1@n3 stops"},
+		script: ops{
+			isolated(1, 2, isolated(2, 3), with(isolated(3, 4, endlessCall(4, 2)), func(o *op) { o.Refs = vars{2} }),
+				endlessCall(5, 3)),
+		},
+		want: []string{"actor v2 in w1@n3 stops"},
 	},
 	"busy orphans hold each other": {
-		script: ops{isolated(1, 2, isolated(2, 3), isolated(3, 4), give(4, 2, 3), give(5, 3, 2), endlessCall(6, 2), endlessCall(7, 3))},
-		want:   []string{"actor v2 in w1@n3 stops"},
+		script: ops{
+			isolated(1, 2, isolated(2, 3), isolated(3, 4), give(4, 2, 3), give(5, 3, 2),
+				endlessCall(6, 2), endlessCall(7, 3)),
+		},
+		want: []string{"actor v2 in w1@n3 stops"},
 	},
 	"an orphan that holds itself has outlived the handle of its owner": {
 		script: ops{isolated(1, 2, isolated(2, 3), keep(3, 2), op{
@@ -95,76 +106,91 @@ var orphanCases = map[string]orphanCase{
 		want: []string{"actor v2 in w1@n3 stops"},
 	},
 	"stopping an orphan orphans its own work": {
-		script: ops{isolated(1, 2, isolated(2, 3, op{ID: 3, Kind: scenario.Task, On: 4, Body: append(ops{endlessTask(4, 5)}, endless(5)...)}), endlessCall(6, 2))},
-		want:   []string{"actor v2 in w1@n3 stops", "w1@n5 exits"},
+		script: ops{
+			isolated(1, 2, isolated(2, 3, op{
+				ID: 3, Kind: scenario.Task, On: 4, Body: append(ops{endlessTask(4, 5)}, endless(5)...),
+			}), endlessCall(6, 2)),
+		},
+		want: []string{"actor v2 in w1@n3 stops", "w1@n5 exits"},
 	},
 	"an orphan stops when its last holder lets go": {
 		script: ops{
-			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), give(4, 2, 3), endlessCall(5, 3)), func(o *op) { o.Refs = vars{2} }),
-			pause(6, 30*time.Second), {ID: 7, Kind: scenario.Call, Target: 2, Body: ops{{ID: 8, Kind: scenario.Drop, Target: 3}}},
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), give(4, 2, 3), endlessCall(5, 3)),
+				func(o *op) { o.Refs = vars{2} }),
+			pause(6, 30*time.Second), {
+				ID: 7, Kind: scenario.Call, Target: 2, Body: ops{{ID: 8, Kind: scenario.Drop, Target: 3}},
+			},
 		},
 		want: []string{"v7 in w1@n4 starts", "actor v3 in w1@n3 stops"},
 	},
 	"a process on the node that runs an orphan holds it": {
 		script: ops{
-			isolated(2, 3), with(isolated(1, 2, isolated(3, 3), endlessTask(4, 3), give(5, 2, 3), give(6, 2, 4), endlessCall(7, 3)), func(o *op) { o.Refs = vars{2} }),
+			isolated(2, 3), with(isolated(1, 2, isolated(3, 3), endlessTask(4, 3), give(5, 2, 3), give(6, 2, 4),
+				endlessCall(7, 3)), func(o *op) { o.Refs = vars{2} }),
 			pause(8, 30*time.Second),
 		},
 		never: []string{"actor v3 in", "w2@n3 exits", "w3@n3 exits"},
 	},
 	"the result of a call keeps the orphan that runs the call": {
 		script: ops{
-			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), give(5, 2, 4)), func(o *op) { o.Refs = vars{2} }), pause(6, 30*time.Second),
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), give(5, 2, 4)),
+				func(o *op) { o.Refs = vars{2} }), pause(6, 30*time.Second),
 		},
 		never: []string{"actor v3 in"},
 	},
 	"a call to a surviving actor keeps running, and keeps its arguments": {
 		script: ops{
-			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), endlessCall(5, 2), give(6, 2, 3)), func(o *op) { o.Refs = vars{2} }),
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), endlessCall(5, 2), give(6, 2, 3)),
+				func(o *op) { o.Refs = vars{2} }),
 			pause(7, 30*time.Second),
 		},
 		never: []string{"actor v3 in", "actor v2 in"},
 	},
 	"a restarted parent takes the name of a child that the driver holds": {
 		script: ops{
-			with(isolated(1, 2, named(2, 3), keep(3, 2)), restarts), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
-			pause(6, 10*time.Second),
+			with(isolated(1, 2, named(2, 3), keep(3, 2)), restarts), pause(4, time.Second/2),
+			{ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, 10*time.Second),
 		},
 		want: []string{"v2b in w2@n3 starts"},
 	},
 	"a restarted parent takes the name of a child that only the child's node holds": {
 		script: ops{
-			with(isolated(1, 2, named(2, 1), keep(3, 2)), restarts), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
-			pause(6, 10*time.Second),
+			with(isolated(1, 2, named(2, 1), keep(3, 2)), restarts), pause(4, time.Second/2),
+			{ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, 10*time.Second),
 		},
 		want: []string{"v2b in w2@n1 starts"},
 	},
 	"another node takes the name of an orphan": {
 		script: ops{
-			isolated(1, 2, named(2, 3), keep(3, 2)), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
-			pause(6, time.Second), named(7, 4), pause(8, time.Second),
+			isolated(1, 2, named(2, 3), keep(3, 2)), pause(4, time.Second/2),
+			{ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, time.Second), named(7, 4), pause(8, time.Second),
 		},
 		want: []string{"v7 in w1@n4 starts"},
 	},
 	"get-if-exists returns an orphan": {
 		script: ops{
-			with(isolated(1, 2, with(named(2, 3), func(o *op) { o.GetIfExists = true }), keep(3, 2)), restarts), pause(4, time.Second/2),
-			{ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, 30*time.Second),
+			with(isolated(1, 2, with(named(2, 3), func(o *op) { o.GetIfExists = true }), keep(3, 2)), restarts),
+			pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, 30*time.Second),
 		},
 		never: []string{"actor v2 in", "v2b in"},
 	},
 	"the name of a live creator's child stays taken": {
-		script: ops{isolated(2, 2, named(3, 3), keep(4, 3)), pause(5, time.Second), named(6, 4), pause(7, 30*time.Second)},
-		never:  []string{"actor v3 in", "v6 in"},
+		script: ops{
+			isolated(2, 2, named(3, 3), keep(4, 3)), pause(5, time.Second), named(6, 4), pause(7, 30*time.Second),
+		},
+		never: []string{"actor v3 in", "v6 in"},
 	},
 	"the empty group of a crashed actor is removed": {
-		script: ops{isolated(1, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 1, Returns: vars{2}}, get(5, 4), pause(6, 10*time.Second), inGroup(7, 2), get(8, 7)},
-		want:   []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
+		script: ops{
+			isolated(1, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 1, Returns: vars{2}}, get(5, 4),
+			pause(6, 10*time.Second), inGroup(7, 2), get(8, 7),
+		},
+		want: []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
 	},
 	"the group of an actor that has exited is removed": {
 		script: ops{
-			isolated(9, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 9, Returns: vars{2}}, get(5, 4), {ID: 10, Kind: scenario.Drop, Target: 9},
-			pause(6, 10*time.Second), inGroup(7, 2), get(8, 7),
+			isolated(9, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 9, Returns: vars{2}}, get(5, 4),
+			{ID: 10, Kind: scenario.Drop, Target: 9}, pause(6, 10*time.Second), inGroup(7, 2), get(8, 7),
 		},
 		want: []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
 	},
@@ -177,14 +203,17 @@ var orphanCases = map[string]orphanCase{
 	},
 	"the group of a task that has returned stays": {
 		script: ops{
-			{ID: 9, Kind: scenario.Task, On: 2, Isolated: true, Body: ops{group(2)}, Returns: vars{2}}, get(3, 9), endlessTask(1, 2),
-			pause(4, 30*time.Second), inGroup(5, 2), get(6, 5),
+			{ID: 9, Kind: scenario.Task, On: 2, Isolated: true, Body: ops{group(2)}, Returns: vars{2}},
+			get(3, 9), endlessTask(1, 2), pause(4, 30*time.Second), inGroup(5, 2), get(6, 5),
 		},
 		want: []string{"job1@n1 gets v5"}, never: []string{"job1@n1 gets an error for v5"},
 	},
 	"a detached actor is no orphan": {
-		script: ops{isolated(1, 2, with(isolated(2, 3), func(o *op) { o.Detached, o.Name = true, "kept" }), endlessCall(3, 2)), pause(4, 30*time.Second)},
-		never:  []string{"actor v2 in"},
+		script: ops{
+			isolated(1, 2, with(isolated(2, 3), func(o *op) { o.Detached, o.Name = true, "kept" }), endlessCall(3, 2)),
+			pause(4, 30*time.Second),
+		},
+		never: []string{"actor v2 in"},
 	},
 }
 
@@ -196,8 +225,19 @@ func TestOrphans(t *testing.T) {
 			r := newRunner(t)
 			for seed := range uint64(5) {
 				outcome, trace := r.run(&scenario.Scenario{
-					Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{{Node: 1, Script: append(slices.Clip(c.script), op{ID: 99, Kind: scenario.Settle})}},
-					Faults: []scenario.Fault{{Kind: scenario.CrashWorker, Trigger: 1, Run: 1, Delay: time.Second, Node: scenario.Here, Peer: 1}},
+					Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{
+						{Node: 1, Script: append(slices.Clip(c.script), op{ID: 99, Kind: scenario.Settle})},
+					},
+					Faults: []scenario.Fault{
+						{
+							Kind:    scenario.CrashWorker,
+							Trigger: 1,
+							Run:     1,
+							Delay:   time.Second,
+							Node:    scenario.Here,
+							Peer:    1,
+						},
+					},
 				}, Events)
 				if problem := c.check(outcome, trace); problem != "" {
 					t.Fatalf("seed %d: %s\n%s", seed+1, problem, trace)

@@ -16,10 +16,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// workerStartMax is the longest time that a worker takes to start, and workerKillMax the longest time that it takes to die.
+// workerStartMax is the longest time that a worker takes to start, and workerKillMax the longest time that it takes to
+// die.
 const workerStartMax, workerKillMax = 30 * time.Millisecond, 2 * time.Millisecond
 
-// pool starts the workers of a node, and kills them when their lease expires, as a guard does. It implements service.Processes.
+// pool starts the workers of a node, and kills them when their lease expires, as a guard does. It implements
+// service.Processes.
 type pool struct {
 	node    *node
 	notify  func(service.Process, *workerpool.ExitReason)
@@ -56,7 +58,12 @@ func (p *pool) Start(_ context.Context, spec workerpool.Spec) (service.Process, 
 		return nil, workerpool.ErrClosed
 	}
 	// No real process has such an id.
-	c := &child{process: w.newProcess(p.node, ""), id: spec.Worker, pid: 1<<23 + len(w.history.processes), secret: takeover.NewSecret()}
+	c := &child{
+		process: w.newProcess(p.node, ""),
+		id:      spec.Worker,
+		pid:     1<<23 + len(w.history.processes),
+		secret:  takeover.NewSecret(),
+	}
 	p.workers = append(p.workers, c)
 	c.process.worker = newWorker(c.process, spec.Isolated)
 	go p.supervise(c)
@@ -65,7 +72,8 @@ func (p *pool) Start(_ context.Context, spec workerpool.Spec) (service.Process, 
 
 // supervise reports that a worker is ready, and later that it has exited.
 func (p *pool) supervise(c *child) {
-	pr, reason := c.process, &workerpool.ExitReason{Kind: workerpool.Signaled, Signal: syscall.SIGKILL, Code: -1, Started: time.Now()}
+	pr, reason := c.process,
+		&workerpool.ExitReason{Kind: workerpool.Signaled, Signal: syscall.SIGKILL, Code: -1, Started: time.Now()}
 	time.Sleep(time.Duration(pr.rand.Int64N(int64(workerStartMax))))
 	if pr.exited == 0 {
 		pr.hello(&mobulav1.Hello{Role: mobulav1.Role_ROLE_WORKER, Secret: c.secret[:], WorkerId: c.id[:]})
@@ -90,7 +98,8 @@ func (p *pool) Stop(worker id.Worker, grace time.Duration, cause workerpool.Caus
 	}
 	c := p.workers[i]
 	c.cause, c.process.killed = cause, true
-	c.process.world.clock.After(grace+time.Duration(c.process.rand.Int64N(int64(workerKillMax))), func() { c.process.exit(byNode) })
+	c.process.world.clock.After(grace+time.Duration(c.process.rand.Int64N(int64(workerKillMax))),
+		func() { c.process.exit(byNode) })
 	return nil
 }
 

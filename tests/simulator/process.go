@@ -28,7 +28,8 @@ const (
 // The functions that every process has. The arguments of a task say which script it runs.
 const taskFunction, actorClass, actorMethod = "Task", "Actor", "Actor.Call"
 
-// process is a driver or a worker, with its session. It is a client of the protocol in docs/internals/protocol, and calls itself a Go program.
+// process is a driver or a worker, with its session. It is a client of the protocol in docs/internals/protocol, and
+// calls itself a Go program.
 type process struct {
 	name          string
 	world         *world
@@ -70,11 +71,18 @@ func (w *world) newProcess(n *node, name string) *process {
 	}
 	name += "@" + n.name
 	p := &process{
-		name: name, world: w, node: n, rand: w.clock.Rand(name), templates: make(map[string]uint32), objects: make(map[id.Object]*object),
-		replies: make(map[uint64]*mobulav1.Reply), grants: make(map[uint64]*mobulav1.Grant),
+		name:      name,
+		world:     w,
+		node:      n,
+		rand:      w.clock.Rand(name),
+		templates: make(map[string]uint32),
+		objects:   make(map[id.Object]*object),
+		replies:   make(map[uint64]*mobulav1.Reply),
+		grants:    make(map[uint64]*mobulav1.Grant),
 	}
 	open := func() bool { return n.thaw == nil }
-	p.conn, p.nodeEnd = network.Pipe(w.clock.NewQueue(name, localLatency, open), w.clock.NewQueue(name, localLatency, open))
+	p.conn, p.nodeEnd = network.Pipe(w.clock.NewQueue(name, localLatency, open),
+		w.clock.NewQueue(name, localLatency, open))
 	p.conn.Framed, p.nodeEnd.Framed, p.conn.Unread = true, true, true
 	p.conn.OnReceive, p.conn.OnEnd = p.receive, func(error) { p.exit(byNode) }
 	p.nodeEnd.OnReceive = func(data []byte) { w.history.trace.frames(Everything, name, n.name, data) }
@@ -83,7 +91,8 @@ func (w *world) newProcess(n *node, name string) *process {
 }
 
 func (p *process) hello(h *mobulav1.Hello) {
-	h.ProtocolVersion, h.Language, h.ResultCreditBytes, h.NoDescriptors = wire.ProtocolVersion, mobulav1.Language_LANGUAGE_GO, 1<<40, true
+	h.ProtocolVersion, h.Language, h.ResultCreditBytes, h.NoDescriptors = wire.ProtocolVersion,
+		mobulav1.Language_LANGUAGE_GO, 1<<40, true
 	for _, name := range []string{taskFunction, actorClass, actorMethod} {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: 1})
 	}
@@ -93,7 +102,8 @@ func (p *process) hello(h *mobulav1.Hello) {
 func (p *process) send(kind mobulav1.FrameKind, m message) {
 	payload := encode(m)
 	frame := binary.LittleEndian.AppendUint32(make([]byte, 0, wire.HeaderSize+len(payload)), uint32(len(payload)))
-	_, _ = p.conn.Write(append(binary.LittleEndian.AppendUint32(frame, uint32(kind)), payload...)) // It fails only after the exit.
+	// It fails only after the exit.
+	_, _ = p.conn.Write(append(binary.LittleEndian.AppendUint32(frame, uint32(kind)), payload...))
 }
 
 // decode returns the message in a payload.
@@ -128,7 +138,8 @@ func (p *process) onFrame(kind mobulav1.FrameKind, payload []byte) {
 	case mobulav1.FrameKind_FRAME_KIND_GRANT:
 		m := decode[mobulav1.Grant](payload)
 		p.grants[m.GetId()] = m
-	case mobulav1.FrameKind_FRAME_KIND_REFUSED, mobulav1.FrameKind_FRAME_KIND_GOODBYE, mobulav1.FrameKind_FRAME_KIND_EXIT:
+	case mobulav1.FrameKind_FRAME_KIND_REFUSED, mobulav1.FrameKind_FRAME_KIND_GOODBYE,
+		mobulav1.FrameKind_FRAME_KIND_EXIT:
 		p.exit(byNode)
 	default:
 		if p.worker != nil {
@@ -141,7 +152,8 @@ func (p *process) onResult(m *mobulav1.Result) {
 	var oid id.Object
 	if m.GetSequence() == 0 {
 		oid = id.Object(m.GetObjectId())
-	} else if oid = p.submitted[m.GetSequence()-1].Object(m.GetIndex()); m.GetIndex() > 0 { // An item comes with a hold.
+	} else if oid = p.submitted[m.GetSequence()-1].Object(m.GetIndex()); m.GetIndex() > 0 {
+		// An item comes with a hold.
 		if p.object(oid).holds++; p.objects[oid.Task().Object(0)] == nil {
 			p.release(oid)
 		}
@@ -150,7 +162,8 @@ func (p *process) onResult(m *mobulav1.Result) {
 		x.failed = true
 	}
 	// An error is judged even if no script reads it.
-	if x := p.world.history.byID[oid.Task()]; m.GetSequence() > 0 && x.op.Kind != scenario.Actor && x.op.Items == 0 && isError(m.GetValue()) {
+	if x := p.world.history.byID[oid.Task()]; m.GetSequence() > 0 && x.op.Kind != scenario.Actor && x.op.Items == 0 &&
+		isError(m.GetValue()) {
 		p.world.history.checkError(x, x.parent, errorvalue.Decode(m.GetValue()))
 	}
 	if o := p.objects[oid]; o != nil {
@@ -232,10 +245,13 @@ func (p *process) query(q *mobulav1.Query) *mobulav1.Reply {
 func (p *process) store(data []byte) *mobulav1.Block {
 	p.queries++
 	number := p.queries
-	p.send(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &mobulav1.GrantRequest{Id: number, Bytes: uint64(len(data)), ByNode: true})
+	p.send(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST,
+		&mobulav1.GrantRequest{Id: number, Bytes: uint64(len(data)), ByNode: true})
 	p.await(func() bool { return p.grants[number] != nil })
 	b := &mobulav1.Block{Segment: p.grants[number].GetSegment(), Size: uint64(len(data))}
-	if e := p.query(&mobulav1.Query{Kind: &mobulav1.Query_CopyBlock{CopyBlock: b}, BlockData: data}).GetError(); e != nil {
+	if e := p.query(&mobulav1.Query{
+		Kind: &mobulav1.Query_CopyBlock{CopyBlock: b}, BlockData: data,
+	}).GetError(); e != nil {
 		panic(fmt.Sprintf("invariant: the store has room: %v, %v", p.grants[number].GetError(), e))
 	}
 	return b

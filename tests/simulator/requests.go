@@ -32,12 +32,14 @@ func (s *script) submit(op *scenario.Op, actor *ref) {
 	}
 	if actor != nil {
 		x.actor, x.job, x.pickled, m.ActorId = actor.work, actor.work.job, actor.pickled, actor.work.id[:]
-		x.handle, x.unresolved = actor.work, actor.work.op.GetIfExists && actor.held && p.objects[actor.object()].expected
+		x.handle, x.unresolved = actor.work,
+			actor.work.op.GetIfExists && actor.held && p.objects[actor.object()].expected
 	}
 	for _, name := range op.Args {
 		if arg := s.lookUp(name); arg != nil {
 			oid := arg.object()
-			m.RefArgs, x.args = append(m.RefArgs, &mobulav1.RefArg{Position: uint32(len(x.args)), ObjectId: oid[:]}), append(x.args, arg.work)
+			m.RefArgs, x.args = append(m.RefArgs, &mobulav1.RefArg{Position: uint32(len(x.args)), ObjectId: oid[:]}),
+				append(x.args, arg.work)
 		}
 	}
 	p.submit(m)
@@ -53,7 +55,8 @@ func (s *script) templateOf(x *work) *mobulav1.Template {
 		o.GeneratorBackpressure = 1
 	}
 	if op.Kind == scenario.Call {
-		m.Kind, m.Name, m.Class, o.MaxTaskRetries = mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, actorMethod, actorClass, retries
+		m.Kind, m.Name, m.Class, o.MaxTaskRetries = mobulav1.TemplateKind_TEMPLATE_KIND_METHOD,
+			actorMethod, actorClass, retries
 		return m
 	}
 	if o.NumCpus, o.SchedulingStrategy = new(int64(0)), s.strategyOf(x); x.group != nil {
@@ -82,7 +85,9 @@ func (s *script) templateOf(x *work) *mobulav1.Template {
 func (s *script) strategyOf(x *work) *mobulav1.SchedulingStrategy {
 	switch {
 	case x.group != nil:
-		group := &mobulav1.SchedulingStrategy_PlacementGroup{PlacementGroupId: x.group.id[:], BundleIndex: int32(int(x.op.ID)%(x.group.op.Bundles+1) - 1)}
+		group := &mobulav1.SchedulingStrategy_PlacementGroup{
+			PlacementGroupId: x.group.id[:], BundleIndex: int32(int(x.op.ID)%(x.group.op.Bundles+1) - 1),
+		}
 		return &mobulav1.SchedulingStrategy{Kind: &mobulav1.SchedulingStrategy_PlacementGroup_{PlacementGroup: group}}
 	case x.op.On == scenario.Anywhere:
 		return nil
@@ -98,13 +103,19 @@ func (s *script) strategyOf(x *work) *mobulav1.SchedulingStrategy {
 func (s *script) createGroup(op *scenario.Op) {
 	x := s.history.addWork(s.run, op, s.process.newID())
 	m := &mobulav1.CreatePlacementGroup{
-		PlacementGroupId: x.id[:], Detached: op.Detached, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD,
-		Bundles: slices.Repeat([]*mobulav1.Bundle{{Resources: map[string]int64{slots: slotsPerBundle * resource.Unit}}}, op.Bundles),
+		PlacementGroupId: x.id[:],
+		Detached:         op.Detached,
+		Strategy:         mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD,
+		Bundles: slices.Repeat([]*mobulav1.Bundle{
+			{Resources: map[string]int64{slots: slotsPerBundle * resource.Unit}},
+		}, op.Bundles),
 	}
 	if op.Packed {
 		m.Strategy = mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK
 	}
-	if e := s.ask(op, x, &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: m}}).GetError(); e != nil {
+	if e := s.ask(op, x, &mobulav1.Query{
+		Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: m},
+	}).GetError(); e != nil {
 		s.history.checkError(x, s.run, e)
 		return
 	}
@@ -114,7 +125,8 @@ func (s *script) createGroup(op *scenario.Op) {
 
 func (s *script) findActor(op *scenario.Op) {
 	asked := s.history.clock.Now()
-	reply := s.ask(op, nil, &mobulav1.Query{Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: op.Name}}})
+	reply := s.ask(op, nil,
+		&mobulav1.Query{Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: op.Name}}})
 	if e := reply.GetError(); e != nil {
 		s.history.checkFailedLookup(op.Name, s.run, asked, e)
 		return
@@ -127,7 +139,8 @@ func (s *script) findActor(op *scenario.Op) {
 	s.assign(s.vars, op.ID, &ref{work: x, held: true})
 }
 
-// unpickle binds a handle that no node has seen arrive. A program can have saved it only after the actor has answered a call.
+// unpickle binds a handle that no node has seen arrive. A program can have saved it only after the actor has answered a
+// call.
 func (s *script) unpickle(op *scenario.Op) {
 	for _, x := range s.history.named(op.Name) {
 		if in := x.liveIncarnation(); in != nil && len(in.started) > 0 {
@@ -146,13 +159,16 @@ func (s *script) stop(op *scenario.Op, x *work) {
 				actor.stopped = now
 			}
 		}
-		s.process.send(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: x.id[:], NoRestart: op.Force, FromHandle: true})
+		s.process.send(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
+			&mobulav1.KillActor{ActorId: x.id[:], NoRestart: op.Force, FromHandle: true})
 	case scenario.Cancel:
 		x.stopped = now
 		s.process.send(mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: oid[:], Force: op.Force})
 	default:
 		x.stopped = now
-		remove := &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: x.id[:]}}
+		remove := &mobulav1.Query_RemovePlacementGroup{
+			RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: x.id[:]},
+		}
 		if e := s.ask(op, x, &mobulav1.Query{Kind: remove}).GetError(); e != nil {
 			s.history.event("%v cannot remove %v: %s", s.run, x, describe(e))
 		}

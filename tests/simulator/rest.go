@@ -14,7 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// restCheck is an invariant that must hold some time after the last fault. It calls fail for each thing that is not yet as it should be.
+// restCheck is an invariant that must hold some time after the last fault. It calls fail for each thing that is not yet
+// as it should be.
 type restCheck func(fail failure)
 
 type failure func(symptom Symptom, x *work, format string, args ...any)
@@ -36,7 +37,8 @@ func (w *world) checkAtRest(limit time.Duration, checks ...restCheck) {
 	}
 }
 
-// hangs finds the gets and the queries without an answer. If a script waits for another script that waits, only the last one is at fault.
+// hangs finds the gets and the queries without an answer. If a script waits for another script that waits, only the
+// last one is at fault.
 func (w *world) hangs(fail failure) {
 	var waiting []*run
 	for _, p := range w.history.processes {
@@ -44,7 +46,8 @@ func (w *world) hangs(fail failure) {
 	}
 	var isBehind func(x *work) bool
 	isBehind = func(x *work) bool {
-		return x != nil && (slices.ContainsFunc(waiting, func(r *run) bool { return r.work == x }) || len(x.runs) == 0 && slices.ContainsFunc(x.args, isBehind))
+		return x != nil && (slices.ContainsFunc(waiting, func(r *run) bool { return r.work == x }) ||
+			len(x.runs) == 0 && slices.ContainsFunc(x.args, isBehind))
 	}
 	if first := filter(waiting, func(r *run) bool { return !isBehind(r.waiting.work) }); len(first) > 0 {
 		waiting = first
@@ -78,9 +81,11 @@ func (w *world) staleRecords(fail failure) {
 		in, record := x.liveIncarnation(), actorRecord(view, x)
 		alive := record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
 		if in != nil && (!alive || !proto.Equal(record.GetNode(), in.process.node.ref)) {
-			fail(wrongRecord, x, "%v runs in %s, and its record says %v on %x", x, in.process.name, record.GetStatus(), record.GetNode().GetNodeId())
+			fail(wrongRecord, x, "%v runs in %s, and its record says %v on %x", x, in.process.name, record.GetStatus(),
+				record.GetNode().GetNodeId())
 		} else if in == nil && alive {
-			fail(wrongRecord, x, "%v does not run, and its record says %v on %x", x, record.GetStatus(), record.GetNode().GetNodeId())
+			fail(wrongRecord, x, "%v does not run, and its record says %v on %x", x, record.GetStatus(),
+				record.GetNode().GetNodeId())
 		}
 	}
 }
@@ -120,16 +125,19 @@ func (w *world) leftovers(fail failure) {
 	}
 	for r := range w.records(mobulav1.Table_TABLE_ACTORS) {
 		if a := r.GetActor(); isLive(a) {
-			fail(leftInRecords, h.byID[id.Task(a.GetActorId())], "actor %x is recorded as %v", a.GetActorId(), a.GetStatus())
+			fail(leftInRecords, h.byID[id.Task(a.GetActorId())], "actor %x is recorded as %v",
+				a.GetActorId(), a.GetStatus())
 		}
 	}
 	for r := range w.records(mobulav1.Table_TABLE_GROUPS) {
 		if g := r.GetGroup(); !g.GetRemoved() {
-			fail(leftInRecords, h.byID[id.Task(g.GetGroupId())], "the placement group %x is not recorded as removed", g.GetGroupId())
+			fail(leftInRecords, h.byID[id.Task(g.GetGroupId())],
+				"the placement group %x is not recorded as removed", g.GetGroupId())
 		}
 	}
 	for r := range w.records(mobulav1.Table_TABLE_LINEAGE) {
-		fail(leftInRecords, h.byID[id.Task(r.GetLineage().GetTaskId())], "%x has a lineage record", r.GetLineage().GetTaskId())
+		fail(leftInRecords, h.byID[id.Task(r.GetLineage().GetTaskId())], "%x has a lineage record",
+			r.GetLineage().GetTaskId())
 	}
 	for r := range w.records(mobulav1.Table_TABLE_KEYS) {
 		task, _ := id.Parse[id.Task](r.GetKey().GetKey()) // Not every key names some work.

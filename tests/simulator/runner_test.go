@@ -18,7 +18,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/seeded"
 )
 
-// Scenarios run in child processes. A process has only one seeded runtime, and a node that panics takes its process along.
+// Scenarios run in child processes. A process has only one seeded runtime, and a node that panics takes its process
+// along.
 
 const (
 	// childVariable makes the test binary serve a runner.
@@ -44,7 +45,8 @@ func TestMain(m *testing.M) {
 		m.Run()
 		return
 	}
-	testing.Main(func(string, string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "child", F: serve}}, nil, nil)
+	testing.Main(func(string, string) (bool, error) { return true, nil },
+		[]testing.InternalTest{{Name: "child", F: serve}}, nil, nil)
 }
 
 // serve runs the scenarios on standard input. It is a test, because synctest needs one.
@@ -110,7 +112,8 @@ func (r *runner) run(s *scenario.Scenario, detail Detail) (outcome Outcome, trac
 	}
 	must(r.requests.Encode(request{s, detail}))
 	child := r.child.Process
-	defer time.AfterFunc(runLimit, func() { _ = child.Signal(syscall.SIGQUIT) }).Stop() // The child then prints its stacks.
+	// The child then prints its stacks.
+	defer time.AfterFunc(runLimit, func() { _ = child.Signal(syscall.SIGQUIT) }).Stop()
 	var text strings.Builder
 	crash, crashLines := "", 0
 	for {
@@ -119,7 +122,8 @@ func (r *runner) run(s *scenario.Scenario, detail Detail) (outcome Outcome, trac
 			must(json.Unmarshal([]byte(encoded), &outcome))
 			return outcome, text.String()
 		}
-		if crash == "" && (strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.HasPrefix(line, "SIGQUIT")) {
+		if crash == "" && (strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") ||
+			strings.HasPrefix(line, "SIGQUIT")) {
 			crash = strings.TrimSpace(line)
 		}
 		if crash != "" {

@@ -9,7 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// script executes the operations of one run on its own goroutine. It passes each outcome to the invariants, and continues after an error.
+// script executes the operations of one run on its own goroutine. It passes each outcome to the invariants, and
+// continues after an error.
 type script struct {
 	*run
 	history *history
@@ -37,7 +38,8 @@ func (s *script) runAttempt() []byte {
 	items := 0
 	for ; items < op.Items && s.mayYield(items); items++ {
 		value := s.pack(x, uint32(items+1), nil, op.Stored)
-		s.process.send(mobulav1.FrameKind_FRAME_KIND_YIELD, &mobulav1.Yield{Handle: s.attempt.GetHandle(), Index: uint32(items + 1), Value: value})
+		s.process.send(mobulav1.FrameKind_FRAME_KIND_YIELD,
+			&mobulav1.Yield{Handle: s.attempt.GetHandle(), Index: uint32(items + 1), Value: value})
 		s.sleep(op.Duration)
 	}
 	return s.pack(x, uint32(items), op.Returns, op.Stored && op.Items == 0 && !s.cancelled)

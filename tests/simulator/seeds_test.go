@@ -22,10 +22,11 @@ var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	seeds     = flag.Int("seeds", 1000, "how many seeds to run")
 	processes = flag.Int("processes", 1, "how many seeds run at a time")
-	detail    = flag.Int("detail", int(Events), "the detail of traces: 1 for events, 2 for the messages between nodes, 3 for all frames")
-	reports   = flag.Int("reports", 3, "how many failures to shrink and print; the others are only listed")
-	explain   = flag.String("explain", "", "print only the failures whose line in the summary contains this text")
-	save      = flag.String("save", "", "the directory in which to save the shrunk scenarios as examples")
+	detail    = flag.Int("detail", int(Events),
+		"the detail of traces: 1 for events, 2 for the messages between nodes, 3 for all frames")
+	reports = flag.Int("reports", 3, "how many failures to shrink and print; the others are only listed")
+	explain = flag.String("explain", "", "print only the failures whose line in the summary contains this text")
+	save    = flag.String("save", "", "the directory in which to save the shrunk scenarios as examples")
 )
 
 const (
@@ -33,17 +34,21 @@ const (
 	shrinkAttempts = 1000
 	// seedsMax limits the outcomes that a run keeps in memory. One process needs about six hours for them.
 	seedsMax = 1_000_000
-	// processesPerCPU limits the children. Each of them keeps a CPU busy, and one that waits too long for its turn would reach runLimit.
+	// processesPerCPU limits the children. Each of them keeps a CPU busy, and one that waits too long for its turn
+	// would reach runLimit.
 	processesPerCPU = 4
 )
 
-// checkSettings returns an error that names the variable of `make cluster-simulation` whose value cannot be used. It creates the folder saveIn.
+// checkSettings returns an error that names the variable of `make cluster-simulation` whose value cannot be used. It
+// creates the folder saveIn.
 func checkSettings(seeds, processes, detail int, saveIn string) error {
 	switch processesMax := processesPerCPU * runtime.NumCPU(); {
 	case seeds < 1 || seeds > seedsMax:
-		return fmt.Errorf("SEEDS is %d, but must be from 1 to %d: for more seeds, run several ranges with SEED", seeds, seedsMax)
+		return fmt.Errorf("SEEDS is %d, but must be from 1 to %d: for more seeds, run several ranges with SEED", seeds,
+			seedsMax)
 	case processes < 1 || processes > processesMax:
-		return fmt.Errorf("PROCESSES is %d, but must be from 1 to %d on this machine, which has %d CPUs", processes, processesMax, runtime.NumCPU())
+		return fmt.Errorf("PROCESSES is %d, but must be from 1 to %d on this machine, which has %d CPUs", processes,
+			processesMax, runtime.NumCPU())
 	case detail < int(Silent) || detail > int(Everything):
 		return fmt.Errorf("DETAIL is %d, but must be from %d to %d", detail, Silent, Everything)
 	case saveIn != "":
@@ -68,7 +73,8 @@ func TestUnusableSettingsAreRefusedByName(t *testing.T) {
 		{"DETAIL", 1, 1, 4, ""},
 		{"SAVE", 1, 1, 1, filepath.Join(os.DevNull, "below")},
 	} {
-		if err := checkSettings(c.seeds, c.processes, c.detail, c.saveIn); err == nil || !strings.HasPrefix(err.Error(), c.name+" ") {
+		if err := checkSettings(c.seeds, c.processes, c.detail, c.saveIn); err == nil ||
+			!strings.HasPrefix(err.Error(), c.name+" ") {
 			t.Errorf("%+v: got %v, want an error that starts with the name", c, err)
 		}
 	}
@@ -106,7 +112,8 @@ func (r *runner) report(s *scenario.Scenario, v Violation) string {
 	if *save != "" {
 		saveExample(r.t, *save, small, v)
 	}
-	return fmt.Sprintf("seed %d: %s\n%s\n\nReplay it with:\n  make cluster-simulation SEED=%d SEEDS=1 DETAIL=2 EXPLAIN=%q\n\nThe shrunk scenario has %v\nIts trace:\n%s",
+	return fmt.Sprintf("seed %d: %s\n%s\n\nReplay it with:\n  make cluster-simulation SEED=%d SEEDS=1 DETAIL=2 "+
+		"EXPLAIN=%q\n\nThe shrunk scenario has %v\nIts trace:\n%s",
 		s.Seed, title(v), v.Text, s.Seed, title(v), small, trace)
 }
 
@@ -133,7 +140,9 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 		})
 	}
 	running.Wait()
-	rate, sum, reported := float64(*seeds)/time.Since(began).Minutes(), summary{seeds: make(map[string][]uint64), counts: make(map[string]int)}, 0
+	rate, sum, reported := float64(*seeds)/time.Since(began).Minutes(), summary{
+		seeds: make(map[string][]uint64), counts: make(map[string]int),
+	}, 0
 	for i, outcome := range outcomes {
 		seed := *firstSeed + uint64(i)
 		for _, v := range sum.add(seed, outcome) {
@@ -145,10 +154,13 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum.seeds)) {
-		fmt.Printf("%6d seeds, such as %-18s %s\n", len(sum.seeds[name]), fmt.Sprint(sum.seeds[name][:min(3, len(sum.seeds[name]))]), name)
+		fmt.Printf("%6d seeds, such as %-18s %s\n", len(sum.seeds[name]),
+			fmt.Sprint(sum.seeds[name][:min(3, len(sum.seeds[name]))]), name)
 	}
-	fmt.Printf("%d seeds from %d, at %.0f seeds a minute in %d process(es). The mean seed has %d steps in %v of virtual time.\n",
-		*seeds, *firstSeed, rate, *processes, sum.steps/uint64(*seeds), (sum.virtual / time.Duration(*seeds)).Round(time.Second))
+	fmt.Printf("%d seeds from %d, at %.0f seeds a minute in %d process(es). "+
+		"The mean seed has %d steps in %v of virtual time.\n",
+		*seeds, *firstSeed, rate, *processes, sum.steps/uint64(*seeds),
+		(sum.virtual / time.Duration(*seeds)).Round(time.Second))
 	if *explain == "" && reported == 0 && *seeds == 1 {
 		_, trace := reporter.run(scenario.Generate(*firstSeed), Detail(*detail))
 		fmt.Printf("\nThe scenario has %v\nIts trace:\n%s", scenario.Generate(*firstSeed), trace)
@@ -190,7 +202,8 @@ func (s *summary) checkComplete(t *testing.T) {
 	}
 }
 
-// The second process runs the seeds in reverse order, so that a run cannot depend on its process or on the runs before it.
+// The second process runs the seeds in reverse order, so that a run cannot depend on its process or on the runs before
+// it.
 func TestASeedReplaysExactly(t *testing.T) {
 	t.Parallel()
 	replayed := min(*seeds, 1000)
@@ -204,7 +217,8 @@ func TestASeedReplaysExactly(t *testing.T) {
 					i = replayed - 1 - i
 				}
 				outcome, trace := r.run(scenario.Generate(*firstSeed+uint64(i)), Everything)
-				fingerprints[pass][i] = fmt.Sprintf("%d steps with the digest %x, and a trace of %d lines with the hash %.8x",
+				fingerprints[pass][i] = fmt.Sprintf("%d steps with the digest %x, and a trace of %d lines with "+
+					"the hash %.8x",
 					outcome.Steps, outcome.Digest, strings.Count(trace, "\n"), sha256.Sum256([]byte(trace)))
 			}
 		})
@@ -213,7 +227,8 @@ func TestASeedReplaysExactly(t *testing.T) {
 	for i := range replayed {
 		if first, second := fingerprints[0][i], fingerprints[1][i]; first != second {
 			seed := *firstSeed + uint64(i)
-			t.Errorf("seed %d has %s, and then %s. %s", seed, first, second, newRunner(t).firstDifference(scenario.Generate(seed)))
+			t.Errorf("seed %d has %s, and then %s. %s", seed, first, second,
+				newRunner(t).firstDifference(scenario.Generate(seed)))
 		}
 	}
 }
@@ -226,7 +241,8 @@ func (r *runner) firstDifference(s *scenario.Scenario) string {
 		_, trace = r.run(s, Everything)
 		for i, line := range strings.Split(trace, "\n") {
 			if line != first[min(i, len(first)-1)] {
-				return fmt.Sprintf("The last of these lines can also be %q:\n%s", line, strings.Join(first[max(0, i-5):min(i+1, len(first))], "\n"))
+				return fmt.Sprintf("The last of these lines can also be %q:\n%s", line,
+					strings.Join(first[max(0, i-5):min(i+1, len(first))], "\n"))
 			}
 		}
 	}
@@ -240,7 +256,8 @@ func TestTheDetailOfATraceDoesNotChangeARun(t *testing.T) {
 		silent, nothing := r.run(scenario.Generate(seed), Silent)
 		detailed, trace := r.run(scenario.Generate(seed), Everything)
 		if silent.Digest != detailed.Digest || digests[silent.Digest] || nothing != "" || trace == "" {
-			t.Errorf("seed %d has the digests %x and %x, and traces of %d and %d bytes", seed, silent.Digest, detailed.Digest, len(nothing), len(trace))
+			t.Errorf("seed %d has the digests %x and %x, and traces of %d and %d bytes", seed, silent.Digest,
+				detailed.Digest, len(nothing), len(trace))
 		}
 		digests[silent.Digest] = true
 	}

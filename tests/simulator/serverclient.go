@@ -23,7 +23,8 @@ type message interface {
 	UnmarshalVT([]byte) error
 }
 
-func asMessage(m any) message { return m.(message) } //nolint:errcheck // The control plane's API has only such messages.
+//nolint:errcheck // The control plane's API has only such messages.
+func asMessage(m any) message { return m.(message) }
 
 func encode(m message) []byte {
 	encoded, err := m.MarshalVT()
@@ -43,13 +44,19 @@ type serverClient struct {
 func (s *servers) connect(n *node) *serverClient {
 	return &serverClient{
 		servers: s, node: n,
-		requests: s.clock.NewQueue(n.name+" requests", remoteLatency, func() bool { return s.wiring.carries(n.machine, nil) && n.thaw == nil }),
-		replies:  s.clock.NewQueue(n.name+" replies", remoteLatency, func() bool { return s.wiring.carries(nil, n.machine) && n.thaw == nil }),
+		requests: s.clock.NewQueue(n.name+" requests", remoteLatency, func() bool {
+			return s.wiring.carries(n.machine, nil) && n.thaw == nil
+		}),
+		replies: s.clock.NewQueue(n.name+" replies", remoteLatency, func() bool {
+			return s.wiring.carries(nil, n.machine) && n.thaw == nil
+		}),
 	}
 }
 
 // Invoke implements grpc.ClientConnInterface. Commands may still be applied after the caller has given up.
-func (c *serverClient) Invoke(ctx context.Context, method string, request, reply any, _ ...grpc.CallOption) (err error) {
+func (c *serverClient) Invoke(
+	ctx context.Context, method string, request, reply any, _ ...grpc.CallOption,
+) (err error) {
 	if c.node.exited != 0 {
 		return errDisconnected
 	}
@@ -99,7 +106,9 @@ func (c *serverClient) Probe(ctx context.Context) failover.Health {
 func (*serverClient) Close() error { return nil }
 
 // NewStream implements grpc.ClientConnInterface.
-func (c *serverClient) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *serverClient) NewStream(
+	ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	if c.node.exited != 0 {
 		return nil, errDisconnected
 	}

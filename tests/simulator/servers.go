@@ -17,7 +17,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 )
 
-// serverAddresses are the servers that the nodes know. They all lead to one shard in memory, because Raft has a simulation of its own.
+// serverAddresses are the servers that the nodes know. They all lead to one shard in memory, because Raft has a
+// simulation of its own.
 var serverAddresses = []string{"server1", "server2", "server3"}
 
 var errNoLeader = status.Error(codes.Unavailable, "there is no leader")
@@ -89,7 +90,9 @@ func (s *servers) handle(from *node, method string, request []byte) (message, er
 		return nil, errNoLeader
 	}
 	s.sender = from
-	reply, err := s.methods[method](s.handler, context.Background(), func(m any) error { return asMessage(m).UnmarshalVT(request) }, nil)
+	reply, err := s.methods[method](s.handler, context.Background(), func(m any) error {
+		return asMessage(m).UnmarshalVT(request)
+	}, nil)
 	if s.sender = nil; err != nil {
 		return nil, err
 	}
@@ -110,7 +113,8 @@ func (s *servers) reportExit(n *node) {
 func (s *servers) declareDead(n *node, why string) {
 	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: why, Node: n.ref}
 	dead := &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: n.ref, Cause: cause}}
-	_, err := s.Apply(context.Background(), &mobulav1.Batch{ClientId: []byte(rand.Text()[:16]), Commands: []*mobulav1.Command{{Sequence: 1, Kind: dead}}})
+	_, err := s.Apply(context.Background(),
+		&mobulav1.Batch{ClientId: []byte(rand.Text()[:16]), Commands: []*mobulav1.Command{{Sequence: 1, Kind: dead}}})
 	must(err)
 }
 

@@ -1,12 +1,13 @@
-// Package simulator runs whole clusters in one process, with virtual time and seeded faults. docs/internals/simulator.md says how to use
-// and extend it.
+// Package simulator runs whole clusters in one process, with virtual time and seeded faults.
+// docs/internals/simulator.md says how to use and extend it.
 //
-// The node managers, the control plane's state machine, the heartbeats and the failover between servers are the product's own code. The
-// simulator supplies what surrounds them: machines (machine.go), their network (wiring.go), the transport to the servers (servers.go), and
-// drivers and workers that run the scripts of a scenario (process.go, worker.go, script.go).
+// The node managers, the control plane's state machine, the heartbeats and the failover between servers are the
+// product's own code. The simulator supplies what surrounds them: machines (machine.go), their network (wiring.go), the
+// transport to the servers (servers.go), and drivers and workers that run the scripts of a scenario (process.go,
+// worker.go, script.go).
 //
-// These parts write what happens into a history (history.go). The invariants read the history (invariants.go), and guarantees.go says which
-// errors it allows.
+// These parts write what happens into a history (history.go). The invariants read the history (invariants.go), and
+// guarantees.go says which errors it allows.
 //
 // No goroutine is preempted during a run (package seeded), so the package has no locks.
 package simulator
@@ -26,11 +27,14 @@ import (
 )
 
 const (
-	// patience is how long a get or a phase may take. A reader asks for a value to be relayed after three pulls of 40 seconds have failed.
+	// patience is how long a get or a phase may take. A reader asks for a value to be relayed after three pulls of 40
+	// seconds have failed.
 	patience = 10 * time.Minute
-	// cleanUpTime is how long the nodes may take to stop work and to correct records. Their longest timeout for that is 30 seconds.
+	// cleanUpTime is how long the nodes may take to stop work and to correct records. Their longest timeout for that is
+	// 30 seconds.
 	cleanUpTime = 50 * time.Second
-	// releaseTime is how long they may take to free memory. A cached copy stays for 15 seconds, and its empty segment for up to 60 more.
+	// releaseTime is how long they may take to free memory. A cached copy stays for 15 seconds, and its empty segment
+	// for up to 60 more.
 	releaseTime = 90 * time.Second
 	// pollInterval is how often a phase checks whether it is over.
 	pollInterval = 100 * time.Millisecond
@@ -106,12 +110,15 @@ func newWorld(s *scenario.Scenario, detail Detail, trace io.Writer) *world {
 	return w
 }
 
-// play runs the phases of a scenario: the jobs with their faults, the recovery, the rest of the jobs, and the removal of what is detached.
+// play runs the phases of a scenario: the jobs with their faults, the recovery, the rest of the jobs, and the removal
+// of what is detached.
 func (w *world) play() {
 	for _, m := range w.machines {
 		m.boot()
 	}
-	w.await(patience, func() bool { return !slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.node.heard }) })
+	w.await(patience, func() bool {
+		return !slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.node.heard })
+	})
 	var jobs []*job
 	for i := range w.scenario.Jobs {
 		jobs = append(jobs, w.history.addJob(fmt.Sprint("job", i+1), &w.scenario.Jobs[i]))
@@ -159,8 +166,8 @@ func (w *world) await(limit time.Duration, condition func() bool) bool {
 	return true
 }
 
-// removeDetached heals all cuts, and stops the drivers that hang. One more job then kills the detached actors and removes the detached
-// groups.
+// removeDetached heals all cuts, and stops the drivers that hang. One more job then kills the detached actors and
+// removes the detached groups.
 func (w *world) removeDetached() {
 	w.history.event("removing all that is left")
 	w.wiring.healAll()
@@ -183,7 +190,9 @@ func (w *world) removeDetached() {
 			v := add(scenario.Op{Kind: scenario.Remove})
 			spec.Script[len(spec.Script)-1].Target, vars[v] = v, &ref{work: x}
 		case !slices.ContainsFunc(spec.Script, func(o scenario.Op) bool { return o.Name == x.op.Name }):
-			add(scenario.Op{Kind: scenario.Kill, Force: true, Target: add(scenario.Op{Kind: scenario.Lookup, Name: x.op.Name})})
+			add(scenario.Op{
+				Kind: scenario.Kill, Force: true, Target: add(scenario.Op{Kind: scenario.Lookup, Name: x.op.Name}),
+			})
 		}
 	}
 	if len(spec.Script) > 0 {

@@ -10,8 +10,9 @@ import (
 
 func lookUp(id scenario.Var) op { return op{ID: id, Kind: scenario.Lookup, Name: "child"} }
 
-// heldByAnotherJob is a driver on node 1 with the durable actor v1 on node 3. A job on node 4 makes that actor create v20, and gets its ref.
-// Node 3 is lost, and the second job then runs a script. The first driver waits for the rest, unless it exits.
+// heldByAnotherJob is a driver on node 1 with the durable actor v1 on node 3. A job on node 4 makes that actor create
+// v20, and gets its ref. Node 3 is lost, and the second job then runs a script. The first driver waits for the rest,
+// unless it exits.
 func heldByAnotherJob(exits bool, created op, script ...op) raceCase {
 	first := ops{with(named(1, 3), durable), call(2, 1, 0), get(3, 2)}
 	if !exits {
@@ -23,7 +24,8 @@ func heldByAnotherJob(exits bool, created op, script ...op) raceCase {
 			ops{pause(6, time.Second), lookUp(7), create, get(9, 8), pause(10, 20*time.Second)}, script,
 		)}},
 		faults: []scenario.Fault{fault(scenario.KillNode, 10, 3*time.Second, 3, 1)},
-		want:   []string{`v20 in \S+@n3 starts`, "n3 is declared dead", `v20 in \S+ starts`}, never: []string{"gets an error"},
+		want:   []string{`v20 in \S+@n3 starts`, "n3 is declared dead", `v20 in \S+ starts`},
+		never:  []string{"gets an error"},
 	}
 }
 
@@ -48,28 +50,48 @@ func TestANewOwnerCountsTheEarlierAttemptsOfATask(t *testing.T) {
 		return f
 	}
 	runRaces(t, map[string]raceCase{"three attempts": {
-		jobs:   []scenario.Job{{Node: 1, Script: ops{{ID: 1, Kind: scenario.Task, On: 2, Body: ops{child}, Returns: vars{2}}, get(4, 1), get(5, 2)}}},
-		faults: []scenario.Fault{during(1, scenario.CrashWorker), during(2, scenario.KillNode), during(3, scenario.CrashWorker)},
-		want:   []string{"n2 is declared dead", `v2 in \S+@n1 starts`, "gets an error for v2: WORKER_CRASHED"},
+		jobs: []scenario.Job{
+			{
+				Node: 1,
+				Script: ops{
+					{ID: 1, Kind: scenario.Task, On: 2, Body: ops{child}, Returns: vars{2}}, get(4, 1), get(5, 2),
+				},
+			},
+		},
+		faults: []scenario.Fault{
+			during(1, scenario.CrashWorker), during(2, scenario.KillNode), during(3, scenario.CrashWorker),
+		},
+		want: []string{"n2 is declared dead", `v2 in \S+@n1 starts`, "gets an error for v2: WORKER_CRASHED"},
 	}})
 }
 
-// The task has one retry, and actors on nodes 3 and 4 hold its ref. Its owner is lost, and the new owner is lost as soon as the task starts again.
+// The task has one retry, and actors on nodes 3 and 4 hold its ref. Its owner is lost, and the new owner is lost as
+// soon as the task starts again.
 func TestANewOwnerCountsItsAttemptBeforeItStarts(t *testing.T) {
 	t.Parallel()
 	child := op{ID: 20, Kind: scenario.Task, Retries: 1, Body: ops{pause(3, 5*time.Second)}}
-	parent := op{ID: 4, Kind: scenario.Task, On: 2, Refs: vars{1, 2}, Body: ops{child, give(5, 1, 20), give(6, 2, 20), get(7, 5), get(8, 6)}}
+	parent := op{
+		ID:   4,
+		Kind: scenario.Task,
+		On:   2,
+		Refs: vars{1, 2},
+		Body: ops{child, give(5, 1, 20), give(6, 2, 20), get(7, 5), get(8, 6)},
+	}
 	script := ops{
 		{ID: 1, Kind: scenario.Actor, On: 3}, {ID: 2, Kind: scenario.Actor, On: 4}, parent, pause(9, time.Minute),
 		call(10, 1, 0, get(11, 20)), call(12, 2, 0, get(13, 20)), get(14, 10), get(15, 12),
 	}
 	cases := make(map[string]raceCase)
-	for name, kind := range map[string]scenario.FaultKind{"killed": scenario.KillNode, "powered off": scenario.PowerOff} {
+	for name, kind := range map[string]scenario.FaultKind{
+		"killed": scenario.KillNode, "powered off": scenario.PowerOff,
+	} {
 		second := fault(kind, 20, 0, scenario.Here, 1)
 		second.Run = 2
 		cases[name] = raceCase{
-			jobs: []scenario.Job{{Node: 1, Script: script}}, faults: []scenario.Fault{fault(scenario.KillNode, 20, 2*time.Second, 2, 1), second},
-			want: []string{"n2 is declared dead", `v20 in \S+@n[34] starts`, "gets an error for v20"}, schedules: 40,
+			jobs:      []scenario.Job{{Node: 1, Script: script}},
+			faults:    []scenario.Fault{fault(scenario.KillNode, 20, 2*time.Second, 2, 1), second},
+			want:      []string{"n2 is declared dead", `v20 in \S+@n[34] starts`, "gets an error for v20"},
+			schedules: 40,
 		}
 	}
 	runRaces(t, cases)
@@ -83,10 +105,14 @@ func TestTheLossOfAHostAndItsOwnerUsesOneRestart(t *testing.T) {
 		actor := with(named(1, 3), func(o *op) { o.Detached, o.Retries = detached, 1 })
 		cases[name] = raceCase{
 			jobs: []scenario.Job{{Node: 1, Script: ops{
-				{ID: 2, Kind: scenario.Task, On: 2, Body: ops{actor}, Returns: vars{1}}, get(3, 2), pause(4, 20*time.Second), call(5, 1, 0), get(6, 5),
+				{ID: 2, Kind: scenario.Task, On: 2, Body: ops{actor}, Returns: vars{1}}, get(3, 2),
+				pause(4, 20*time.Second), call(5, 1, 0), get(6, 5),
 			}}},
-			faults: []scenario.Fault{fault(scenario.PowerOff, 4, 3*time.Second, 2, 1), fault(scenario.KillNode, 4, 3100*time.Millisecond, 3, 1)},
-			want:   []string{"n3 is declared dead", "n2 is declared dead", `v5 in \S+ returns`},
+			faults: []scenario.Fault{
+				fault(scenario.PowerOff, 4, 3*time.Second, 2, 1),
+				fault(scenario.KillNode, 4, 3100*time.Millisecond, 3, 1),
+			},
+			want: []string{"n3 is declared dead", "n2 is declared dead", `v5 in \S+ returns`},
 		}
 	}
 	runRaces(t, cases)
@@ -105,16 +131,22 @@ func TestADurableActorRestartsInAGroupThatIsNotDetached(t *testing.T) {
 	}})
 }
 
-// A task of the second job puts a value on node 3, and gives its ref to the first job's actor on node 4. The second job has only that call on
-// node 4, so it ends there with its link.
+// A task of the second job puts a value on node 3, and gives its ref to the first job's actor on node 4. The second job
+// has only that call on node 4, so it ends there with its link.
 func TestASmallValueThatCameWithACallOutlivesItsOwner(t *testing.T) {
 	t.Parallel()
-	task := op{ID: 6, Kind: scenario.Task, On: 3, Body: ops{lookUp(7), {ID: 20, Kind: scenario.Put}, give(8, 7, 20), get(9, 8)}}
+	task := op{
+		ID:   6,
+		Kind: scenario.Task,
+		On:   3,
+		Body: ops{lookUp(7), {ID: 20, Kind: scenario.Put}, give(8, 7, 20), get(9, 8)},
+	}
 	runRaces(t, map[string]raceCase{"its job has ended on the holder's node": {
 		jobs: []scenario.Job{
 			{Node: 4, Script: ops{named(1, 4), pause(2, 20*time.Second), call(3, 1, 0, get(11, 20)), get(4, 3)}},
 			{Node: 2, Script: ops{pause(5, time.Second), task, settle(10)}},
 		},
-		faults: []scenario.Fault{fault(scenario.KillNode, 2, 5*time.Second, 3, 1)}, want: []string{"n3 is declared dead", "gets v20"},
+		faults: []scenario.Fault{fault(scenario.KillNode, 2, 5*time.Second, 3, 1)},
+		want:   []string{"n3 is declared dead", "gets v20"},
 	}})
 }

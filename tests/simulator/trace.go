@@ -31,7 +31,8 @@ func (t *trace) shows(detail Detail) bool { return detail <= t.detail && !t.hist
 func (t *trace) add(detail Detail, format string, args ...any) {
 	if t.shows(detail) {
 		line := t.withNames(fmt.Sprintf(format, args...))
-		_, err := fmt.Fprintf(t.out, "%10.6f  %s%s\n", t.history.clock.Now().Seconds(), strings.Repeat("    ", int(detail-Events)), line)
+		_, err := fmt.Fprintf(t.out, "%10.6f  %s%s\n", t.history.clock.Now().Seconds(),
+			strings.Repeat("    ", int(detail-Events)), line)
 		must(err)
 	}
 }
@@ -51,7 +52,9 @@ func (t *trace) withNames(text string) string {
 		if i := slices.IndexFunc(t.history.jobs, func(j *job) bool { return bytes.Equal(j.id, raw) }); i >= 0 {
 			return t.history.jobs[i].name
 		}
-		if i := slices.IndexFunc(t.history.nodes, func(n *node) bool { return bytes.Equal(n.ref.GetNodeId(), raw) }); i >= 0 {
+		if i := slices.IndexFunc(t.history.nodes, func(n *node) bool {
+			return bytes.Equal(n.ref.GetNodeId(), raw)
+		}); i >= 0 {
 			return t.history.nodes[i].machine.number.String()
 		}
 		return digits
@@ -84,12 +87,16 @@ func (t *trace) frames(detail Detail, from, to string, data []byte) {
 			if r.GetSequence() > 0 {
 				line += fmt.Sprintf(" #%d/%d", r.GetSequence(), r.GetIndex())
 			}
-			if v := new(mobulav1.Value); v.UnmarshalVT(r.GetValue()) == nil && v.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR {
+			if v := new(mobulav1.Value); v.UnmarshalVT(r.GetValue()) == nil &&
+				v.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR {
 				line += " " + describe(errorvalue.Decode(r.GetValue()))
 			}
-		} else if m := new(mobulav1.Submit); kind == mobulav1.FrameKind_FRAME_KIND_SUBMIT && m.UnmarshalVT(payload) == nil {
-			line = fmt.Sprintf("submit%s #%d, which names%s", t.mentioned(m.GetTaskId()), m.GetSequence(), t.mentioned(payload))
-		} else if q := new(mobulav1.Query); kind == mobulav1.FrameKind_FRAME_KIND_QUERY && q.UnmarshalVT(payload) == nil {
+		} else if m := new(mobulav1.Submit); kind == mobulav1.FrameKind_FRAME_KIND_SUBMIT &&
+			m.UnmarshalVT(payload) == nil {
+			line = fmt.Sprintf("submit%s #%d, which names%s", t.mentioned(m.GetTaskId()), m.GetSequence(),
+				t.mentioned(payload))
+		} else if q := new(mobulav1.Query); kind == mobulav1.FrameKind_FRAME_KIND_QUERY &&
+			q.UnmarshalVT(payload) == nil {
 			line = "query " + variantName(q.GetKind()) + t.mentioned(payload)
 		}
 		if channel := wire.Frame(frame).Channel(); channel != 0 {
@@ -112,8 +119,10 @@ func (t *trace) commands(from *node, batch *mobulav1.Batch, results []*mobulav1.
 	}
 	for i, c := range batch.GetCommands() {
 		encoded, _ := c.MarshalVT() // It cannot fail.
-		key := c.GetPutKey().GetNamespace() + c.GetDeleteKey().GetNamespace() + " " + c.GetPutKey().GetKey() + c.GetDeleteKey().GetKey()
-		t.add(Messages, "%v -> servers: %s: %s %s", from, strings.TrimSpace(variantName(c.GetKind())+t.mentioned(encoded)+" "+key),
+		key := c.GetPutKey().GetNamespace() + c.GetDeleteKey().GetNamespace() + " " + c.GetPutKey().GetKey() +
+			c.GetDeleteKey().GetKey()
+		t.add(Messages, "%v -> servers: %s: %s %s", from,
+			strings.TrimSpace(variantName(c.GetKind())+t.mentioned(encoded)+" "+key),
 			strings.TrimPrefix(results[i].GetCode().String(), "RESULT_CODE_"), results[i].GetMessage())
 	}
 }
@@ -126,7 +135,8 @@ func describe(e *mobulav1.ErrorValue) string {
 	return fmt.Sprintf("%s (%s)", text, e.GetMessage())
 }
 
-// logHandler writes the log of a node or of the servers to the trace. It is always enabled, so that the detail cannot change a run.
+// logHandler writes the log of a node or of the servers to the trace. It is always enabled, so that the detail cannot
+// change a run.
 type logHandler struct {
 	trace *trace
 	who   string

@@ -32,7 +32,8 @@ type contents struct {
 	inside []entry
 }
 
-// entry is a variable inside a value. If it is held, the value's list of refs has its id, which a node may have replaced.
+// entry is a variable inside a value. If it is held, the value's list of refs has its id, which a node may have
+// replaced.
 type entry struct {
 	variable scenario.Var
 	work     int
@@ -79,7 +80,8 @@ func (s *script) pack(x *work, item uint32, names []scenario.Var, stored bool) [
 				} else {
 					x.passed = append(x.passed, r.work)
 				}
-				s.bind(-name, r.work) // Another call of the actor may drop the variable while this script waits for the store.
+				// Another call of the actor may drop the variable while this script waits for the store.
+				s.bind(-name, r.work)
 			}
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Symptom is a way in which an invariant can fail. It starts with the invariant's number in docs/internals/simulator.md.
+// Symptom is a way in which an invariant can fail. It starts with the invariant's number in
+// docs/internals/simulator.md.
 type Symptom string
 
 const (

@@ -18,11 +18,13 @@ import (
 const (
 	// The typical delays of a message between machines, and within a machine.
 	remoteLatency, localLatency = 300 * time.Microsecond, 30 * time.Microsecond
-	// A connection times out when its peer has been silent for a lease. The last acknowledgement may have come keepAliveIdle before a cut.
+	// A connection times out when its peer has been silent for a lease. The last acknowledgement may have come
+	// keepAliveIdle before a cut.
 	keepAliveIdle = 2 * time.Second
 )
 
-// wiring connects the machines, and behaves like TCP when they are cut off: data waits, and each end times out by itself.
+// wiring connects the machines, and behaves like TCP when they are cut off: data waits, and each end times out by
+// itself.
 type wiring struct {
 	clock   *network.Scheduler
 	history *history
@@ -41,7 +43,8 @@ func newWiring(clock *network.Scheduler, h *history) *wiring {
 
 // carries reports whether packets get from one machine to another. A nil machine stands for the servers.
 func (wr *wiring) carries(from, to *machine) bool {
-	return (from == nil || !from.off) && (to == nil || !to.off) && !slices.ContainsFunc(wr.cuts, func(c *cut) bool { return *c == cut{from, to} })
+	return (from == nil || !from.off) && (to == nil || !to.off) &&
+		!slices.ContainsFunc(wr.cuts, func(c *cut) bool { return *c == cut{from, to} })
 }
 
 func (wr *wiring) connects(a, b *machine) bool { return wr.carries(a, b) && wr.carries(b, a) }
@@ -61,7 +64,8 @@ func (wr *wiring) healAll() {
 	wr.changed()
 }
 
-// changed starts or stops the timeouts of the connections, and continues the queues, after a change of the cuts or of a machine's power.
+// changed starts or stops the timeouts of the connections, and continues the queues, after a change of the cuts or of a
+// machine's power.
 func (wr *wiring) changed() {
 	for _, c := range wr.connections {
 		if silent := !wr.connects(c.nodes[0].machine, c.nodes[1].machine); silent != c.silent {
@@ -120,7 +124,9 @@ func (wr *wiring) dial(ctx context.Context, from *node, to *machine, protocol st
 		return nil, net.ErrClosed
 	}
 	queue := func(a, b *machine) *network.Queue {
-		return wr.clock.NewQueue(fmt.Sprint(a.number, b.number, protocol), remoteLatency, func() bool { return wr.carries(a, b) && !a.isPaused() && !b.isPaused() })
+		return wr.clock.NewQueue(fmt.Sprint(a.number, b.number, protocol), remoteLatency, func() bool {
+			return wr.carries(a, b) && !a.isPaused() && !b.isPaused()
+		})
 	}
 	forth, back := queue(from.machine, to), queue(to, from.machine)
 	var nc *network.Conn
@@ -155,7 +161,8 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 	for i, end := range c.ends {
 		end.OnEnd = func(err error) {
 			c.onEnd(wr.clock.Now())
-			h.trace.add(Messages, "%v: %s connection %d to %v has ended: %v", c.nodes[i], protocol, number, c.nodes[1-i], err)
+			h.trace.add(Messages, "%v: %s connection %d to %v has ended: %v", c.nodes[i], protocol,
+				number, c.nodes[1-i], err)
 		}
 		if protocol == service.ProtocolSession {
 			peer := fmt.Sprintf("%v (connection %d)", c.nodes[i], number)

@@ -47,7 +47,8 @@ func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
 		wk.enqueue(decode[mobulav1.Execute](payload))
 	case mobulav1.FrameKind_FRAME_KIND_REVOKE:
 		number := decode[mobulav1.Revoke](payload).GetLane()
-		wk.process.send(mobulav1.FrameKind_FRAME_KIND_REVOKED, &mobulav1.Revoked{Lane: number, Returned: wk.takeQueue(wk.lanes[number])})
+		wk.process.send(mobulav1.FrameKind_FRAME_KIND_REVOKED,
+			&mobulav1.Revoked{Lane: number, Returned: wk.takeQueue(wk.lanes[number])})
 	case mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK:
 		if a := wk.attempts[decode[mobulav1.CancelTask](payload).GetHandle()]; a != nil {
 			if a.run.process != nil {
@@ -95,7 +96,8 @@ func (wk *worker) advance(l *lane) {
 				s.history.event("%v returns", a.run)
 			}
 			wk.reply(a, result)
-			if in := a.run.incarnation; a.run.cancelled && in != nil && in.actor == a.run.work && in.ended == 0 { // The constructor has failed.
+			// The constructor has failed.
+			if in := a.run.incarnation; a.run.cancelled && in != nil && in.actor == a.run.work && in.ended == 0 {
 				wk.dropActor(in.id)
 			}
 			wk.process.releaseAll(s.vars)
@@ -114,11 +116,14 @@ func (wk *worker) begin(a *attempt) *script {
 	h.event("%v starts", r)
 	switch x.op.Kind {
 	case scenario.Actor:
-		r.incarnation = &incarnation{actor: x, id: id.Actor(a.GetActorId()), process: p, lane: a.lane, state: make(variables), began: r.began}
+		r.incarnation = &incarnation{
+			actor: x, id: id.Actor(a.GetActorId()), process: p, lane: a.lane, state: make(variables), began: r.began,
+		}
 		wk.actors = append(wk.actors, r.incarnation)
 	case scenario.Call:
 		r.incarnation = wk.actor(id.Actor(a.GetActorId()))
-		x.actor, x.job, r.job = r.incarnation.actor, r.incarnation.actor.job, r.incarnation.actor.job // It may have been an alias.
+		// It may have been an alias.
+		x.actor, x.job, r.job = r.incarnation.actor, r.incarnation.actor.job, r.incarnation.actor.job
 	default:
 	}
 	h.checkStart(r)
@@ -141,7 +146,9 @@ func (wk *worker) reply(a *attempt, result []byte) {
 	m := &mobulav1.Done{Handle: a.GetHandle(), Results: [][]byte{result}, RunNs: 1}
 	if a.run.cancelled {
 		m.Failed, m.Results[0] = true, errorvalue.Encode(&mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: "the task was cancelled", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
+			Message:   "the task was cancelled",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 		})
 	} else {
 		m.RunNs += int64(a.run.finished - a.run.began)

@@ -1,4 +1,6 @@
-"""A real Slurm cluster on separate hosts. ``login`` runs the controller, and ``node1`` and ``node2`` each offer 4 CPUs and 2 GPUs.
+"""A real Slurm cluster on separate hosts.
+
+``login`` runs the controller, and ``node1`` and ``node2`` each offer 4 CPUs and 2 GPUs.
 
 It needs Slurm's packages in .bin/slurm, which ``make slurm-test`` unpacks.
 """
@@ -31,8 +33,13 @@ def cluster() -> Iterator[Hosts]:
         for name, daemon in reversed(_DAEMONS.items()):
             group.added[name].must(f"setsid -f {daemon} -D &>slurm.log", root=True)
         eventually(
-            lambda: group.added["login"].run("sinfo --noheader --states idle --responding --format %D").stdout.strip() == "2",
-            lambda: "the start of Slurm:\n" + "".join(host.path("slurm.log").read_text() for host in group.added.values()),
+            lambda: (
+                group.added["login"].run("sinfo --noheader --states idle --responding --format %D").stdout.strip()
+                == "2"
+            ),
+            lambda: (
+                "the start of Slurm:\n" + "".join(host.path("slurm.log").read_text() for host in group.added.values())
+            ),
         )
         yield group
 
@@ -52,7 +59,10 @@ def environment(cluster: Hosts) -> Path:
 
 @pytest.fixture
 def user(cluster: Hosts, environment: Path) -> Iterator[User]:
-    """A user with a new home directory, which has program.py. Afterwards the user's jobs are cancelled, and must leave no process."""
+    """A user with a new home directory, which has program.py.
+
+    Afterwards the user's jobs are cancelled, and must leave no process.
+    """
     with tempfile.TemporaryDirectory(dir=cluster.shared) as home:
         shutil.copy(Path(__file__).with_name("program.py"), home)
         user = User(cluster.added["login"], Path(home), environment)

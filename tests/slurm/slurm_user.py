@@ -23,7 +23,10 @@ eventually = functools.partial(support.eventually.eventually, seconds=WAIT_S, pa
 
 
 def processes(variable: str) -> dict[int, str]:
-    """Returns the command lines, by process id, of the processes on all machines that were started with ``NAME=value``."""
+    """Returns the command lines of the processes on all machines that were started with ``NAME=value``.
+
+    They are keyed by process id.
+    """
     found = {}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process has exited.
@@ -47,7 +50,10 @@ class User:
         }
 
     def prefix(self, **variables: str) -> list[str]:
-        """Returns the words that run a command on the login machine. The user is root, because one job mounts a file system."""
+        """Returns the words that run a command on the login machine.
+
+        The user is root, because one job mounts a file system.
+        """
         return [*self._login.prefix(root=True, **self.env | variables), "env", f"--chdir={self.home}"]
 
     def run(self, *command: str | Path, **variables: str) -> str:
@@ -61,7 +67,10 @@ class User:
         return Job(self, self.run("sbatch", "--parsable", *arguments, **variables).strip())
 
     def clean_up(self) -> None:
-        """Cancels all jobs, and fails if a process is left. It prints the jobs' output, which pytest shows after a failure."""
+        """Cancels all jobs, and fails if a process is left.
+
+        It prints the jobs' output, which pytest shows after a failure.
+        """
         for output in sorted(self.home.glob("slurm-*.out")):
             print(f"==> {output.name}\n{output.read_text()}")
         mine = f"HOME={self.home}"

@@ -29,7 +29,9 @@ def test_script_runs_tasks_on_both_nodes_in_the_environment_of_their_step(user: 
 
 
 def test_password_admits_a_worker_although_another_job_has_just_created_a_token(user: User) -> None:
-    assert_ran_on_its_own_nodes(user.sbatch(JOBS / "redis-password.sbatch", BEFORE_WORKERS="ray get-auth-token --generate"))
+    assert_ran_on_its_own_nodes(
+        user.sbatch(JOBS / "redis-password.sbatch", BEFORE_WORKERS="ray get-auth-token --generate")
+    )
 
 
 @pytest.mark.parametrize(("script", "result"), [("symmetric-run", "FAILED 3"), ("job-submit", "FAILED 1")])
@@ -43,7 +45,8 @@ def test_failing_program_fails_the_job(user: User, script: str, result: str) -> 
 def test_scancel_leaves_no_process(user: User, script: str) -> None:
     job = user.sbatch(JOBS / f"{script}.sbatch", "--hold")
     job.report()
-    assert sum("mobula" in command for command in job.processes().values()) >= 4  # Each machine has a node and a worker.
+    # Each machine has a node and a worker.
+    assert sum("mobula" in command for command in job.processes().values()) >= 4
     user.run("scancel", job.id)
     assert str(job.wait()).startswith("CANCELLED")
     eventually(lambda: not job.processes(), "the exit of the job's processes")
@@ -91,12 +94,18 @@ def test_job_keeps_its_node_if_other_jobs_cannot_see_its_temporary_directory(use
 def test_job_prefers_its_own_node_to_the_default_node_of_the_machine(user: User) -> None:
     user.env["XDG_RUNTIME_DIR"] = user.env["TMPDIR"]
     other = user.sbatch("--nodelist=node1", "--wrap", "mobula up --no-dashboard")
-    eventually(lambda: (user.home / f"slurm-{other.id}.out").exists() and "Mobula is ready" in other.output(), "the default node")
+    eventually(
+        lambda: (user.home / f"slurm-{other.id}.out").exists() and "Mobula is ready" in other.output(),
+        "the default node",
+    )
     assert_ran_on_its_own_nodes(user.sbatch(JOBS / "shared-machines.sbatch"))
 
 
 def test_cpus_and_gpus_follow_the_allocation(user: User) -> None:
-    jobs = [user.sbatch("--cpus-per-task=1", "--gres=gpu:1", EXAMPLE, "python", "program.py", "--gpus=1", "--hold") for _ in range(2)]
+    jobs = [
+        user.sbatch("--cpus-per-task=1", "--gres=gpu:1", EXAMPLE, "python", "program.py", "--gpus=1", "--hold")
+        for _ in range(2)
+    ]
     reports = [job.report() for job in jobs]
     for tasks in zip(*reports, strict=True):  # These are the tasks of both jobs on one machine.
         assert [(task["resources"]["CPU"], task["resources"]["GPU"]) for task in tasks] == [(1, 1), (1, 1)]

@@ -1,5 +1,5 @@
-// Submitted is the Go program that clients/python/tests/submissions/test_submissions.py submits. It prints what a task on the node with the resource
-// "far" sees of the submission's runtime environment.
+// Submitted is the Go program that clients/python/tests/submissions/test_submissions.py submits. It prints what a task
+// on the node with the resource "far" sees of the submission's runtime environment.
 package main
 
 import (

@@ -61,7 +61,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/submitted", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/submitted","name":"submitted","doc":"Submitted is the Go program that clients/python/tests/submissions/test_submissions.py submits. It prints what a task on the node with the resource\n\"far\" sees of the submission's runtime environment.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/submitted","name":"submitted","doc":"Submitted is the Go program that clients/python/tests/submissions/test_submissions.py submits. It prints what a task\non the node with the resource \"far\" sees of the submission's runtime environment.","functions":[
 {"name":"Look","id":"github.com/mobula-dev/mobula/tests/submitted.Look","doc":"Look returns the variable STAGE, the file data.txt and the working directory.","results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]}]}
 `)
 }

@@ -17,7 +17,10 @@ OUT = Path(__file__).with_name("values.json")
 DTYPES = {
     name: number
     for number, name in enumerate(
-        "bool int8 uint8 int16 uint16 int32 uint32 int64 uint64 float16 bfloat16 float32 float64 complex64 complex128".split(),
+        (
+            "bool int8 uint8 int16 uint16 int32 uint32 int64 uint64 float16 bfloat16 float32 float64 "
+            "complex64 complex128"
+        ).split(),
         start=1,
     )
 }
@@ -183,7 +186,21 @@ ACTOR = "f0f1f2f3f4f5f6f7f8f9fafbfcfdfeff00000000"
 
 def integers() -> list[tuple[str, dict[str, Any]]]:
     edges = [0, 1, 127, 128, 255, 256, 65535, 65536, 2**32 - 1, 2**32, 2**63 - 1, 2**63, 2**64 - 1, 2**64, 2**127]
-    edges += [-1, -32, -33, -128, -129, -32768, -32769, -(2**31), -(2**31) - 1, -(2**63), -(2**63) - 1, -(2**64), -(2**127)]
+    edges += [
+        -1,
+        -32,
+        -33,
+        -128,
+        -129,
+        -32768,
+        -32769,
+        -(2**31),
+        -(2**31) - 1,
+        -(2**63),
+        -(2**63) - 1,
+        -(2**64),
+        -(2**127),
+    ]
     return [(f"integer {n}", {"int": str(n)}) for n in edges]
 
 
@@ -239,9 +256,17 @@ VALUES: list[tuple[str, dict[str, Any]]] = [
     ("map of 16", {"map": [[{"text": f"k{i}"}, {"int": str(i)}] for i in range(16)]}),
     (
         "struct within a struct",
-        {"map": [[{"text": "Name"}, {"text": "a"}], [{"text": "Inner"}, {"map": [[{"text": "X"}, {"int": "1"}], [{"text": "Y"}, {"nil": None}]]}]]},
+        {
+            "map": [
+                [{"text": "Name"}, {"text": "a"}],
+                [{"text": "Inner"}, {"map": [[{"text": "X"}, {"int": "1"}], [{"text": "Y"}, {"nil": None}]]}],
+            ]
+        },
     ),
-    ("array of three float64", {"array": {"dtype": "float64", "shape": [3], "data": struct.pack("<3d", 1, 2.5, -3).hex()}}),
+    (
+        "array of three float64",
+        {"array": {"dtype": "float64", "shape": [3], "data": struct.pack("<3d", 1, 2.5, -3).hex()}},
+    ),
     ("array without elements", {"array": {"dtype": "int32", "shape": [0], "data": ""}}),
     ("array without dimensions", {"array": {"dtype": "uint8", "shape": [], "data": "07"}}),
     ("array of two dimensions", {"array": {"dtype": "float16", "shape": [2, 3], "data": "000102030405060708090a0b"}}),
@@ -268,7 +293,16 @@ VALUES: list[tuple[str, dict[str, Any]]] = [
     ("complex number of 32-bit floats", {"complex64": ["0.5", "1.0"]}),
     *[
         (f"time {s}.{n:09}", {"time": {"seconds": str(s), "nanoseconds": n}})
-        for s, n in ((0, 0), (2**32 - 1, 0), (2**32, 0), (1, 1), (2**34 - 1, 999_999_999), (2**34, 0), (-1, 0), (-62135596800, 0))
+        for s, n in (
+            (0, 0),
+            (2**32 - 1, 0),
+            (2**32, 0),
+            (1, 1),
+            (2**34 - 1, 999_999_999),
+            (2**34, 0),
+            (-1, 0),
+            (-62135596800, 0),
+        )
     ],
     ("duration", {"duration": "1500000000"}),
     ("negative duration", {"duration": "-1"}),
@@ -277,14 +311,23 @@ VALUES: list[tuple[str, dict[str, Any]]] = [
     ("actor handle", {"actor": {"id": ACTOR, "class": "optim.ParameterServer"}}),
     (
         "refs are numbered in the order of the sorted map",
-        {"map": [[{"text": "b"}, {"ref": OBJECT}], [{"text": "a"}, {"actor": {"id": ACTOR, "class": "C"}}], [{"text": "c"}, {"ref": OBJECT}]]},
+        {
+            "map": [
+                [{"text": "b"}, {"ref": OBJECT}],
+                [{"text": "a"}, {"actor": {"id": ACTOR, "class": "C"}}],
+                [{"text": "c"}, {"ref": OBJECT}],
+            ]
+        },
     ),
     (
         "buffers are numbered in the order of the sorted map",
         {"map": [[{"text": "b"}, {"bytes": "01" * 4096}], [{"text": "a"}, {"bytes": "02" * 4096}]]},
     ),
     ("protobuf message", {"protobuf": {"name": "google.protobuf.Duration", "data": "0805"}}),
-    ("protobuf message in a buffer", {"protobuf": {"name": "google.protobuf.BytesValue", "data": "0a8320" + "00" * 4099}}),
+    (
+        "protobuf message in a buffer",
+        {"protobuf": {"name": "google.protobuf.BytesValue", "data": "0a8320" + "00" * 4099}},
+    ),
 ]
 
 # Valid forms that a writer does not choose.
@@ -294,7 +337,11 @@ LONGER: list[tuple[str, dict[str, Any], bytes]] = [
     ("-1 in 8 bits", {"int": "-1"}, b"\xd0\xff"),
     ("text with a 32-bit length", {"text": "a"}, b"\xdb\x00\x00\x00\x01a"),
     ("list with a 16-bit length", {"list": [{"nil": None}]}, b"\xdc\x00\x01\xc0"),
-    ("map out of order", {"map": [[{"text": "a"}, {"int": "1"}], [{"text": "b"}, {"int": "2"}]]}, b"\x82\xa1b\x02\xa1a\x01"),
+    (
+        "map out of order",
+        {"map": [[{"text": "a"}, {"int": "1"}], [{"text": "b"}, {"int": "2"}]]},
+        b"\x82\xa1b\x02\xa1a\x01",
+    ),
     ("time 0 in 96 bits", {"time": {"seconds": "0", "nanoseconds": 0}}, ext(-1, bytes(12))),
     ("5 as a large integer", {"int": "5"}, ext(7, b"\x05\x00")),
     ("ref in an 8-bit extension", {"ref": OBJECT}, b"\xc7\x04\x05" + bytes(4)),
@@ -302,7 +349,10 @@ LONGER: list[tuple[str, dict[str, Any], bytes]] = [
 
 PICKLES = [
     ("Python object", {"pickle": {"type": "__main__.Model", "stream": "80054e2e", "buffers": []}}),
-    ("Python object with buffers", {"pickle": {"type": "numpy.matrix", "stream": "80" * 5000, "buffers": ["01", "02"]}}),
+    (
+        "Python object with buffers",
+        {"pickle": {"type": "numpy.matrix", "stream": "80" * 5000, "buffers": ["01", "02"]}},
+    ),
 ]
 
 MALFORMED: list[tuple[str, bytes, list[bytes]]] = [
@@ -333,7 +383,11 @@ MALFORMED: list[tuple[str, bytes, list[bytes]]] = [
     ("large integer without bytes", ext(7, b""), []),
     ("duration of four bytes", ext(9, bytes(4)), []),
     ("protobuf message without a name", ext(11, b"\x90"), []),
-    ("protobuf message with bytes left over", ext(11, b"\x92" + text("google.protobuf.Duration") + b"\xc4\x00\xc0"), []),
+    (
+        "protobuf message with bytes left over",
+        ext(11, b"\x92" + text("google.protobuf.Duration") + b"\xc4\x00\xc0"),
+        [],
+    ),
     ("Python object without a name", ext(12, b"\x91\x01"), []),
 ]
 
@@ -341,7 +395,14 @@ MALFORMED: list[tuple[str, bytes, list[bytes]]] = [
 def vector(name: str, value: dict[str, Any], **more: Any) -> dict[str, Any]:
     w = Writer()
     meta = w.encode(value)
-    return {"name": name, "value": value, "meta": meta.hex(), "buffers": [b.hex() for b in w.buffers], "refs": w.refs.hex(), **more}
+    return {
+        "name": name,
+        "value": value,
+        "meta": meta.hex(),
+        "buffers": [b.hex() for b in w.buffers],
+        "refs": w.refs.hex(),
+        **more,
+    }
 
 
 def stored_vectors() -> list[dict[str, Any]]:
@@ -386,8 +447,16 @@ def document() -> str:
         values.append(v | {"meta": meta.hex()})
     values += [vector(name, v, decode_only=True, not_portable=v["pickle"]["type"]) for name, v in PICKLES]
     malformed = [{"name": n, "meta": m.hex(), "buffers": [b.hex() for b in bs], "refs": ""} for n, m, bs in MALFORMED]
-    sections = {"values": values, "malformed": malformed, "stored": stored_vectors(), "stored_malformed": broken_blocks()}
-    lines = [f'"{section}": [\n' + ",\n".join(json.dumps(v, ensure_ascii=False) for v in vectors) + "\n]" for section, vectors in sections.items()]
+    sections = {
+        "values": values,
+        "malformed": malformed,
+        "stored": stored_vectors(),
+        "stored_malformed": broken_blocks(),
+    }
+    lines = [
+        f'"{section}": [\n' + ",\n".join(json.dumps(v, ensure_ascii=False) for v in vectors) + "\n]"
+        for section, vectors in sections.items()
+    ]
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 

@@ -51,7 +51,11 @@ LISTERS: dict[str, Callable[[Path], list[str]]] = {
 
 def recorded(surface: str, records: Path = RECORDS) -> dict[str, str]:
     """Returns the recorded features of one surface, each with the name of its record."""
-    return {line: file.parent.name for file in sorted(records.glob(f"*/{surface}.txt")) for line in file.read_text().splitlines()}
+    return {
+        line: file.parent.name
+        for file in sorted(records.glob(f"*/{surface}.txt"))
+        for line in file.read_text().splitlines()
+    }
 
 
 def removals(surface: str, checkout: Path, records: Path = RECORDS) -> list[str]:
@@ -63,7 +67,11 @@ def removals(surface: str, checkout: Path, records: Path = RECORDS) -> list[str]
         problems = {feature: python_api.problem(feature) for feature in promised}
     else:
         problems = dict.fromkeys(promised.keys() - LISTERS[surface](checkout), "it is gone or has changed")
-    return [f"{surface}: {promised[feature]} offered `{feature}`, but {why}" for feature, why in sorted(problems.items()) if why]
+    return [
+        f"{surface}: {promised[feature]} offered `{feature}`, but {why}"
+        for feature, why in sorted(problems.items())
+        if why
+    ]
 
 
 def record(name: str, checkout: Path) -> None:
@@ -79,7 +87,9 @@ def main() -> int:
     """Runs the command and returns its exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--record", metavar="NAME", help="write a new record instead of checking")
-    parser.add_argument("--checkout", type=Path, default=HERE.parents[1], help="the checkout to look at (default: this one)")
+    parser.add_argument(
+        "--checkout", type=Path, default=HERE.parents[1], help="the checkout to look at (default: this one)"
+    )
     args = parser.parse_args()
     checkout = args.checkout.resolve()
     sys.path.insert(0, str(checkout / "clients" / "python" / "src"))
@@ -90,7 +100,9 @@ def main() -> int:
     if problems:
         print(*problems, "Programs that use these no longer work. Restore each feature; an alias is enough.", sep="\n")
         return 1
-    print("All recorded features are there:", ", ".join(f"{len(recorded(surface))} of {surface}" for surface in LISTERS))
+    print(
+        "All recorded features are there:", ", ".join(f"{len(recorded(surface))} of {surface}" for surface in LISTERS)
+    )
     return 0
 
 

@@ -8,14 +8,22 @@ from collections.abc import Iterator
 from pathlib import Path
 
 # The help texts leave these out, so each is tried instead.
-_HIDDEN = [(command, flag) for command in ("up", "join") for flag in ("--num-cpus", "--num-gpus", "--object-spilling-directory")]
+_HIDDEN = [
+    (command, flag)
+    for command in ("up", "join")
+    for flag in ("--num-cpus", "--num-gpus", "--object-spilling-directory")
+]
 _FLAG = re.compile(r"^  (?:(-\w), |    )(--[\w-]+)( \S+)?(?:  |$)", re.MULTILINE)
 
 
 def features(mobula: Path, generator: Path) -> list[str]:
     """Returns one line for each subcommand and each flag. A flag that takes a value ends in ``VALUE``."""
     lines = list(_walk(mobula, []))
-    lines += [f"mobula {command} {flag} VALUE" for command, flag in _HIDDEN if _run(mobula, command, flag, "1", "--help").returncode == 0]
+    lines += [
+        f"mobula {command} {flag} VALUE"
+        for command, flag in _HIDDEN
+        if _run(mobula, command, flag, "1", "--help").returncode == 0
+    ]
     usage = _run(generator, "-help")
     lines += [f"mobula-gen {flag}" for flag in re.findall(r"^  (-[\w-]+)", usage.stdout + usage.stderr, re.MULTILINE)]
     return sorted(set(lines))

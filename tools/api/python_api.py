@@ -1,7 +1,8 @@
 """Lists the public API of the imported mobula package, and checks recorded features against it.
 
-A feature is a module (``mobula.dag``), a name in a module or class (``mobula.dag:DAGNode.execute``), or a name with the parameters
-that it takes (``mobula:get(refs, *, timeout=)``). The package is imported and not parsed, because many of its names exist only at run time.
+A feature is a module (``mobula.dag``), a name in a module or class (``mobula.dag:DAGNode.execute``), or a name with the
+parameters that it takes (``mobula:get(refs, *, timeout=)``). The package is imported and not parsed, because many of
+its names exist only at run time.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _FEATURE = re.compile(r"([\w.]+)(?::([\w.]+))?(?:\((.*)\))?")
 _SPECIAL_METHODS = frozenset(
-    f"__{name}__" for name in "call iter next len getitem setitem contains enter exit aiter anext await aenter aexit add and or invert".split()
+    f"__{name}__"
+    for name in (
+        "call iter next len getitem setitem contains enter exit aiter anext await aenter aexit add and or invert"
+    ).split()
 )
 # Two versions gave different names to one parameter. Both names are accepted, and they share a position.
 _SYNONYMS = {
@@ -72,7 +76,11 @@ def problem(feature: str) -> str | None:
     if not callable(value):
         return "it cannot be called"
     now = _parameters(value)
-    return None if now is None else _incompatibility(_parse(parameters), now, _SYNONYMS.get(f"{module}:{path}", frozenset()))
+    return (
+        None
+        if now is None
+        else _incompatibility(_parse(parameters), now, _SYNONYMS.get(f"{module}:{path}", frozenset()))
+    )
 
 
 def _module_names(package: str) -> list[str]:
@@ -82,21 +90,39 @@ def _module_names(package: str) -> list[str]:
     names = {name for name in names if "._" not in name}
     if (root / "ray" / "_library.py").exists():  # Ray's module paths for the libraries have no files.
         library = importlib.import_module(f"{package}.ray._library")
-        names |= {declared for name in sorted(names) if name.startswith(f"{package}.ray.") for declared in library.modules(name)}
-    return sorted((name for name in names if "._" not in name), key=lambda name: (".ray" in name, name.count("."), name))
+        names |= {
+            declared
+            for name in sorted(names)
+            if name.startswith(f"{package}.ray.")
+            for declared in library.modules(name)
+        }
+    return sorted(
+        (name for name in names if "._" not in name), key=lambda name: (".ray" in name, name.count("."), name)
+    )
 
 
 def _own_names(module: ModuleType) -> set[str]:
-    """Returns the names that a module exports or defines. A name that it merely imports for its own use is not public."""
+    """Returns the names that a module exports or defines.
+
+    A name that it merely imports for its own use is not public.
+    """
     names = set(getattr(module, "__all__", ()))
-    if "__all__" not in vars(module):  # One of Ray's module paths computes its list, which may include what its source imports.
+    # One of Ray's module paths computes its list, which may include what its source imports.
+    if "__all__" not in vars(module):
         names = {name for name in names if not _is_standard(name, getattr(module, name, None))}
     file = vars(module).get("__file__")
     for statement in ast.parse(Path(file).read_text()).body if file else ():
         match statement:
-            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) | ast.ClassDef(name=name) | ast.AnnAssign(target=ast.Name(id=name)):
+            case (
+                ast.FunctionDef(name=name)
+                | ast.AsyncFunctionDef(name=name)
+                | ast.ClassDef(name=name)
+                | ast.AnnAssign(target=ast.Name(id=name))
+            ):
                 names.add(name)
-            case ast.Assign(targets=[ast.Name(id=name)], value=value) if not ast.unparse(value).startswith(("TypeVar(", "ParamSpec(")):
+            case ast.Assign(targets=[ast.Name(id=name)], value=value) if not ast.unparse(value).startswith(
+                ("TypeVar(", "ParamSpec(")
+            ):
                 names.add(name)
     return {name for name in names if not name.startswith("_") and hasattr(module, name)}
 
@@ -109,12 +135,17 @@ def _is_standard(name: str, value: object) -> bool:
     """Reports whether a name is that of a standard module, or of a standard type that annotations use."""
     if inspect.ismodule(value):
         return name in sys.stdlib_module_names
-    return any(vars(importlib.import_module(home)).get(name, name) is value for home in ("__future__", "collections.abc", "typing"))
+    return any(
+        vars(importlib.import_module(home)).get(name, name) is value
+        for home in ("__future__", "collections.abc", "typing")
+    )
 
 
 def _fields(value: object) -> set[str]:
     """Returns the attributes that a class declares for its instances."""
-    return {name for base in value.__mro__ for name in inspect.get_annotations(base)} if inspect.isclass(value) else set()
+    return (
+        {name for base in value.__mro__ for name in inspect.get_annotations(base)} if inspect.isclass(value) else set()
+    )
 
 
 def _describe(path: str, value: object, package: str) -> Iterator[str]:
@@ -124,7 +155,8 @@ def _describe(path: str, value: object, package: str) -> Iterator[str]:
         return
     own = [base for base in value.__mro__ if _is_from(base, package)]
     for name in sorted({name for base in own for name in (*vars(base), *inspect.get_annotations(base))}):
-        # A class may have a member of Ray's only to raise an AttributeError that explains its absence. That member is no feature.
+        # A class may have a member of Ray's only to raise an AttributeError that explains its absence. That member is
+        # no feature.
         offered = hasattr(value, name) or name in _fields(value)
         if offered and (not name.startswith("_") or name in _SPECIAL_METHODS):
             member = getattr(value, name, None)
@@ -144,7 +176,10 @@ def _parameters(value: object) -> list[Parameter] | None:
 
 
 def _format(parameters: list[Parameter]) -> str:
-    bare = [p.replace(annotation=Parameter.empty, default=Parameter.empty if p.default is Parameter.empty else None) for p in parameters]
+    bare = [
+        p.replace(annotation=Parameter.empty, default=Parameter.empty if p.default is Parameter.empty else None)
+        for p in parameters
+    ]
     return str(inspect.Signature(bare))[1:-1].replace("=None", "=")
 
 

@@ -84,19 +84,25 @@ def test_a_removed_python_module_is_found(package):
 
 
 def test_a_name_that_only_getattr_offers_is_recorded(package):
-    package("def __getattr__(name):\n    import sample.extra\n    return getattr(sys.modules['sample.extra'], name)\nimport sys")
+    package(
+        "def __getattr__(name):\n    import sample.extra\n    return getattr(sys.modules['sample.extra'], name)\n"
+        "import sys"
+    )
     Path(importlib.import_module("sample").__path__[0], "extra.py").write_text("class Late: ...")
     assert "sample:Late()" in python_api.features("sample")
 
 
 def test_a_member_that_only_refuses_is_not_recorded(package):
-    package("class _Refusal:\n    def __get__(self, *_):\n        raise AttributeError\nclass Row:\n    kept = 1\n    refused = _Refusal()")
+    package(
+        "class _Refusal:\n    def __get__(self, *_):\n        raise AttributeError\nclass Row:\n    kept = 1\n"
+        "    refused = _Refusal()"
+    )
     assert python_api.features("sample") == ["sample", "sample.extra", "sample:Row()", "sample:Row.kept"]
 
 
 SIGNATURES = [
-    "", "a", "a=", "a, b", "a, b=", "b, a", "a=, b=", "a, /", "a, /, b=", "a, *, b", "a, *, b=", "*, a", "*args", "a, *args", "**kw", "a, **kw",
-    "*args, **kw",
+    "", "a", "a=", "a, b", "a, b=", "b, a", "a=, b=", "a, /", "a, /, b=", "a, *, b", "a, *, b=", "*, a", "*args",
+    "a, *args", "**kw", "a, **kw", "*args, **kw",
 ]  # fmt: skip
 
 
@@ -109,7 +115,8 @@ def test_no_signature_passes_that_refuses_a_call_which_was_valid(before):
             return False
         return True
 
-    # A function that takes **kw and gains a named parameter is compatible, although that name can now collide with a position.
+    # A function that takes **kw and gains a named parameter is compatible, although that name can now collide with a
+    # position.
     keywords = ["", "z"] if "**" in before and "a," not in before else ["", "a", "b", "ab", "z"]
     calls = [call for call in itertools.product(range(4), keywords) if accepts(before, *call)]
     assert python_api._incompatibility(python_api._parse(before), python_api._parse(before), frozenset()) is None
@@ -129,7 +136,9 @@ def test_no_signature_passes_that_refuses_a_call_which_was_valid(before):
 def test_a_recorded_feature_that_the_checkout_lacks_is_reported(tmp_path, surface, kept, removed):
     (tmp_path / "old").mkdir()
     (tmp_path / "old" / f"{surface}.txt").write_text(f"{kept}\n{removed}\n")
-    assert check.removals(surface, CHECKOUT, tmp_path) == [f"{surface}: old offered `{removed}`, but it is gone or has changed"]
+    assert check.removals(surface, CHECKOUT, tmp_path) == [
+        f"{surface}: old offered `{removed}`, but it is gone or has changed"
+    ]
 
 
 def test_a_missing_record_is_a_failure(tmp_path):

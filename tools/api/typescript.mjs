@@ -2,24 +2,29 @@
 //
 // Usage: node typescript.mjs PACKAGE_DIR
 //
-// The features are the exported names, the members of classes and interfaces, the strings of union types, and the number of arguments
-// that each function takes.
+// The features are the exported names, the members of classes and interfaces, the strings of union types, and the
+// number of arguments that each function takes.
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 
 const root = resolve(process.argv[2]);
-const compiler = createRequire(new URL("../../clients/typescript/package.json", import.meta.url)).resolve("typescript/unstable/sync");
+const compiler = createRequire(new URL("../../clients/typescript/package.json", import.meta.url)).resolve(
+  "typescript/unstable/sync",
+);
 const { API, SignatureKind, SymbolFlags } = await import(compiler);
 const lines = new Set();
 
 /** Reports whether the package itself declares a member, so that the members of Error and Promise are left out. */
-const isOwn = (symbol) => !/^(#|__)/.test(symbol.name) && symbol.declarations.some((node) => !node.path.includes("/node_modules/"));
+const isOwn = (symbol) =>
+  !/^(#|__)/.test(symbol.name) && symbol.declarations.some((node) => !node.path.includes("/node_modules/"));
 
 function addCalls(checker, name, type, kind) {
   for (const signature of checker.getSignaturesOfType(type, kind)) {
     const parameters = signature.getParameters().map((symbol) => symbol.valueDeclaration?.resolve());
-    const required = parameters.filter((node) => !node?.questionToken && !node?.initializer && !node?.dotDotDotToken).length;
+    const required = parameters.filter(
+      (node) => !node?.questionToken && !node?.initializer && !node?.dotDotDotToken,
+    ).length;
     for (let count = required; count <= parameters.length; count++) lines.add(`${name} takes ${count} arguments`);
   }
 }

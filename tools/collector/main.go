@@ -17,7 +17,9 @@ import (
 
 func main() {
 	settings := otelcol.CollectorSettings{BuildInfo: component.NewDefaultBuildInfo(), Factories: factories}
-	settings.ConfigProviderSettings.ResolverSettings.ProviderFactories = []confmap.ProviderFactory{envprovider.NewFactory()}
+	settings.ConfigProviderSettings.ResolverSettings.ProviderFactories = []confmap.ProviderFactory{
+		envprovider.NewFactory(),
+	}
 	if err := otelcol.NewCommand(settings).Execute(); err != nil {
 		os.Exit(1) // the command has printed it
 	}

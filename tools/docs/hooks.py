@@ -1,8 +1,8 @@
 """MkDocs hooks that turn the repository's pages into a site.
 
-The pages are written to be read in the repository, so their links are paths in the repository. These hooks add the pages that are stored
-outside docs/, translate each link for the site, complete the navigation, and generate the command reference from ``--help``.
-TypeDoc then adds the TypeScript API reference to the finished site.
+The pages are written to be read in the repository, so their links are paths in the repository. These hooks add the
+pages that are stored outside docs/, translate each link for the site, complete the navigation, and generate the command
+reference from ``--help``. TypeDoc then adds the TypeScript API reference to the finished site.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ log = logging.getLogger("mkdocs.hooks")  # A warning here fails a strict build.
 
 
 class Links(Extension, Treeprocessor):
-    """Translates the links of a page from paths in the repository to paths in the site, or to the address of a source file."""
+    """Translates the links of a page from paths in the repository to paths in the site.
+
+    A link to a source file gets the address of that file.
+    """
 
     def __init__(self, source_url: str, outside_pages: dict[str, str]) -> None:
         Extension.__init__(self)
@@ -66,7 +69,10 @@ class Links(Extension, Treeprocessor):
         return posixpath.relpath(page, posixpath.dirname(self.page) or ".") + anchor
 
     def _page_of(self, target: str) -> str | None:
-        """Returns the site's path for a path in the repository, or None if the site does not contain it. A folder leads to its first page."""
+        """Returns the site's path for a path in the repository, or None if the site does not contain it.
+
+        A folder leads to its first page.
+        """
         if (ROOT / target).is_dir():
             pages = sorted((ROOT / target).glob("*.md"), key=lambda page: (page.name != "README.md", page.name))
             return self._page_of(f"{target}/{pages[0].name}") if pages else None
@@ -74,7 +80,8 @@ class Links(Extension, Treeprocessor):
 
 
 def on_config(config: MkDocsConfig) -> None:
-    gc.set_threshold(200_000, 50, 100)  # Most objects live until the end, and the default collections take a fifth of the build's time.
+    # Most objects live until the end, and the default collections take a fifth of the build's time.
+    gc.set_threshold(200_000, 50, 100)
     config.markdown_extensions.append(Links(config.extra["source_url"], config.extra["outside_pages"]))
 
 
@@ -95,7 +102,9 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     links.page = page.file.src_uri
     if COMMANDS_MARK in markdown:
         return markdown.replace(COMMANDS_MARK, "\n".join(help_sections([])))
-    return markdown.replace(TYPEDOC_MARK, '<a class="md-button" href="typescript-api/index.html">Open the reference</a>')
+    return markdown.replace(
+        TYPEDOC_MARK, '<a class="md-button" href="typescript-api/index.html">Open the reference</a>'
+    )
 
 
 def on_post_build(config: MkDocsConfig) -> None:
@@ -105,7 +114,10 @@ def on_post_build(config: MkDocsConfig) -> None:
 
 
 def walk(nav: list[Any]) -> Iterator[tuple[str, Any]]:
-    """Yields every entry of the navigation as its title and its value, which is the path of a page or a list of entries."""
+    """Yields every entry of the navigation as its title and its value.
+
+    The value is the path of a page or a list of entries.
+    """
     for entry in nav:
         ((title, value),) = entry.items() if isinstance(entry, dict) else [("", entry)]
         yield title, value
@@ -115,11 +127,19 @@ def walk(nav: list[Any]) -> Iterator[tuple[str, Any]]:
 
 def help_sections(command: list[str]) -> Iterator[str]:
     """Yields a section with the ``--help`` of a command of bin/mobula, and then the sections of its subcommands."""
-    env = os.environ | {"MOBULA_PYTHON": str(ROOT / ".venv" / "bin" / "python")}  # The subcommands of `mobula serve` are written in Python.
+    # The subcommands of `mobula serve` are written in Python.
+    env = os.environ | {"MOBULA_PYTHON": str(ROOT / ".venv" / "bin" / "python")}
     text = subprocess.check_output([ROOT / "bin" / "mobula", *command, "--help"], env=env, text=True, timeout=60)
     yield f"{'###' if len(command) > 1 else '##'} `{' '.join(['mobula', *command])}`\n\n```text\n{text}```\n"
-    # Below "Usage:", each subcommand has a line in one of the groups of commands. The other paragraphs may have lines that look the same.
+    # Below "Usage:", each subcommand has a line in one of the groups of commands. The other paragraphs may have lines
+    # that look the same.
     _, *paragraphs = text.partition("\nUsage:\n")[2].split("\n\n")
-    groups = [paragraph for paragraph in paragraphs if not paragraph.startswith(("Aliases:", "Examples:", "Flags:", "Global Flags:"))]
-    for name in sorted(set(re.findall(r"^  ([a-z][a-z-]*) ", "\n".join(groups), re.MULTILINE)) - {"completion", "help"}):
+    groups = [
+        paragraph
+        for paragraph in paragraphs
+        if not paragraph.startswith(("Aliases:", "Examples:", "Flags:", "Global Flags:"))
+    ]
+    for name in sorted(
+        set(re.findall(r"^  ([a-z][a-z-]*) ", "\n".join(groups), re.MULTILINE)) - {"completion", "help"}
+    ):
         yield from help_sections([*command, name])

@@ -1,5 +1,6 @@
-// Protofilter runs a protoc plugin for only some of the schemas. A template of buf cannot choose files for a single plugin.
-// It also shortens the methods UnmarshalVT and UnmarshalVTUnsafe, because the linker keeps them in every user's program.
+// Protofilter runs a protoc plugin for only some of the schemas. A template of buf cannot choose files for a single
+// plugin. It also shortens the methods UnmarshalVT and UnmarshalVTUnsafe, because the linker keeps them in every user's
+// program.
 //
 // Usage:
 //
@@ -41,7 +42,9 @@ func run(args []string) error {
 	if err = proto.Unmarshal(encoded, &request); err != nil {
 		return fmt.Errorf("decode the request: %w", err)
 	}
-	request.FileToGenerate = slices.DeleteFunc(request.FileToGenerate, func(file string) bool { return !slices.Contains(files, file) })
+	request.FileToGenerate = slices.DeleteFunc(request.FileToGenerate, func(file string) bool {
+		return !slices.Contains(files, file)
+	})
 	if encoded, err = proto.Marshal(&request); err != nil {
 		return fmt.Errorf("encode the request: %w", err)
 	}
@@ -71,13 +74,14 @@ func run(args []string) error {
 	return err
 }
 
-// decodedInPlace are the messages on the path of every task, which Mobula decodes without copying their strings and bytes.
+// decodedInPlace are the messages on the path of every task, which Mobula decodes without copying their strings and
+// bytes.
 var decodedInPlace = []string{"Block", "Execute", "RefArg", "Release", "ResolvedArg", "Result", "Submit", "Value"}
 
 var unsafeMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVTUnsafe\(dAtA \[\]byte\) error \{\n.*?\n\}$`)
 
-// shortenUnsafe makes the UnmarshalVTUnsafe of all other messages call UnmarshalVT. Those methods are public, so they must stay, and the
-// linker keeps them in every user's program.
+// shortenUnsafe makes the UnmarshalVTUnsafe of all other messages call UnmarshalVT. Those methods are public, so they
+// must stay, and the linker keeps them in every user's program.
 func shortenUnsafe(source string) string {
 	source = unsafeMethod.ReplaceAllStringFunc(source, func(method string) string {
 		if slices.Contains(decodedInPlace, unsafeMethod.FindStringSubmatch(method)[1]) {
@@ -92,36 +96,45 @@ func shortenUnsafe(source string) string {
 	return source
 }
 
-var rpcMethod = regexp.MustCompile(`(?ms)^(func \(m \*(?:\w+Request|\w+Response|Room|NodeLoad|BundleDemand)\) UnmarshalVT\(dAtA \[\]byte\) error \{\n).*?\n\}$`)
+var rpcMethod = regexp.MustCompile(
+	`(?ms)^(func \(m \*(?:\w+Request|\w+Response|Room|NodeLoad|BundleDemand)\) UnmarshalVT\(dAtA \[\]byte\) error \{\n).*?\n\}$`,
+)
 
-// shortenRPCs makes the UnmarshalVT of the control plane's requests and responses use reflection, as gRPC does for them anyway. Only the
-// messages of the log and of snapshots need the generated code.
+// shortenRPCs makes the UnmarshalVT of the control plane's requests and responses use reflection, as gRPC does for them
+// anyway. Only the messages of the log and of snapshots need the generated code.
 func shortenRPCs(source string) string {
-	source = rpcMethod.ReplaceAllString(source, "${1}\treturn proto.UnmarshalOptions{Merge: true}.Unmarshal(dAtA, m)\n}")
+	source = rpcMethod.ReplaceAllString(source,
+		"${1}\treturn proto.UnmarshalOptions{Merge: true}.Unmarshal(dAtA, m)\n}")
 	return strings.Replace(source, "\tprotoimpl \"", "\tproto \"google.golang.org/protobuf/proto\"\n\tprotoimpl \"", 1)
 }
 
-var varintLoop = regexp.MustCompile(`(?s)(\t+)for shift := uint\(0\); ; shift \+= 7 \{\n.*?\n\t+([\w.]+) \|= ([\w.]+)\(b&0x7F\) << shift\n.*?break\n\t+\}\n\t+\}\n`)
+var varintLoop = regexp.MustCompile(
+	`(?s)(\t+)for shift := uint\(0\); ; shift \+= 7 \{\n.*?\n\t+([\w.]+) \|= ([\w.]+)\(b&0x7F\) << shift\n.*?break\n\t+\}\n\t+\}\n`,
+)
 
 // decodedOften are the messages on the path of every task whose strings and bytes are copied.
 var decodedOften = []string{"Done", "Execute", "Put", "Result"}
 
 var copyingMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVT\(dAtA \[\]byte\) error \{\n.*?\n\}$`)
 
-// shortenVarints makes the decoders share the loop that reads a varint. That costs a call, so it is only for messages off the path of tasks.
+// shortenVarints makes the decoders share the loop that reads a varint. That costs a call, so it is only for messages
+// off the path of tasks.
 func shortenVarints(source string) string {
 	return copyingMethod.ReplaceAllStringFunc(source, func(method string) string {
 		if slices.Contains(decodedOften, copyingMethod.FindStringSubmatch(method)[1]) {
 			return method
 		}
 		return varintLoop.ReplaceAllString(method,
-			"${1}if varint, err := readVarint(dAtA, &iNdEx); err != nil {\n${1}\treturn err\n${1}} else {\n${1}\t${2} |= ${3}(varint)\n${1}}\n")
+			"${1}if varint, err := readVarint(dAtA, &iNdEx); err != nil {\n${1}\treturn err\n${1}} else {\n"+
+				"${1}\t${2} |= ${3}(varint)\n${1}}\n")
 	})
 }
 
 var (
 	wireTypeCall = regexp.MustCompile(`fmt\.Errorf\("proto: wrong wireType = %d for field (\w+)", wireType\)`)
-	tagChecks    = regexp.MustCompile(`if wireType == 4 \{\n\t+return fmt\.Errorf\("proto: (\w+): wiretype end group.*\n\t+\}\n\t+if fieldNum <= 0 \{\n(\t+)return .*`)
+	tagChecks    = regexp.MustCompile(
+		`if wireType == 4 \{\n\t+return fmt\.Errorf\("proto: (\w+): wiretype end group.*\n\t+\}\n\t+if fieldNum <= 0 \{\n(\t+)return .*`,
+	)
 )
 
 // sharedFunctions is added to one file of the generated package.
@@ -155,10 +168,12 @@ func readVarint(data []byte, at *int) (v uint64, err error) {
 }
 `
 
-// shortenErrors makes all messages share the code that reports a wrong wire type or tag. The text of the errors stays the same.
+// shortenErrors makes all messages share the code that reports a wrong wire type or tag. The text of the errors stays
+// the same.
 func shortenErrors(source string) string {
 	source = wireTypeCall.ReplaceAllString(source, `wireTypeError(wireType, "$1")`)
-	source = tagChecks.ReplaceAllString(source, "if wireType == 4 || fieldNum <= 0 {\n${2}return tagError(wire, \"${1}\")")
+	source = tagChecks.ReplaceAllString(source,
+		"if wireType == 4 || fieldNum <= 0 {\n${2}return tagError(wire, \"${1}\")")
 	if !strings.Contains(source, "fmt.") {
 		source = strings.Replace(source, "\tfmt \"fmt\"\n", "", 1)
 	}

@@ -1,7 +1,8 @@
 """Builds the packages of a release into dist/, and publishes nothing. `make release` runs it.
 
-It works in a copy of the tracked files, so no other file can get into a package, and the checkout's own builds stay as they are.
-dist/ is replaced only when all packages are built. docs/internals/checklists/make-a-release.md has the steps around it.
+It works in a copy of the tracked files, so no other file can get into a package, and the checkout's own builds stay as
+they are. dist/ is replaced only when all packages are built. docs/internals/checklists/make-a-release.md has the steps
+around it.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ class Release:
         self.hatch("python", "sdist")
         self.hatch("python-ray", "wheel")
         (self.source / licenses.NAME).write_text(licenses.third_party(self.source), encoding="utf-8")
-        shutil.copy(self.source / licenses.NAME, self.source / "clients/python")  # Only the packages with executables need it.
+        # Only the packages with executables need it.
+        shutil.copy(self.source / licenses.NAME, self.source / "clients/python")
         for platform in PLATFORMS:
             announce(f"{platform}: the executables, the archive and the wheels")
             self.build_archive(platform)
@@ -78,7 +80,16 @@ class Release:
 
     def build_wheel(self, platform: Platform, wheel: Wheel) -> None:
         """Builds a wheel around the platform's executable. clients/python/hatch_build.py describes the variables."""
-        compiler = [sys.executable, "-m", "ziglang", "cc", f"--target={wheel.zig_target}", "-mcpu=baseline", "-s", f"-I{self.work / 'include'}"]
+        compiler = [
+            sys.executable,
+            "-m",
+            "ziglang",
+            "cc",
+            f"--target={wheel.zig_target}",
+            "-mcpu=baseline",
+            "-s",
+            f"-I{self.work / 'include'}",
+        ]
         self.hatch(
             "python",
             "wheel",
@@ -93,7 +104,18 @@ class Release:
     def hatch(self, project: str, target: str, **variables: str) -> None:
         """Builds a wheel or the source distribution of a Python project in clients/."""
         env = {"SOURCE_DATE_EPOCH": str(self.time), **variables}
-        run(sys.executable, "-m", "hatchling", "build", "-t", target, "-d", self.packages, cwd=self.source / "clients" / project, env=env)
+        run(
+            sys.executable,
+            "-m",
+            "hatchling",
+            "build",
+            "-t",
+            target,
+            "-d",
+            self.packages,
+            cwd=self.source / "clients" / project,
+            env=env,
+        )
 
     def build_npm_packages(self) -> None:
         """Compiles the TypeScript client, and packs it and each platform's executable."""
@@ -105,12 +127,18 @@ class Release:
 
 
 def copy_python_headers(target: Path) -> None:
-    """Copies this Python's headers. They serve both architectures, whose types in the limited API have the same sizes."""
+    """Copies this Python's headers.
+
+    They serve both architectures, whose types in the limited API have the same sizes.
+    """
     headers = Path(sysconfig.get_path("include"))
     if not (headers / "Python.h").is_file():
-        raise ReleaseError(f"Python's headers are not in {headers}: install them, such as with Debian's package python3-dev")
+        raise ReleaseError(
+            f"Python's headers are not in {headers}: install them, such as with Debian's package python3-dev"
+        )
     shutil.copytree(headers, target)
-    # Debian's pyconfig.h only includes the file of the target's architecture, and just this machine's file is installed.
+    # Debian's pyconfig.h only includes the file of the target's architecture, and just this machine's file is
+    # installed.
     configuration = headers.parent / (sysconfig.get_config_var("MULTIARCH") or "") / headers.name / "pyconfig.h"
     if configuration.is_file():
         shutil.copy(configuration, target)

@@ -28,7 +28,9 @@ class Machine:
     def sh(self, script: str) -> str:
         """Runs a script in the directory, and returns its standard output. The script must succeed."""
         command = ["bash", "-euo", "pipefail", "-c", script]
-        done = subprocess.run(command, cwd=self.directory, env=self.env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        done = subprocess.run(
+            command, cwd=self.directory, env=self.env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+        )
         assert done.returncode == 0, f"{script}\nexit status {done.returncode}\n{done.stdout}\n{done.stderr}"
         return done.stdout
 
@@ -43,7 +45,11 @@ def machine() -> Iterator[Machine]:
         for name in PROGRAMS:
             (home / "bin" / name).symlink_to(shutil.which(name) or pytest.fail(f"{name} is not on PATH"))
         # HOME stays, because it has the settings with which pip and npm fetch the dependencies.
-        env = {name: value for name, value in os.environ.items() if not name.startswith(("MOBULA_", "RAY_", "PYTHON", "GO", "VIRTUAL_ENV"))}
+        env = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("MOBULA_", "RAY_", "PYTHON", "GO", "VIRTUAL_ENV"))
+        }
         env |= {"PATH": str(home / "bin"), "XDG_STATE_HOME": str(home / "state"), "PIP_DISABLE_PIP_VERSION_CHECK": "1"}
         env |= {"npm_config_audit": "false", "npm_config_fund": "false", "npm_config_update_notifier": "false"}
         yield Machine(home / "app", env)

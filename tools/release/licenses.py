@@ -22,7 +22,10 @@ _MODULE_FORMAT = "{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}
 def third_party(source: Path) -> str:
     """Returns the licences of Go, of the modules that are linked on any platform, and of the dashboard's pages."""
     sections = {"The Go standard library": read_licenses(Path(run("go", "env", "GOROOT", cwd=source).strip()))}
-    listed = "".join(run("go", "list", "-deps", "-f", _MODULE_FORMAT, *PROGRAMS, cwd=source, env=p.go_environment()) for p in PLATFORMS)
+    listed = "".join(
+        run("go", "list", "-deps", "-f", _MODULE_FORMAT, *PROGRAMS, cwd=source, env=p.go_environment())
+        for p in PLATFORMS
+    )
     for line in sorted(set(filter(None, listed.splitlines()))):
         module, directory = line.split(" ", 1)
         sections[module] = read_licenses(Path(directory))

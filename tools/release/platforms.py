@@ -17,7 +17,10 @@ class Wheel:
 
 @dataclass(frozen=True, slots=True)
 class Platform:
-    """An operating system and an architecture. `system` and `arch` are Go's names, and `npm` is Node.js's name for the pair."""
+    """An operating system and an architecture.
+
+    `system` and `arch` are Go's names, and `npm` is Node.js's name for the pair.
+    """
 
     system: str
     arch: str
@@ -37,7 +40,9 @@ class Platform:
 
 def _linux_wheels(machine: str) -> tuple[Wheel, ...]:
     """The extension is linked with glibc, so musl gets a wheel of its own."""
-    return Wheel(f"manylinux_2_17_{machine}.manylinux2014_{machine}", f"{machine}-linux-gnu.2.17"), Wheel(f"musllinux_1_1_{machine}")
+    return Wheel(f"manylinux_2_17_{machine}.manylinux2014_{machine}", f"{machine}-linux-gnu.2.17"), Wheel(
+        f"musllinux_1_1_{machine}"
+    )
 
 
 # No test can load an extension for macOS, so those wheels have none. Go 1.26 needs macOS 12.

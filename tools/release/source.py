@@ -58,7 +58,10 @@ def build_version(root: Path) -> str:
 
 
 def copy_tracked(root: Path, target: Path) -> None:
-    """Copies the files that git tracks, with their uncommitted changes. The copies' permissions do not depend on the checkout's."""
+    """Copies the files that git tracks, with their uncommitted changes.
+
+    The copies' permissions do not depend on the checkout's.
+    """
     for name in filter(None, run("git", "ls-files", "-z", cwd=root).split("\0")):
         file = root / name
         copy = target / name

@@ -57,7 +57,11 @@ def test_different_sources_have_different_versions(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, root / name)
 
     def commit(directory: Path) -> str:
-        for command in ("init", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m test"):
+        for command in (
+            "init",
+            "add .",
+            "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m test",
+        ):
             run("git", *command.split(), cwd=directory)
         return run("git", "rev-parse", "HEAD", cwd=directory)[:12]
 

@@ -43,18 +43,34 @@ def archive(platform: Platform) -> dict[str, bytes]:
 
 
 def wheel_names(platform: Platform) -> list[str]:
-    return [f"mobula-{VERSION}-{'cp311-abi3' if wheel.zig_target else 'py3-none'}-{wheel.tag}.whl" for wheel in platform.wheels]
+    return [
+        f"mobula-{VERSION}-{'cp311-abi3' if wheel.zig_target else 'py3-none'}-{wheel.tag}.whl"
+        for wheel in platform.wheels
+    ]
 
 
 def readelf(content: bytes, directory: Path) -> str:
     (directory / "file").write_bytes(content)
-    return run("readelf", "--file-header", "--program-headers", "--dynamic", "--version-info", "file", cwd=directory, env={"LC_ALL": "C"})
+    return run(
+        "readelf",
+        "--file-header",
+        "--program-headers",
+        "--dynamic",
+        "--version-info",
+        "file",
+        cwd=directory,
+        env={"LC_ALL": "C"},
+    )
 
 
 def test_the_release_has_exactly_these_files_with_their_checksums() -> None:
     expected = {f"mobula-{VERSION}.tar.gz", f"mobula-{VERSION}.tgz", f"mobula_ray-{VERSION}-py3-none-any.whl"}
     for platform in PLATFORMS:
-        expected |= {f"mobula-{VERSION}-{platform}.tar.gz", f"mobula-{platform.npm}-{VERSION}.tgz", *wheel_names(platform)}
+        expected |= {
+            f"mobula-{VERSION}-{platform}.tar.gz",
+            f"mobula-{platform.npm}-{VERSION}.tgz",
+            *wheel_names(platform),
+        }
     assert {file.name for file in DIST.iterdir()} == expected | {"SHA256SUMS"}
     checked = run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=DIST, env={"LC_ALL": "C"})
     assert set(checked.splitlines()) == {f"{name}: OK" for name in expected}
@@ -62,7 +78,9 @@ def test_the_release_has_exactly_these_files_with_their_checksums() -> None:
 
 @pytest.mark.parametrize("platform", LINUX, ids=str)
 @pytest.mark.parametrize("program", ["mobula", "mobula-gen"])
-def test_a_linux_executable_is_static_and_has_its_architecture(platform: Platform, program: str, tmp_path: Path) -> None:
+def test_a_linux_executable_is_static_and_has_its_architecture(
+    platform: Platform, program: str, tmp_path: Path
+) -> None:
     headers = readelf(archive(platform)[program], tmp_path)
     assert re.search(rf"Machine: .*{ELF_MACHINES[platform.arch]}", headers)
     assert "INTERP" not in headers and "There is no dynamic section" in headers
@@ -92,7 +110,10 @@ def test_an_extension_needs_no_more_than_its_wheel_says(platform: Platform, tmp_
     (name,) = [name for name in wheel_names(platform) if "-abi3-manylinux_2_17_" in name]
     headers = readelf(contents(name)["mobula/_fast.abi3.so"], tmp_path)
     assert re.search(rf"Machine: .*{ELF_MACHINES[platform.arch]}", headers)
-    assert "libc.so.6" in headers and set(re.findall(r"Shared library: \[(.*)\]", headers)) <= {"libc.so.6", "libpthread.so.0"}
+    assert "libc.so.6" in headers and set(re.findall(r"Shared library: \[(.*)\]", headers)) <= {
+        "libc.so.6",
+        "libpthread.so.0",
+    }
     assert max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", headers)) <= 17
 
 
@@ -118,9 +139,14 @@ def test_the_packages_of_a_platform_have_the_same_executable_and_licences(platfo
 def test_the_packages_without_an_executable_have_the_licence() -> None:
     assert contents(f"mobula-{VERSION}.tar.gz")["LICENSE"] == LICENSE
     assert contents(f"mobula-{VERSION}.tgz")["LICENSE"] == LICENSE
-    assert contents(f"mobula_ray-{VERSION}-py3-none-any.whl")[f"mobula_ray-{VERSION}.dist-info/licenses/LICENSE"] == LICENSE
+    assert (
+        contents(f"mobula_ray-{VERSION}-py3-none-any.whl")[f"mobula_ray-{VERSION}.dist-info/licenses/LICENSE"]
+        == LICENSE
+    )
 
 
 def test_the_npm_client_asks_the_registry_for_no_package_of_mobula() -> None:
     package = json.loads(contents(f"mobula-{VERSION}.tgz")["package.json"])
-    assert [name for kind in package if kind.lower().endswith("dependencies") for name in package[kind] if "mobula" in name] == []
+    assert [
+        name for kind in package if kind.lower().endswith("dependencies") for name in package[kind] if "mobula" in name
+    ] == []

@@ -1,4 +1,7 @@
-"""Installs this machine's packages from dist/ as docs/start/install-release.md says, without Go, and follows the other start pages with them."""
+"""Installs this machine's packages from dist/ as docs/start/install-release.md says, without Go.
+
+It then follows the other start pages with them.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +77,10 @@ def test_the_checksums_can_be_verified(machine: Machine) -> None:
 def test_the_wheel_runs_the_first_program(machine: Machine) -> None:
     assert f"mobula {build_version(ROOT)} " in machine.sh(commands("Python"))
     assert machine.sh("venv/bin/python square.py") == "[0, 1, 4, 9]\n"
-    assert machine.sh("venv/bin/python -c 'from mobula._wire import hot; print(hot.make_refs.__module__)'") == "mobula._fast\n"
+    assert (
+        machine.sh("venv/bin/python -c 'from mobula._wire import hot; print(hot.make_refs.__module__)'")
+        == "mobula._fast\n"
+    )
     machine.sh(". venv/bin/activate\n" + commands("Ray's names"))
     assert machine.sh("venv/bin/python square_ray.py") == "[0, 1, 4, 9]\n"
     assert "start" in machine.sh("venv/bin/ray --help")
@@ -90,7 +96,9 @@ def terminal(machine: Machine) -> Machine:
 
 
 def test_the_wheel_runs_the_python_tutorials(terminal: Machine) -> None:
-    pages = [(ROOT / "docs/start" / name).read_text(encoding="utf-8") for name in ("ray-program.md", "first-cluster.md")]
+    pages = [
+        (ROOT / "docs/start" / name).read_text(encoding="utf-8") for name in ("ray-program.md", "first-cluster.md")
+    ]
     for text in [section(FIRST_PROGRAM, "Python"), *pages]:
         follow(text, terminal.directory, terminal.env, TIMEOUT_S)
 
@@ -108,7 +116,8 @@ def test_the_wheel_serves_the_model(terminal: Machine) -> None:
         env=terminal.env,
         stdout=subprocess.PIPE,
         text=True,
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # A test in the background inherits an ignored Ctrl-C.
+        # A test in the background inherits an ignored Ctrl-C.
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     ) as server:
         watchdog = threading.Timer(TIMEOUT_S, server.kill)
         watchdog.start()
@@ -129,19 +138,26 @@ def test_the_wheel_serves_the_model(terminal: Machine) -> None:
 def test_the_wheel_without_the_extension_runs_the_first_program(machine: Machine) -> None:
     """The wheel for musl has nothing that needs musl. It differs from the wheels for macOS only in its executable."""
     tag = f"musllinux_1_1_{host.machine()}"
-    machine.sh(f"python3 -m venv venv; venv/bin/pip install --target site --platform {tag} --no-deps mobula-*-{tag}.whl")
+    machine.sh(
+        f"python3 -m venv venv; venv/bin/pip install --target site --platform {tag} --no-deps mobula-*-{tag}.whl"
+    )
     machine.sh("venv/bin/pip install cloudpickle protobuf")
     assert machine.sh('PYTHONPATH="$PWD/site" venv/bin/python square.py') == "[0, 1, 4, 9]\n"
 
 
 def test_the_source_distribution_runs_the_first_program_with_a_finished_executable(machine: Machine) -> None:
     executable = machine.sh(commands("The executables") + "type -P mobula").splitlines()[-1]
-    machine.sh(f"python3 -m venv venv; MOBULA_BUILD_BINARY={shlex.quote(executable)} venv/bin/pip install --no-cache-dir mobula-{VERSION}.tar.gz")
+    machine.sh(
+        f"python3 -m venv venv; MOBULA_BUILD_BINARY={shlex.quote(executable)} venv/bin/pip install --no-cache-dir "
+        f"mobula-{VERSION}.tar.gz"
+    )
     assert machine.sh("venv/bin/python square.py") == "[0, 1, 4, 9]\n"
 
 
 def test_the_npm_packages_run_the_first_program(machine: Machine) -> None:
-    text = section(FIRST_PROGRAM, "TypeScript").replace(block(FIRST_PROGRAM, "TypeScript", "sh"), commands("TypeScript"))
+    text = section(FIRST_PROGRAM, "TypeScript").replace(
+        block(FIRST_PROGRAM, "TypeScript", "sh"), commands("TypeScript")
+    )
     follow(text, machine.directory, machine.env, TIMEOUT_S)
 
 
@@ -169,7 +185,9 @@ def test_the_node_of_the_archive_runs_the_first_programs(machine: Machine, execu
     machine.sh(commands("Python") + commands("TypeScript"))
     assert "mobula-gen writes typed stubs" in machine.sh(f"{executable}-gen -help 2>&1")
     machine.sh(f'{executable} up --detach --dir "$PWD/node" --cpus 2 --dashboard-port 0')
-    assert machine.sh('export MOBULA_ADDRESS="$PWD/node"; venv/bin/python square.py; node main.js') == "[0, 1, 4, 9]\n25\n"
+    assert (
+        machine.sh('export MOBULA_ADDRESS="$PWD/node"; venv/bin/python square.py; node main.js') == "[0, 1, 4, 9]\n25\n"
+    )
     assert machine.sh(f'{executable} list jobs --address "$PWD/node"').count("\n") == 3
 
 

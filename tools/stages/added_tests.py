@@ -11,7 +11,9 @@ from pathlib import Path
 
 import repository
 
-_GO_TEST = re.compile(r"^func ((?:Test|Fuzz|Example)\w*)\((?!\w+ \*testing\.M\))(.*?)(?=^func |\Z)", re.MULTILINE | re.DOTALL)
+_GO_TEST = re.compile(
+    r"^func ((?:Test|Fuzz|Example)\w*)\((?!\w+ \*testing\.M\))(.*?)(?=^func |\Z)", re.MULTILINE | re.DOTALL
+)
 _TYPESCRIPT_TEST = re.compile(r"""(?<![\w.])(?:test|it)\(\s*(["'`])((?:\\.|(?!\1).)*)\1""")
 
 
@@ -27,7 +29,10 @@ class Test:
 
 
 def since(revision: str) -> list[Test]:
-    """Returns the tests of the working tree that the commit lacks. A test that has only moved to another file is not new."""
+    """Returns the tests of the working tree that the commit lacks.
+
+    A test that has only moved to another file is not new.
+    """
     commit = repository.resolve(revision)
     added: list[Test] = []
     removed: Counter[str] = Counter()
@@ -42,7 +47,9 @@ def since(revision: str) -> list[Test]:
 
 
 def _has_tests(path: str) -> bool:
-    return "/testdata/" not in path and bool(re.search(r"(_test\.go|(^|/)test_\w+\.py|/test/[^/]+\.(test|check|slow)\.ts)$", path))
+    return "/testdata/" not in path and bool(
+        re.search(r"(_test\.go|(^|/)test_\w+\.py|/test/[^/]+\.(test|check|slow)\.ts)$", path)
+    )
 
 
 def _tests(path: str, text: str) -> Iterator[Test]:

@@ -43,7 +43,11 @@ def select(file: Path, names: Sequence[str]) -> list[Stage]:
     """
     plan = tomllib.loads(file.read_text())
     slow = plan["groups"].get("slow", ())
-    stages = {name: _stage(name, title in slow, **settings) for title, table in plan["stages"].items() for name, settings in table.items()}
+    stages = {
+        name: _stage(name, title in slow, **settings)
+        for title, table in plan["stages"].items()
+        for name, settings in table.items()
+    }
     chosen: list[str] = []
     for name in names or stages:
         if name in plan["groups"]:

@@ -19,12 +19,16 @@ def commit(files):
     """Writes the files, commits the whole project, and returns the commit."""
     write(files)
     script = """git init -q -b main 2>/dev/null; git add .
-        git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q --allow-empty -m change; git rev-parse HEAD"""
+        git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q --allow-empty -m change
+        git rev-parse HEAD"""
     return subprocess.check_output(["bash", "-ec", script], text=True).strip()
 
 
 def define(recipes, slow=(), **settings):
-    """Defines a stage for each recipe. The stages in `slow` form the group "slow", and the others form the group "ci"."""
+    """Defines a stage for each recipe.
+
+    The stages in `slow` form the group "slow", and the others form the group "ci".
+    """
     tables = {"quick": "", "long": ""}
     for name in recipes:
         tables["long" if name in slow else "quick"] += f"{name} = {{ {settings.get(name, 'minutes = 2')} }}\n"

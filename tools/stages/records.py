@@ -40,8 +40,12 @@ class Records:
         if commit is None:
             raise NotRecordableError("the checkout differs from its commit")
         # make exports the variables of its command line, so the environment has them too.
-        makefiles = "".join(file.read_text() for file in map(Path, ("tools/make/slow.mk", "tools/make/test.mk")) if file.exists())
-        if settings := sorted((os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS):
+        makefiles = "".join(
+            file.read_text() for file in map(Path, ("tools/make/slow.mk", "tools/make/test.mk")) if file.exists()
+        )
+        if settings := sorted(
+            (os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS
+        ):
             raise NotRecordableError(f"{settings[0]} is set")
         return cls(commit)
 
@@ -54,7 +58,9 @@ class Records:
         try:
             record = json.loads(self._file(stage).read_text())
             cases, unlisted = ([Case(**case) for case in record[key]] for key in ("cases", "unlisted_skips"))
-            return Result(stage, record["verdict"], Exit(**record["exit"]), record["output"], cases, unlisted, recorded=True)
+            return Result(
+                stage, record["verdict"], Exit(**record["exit"]), record["output"], cases, unlisted, recorded=True
+            )
         except (OSError, ValueError, LookupError, TypeError):
             return None
 

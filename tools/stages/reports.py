@@ -55,8 +55,8 @@ def allowed_skips(file: Path) -> list[AllowedSkip]:
 def read(directory: Path) -> list[Case]:
     """Returns the tests of all reports in a directory.
 
-    An unreadable report counts as a failed test, because it could hide skips. So does a report without tests, because Go succeeds
-    when the pattern of -run matches nothing.
+    An unreadable report counts as a failed test, because it could hide skips. So does a report without tests, because
+    Go succeeds when the pattern of -run matches nothing.
     """
     cases: list[Case] = []
     for file in sorted(directory.iterdir()):

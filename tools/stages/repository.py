@@ -25,7 +25,10 @@ def resolve(revision: str) -> str:
 
 
 def changed_paths(revision: str) -> list[str]:
-    """Returns the paths in which the working tree differs from a commit, including untracked files and both paths of a moved file."""
+    """Returns the paths in which the working tree differs from a commit.
+
+    They include untracked files and both paths of a moved file.
+    """
     tracked = _git("diff", "--name-only", "--no-renames", "-z", resolve(revision), "--")
     untracked = _git("ls-files", "--others", "--exclude-standard", "-z")
     return sorted(set(f"{tracked}{untracked}".split("\0")) - {""})

@@ -1,4 +1,7 @@
-"""Runs stages of .ci/stages.toml in the current checkout, continues after a failure, and prints a table of results and times."""
+"""Runs stages of .ci/stages.toml in the current checkout.
+
+It continues after a failure, and prints a table of results and times.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +84,8 @@ class Runner:
         _say(f"### {stage.name}: `{' '.join(command)}` has started, and writes to {log}")
         if stage.queue == Queue.BACKGROUND:
             command = ["nice", "-n", "15", *command]
-        # All stages must build bin/mobula in the same way, or one stage would replace the binary that another stage is testing.
+        # All stages must build bin/mobula in the same way, or one stage would replace the binary that another stage is
+        # testing.
         environment = os.environ | {"GO_BUILD": "go build", "MOBULA_TEST_REPORTS": str(report_directory)}
         ended = process.run(command, environment, log, stage.minutes * 60, self.stop)
         result = self._judge(stage, ended, log.read_text(errors="replace"), reports.read(report_directory))
@@ -113,7 +117,9 @@ def _affected(stages: Sequence[Stage], since: str) -> list[Stage]:
         decisions = Rules.read(Path(".ci/paths.toml")).decide(stages, repository.changed_paths(since))
     except repository.GitError as error:
         decisions = [Decision(stage, True, f"the changes are unknown: {error}") for stage in stages]
-    _say("\n".join(f"{each.stage.name:<24} {'runs' if each.runs else 'left out':<9} {each.reason}" for each in decisions))
+    _say(
+        "\n".join(f"{each.stage.name:<24} {'runs' if each.runs else 'left out':<9} {each.reason}" for each in decisions)
+    )
     return [each.stage for each in decisions if each.runs]
 
 
@@ -135,14 +141,42 @@ def _report(results: Sequence[Result], wall_s: float) -> int:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=".ci/run", description=__doc__, allow_abbrev=False)
-    parser.add_argument("names", nargs="*", metavar="STAGE", help="a stage, or one of the groups ci (the default), check, slow and online")
-    parser.add_argument("--since", metavar="COMMIT", help="run only the stages that the changes since this commit can affect, and say why")
-    parser.add_argument("--again", action="store_true", help="also run the slow stages that have already passed on this commit")
+    parser.add_argument(
+        "names",
+        nargs="*",
+        metavar="STAGE",
+        help="a stage, or one of the groups ci (the default), check, slow and online",
+    )
+    parser.add_argument(
+        "--since",
+        metavar="COMMIT",
+        help="run only the stages that the changes since this commit can affect, and say why",
+    )
+    parser.add_argument(
+        "--again", action="store_true", help="also run the slow stages that have already passed on this commit"
+    )
     reading = parser.add_mutually_exclusive_group()
-    reading.add_argument("--list", action="store_true", help="only list the stages, with their time limits, or with the reasons of --since")
-    reading.add_argument("--results", metavar="COMMIT", help="only print the table of the slow stages' results that are recorded for this commit")
-    parser.add_argument("--strict-skips", action="store_true", help="fail on a skip that .ci/allowed-skips.toml does not list, as CI does")
-    parser.add_argument("--output", type=Path, default=Path("bin/stages"), help="the directory for logs and reports (default: %(default)s)")
+    reading.add_argument(
+        "--list",
+        action="store_true",
+        help="only list the stages, with their time limits, or with the reasons of --since",
+    )
+    reading.add_argument(
+        "--results",
+        metavar="COMMIT",
+        help="only print the table of the slow stages' results that are recorded for this commit",
+    )
+    parser.add_argument(
+        "--strict-skips",
+        action="store_true",
+        help="fail on a skip that .ci/allowed-skips.toml does not list, as CI does",
+    )
+    parser.add_argument(
+        "--output",
+        type=Path,
+        default=Path("bin/stages"),
+        help="the directory for logs and reports (default: %(default)s)",
+    )
     return parser
 
 
@@ -166,7 +200,9 @@ def main() -> int:
         return 0
 
     allowed_skips = reports.allowed_skips(Path(".ci/allowed-skips.toml"))
-    runner = Runner(options.output.resolve(), allowed_skips, options.strict_skips, _records(stages), resume=not options.again)
+    runner = Runner(
+        options.output.resolve(), allowed_skips, options.strict_skips, _records(stages), resume=not options.again
+    )
     process.stop_on_signals(runner.stop)
     start = time.monotonic()
     results = runner.run(stages)

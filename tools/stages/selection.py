@@ -47,7 +47,10 @@ class Rules:
 
     def area(self, path: str) -> str | None:
         """Returns the first area that contains a path."""
-        return next((name for name, patterns in self.areas.items() if any(fnmatchcase(path, pattern) for pattern in patterns)), None)
+        return next(
+            (name for name, patterns in self.areas.items() if any(fnmatchcase(path, pattern) for pattern in patterns)),
+            None,
+        )
 
     def decide(self, stages: Sequence[Stage], changed: Sequence[str]) -> list[Decision]:
         """Returns a decision for each stage, given the paths that have changed."""
@@ -67,7 +70,11 @@ class Rules:
         if not names:
             return Decision(stage, True, "it has no rule, so any change can affect it")
         inputs = set(self._expand(names))
-        paths = [path for path, area in areas.items() if area in inputs or any(fnmatchcase(path, name) for name in inputs if _is_pattern(name))]
+        paths = [
+            path
+            for path, area in areas.items()
+            if area in inputs or any(fnmatchcase(path, name) for name in inputs if _is_pattern(name))
+        ]
         if paths:
             return Decision(stage, True, _changed(paths))
         return Decision(stage, False, f"it does not depend on {', '.join(sorted(set(map(str, areas.values()))))}")

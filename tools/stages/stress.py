@@ -1,4 +1,7 @@
-"""Repeats tests while two busy processes compete for each core, and stops at the first failure. `make stress` calls it."""
+"""Repeats tests while two busy processes compete for each core, and stops at the first failure.
+
+`make stress` calls it.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,8 @@ import process
 import repository
 
 _MINUTES_FOR_ADDED_TESTS = 10
-# A run starts only if it may take this many times as long as the longest run so far. So a run that reaches the time limit has hung.
+# A run starts only if it may take this many times as long as the longest run so far. So a run that reaches the time
+# limit has hung.
 _MARGIN = 3
 _NEED_THEIR_OWN_STAGE = ("tests/kubernetes/", "tests/slurm/")
 
@@ -51,7 +55,13 @@ def _go(package: str, pattern: str, scratch: Path, long: bool = False) -> Batch:
     program = f"{tempfile.mkdtemp(dir=scratch)}/test"
     variables = [f"MOBULA_TEST_BINARY={Path('bin/mobula').resolve()}", *(["MOBULA_TEST_LONG=1"] if long else [])]
     command = ["env", *variables, program, "-test.v", "-test.timeout=20m", f"-test.run={pattern}"]
-    return Batch(package + (" (long tests)" if long else ""), Path(package), [["go", "test", "-c", "-vet=off", "-o", program]], command, "^--- PASS")
+    return Batch(
+        package + (" (long tests)" if long else ""),
+        Path(package),
+        [["go", "test", "-c", "-vet=off", "-o", program]],
+        command,
+        "^--- PASS",
+    )
 
 
 def _python(tests: Sequence[str], pattern: str = "") -> Batch:
@@ -59,7 +69,19 @@ def _python(tests: Sequence[str], pattern: str = "") -> Batch:
     client = path.startswith("clients/python/")
     libraries = path.startswith(("clients/python/tests/libraries", "clients/python/tests/hosts"))
     python = str(Path.cwd() / ".venv-libraries/bin/python") if libraries else sys.executable
-    command = ["env", f"MOBULA_BINARY={Path('bin/mobula').resolve()}", python, "-m", "pytest", "-q", "-x", "-m", "", "-k", pattern]
+    command = [
+        "env",
+        f"MOBULA_BINARY={Path('bin/mobula').resolve()}",
+        python,
+        "-m",
+        "pytest",
+        "-q",
+        "-x",
+        "-m",
+        "",
+        "-k",
+        pattern,
+    ]
     command += [f"{Path.cwd()}/{test}" for test in tests]
     directory = Path("clients/python") if client else Path(path).parent
     return Batch(path, directory, [_make(".venv-libraries/built")] if libraries else [], command, r"\d+ passed")
@@ -69,15 +91,27 @@ def _typescript(file: str, pattern: str) -> Batch:
     package = Path(file).parents[1]
     project = ["-p", "tsconfig.test.json"] if (package / "tsconfig.test.json").exists() else ["--noCheck"]
     builds = [_make(f"{package}/node_modules/.built", "go-actors"), ["node_modules/.bin/tsc", *project]]
-    variables = [f"MOBULA_BINARY={Path('bin/mobula').resolve()}", f"MOBULA_PYTHON={sys.executable}", "MOBULA_TEST_LONG=1"]
+    variables = [
+        f"MOBULA_BINARY={Path('bin/mobula').resolve()}",
+        f"MOBULA_PYTHON={sys.executable}",
+        "MOBULA_TEST_LONG=1",
+    ]
     command = ["env", *variables, "node", "--test", "--test-reporter=tap"]
-    return Batch(file, package, builds, [*command, f"--test-name-pattern={pattern or '.'}", f"build/test/{Path(file).stem}.js"], "^# pass [1-9]")
+    return Batch(
+        file,
+        package,
+        builds,
+        [*command, f"--test-name-pattern={pattern or '.'}", f"build/test/{Path(file).stem}.js"],
+        "^# pass [1-9]",
+    )
 
 
 def _named(path: str, pattern: str, scratch: Path) -> Batch:
     if path.endswith(".ts"):
         return _typescript(path, pattern)
-    return _python([path], pattern) if ".py" in path or path.startswith("clients/python/") else _go(path, pattern, scratch)
+    return (
+        _python([path], pattern) if ".py" in path or path.startswith("clients/python/") else _go(path, pattern, scratch)
+    )
 
 
 def _added(since: str, scratch: Path) -> Iterator[Batch]:
@@ -115,7 +149,10 @@ def _load(processes: int) -> Iterator[None]:
 
 
 def _repeat(batches: Sequence[Batch], count: int, limit_s: float, log: Path) -> str:
-    """Runs the batches in turn, so that each gets its share of the time. Returns the first problem, or an empty text."""
+    """Runs the batches in turn, so that each gets its share of the time.
+
+    Returns the first problem, or an empty text.
+    """
     deadline = time.monotonic() + limit_s
     stop = threading.Event()
     process.stop_on_signals(stop)
@@ -140,7 +177,10 @@ def _repeat(batches: Sequence[Batch], count: int, limit_s: float, log: Path) -> 
 
 
 def _options() -> argparse.Namespace:
-    usage = "make stress TEST=PATH [RUN=PATTERN] [COUNT=20] [MINUTES=N]\n       make stress SINCE=COMMIT [COUNT=20] [MINUTES=10]"
+    usage = (
+        "make stress TEST=PATH [RUN=PATTERN] [COUNT=20] [MINUTES=N]\n"
+        "       make stress SINCE=COMMIT [COUNT=20] [MINUTES=10]"
+    )
     parser = argparse.ArgumentParser(prog="make stress", usage=usage, description=__doc__)
     parser.add_argument("--test", default="", help="a Go package, or a file of Python or TypeScript tests")
     parser.add_argument("--run", default="", help="a pattern for the names of the tests in that package or file")
@@ -155,7 +195,11 @@ def _options() -> argparse.Namespace:
     if options.test and not path.exists():
         parser.error(f"{options.test} does not exist")
     if path.is_file() and path.suffix not in (".py", ".ts"):
-        advice = f"give its package, as in TEST={path.parent}, and choose tests with RUN" if path.suffix == ".go" else "give a Go package instead"
+        advice = (
+            f"give its package, as in TEST={path.parent}, and choose tests with RUN"
+            if path.suffix == ".go"
+            else "give a Go package instead"
+        )
         parser.error(f"{path} is not a file of Python or TypeScript tests: {advice}")
     if options.minutes is None:
         options.minutes = _MINUTES_FOR_ADDED_TESTS if options.since else math.inf
@@ -170,12 +214,18 @@ def main() -> int | str:
     with tempfile.TemporaryDirectory() as name:
         scratch = Path(name)
         try:
-            batches = list(_added(options.since, scratch)) if options.since else [_named(os.path.relpath(options.test), options.run, scratch)]
+            batches = (
+                list(_added(options.since, scratch))
+                if options.since
+                else [_named(os.path.relpath(options.test), options.run, scratch)]
+            )
             if not batches:
                 print(f"there is no new test to repeat since {options.since}")
                 return 0
             sys.stdout.flush()
-            for directory, *command in dict.fromkeys((str(batch.directory), *build) for batch in batches for build in batch.builds):
+            for directory, *command in dict.fromkeys(
+                (str(batch.directory), *build) for batch in batches for build in batch.builds
+            ):
                 subprocess.run(command, cwd=directory, check=True)
         except (repository.GitError, SyntaxError, subprocess.CalledProcessError) as error:
             return str(error)
@@ -183,7 +233,10 @@ def main() -> int | str:
             problem = _repeat(batches, options.count, options.minutes * 60, scratch / "log")
     print()
     for batch in batches:
-        print(f"{batch.title}: " + ("its tests were skipped" if batch.skipped else f"{batch.runs} of {options.count} runs passed"))
+        print(
+            f"{batch.title}: "
+            + ("its tests were skipped" if batch.skipped else f"{batch.runs} of {options.count} runs passed")
+        )
     sys.stdout.flush()
     return problem or 0
 

@@ -38,8 +38,13 @@ def duration(seconds: float) -> str:
 
 
 def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
-    """Yields the slowest tests, then the problems, and then the table of stages. `wall_s` is the elapsed time of this run."""
-    tests = sorted(((case.seconds, result.stage, case.name) for result in results for case in result.cases), reverse=True)
+    """Yields the slowest tests, then the problems, and then the table of stages.
+
+    `wall_s` is the elapsed time of this run.
+    """
+    tests = sorted(
+        ((case.seconds, result.stage, case.name) for result in results for case in result.cases), reverse=True
+    )
     if tests:
         yield "\n### The slowest tests"
         yield from (f"{seconds:6.1f} s  {stage}: {name}" for seconds, stage, name in tests[:_SHOWN])
@@ -51,11 +56,26 @@ def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
     for result in results:
         skipped = sum(case.outcome == "skipped" for case in result.cases)
         times = duration(result.exit.wall_s), duration(result.exit.cpu_s)
-        yield row(result.stage, result.verdict, *times, len(result.cases) or "", skipped or "", "from an earlier run" if result.recorded else "")
+        yield row(
+            result.stage,
+            result.verdict,
+            *times,
+            len(result.cases) or "",
+            skipped or "",
+            "from an earlier run" if result.recorded else "",
+        )
     counts = Counter(case.outcome for result in results for case in result.cases)
     verdict = "passed" if all(result.passed for result in results) else "failed"
     wall_s += sum(result.exit.wall_s for result in results if result.recorded)
-    yield row("all", verdict, duration(wall_s), duration(sum(result.exit.cpu_s for result in results)), counts.total(), counts["skipped"], "")
+    yield row(
+        "all",
+        verdict,
+        duration(wall_s),
+        duration(sum(result.exit.cpu_s for result in results)),
+        counts.total(),
+        counts["skipped"],
+        "",
+    )
     if tests:
         yield f"\ntests: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped"
 
@@ -65,7 +85,10 @@ def _problems(result: Result) -> Iterator[str]:
     if failed or (result.exit.problem and result.output):
         yield f"\n### {result.stage}: {result.verdict}. Its output ends with:"
         yield from (line[:_MESSAGE_CHARACTERS] for line in result.output.splitlines()[-_SHOWN:])
-    for title, cases in (("these tests failed", failed), (".ci/allowed-skips.toml does not list these skips", result.unlisted_skips)):
+    for title, cases in (
+        ("these tests failed", failed),
+        (".ci/allowed-skips.toml does not list these skips", result.unlisted_skips),
+    ):
         if cases:
             yield f"\n### {result.stage}: {title}"
             yield from (f"{case.name}: {case.message[:_MESSAGE_CHARACTERS]}" for case in cases[:_SHOWN])

@@ -13,12 +13,18 @@ def source(text):
 
 @pytest.fixture(autouse=True)
 def _module():
-    """Writes a program, and a linker that counts its runs. toolexec.sh passes that linker to the script instead of Go's."""
+    """Writes a program, and a linker that counts its runs.
+
+    The script toolexec.sh passes that linker to the script instead of Go's.
+    """
     here = Path.cwd()
     link = f'#!/bin/sh\n[ "$1" = -V=full ] || echo >>"{here}/links"\nexec "$LINK" "$@"'
     toolexec = f"""if [[ $3 == */link ]]; then export LINK=$3; set -- "$1" "$2" "{here}/link" "${{@:4}}"; fi
         exec "{ROOT}/tools/cached-link.sh" "$@" """
-    write(source("first") | {"go.mod": "module example.com/it\ngo 1.26", "links": "", "link": link, "toolexec.sh": toolexec})
+    write(
+        source("first")
+        | {"go.mod": "module example.com/it\ngo 1.26", "links": "", "link": link, "toolexec.sh": toolexec}
+    )
     Path("link").chmod(0o755)
 
 
@@ -26,7 +32,9 @@ def build(*flags, cache="cache", mebibytes=100):
     """Builds and runs the program. Returns its output, and the number of links so far."""
     Path("it").unlink(missing_ok=True)
     here = Path.cwd()
-    subprocess.run(["go", "build", f"-toolexec=bash '{here}/toolexec.sh' '{here / cache}' {mebibytes}", *flags], check=True)
+    subprocess.run(
+        ["go", "build", f"-toolexec=bash '{here}/toolexec.sh' '{here / cache}' {mebibytes}", *flags], check=True
+    )
     return subprocess.check_output(["./it"], stderr=subprocess.STDOUT, text=True), len(Path("links").read_text())
 
 

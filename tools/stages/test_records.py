@@ -11,7 +11,10 @@ BOTH = {"first": "passed", "second": "passed"}
 
 @pytest.fixture
 def ran():
-    """Commits a project whose second stage runs the script ../second. Returns a function that says which stages have run since its last call."""
+    """Commits a project whose second stage runs the script ../second.
+
+    Returns a function that says which stages have run since its last call.
+    """
     recipes = {name: f"echo {name} >>../ran" for name in ("quick", "first", "second")}
     define(recipes | {"second": recipes["second"] + "; sh ../second"}, slow=BOTH)
     commit({".gitignore": "/bin", "../second": "", "../ran": "", "tools/make/slow.mk": "SEEDS ?= 500"})

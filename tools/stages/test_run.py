@@ -20,11 +20,17 @@ SKIPPERS = {
         f"{sys.executable} -m pytest --disable-plugin-autoload --junitxml={REPORT}",
     ),
     "a Python module": (
-        {"test_tensor.py": "import pytest\npytest.importorskip('absent', reason='no torch')", "test_it.py": "def test_it(): pass"},
+        {
+            "test_tensor.py": "import pytest\npytest.importorskip('absent', reason='no torch')",
+            "test_it.py": "def test_it(): pass",
+        },
         f"{sys.executable} -m pytest --disable-plugin-autoload --junitxml={REPORT}",
     ),
     "Go": (
-        {"go.mod": "module it", "it_test.go": 'package it\nimport "testing"\nfunc Test_tensor(t *testing.T) { t.Skip("no torch") }'},
+        {
+            "go.mod": "module it",
+            "it_test.go": 'package it\nimport "testing"\nfunc Test_tensor(t *testing.T) { t.Skip("no torch") }',
+        },
         f"gotestsum --junitfile {REPORT} -- -vet=off .",
     ),
     "Node.js": (
@@ -61,11 +67,20 @@ def test_a_stage_is_stopped_with_its_children_at_its_time_limit():
 
 def test_a_signal_stops_the_run_and_leaves_a_table():
     os.mkfifo("started")
-    define({"hangs": f"""{sys.executable} -c 'import time; open("started", "w").close(); time.sleep(600)'""", "later": "true"})
+    define(
+        {
+            "hangs": f"""{sys.executable} -c 'import time; open("started", "w").close(); time.sleep(600)'""",
+            "later": "true",
+        }
+    )
     with subprocess.Popen(RUN, stdout=subprocess.PIPE, text=True) as runner:
         Path("started").read_text()
         runner.send_signal(signal.SIGTERM)
-        assert verdicts(runner.communicate(timeout=120)[0]) == {"hangs": "interrupted", "later": "not run", "all": "failed"}
+        assert verdicts(runner.communicate(timeout=120)[0]) == {
+            "hangs": "interrupted",
+            "later": "not run",
+            "all": "failed",
+        }
 
 
 def test_a_stage_does_not_inherit_an_ignored_signal():
@@ -81,14 +96,27 @@ def test_the_background_runs_beside_the_suites_with_a_lower_priority():
 
 
 def test_background_stages_run_together_once_the_suites_have_finished():
-    recipes = {"setup": "mkfifo pipe", "reader": "cat pipe", "writer": "test -e finished && echo >pipe", "suite": "touch finished"}
-    define(recipes, setup='minutes = 1, queue = "setup"', **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "background"'))
+    recipes = {
+        "setup": "mkfifo pipe",
+        "reader": "cat pipe",
+        "writer": "test -e finished && echo >pipe",
+        "suite": "touch finished",
+    }
+    define(
+        recipes,
+        setup='minutes = 1, queue = "setup"',
+        **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "background"'),
+    )
     assert run() == dict.fromkeys(recipes, "passed")
 
 
 def test_pairs_run_together_after_the_suites():
     recipes = {"setup": "true", "reader": "cat pipe", "writer": "test -p pipe && echo >pipe", "suite": "mkfifo pipe"}
-    define(recipes, setup='minutes = 1, queue = "setup"', **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "pairs"'))
+    define(
+        recipes,
+        setup='minutes = 1, queue = "setup"',
+        **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "pairs"'),
+    )
     assert run() == dict.fromkeys(recipes, "passed")
 
 
@@ -105,12 +133,16 @@ def test_a_skip_fails_ci_until_it_is_listed(files, recipe):
 def test_an_entry_allows_only_its_own_stage_test_and_reason(wrong):
     define({"suite": SKIPPERS["a script"][1]})
     entry = {"stages": "suite", "tests": "*tensor", "reasons": "no torch", wrong: "another"}
-    Path(".ci/allowed-skips.toml").write_text("[[skip]]\n" + "".join(f'{key} = ["{value}"]\n' for key, value in entry.items()))
+    Path(".ci/allowed-skips.toml").write_text(
+        "[[skip]]\n" + "".join(f'{key} = ["{value}"]\n' for key, value in entry.items())
+    )
     assert run("--strict-skips") == {"suite": "unlisted skips"}
     assert run() == {"suite": "passed"}
 
 
-@pytest.mark.parametrize("report", ["", "<testsuites/>", '<testcase name="it"><failure/></testcase>'], ids=["empty", "no test", "a failure"])
+@pytest.mark.parametrize(
+    "report", ["", "<testsuites/>", '<testcase name="it"><failure/></testcase>'], ids=["empty", "no test", "a failure"]
+)
 def test_a_bad_report_fails_a_stage_that_exits_with_zero(report):
     define({"suite": f"echo '{report}' >{REPORT}"})
     assert run() == {"suite": "failed"}
@@ -170,7 +202,12 @@ def test_ci_selects_and_resumes_in_its_copy():
 
 @pytest.mark.usefixtures("_repository")
 def test_ci_runs_in_a_clean_copy_with_the_uncommitted_changes():
-    define({"looks": "test -e new -a ! -e deleted -a ! -e ignored -a ! -e left && git log main && touch left", "skips": SKIPPERS["a script"][1]})
+    define(
+        {
+            "looks": "test -e new -a ! -e deleted -a ! -e ignored -a ! -e left && git log main && touch left",
+            "skips": SKIPPERS["a script"][1],
+        }
+    )
     assert run(command=[".ci/run"]) == {"looks": "passed", "skips": "unlisted skips"}
     assert run("looks", command=[".ci/run"]) == {"looks": "passed"}
     assert not Path("left").exists()
@@ -187,7 +224,9 @@ def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure():
 
 def test_the_workflows_call_every_stage_and_no_unknown_stage():
     text = "".join(path.read_text() for path in (ROOT / ".github/workflows").iterdir())
-    names = [name for call in re.findall(r"run: \.ci/run(?: --list)?([a-z -]*)", text) for name in call.split() or ["ci"]]
+    names = [
+        name for call in re.findall(r"run: \.ci/run(?: --list)?([a-z -]*)", text) for name in call.split() or ["ci"]
+    ]
     assert set(plan.select(ROOT / ".ci/stages.toml", names)) == set(plan.select(ROOT / ".ci/stages.toml", []))
 
 
@@ -195,7 +234,11 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
     stages = plan.select(ROOT / ".ci/stages.toml", ["ci", "slow", "online"])
     text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
     suites = set(re.findall(r"^([a-z%-]+):.*## ", text, re.MULTILINE))
-    without_stage = {suite for suite in suites if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)}
+    without_stage = {
+        suite
+        for suite in suites
+        if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)
+    }
     parts_of_stages = {"go-test", "python-test", "typescript-test", "pure-python-test", "remote-test-python-%"}
     assert without_stage == parts_of_stages | {"remote-test", "portable-test", "unit", "stress"}
     assert ("test",) in [stage.arguments for stage in stages]
@@ -204,10 +247,16 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
 
 @pytest.mark.parametrize(
     ("version", "variation", "left_out"),
-    [("3.11", "MOBULA_PURE_PYTHON=1", "-m 'check and"), ("3.12", "--network=''", "--not-remote"), ("3.13", "-cut-every", "--not-remote")],
+    [
+        ("3.11", "MOBULA_PURE_PYTHON=1", "-m 'check and"),
+        ("3.12", "--network=''", "--not-remote"),
+        ("3.13", "-cut-every", "--not-remote"),
+    ],
 )
 def test_an_interpreter_runs_its_variation_and_then_the_remaining_tests(version, variation, left_out):
     assert plan.select(ROOT / ".ci/stages.toml", [f"conda-suite-{version}"])[0].slow
-    commands = subprocess.check_output(["make", "--dry-run", "-o", "python", "-o", "typescript", f"conda-suite-{version}"], cwd=ROOT, text=True)
+    commands = subprocess.check_output(
+        ["make", "--dry-run", "-o", "python", "-o", "typescript", f"conda-suite-{version}"], cwd=ROOT, text=True
+    )
     first, second = (line for line in commands.splitlines() if f"conda-test.sh suite {version}" in line)
     assert variation in first and variation not in second and left_out in second

@@ -86,7 +86,11 @@ def test_every_tracked_path_belongs_to_an_area(rules, tracked):
 def test_every_rule_names_a_stage_and_existing_paths(rules, tracked):
     stages = [stage.name for stage in plan.select(ROOT / ".ci/stages.toml", [])]
     assert [key for key in rules.stages if not any(fnmatchcase(stage, key) for stage in stages)] == []
-    patterns = {name for names in (*rules.stages.values(), *rules.sets.values()) for name in names} - rules.areas.keys() - rules.sets.keys()
+    patterns = (
+        {name for names in (*rules.stages.values(), *rules.sets.values()) for name in names}
+        - rules.areas.keys()
+        - rules.sets.keys()
+    )
     assert [pattern for pattern in patterns if not any(fnmatchcase(path, pattern) for path in tracked)] == []
 
 
@@ -107,15 +111,29 @@ def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import(rules, p
     paths = {f"{Path(folder).resolve().relative_to(ROOT.resolve())}/file.go" for folder in folders}
     stages = plan.select(ROOT / ".ci/stages.toml", names)
     assert paths
-    assert [(each.stage.name, path) for path in sorted(paths) for each in rules.decide(stages, [path]) if not each.runs] == []
+    assert [
+        (each.stage.name, path) for path in sorted(paths) for each in rules.decide(stages, [path]) if not each.runs
+    ] == []
 
 
 @pytest.mark.parametrize(
     ("path", "runs", "left_out"),
     [
-        ("nodemanager/service/node.go", {"test", "race-test", "libraries-test", "lint", "kubernetes-test"}, {"dashboard-lint", "simulation-1"}),
-        ("controlplane/replica/replica_test.go", {"test", "race-test", "lint", "simulation-1"}, {"libraries-test", "python-lint"}),
-        ("clients/python/tests/libraries/rl/test_it.py", {"libraries-test", "python-lint", "libraries-long-rl"}, {"race-test", "slurm-test"}),
+        (
+            "nodemanager/service/node.go",
+            {"test", "race-test", "libraries-test", "lint", "kubernetes-test"},
+            {"dashboard-lint", "simulation-1"},
+        ),
+        (
+            "controlplane/replica/replica_test.go",
+            {"test", "race-test", "lint", "simulation-1"},
+            {"libraries-test", "python-lint"},
+        ),
+        (
+            "clients/python/tests/libraries/rl/test_it.py",
+            {"libraries-test", "python-lint", "libraries-long-rl"},
+            {"race-test", "slurm-test"},
+        ),
         ("README.md", {"types-test", "results-test", "package-test"}, {"lint", "demo"}),
         ("docs/adr/0001.md", {"docs", "tools-test"}, {"race-test", "libraries-test", "lint", "fuzz-1"}),
     ],

@@ -27,7 +27,12 @@ def _old_tests(_project, monkeypatch):
 
 def repeat(*arguments):
     """Runs the command. By default it has no load, which would slow down the stages that run beside this one."""
-    done = subprocess.run([sys.executable, ROOT / "tools/stages/stress.py", "--busy=0", *arguments], capture_output=True, text=True, timeout=240)
+    done = subprocess.run(
+        [sys.executable, ROOT / "tools/stages/stress.py", "--busy=0", *arguments],
+        capture_output=True,
+        text=True,
+        timeout=240,
+    )
     print(done.stdout, done.stderr)
     return done
 
@@ -36,7 +41,8 @@ def test_new_tests_are_found_but_moved_tests_are_not():
     Path("py/test_it.py").unlink()
     write({
         "py/moved/test_it.py": PYTHON + "class TestGroup:\n    async def test_new(self): pass\n",
-        "it/it_test.go": GO + 'func TestMain(m *testing.M) {}\nfunc TestLong(t *testing.T) {\n\tlong.Test(t, "")\n}\nfunc FuzzNew(f *testing.F) {}',
+        "it/it_test.go": GO + ('func TestMain(m *testing.M) {}\nfunc TestLong(t *testing.T) {\n\tlong.Test(t, "")\n}\n'
+        'func FuzzNew(f *testing.F) {}'),
         "it/testdata/it_test.go": GO,
         "ts/test/it.test.ts": TYPESCRIPT + "test(\n  `it's ${new}`, () => /a/.test('b'));",
     })  # fmt: skip

@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 )
 
-// Replace atomically writes a file that only its owner can read. If durable is true, it syncs the file and its directory.
+// Replace atomically writes a file that only its owner can read. If durable is true, it syncs the file and its
+// directory.
 func Replace(path string, content []byte, durable bool) error {
 	next := path + ".new"
 	if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -17,7 +17,8 @@ import (
 
 // startRelay starts a relay if the node is on another machine.
 //
-// If only RAY_ADDRESS says "ray://", the server may be Ray's own. The rule of chooseAddress then applies, unless a gateway has refused the token.
+// If only RAY_ADDRESS says "ray://", the server may be Ray's own. The rule of chooseAddress then applies, unless a
+// gateway has refused the token.
 func (c *initConfig) startRelay(ctx context.Context, failover bool) (err error) {
 	mayBeRays := !c.hasAddress && os.Getenv("MOBULA_ADDRESS") == ""
 	if !relay.IsRemote(c.address) {
@@ -25,11 +26,13 @@ func (c *initConfig) startRelay(ctx context.Context, failover bool) (err error) 
 	}
 	c.relay, err = relay.Start(ctx, c.address, failover)
 	e, failed := errors.AsType[*core.Error](err)
-	if !failed || !mayBeRays || !strings.HasPrefix(c.address, "ray://") || e.Value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED {
+	if !failed || !mayBeRays || !strings.HasPrefix(c.address, "ray://") ||
+		e.Value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED {
 		return err
 	}
 	if !c.quiet {
-		core.Warn("this program starts its own node, because RAY_ADDRESS names no Mobula cluster that it can reach: " + e.Value.GetMessage())
+		core.Warn("this program starts its own node, because RAY_ADDRESS names no Mobula cluster that it can reach: " +
+			e.Value.GetMessage())
 	}
 	c.address = ""
 	return nil
@@ -43,8 +46,10 @@ func splitAddresses(text string) ([]string, error) {
 	addresses := strings.Split(text, ",")
 	for i := range addresses {
 		addresses[i] = strings.TrimSpace(addresses[i])
-		if a := addresses[i]; a == "" || a == "local" || a == registry.Auto || relay.IsRemote(a) != relay.IsRemote(addresses[0]) {
-			return nil, errors.New("in a list of addresses, either each names a node on this machine, or each begins with mobula://, mobulas:// or ray://")
+		if a := addresses[i]; a == "" || a == "local" || a == registry.Auto ||
+			relay.IsRemote(a) != relay.IsRemote(addresses[0]) {
+			return nil, errors.New("in a list of addresses, either each names a node on this machine, " +
+				"or each begins with mobula://, mobulas:// or ray://")
 		}
 	}
 	return addresses, nil
@@ -59,8 +64,8 @@ func (c *initConfig) closeRelay() {
 
 // chooseAddress returns the address of the node to join. An empty result means that the program starts its own node.
 //
-// A user who also runs Ray may have set RAY_ADDRESS for a cluster of Ray. So if only that variable names a cluster, and this machine has no node
-// of it, the program starts its own node and prints a warning.
+// A user who also runs Ray may have set RAY_ADDRESS for a cluster of Ray. So if only that variable names a cluster, and
+// this machine has no node of it, the program starts its own node and prints a warning.
 func chooseAddress(ctx context.Context, c *initConfig) string {
 	address, ours, rays := c.address, os.Getenv("MOBULA_ADDRESS"), os.Getenv("RAY_ADDRESS")
 	switch {
@@ -72,7 +77,9 @@ func chooseAddress(ctx context.Context, c *initConfig) string {
 	default:
 		node, err := registry.Find(ctx, rays)
 		if err != nil && !c.quiet {
-			core.Warn(fmt.Sprintf("this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: %v", err))
+			core.Warn(fmt.Sprintf(
+				"this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: %v", err,
+			))
 		}
 		address = node.Dir
 	}

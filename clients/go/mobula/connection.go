@@ -32,7 +32,8 @@ func ConnectionStateOf(ctx context.Context) ConnectionState {
 	return ConnectionState(latestState(ctx).State)
 }
 
-// WatchConnection yields the state that the connection has now, and then each later state. It stops after Closed, or when ctx is done.
+// WatchConnection yields the state that the connection has now, and then each later state. It stops after Closed, or
+// when ctx is done.
 func WatchConnection(ctx context.Context) iter.Seq[ConnectionState] {
 	change := latestState(ctx)
 	return func(yield func(ConnectionState) bool) {

@@ -52,7 +52,10 @@ func (cn *connector) start(ctx context.Context) (_ *core.Runtime, err error) {
 	}
 	s, address := first.Runtime.Session, cn.addresses[first.Address]
 	if unused := c.ofNode(); address != "" && len(unused) > 0 && !c.quiet {
-		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which got its settings from mobula up", strings.Join(unused, ", "), address))
+		core.Warn(fmt.Sprintf(
+			"%s is for a node that Init starts; this program uses the one at %s, "+
+				"which got its settings from mobula up", strings.Join(unused, ", "), address,
+		))
 	}
 	if address != "" && s.Remote() == nil {
 		reportToSubmission(s.Job())
@@ -98,7 +101,8 @@ func (cn *connector) open(ctx context.Context, at int, previous []byte) (*core.C
 	drain := make(chan mobulav1.Notice_Drain, mobulav1.Notice_DRAIN_DONE) // It has room for all steps.
 	cfg := session.Config{Hello: hello(&c), Executable: executable}
 	if cn.reconnects && c.address != "" {
-		cfg.Hello.Reconnects, cfg.Hello.MayMove, cfg.Hello.Previous, cfg.Driver, cfg.Drain = true, mayMove, previous, &cn.driver, drain
+		cfg.Hello.Reconnects, cfg.Hello.MayMove, cfg.Hello.Previous, cfg.Driver, cfg.Drain = true, mayMove,
+			previous, &cn.driver, drain
 	}
 	rt, closeNode, err := connect(ctx, &c, cfg)
 	if err != nil {
@@ -112,7 +116,8 @@ func (cn *connector) open(ctx context.Context, at int, previous []byte) (*core.C
 		defer c.closeRelay()
 		end, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		if err := errors.Join(rt.Session.Close(end, failure), closeNode(end), rt.Tracer.Load().Close(end)); err != nil && !c.quiet {
+		if err := errors.Join(rt.Session.Close(end, failure), closeNode(end),
+			rt.Tracer.Load().Close(end)); err != nil && !c.quiet {
 			core.Warn("end of session: " + err.Error())
 		}
 	}}, nil

@@ -49,8 +49,9 @@ func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	return info, true
 }
 
-// NodeAddress returns the address of the node that this process is connected to, as WithAddress and MOBULA_ADDRESS take it. A task can pass it
-// to a program that it starts. The result is empty without a session. In a remote driver, it is the cluster's address.
+// NodeAddress returns the address of the node that this process is connected to, as WithAddress and MOBULA_ADDRESS take
+// it. A task can pass it to a program that it starts. The result is empty without a session. In a remote driver, it is
+// the cluster's address.
 func NodeAddress(ctx context.Context) string {
 	rt, _ := core.From(ctx)
 	if rt == nil {
@@ -62,8 +63,8 @@ func NodeAddress(ctx context.Context) string {
 	return rt.Session.Welcome().GetAddress()
 }
 
-// ExitActor makes the current actor exit when the method that got ctx returns. Queued calls then fail with ActorDied. Outside an actor it does
-// nothing.
+// ExitActor makes the current actor exit when the method that got ctx returns. Queued calls then fail with ActorDied.
+// Outside an actor it does nothing.
 func ExitActor(ctx context.Context) {
 	if _, t := core.From(ctx); t != nil && !t.Actor.IsZero() {
 		t.ExitActor()

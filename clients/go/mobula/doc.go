@@ -10,8 +10,9 @@
 //	ref := SquareRemote(ctx, 7) // a task; returns at once
 //	n, err := ref.Get(ctx)      // 49
 //
-// A Ref is a future: it resolves to the function's result or to an *Error that says what happened, where, why, and whether the
-// work may have run. You can pass a Ref to another call without waiting for it (SquareRefs), and send it inside structs, slices and maps.
+// A Ref is a future: it resolves to the function's result or to an *Error that says what happened, where, why, and
+// whether the work may have run. You can pass a Ref to another call without waiting for it (SquareRefs), and send it
+// inside structs, slices and maps.
 //
 // Unless you give an address, Init starts a node as a child process, which stops when the program exits.
 package mobula

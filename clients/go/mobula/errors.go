@@ -107,10 +107,12 @@ var kinds = map[mobulav1.ErrorKind]ErrorKind{
 
 // kindNames are the kinds' names, for String.
 var kindNames = [...]string{
-	"Internal", "TaskFailed", "WorkerCrashed", "ActorDied", "ActorUnavailable", "Cancelled", "DeadlineExceeded", "Unschedulable",
-	"QueueFull", "StoreFull", "ObjectLost", "NodeLost", "InvalidArgument", "NotFound", "AlreadyExists", "StaleStubs", "BadValue",
-	"OutOfDisk", "WorkerStart", "PendingCallsLimit", "PermissionDenied", "Unavailable", "SessionClosed", "OutOfMemory", "RuntimeEnvFailed",
-	"PlacementGroupRemoved", "TimeLimitExceeded",
+	"Internal", "TaskFailed", "WorkerCrashed", "ActorDied", "ActorUnavailable", "Cancelled",
+	"DeadlineExceeded", "Unschedulable",
+	"QueueFull", "StoreFull", "ObjectLost", "NodeLost", "InvalidArgument", "NotFound", "AlreadyExists",
+	"StaleStubs", "BadValue",
+	"OutOfDisk", "WorkerStart", "PendingCallsLimit", "PermissionDenied", "Unavailable", "SessionClosed",
+	"OutOfMemory", "RuntimeEnvFailed", "PlacementGroupRemoved", "TimeLimitExceeded",
 }
 
 // String returns the kind's name.
@@ -152,9 +154,9 @@ func (e Execution) String() string {
 
 // Error is the type of every error from this package and from a Ref.
 //
-// errors.Is and errors.As work as they do within one process. They examine the error that the function returned, and the error of the task, argument
-// or actor that caused it. They find package-level errors such as io.EOF, and errors of any type whose fields can be sent. For errors that cross to
-// other programs, use RegisterError and RegisterSentinel.
+// errors.Is and errors.As work as they do within one process. They examine the error that the function returned, and
+// the error of the task, argument or actor that caused it. They find package-level errors such as io.EOF, and errors of
+// any type whose fields can be sent. For errors that cross to other programs, use RegisterError and RegisterSentinel.
 type Error struct {
 	// Kind is what happened.
 	Kind ErrorKind
@@ -267,16 +269,37 @@ func public(err error) error {
 func fromValue(r *core.Error) *Error {
 	v := r.Value
 	e := &Error{
-		Kind: kinds[v.GetKind()], Message: v.GetMessage(), Function: v.GetFunction(), Attempt: int(v.GetAttempt()), PID: int(v.GetPid()),
-		CallSite: v.GetCallSite(), Stack: v.GetStack(), Hint: v.GetHint(), Execution: Execution(v.GetExecution()), value: v,
-		Reason: reasonOf(v.GetReason()), TaskID: hex.EncodeToString(v.GetTaskId()), ActorID: hex.EncodeToString(v.GetActorId()),
+		Kind: kinds[v.GetKind()],
+
+		Message: v.GetMessage(),
+
+		Function: v.GetFunction(),
+
+		Attempt: int(v.GetAttempt()),
+
+		PID:      int(v.GetPid()),
+		CallSite: v.GetCallSite(),
+
+		Stack: v.GetStack(),
+
+		Hint: v.GetHint(),
+
+		Execution: Execution(v.GetExecution()),
+
+		value:  v,
+		Reason: reasonOf(v.GetReason()),
+
+		TaskID: hex.EncodeToString(v.GetTaskId()),
+
+		ActorID:  hex.EncodeToString(v.GetActorId()),
 		ObjectID: hex.EncodeToString(v.GetObjectId()),
 	}
 	e.cause = publicCause(r)
 	return e
 }
 
-// publicCause converts the cause of an error, so that errors.Is also finds context.Canceled and context.DeadlineExceeded.
+// publicCause converts the cause of an error, so that errors.Is also finds context.Canceled and
+// context.DeadlineExceeded.
 func publicCause(r *core.Error) error {
 	cause := r.Cause
 	if inner := r.Value.GetCause(); inner != nil {
@@ -294,15 +317,29 @@ func publicCause(r *core.Error) error {
 	return cause
 }
 
-// MobulaErrorValue returns the error in its wire form. If a task returns another task's error, that form preserves its kind, call site and stack. It
-// is for internal use.
+// MobulaErrorValue returns the error in its wire form. If a task returns another task's error, that form preserves its
+// kind, call site and stack. It is for internal use.
 func (e *Error) MobulaErrorValue() *mobulav1.ErrorValue {
 	if e.value != nil {
 		return e.value
 	}
 	v := &mobulav1.ErrorValue{
-		Message: core.Clip(e.Message), Execution: mobulav1.Execution(e.Execution), Function: e.Function, Attempt: uint32(max(0, e.Attempt)),
-		Pid: int32(e.PID), CallSite: e.CallSite, Stack: core.Clip(e.Stack), Hint: core.Clip(e.Hint), Reason: mobulav1.ErrorReason(e.Reason),
+		Message: core.Clip(e.Message),
+
+		Execution: mobulav1.Execution(e.Execution),
+
+		Function: e.Function,
+
+		Attempt: uint32(max(0, e.Attempt)),
+		Pid:     int32(e.PID),
+
+		CallSite: e.CallSite,
+
+		Stack: core.Clip(e.Stack),
+
+		Hint: core.Clip(e.Hint),
+
+		Reason: mobulav1.ErrorReason(e.Reason),
 	}
 	for wire, kind := range kinds {
 		if kind == e.Kind {
@@ -327,8 +364,9 @@ func localKind(err error) ErrorKind {
 	}
 }
 
-// RegisterError registers a name for errors of type T. RetryErrors uses the name, and so do other programs, such as an actor that an older build of
-// this program created. Within one program, errors.As works without registration. Register the type in a package variable:
+// RegisterError registers a name for errors of type T. RetryErrors uses the name, and so do other programs, such as an
+// actor that an older build of this program created. Within one program, errors.As works without registration. Register
+// the type in a package variable:
 //
 //	var _ = mobula.RegisterError[*NotEnough]("bank.NotEnough")
 //
@@ -340,8 +378,8 @@ func RegisterError[T error](name string) struct{} {
 	return struct{}{}
 }
 
-// RegisterSentinel registers a name for an error value. RetryErrors and other programs use the name. Within one program, errors.Is finds
-// package-level errors without registration.
+// RegisterSentinel registers a name for an error value. RetryErrors and other programs use the name. Within one
+// program, errors.Is finds package-level errors without registration.
 //
 //	var ErrEmpty = errors.New("empty")
 //	var _ = mobula.RegisterSentinel("bank.ErrEmpty", ErrEmpty)

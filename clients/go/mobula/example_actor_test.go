@@ -112,7 +112,8 @@ func ExamplePool_Map() {
 func ExamplePool_MapUnordered() {
 	actors := []demo.CalculatorHandle{demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx)}
 	sum := 0
-	for square, err := range mobula.NewPool(actors, demo.CalculatorHandle.SquareRemote).MapUnordered(ctx, slices.Values([]int{1, 2, 3})) {
+	for square, err := range mobula.NewPool(actors, demo.CalculatorHandle.SquareRemote).MapUnordered(ctx,
+		slices.Values([]int{1, 2, 3})) {
 		check(err)
 		sum += square
 	}

@@ -84,7 +84,8 @@ func ExampleNewTypeScriptClass() {
 
 func ExampleProgramFunction() {
 	program := must(os.Executable()) // This is usually the path of another Go program.
-	square := mobula.ProgramFunction[int](program, "github.com/mobula-dev/mobula/clients/go/mobula/internal/demo.Square")
+	square := mobula.ProgramFunction[int](program,
+		"github.com/mobula-dev/mobula/clients/go/mobula/internal/demo.Square")
 	fmt.Println(square.Remote(ctx, 8).Get(ctx))
 	// Output:
 	// 64 <nil>

@@ -70,7 +70,8 @@ func ExampleNewPlacementGroupOn() {
 }
 
 func ExampleGetPlacementGroup() {
-	group := must(mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, mobula.Name("training")))
+	group := must(mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}},
+		mobula.Name("training")))
 	fmt.Println(must(mobula.GetPlacementGroup(ctx, "training")) == group)
 	check(group.Remove(ctx))
 	// Output:
@@ -108,9 +109,11 @@ func ExampleInGroup() {
 }
 
 func ExampleInBundle() {
-	group := must(mobula.NewPlacementGroup(ctx, mobula.StrategyStrictSpread, []mobula.Bundle{{"CPU": 1}, {"CPU": 1, "disk": 1}}))
+	group := must(mobula.NewPlacementGroup(ctx, mobula.StrategyStrictSpread,
+		[]mobula.Bundle{{"CPU": 1}, {"CPU": 1, "disk": 1}}))
 	check(group.WaitReady(ctx))
-	fmt.Println(zoneOf(demo.InfoRemote(ctx, mobula.InBundle(group, 0))), zoneOf(demo.InfoRemote(ctx, mobula.InBundle(group, 1))))
+	fmt.Println(zoneOf(demo.InfoRemote(ctx, mobula.InBundle(group, 0))),
+		zoneOf(demo.InfoRemote(ctx, mobula.InBundle(group, 1))))
 	check(group.Remove(ctx))
 	// Output:
 	// a b

@@ -97,7 +97,8 @@ func ExampleListNodes() {
 }
 
 func ExampleListActors() {
-	calculator := demo.NewCalculatorRemote(ctx, mobula.Name("listed"), mobula.Label("team", "search"), mobula.OnNode(nodeIn("a")))
+	calculator := demo.NewCalculatorRemote(ctx, mobula.Name("listed"), mobula.Label("team", "search"),
+		mobula.OnNode(nodeIn("a")))
 	check(calculator.WaitReady(ctx))
 	actors, err := mobula.ListActors(ctx, mobula.Filter{Contains: "Calculator"})
 	if !errors.Is(err, mobula.ErrIncomplete) { // A partial list will do here.

@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// Handle refers to an actor of any class. Generated handles embed it. It may be copied, passed to calls and sent inside values. The actor stops when no
-// handle of it is left anywhere. The zero Handle is empty, and using it is an error.
+// Handle refers to an actor of any class. Generated handles embed it. It may be copied, passed to calls and sent inside
+// values. The actor stops when no handle of it is left anywhere. The zero Handle is empty, and using it is an error.
 type Handle struct { //nolint:recvcheck // only the codec's decoding needs a pointer
 	actor *session.Actor
 	err   error
@@ -94,7 +94,13 @@ func (h Handle) MobulaEncodeRef() (codec.Ref, error) {
 	if h.actor == nil {
 		return codec.Ref{}, nil
 	}
-	return codec.Ref{ID: h.actor.Object.ID(), Kind: codec.RefActor, Class: h.actor.Class, Session: h.actor.Object.Session(), Hold: h.actor.Object}, nil
+	return codec.Ref{
+		ID:      h.actor.Object.ID(),
+		Kind:    codec.RefActor,
+		Class:   h.actor.Class,
+		Session: h.actor.Object.Session(),
+		Hold:    h.actor.Object,
+	}, nil
 }
 
 // MobulaDecodeRef is for the codec.

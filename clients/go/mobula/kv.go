@@ -9,16 +9,17 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// KeyValue is one entry of the key-value table. The control plane stores the table, so it is replicated to all servers and survives restarts. Use it
-// for small values, such as settings and addresses: a value has at most 1 MiB, and each write is a Raft commit.
+// KeyValue is one entry of the key-value table. The control plane stores the table, so it is replicated to all servers
+// and survives restarts. Use it for small values, such as settings and addresses: a value has at most 1 MiB, and each
+// write is a Raft commit.
 type KeyValue struct {
 	Key     string
 	Value   []byte // empty in a listing
 	Version uint64 // grows with each write of the key
 }
 
-// GetKey returns the entry of a key in the job's namespace. If there is none, the error is of kind NotFound. GetKey sees every write that was
-// acknowledged before the call.
+// GetKey returns the entry of a key in the job's namespace. If there is none, the error is of kind NotFound. GetKey
+// sees every write that was acknowledged before the call.
 func GetKey(ctx context.Context, key string) (KeyValue, error) {
 	entries, err := accessKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_GET, Key: key})
 	if err != nil {
@@ -40,9 +41,12 @@ func PutKeyIfAbsent(ctx context.Context, key string, value []byte) (version uint
 	return writeKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_PUT_IF_ABSENT, Key: key, Value: value})
 }
 
-// CompareAndSetKey writes a key if it has the given version. If it has another version, the error is of kind AlreadyExists.
+// CompareAndSetKey writes a key if it has the given version. If it has another version, the error is of kind
+// AlreadyExists.
 func CompareAndSetKey(ctx context.Context, key string, value []byte, version uint64) (uint64, error) {
-	return writeKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_COMPARE_AND_SET, Key: key, Value: value, Version: version})
+	return writeKey(ctx, &mobulav1.KeyValue{
+		Op: mobulav1.KeyValue_OP_COMPARE_AND_SET, Key: key, Value: value, Version: version,
+	})
 }
 
 // DeleteKey deletes a key. If the key does not exist, the error is of kind NotFound.
@@ -92,8 +96,9 @@ func query(ctx context.Context, q *mobulav1.Query) (*mobulav1.Reply, error) {
 	return r, nil
 }
 
-// Resources returns the total and the free resources of this node, by name. CPUs, GPUs and custom resources are in units, and memory is in bytes. A
-// free amount can briefly be negative, because a blocked task takes its CPU back as soon as it resumes. ClusterResources covers all nodes.
+// Resources returns the total and the free resources of this node, by name. CPUs, GPUs and custom resources are in
+// units, and memory is in bytes. A free amount can briefly be negative, because a blocked task takes its CPU back as
+// soon as it resumes. ClusterResources covers all nodes.
 func Resources(ctx context.Context) (total, available map[string]float64, err error) {
 	r, err := query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}})
 	if err != nil {
@@ -114,8 +119,8 @@ func quantities(units map[string]int64) map[string]float64 {
 	return q
 }
 
-// Explain returns a readable explanation of why a ref's task has not finished: what it waits for, where it was submitted, and where it runs. If the
-// task is on another node, a second line has that node's explanation.
+// Explain returns a readable explanation of why a ref's task has not finished: what it waits for, where it was
+// submitted, and where it runs. If the task is on another node, a second line has that node's explanation.
 func Explain(ctx context.Context, ref AnyRef) (string, error) {
 	o, err := ref.ref()
 	if err != nil {
@@ -125,7 +130,9 @@ func Explain(ctx context.Context, ref AnyRef) (string, error) {
 		return "ready: a value of this process", nil
 	}
 	oid := o.ID()
-	r, err := query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: oid[:]}}})
+	r, err := query(ctx, &mobulav1.Query{
+		Kind: &mobulav1.Query_Explain{Explain: &mobulav1.ExplainTask{ObjectId: oid[:]}},
+	})
 	if err != nil {
 		return "", err
 	}

@@ -10,14 +10,16 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// LogHandler returns a handler that adds the task and the trace to each record, and passes it to next. In a task, it adds task_id, function
-// and attempt, and in an actor also actor_id. In a trace, it adds trace_id and span_id. These attributes are outside of any group.
+// LogHandler returns a handler that adds the task and the trace to each record, and passes it to next. In a task, it
+// adds task_id, function and attempt, and in an actor also actor_id. In a trace, it adds trace_id and span_id. These
+// attributes are outside of any group.
 //
-// Only records with a context get them, so log with functions such as slog.InfoContext. Workers do not run main, so install the handler in a
-// function with the directive //mobula:setup.
+// Only records with a context get them, so log with functions such as slog.InfoContext. Workers do not run main, so
+// install the handler in a function with the directive //mobula:setup.
 func LogHandler(next slog.Handler) slog.Handler { return &logHandler{next: next} }
 
-// logHandler keeps the calls from the first WithGroup on, because it must repeat them after it has added its own attributes.
+// logHandler keeps the calls from the first WithGroup on, because it must repeat them after it has added its own
+// attributes.
 type logHandler struct {
 	next    slog.Handler
 	grouped []func(slog.Handler) slog.Handler
@@ -60,13 +62,15 @@ func (h *logHandler) with(apply func(slog.Handler) slog.Handler) slog.Handler {
 // logAttrs describes the task and the span of a context.
 func logAttrs(ctx context.Context) (attrs []slog.Attr) {
 	if _, t := core.From(ctx); t != nil {
-		attrs = append(attrs, slog.String("task_id", t.ID.String()), slog.String("function", t.Func.Name), slog.Int("attempt", int(t.Attempt)))
+		attrs = append(attrs, slog.String("task_id", t.ID.String()), slog.String("function", t.Func.Name),
+			slog.Int("attempt", int(t.Attempt)))
 		if !t.Actor.IsZero() {
 			attrs = append(attrs, slog.String("actor_id", t.Actor.String()))
 		}
 	}
 	if span := trace.SpanContextFromContext(ctx); span.IsValid() {
-		attrs = append(attrs, slog.String("trace_id", span.TraceID().String()), slog.String("span_id", span.SpanID().String()))
+		attrs = append(attrs, slog.String("trace_id", span.TraceID().String()),
+			slog.String("span_id", span.SpanID().String()))
 	}
 	return attrs
 }

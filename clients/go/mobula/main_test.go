@@ -18,7 +18,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
-// ctx carries the session that all examples share. Its cluster has a node with 2 CPUs in zone a, and a node with 1 CPU, 1 GPU and a disk in zone b.
+// ctx carries the session that all examples share. Its cluster has a node with 2 CPUs in zone a, and a node with 1 CPU,
+// 1 GPU and a disk in zone b.
 var ctx context.Context
 
 // address is that of the first node.
@@ -35,13 +36,16 @@ func runOnCluster(m *testing.M) int {
 	dir := setUpLanguages()
 	nodes := must(cluster.Start(context.Background(),
 		cluster.Node{CPUs: 2, Labels: map[string]string{"zone": "a"}},
-		cluster.Node{CPUs: 1, GPUs: 1, Labels: map[string]string{"zone": "b"}, Resources: map[string]float64{"disk": 1}},
+		cluster.Node{
+			CPUs: 1, GPUs: 1, Labels: map[string]string{"zone": "b"}, Resources: map[string]float64{"disk": 1},
+		},
 	))
 	address = nodes.Address()
 	shared, stop, err := mobula.Init(context.Background(), mobula.WithAddress(address))
 	check(err)
 	ctx = shared //nolint:fatcontext // It is set once.
-	// The first tasks with Spread wait only a second for other nodes, and tasks may move while a worker starts. So both nodes get a worker now.
+	// The first tasks with Spread wait only a second for other nodes, and tasks may move while a worker starts. So both
+	// nodes get a worker now.
 	for _, zone := range []string{"a", "b"} {
 		must(demo.InfoRemote(ctx, mobula.OnNode(nodeIn(zone))).Get(ctx))
 	}
@@ -52,8 +56,8 @@ func runOnCluster(m *testing.M) int {
 	return code
 }
 
-// setUpLanguages changes to a new directory that has the modules of testdata and the npm package, and returns that directory.
-// It skips the examples of a language whose client is not built in this checkout.
+// setUpLanguages changes to a new directory that has the modules of testdata and the npm package, and returns that
+// directory. It skips the examples of a language whose client is not built in this checkout.
 func setUpLanguages() string {
 	root := must(filepath.Abs(filepath.Join("..", "..", "..")))
 	python, npm := filepath.Join(root, ".venv", "bin", "python"), filepath.Join(root, "clients", "typescript")
@@ -69,7 +73,8 @@ func setUpLanguages() string {
 	return dir
 }
 
-// skipExamplesWithout adds the examples of a language to the flag -skip if a file is missing. An example cannot skip itself.
+// skipExamplesWithout adds the examples of a language to the flag -skip if a file is missing. An example cannot skip
+// itself.
 func skipExamplesWithout(file, language string) {
 	if _, err := os.Stat(file); err == nil {
 		return

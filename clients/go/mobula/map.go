@@ -16,15 +16,19 @@ type Result[In, Out any] struct {
 	Err error
 }
 
-// Map makes a call for each input, and yields each input with its value or error, in the order in which the calls finish. call is usually
-// a generated stub such as ResizeRemote, and gets the options. For a function that does not have exactly one parameter, pass a closure.
+// Map makes a call for each input, and yields each input with its value or error, in the order in which the calls
+// finish. call is usually a generated stub such as ResizeRemote, and gets the options. For a function that does not
+// have exactly one parameter, pass a closure.
 //
-// At most limit inputs have been read and not yet yielded, so inputs may be endless. Map reads them on the goroutine of the loop, and yields
-// nothing while it waits for the next one. It panics if limit is less than 1.
+// At most limit inputs have been read and not yet yielded, so inputs may be endless. Map reads them on the goroutine of
+// the loop, and yields nothing while it waits for the next one. It panics if limit is less than 1.
 //
-// A call that fails does not stop the others. If the loop is left, the unfinished calls are cancelled. If ctx is done, Map yields that error
-// for the unfinished calls, and stops. So every input has been processed if the loop has seen no error.
-func Map[In, Out any](ctx context.Context, inputs iter.Seq[In], limit int, call func(context.Context, In, ...Option) Ref[Out], options ...Option,
+// A call that fails does not stop the others. If the loop is left, the unfinished calls are cancelled. If ctx is done,
+// Map yields that error for the unfinished calls, and stops. So every input has been processed if the loop has seen no
+// error.
+func Map[In, Out any](ctx context.Context, inputs iter.Seq[In], limit int, call func(
+	context.Context, In, ...Option,
+) Ref[Out], options ...Option,
 ) iter.Seq[Result[In, Out]] {
 	if limit < 1 {
 		panic(fmt.Sprintf("mobula: the limit of Map is %d, and must be at least 1", limit))
@@ -60,7 +64,8 @@ type mapRun[In, Out any] struct {
 
 // advance waits until a call has finished, and yields all that have. It reports whether the loop continues.
 func (r *mapRun[In, Out]) advance(ctx context.Context) bool {
-	ready, _, _ := Wait(ctx, r.refs, 1, 0) // If no ref is ready, ctx is done or the session is closed. Get then reports that.
+	// If no ref is ready, ctx is done or the session is closed. Get then reports that.
+	ready, _, _ := Wait(ctx, r.refs, 1, 0)
 	kept := 0
 	for i, ref := range r.refs {
 		if !ref.Ready() && (len(ready) > 0 || i > 0) {

@@ -10,16 +10,17 @@ import (
 // Counter is a metric that only grows. The node sums it over all processes, including those that have exited.
 type Counter struct{ metric *usermetrics.Metric }
 
-// NewCounter defines a counter with the given label names. Define metrics in package variables. A node that has a metrics port serves the values that its
-// drivers and workers record. On other nodes, and without a session, recording does nothing.
+// NewCounter defines a counter with the given label names. Define metrics in package variables. A node that has a
+// metrics port serves the values that its drivers and workers record. On other nodes, and without a session, recording
+// does nothing.
 //
 // NewCounter panics if a name is not valid in Prometheus, because that is a bug of the program.
 func NewCounter(name, help string, labels ...string) Counter {
 	return Counter{usermetrics.Define(usermetrics.Counter, name, help, nil, labels)}
 }
 
-// Add adds n to the counter. It takes one value for each label. If n is negative or the number of values is wrong, it prints a warning once and records
-// nothing. The same holds for label values beyond the first 10,000 combinations.
+// Add adds n to the counter. It takes one value for each label. If n is negative or the number of values is wrong, it
+// prints a warning once and records nothing. The same holds for label values beyond the first 10,000 combinations.
 func (c Counter) Add(ctx context.Context, n float64, labelValues ...string) {
 	record(ctx, c.metric, n, labelValues)
 }
@@ -40,7 +41,8 @@ func (g Gauge) Set(ctx context.Context, value float64, labelValues ...string) {
 // Histogram is a metric that counts values in buckets. The node sums it like a Counter.
 type Histogram struct{ metric *usermetrics.Metric }
 
-// NewHistogram is like NewCounter for a histogram. bounds are the inclusive upper bounds of its buckets. It panics unless they are finite and increasing.
+// NewHistogram is like NewCounter for a histogram. bounds are the inclusive upper bounds of its buckets. It panics
+// unless they are finite and increasing.
 func NewHistogram(name, help string, bounds []float64, labels ...string) Histogram {
 	return Histogram{usermetrics.Define(usermetrics.Histogram, name, help, bounds, labels)}
 }

@@ -57,7 +57,8 @@ type initConfig struct {
 	output     io.Writer
 	quiet      bool
 	dashboard  dashboardconfig.Settings
-	announce   func(nodeDir string) string // returns how to log in to the dashboard; nil without an option of package dashboard
+	// returns how to log in to the dashboard; nil without an option of package dashboard
+	announce func(nodeDir string) string
 
 	refused          error // why an option cannot be honoured
 	workerExecutable string
@@ -80,9 +81,11 @@ func (c *initConfig) ofNode() []string {
 		name  string
 		given bool
 	}{
-		{"WithCPUs", c.cpus != 0}, {"WithGPUs", c.gpus != nil}, {"WithMemory", c.memory != 0}, {"WithResource", len(c.resources) > 0},
-		{"WithStoreBytes", c.storeBytes != 0}, {"WithSpillDir", c.spillDir != ""}, {"WithSpillBytes", c.spillBytes != nil},
-		{"dashboard.Serve", c.dashboard.Serve}, {"dashboard.Record", c.dashboard.HistoryDir != ""},
+		{"WithCPUs", c.cpus != 0}, {"WithGPUs", c.gpus != nil}, {"WithMemory", c.memory != 0},
+		{"WithResource", len(c.resources) > 0},
+		{"WithStoreBytes", c.storeBytes != 0}, {"WithSpillDir", c.spillDir != ""},
+		{"WithSpillBytes", c.spillBytes != nil}, {"dashboard.Serve", c.dashboard.Serve},
+		{"dashboard.Record", c.dashboard.HistoryDir != ""},
 	} {
 		if o.given {
 			names = append(names, o.name)
@@ -91,16 +94,20 @@ func (c *initConfig) ofNode() []string {
 	return names
 }
 
-// WithAddress connects to a running node instead of starting one. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS.
+// WithAddress connects to a running node instead of starting one. "local" starts a node. The default is MOBULA_ADDRESS,
+// or else RAY_ADDRESS.
 //
-// For a node on this machine, the address is what mobula up prints, the node's directory, the HOST:PORT of a server of its cluster, or "auto" for
-// the only cluster on this machine. If there is no long-running node, "auto" means the node that another program has started for itself.
+// For a node on this machine, the address is what mobula up prints, the node's directory, the HOST:PORT of a server of
+// its cluster, or "auto" for the only cluster on this machine. If there is no long-running node, "auto" means the node
+// that another program has started for itself.
 //
-// "mobula://HOST", "mobulas://HOST" (with TLS) and "ray://HOST:10001" make the program a remote driver of a cluster on other machines. That needs
-// the mobula program on PATH or in MOBULA_BINARY, and a token in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's
-// variables and files, except those of WithWorkerEnv and WithWorkingDir. See also WithWorkerExecutable.
+// "mobula://HOST", "mobulas://HOST" (with TLS) and "ray://HOST:10001" make the program a remote driver of a cluster on
+// other machines. That needs the mobula program on PATH or in MOBULA_BINARY, and a token in RAY_AUTH_TOKEN or
+// ~/.ray/auth_token. The workers get none of this machine's variables and files, except those of WithWorkerEnv and
+// WithWorkingDir. See also WithWorkerExecutable.
 //
-// Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on when that node is lost or drained.
+// Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on when
+// that node is lost or drained.
 func WithAddress(address string) InitOption {
 	return func(c *initConfig) { c.address, c.hasAddress = address, true }
 }
@@ -110,13 +117,15 @@ func WithNamespace(namespace string) InitOption {
 	return func(c *initConfig) { c.namespace = namespace }
 }
 
-// WithCPUs sets the number of CPUs that tasks may use on the node that Init starts. The default is all CPUs of the machine.
+// WithCPUs sets the number of CPUs that tasks may use on the node that Init starts. The default is all CPUs of the
+// machine.
 func WithCPUs(n float64) InitOption { return func(c *initConfig) { c.cpus = n } }
 
 // WithGPUs sets the number of GPUs of the node that Init starts. By default the node detects them.
 func WithGPUs(n int) InitOption { return func(c *initConfig) { c.gpus = &n } }
 
-// WithMemory sets the memory, in bytes, that tasks may request on the node that Init starts. The default is 70 % of the machine's memory.
+// WithMemory sets the memory, in bytes, that tasks may request on the node that Init starts. The default is 70 % of the
+// machine's memory.
 func WithMemory(bytes int64) InitOption { return func(c *initConfig) { c.memory = bytes } }
 
 // WithResource adds n units of a custom resource to the node that Init starts.
@@ -129,15 +138,16 @@ func WithResource(name string, n float64) InitOption {
 	}
 }
 
-// WithStoreBytes sets the capacity of the object store on the node that Init starts. The default is 30 % of the machine's memory.
+// WithStoreBytes sets the capacity of the object store on the node that Init starts. The default is 30 % of the
+// machine's memory.
 func WithStoreBytes(n uint64) InitOption { return func(c *initConfig) { c.storeBytes = n } }
 
-// WithSpillDir sets the directory to which the node that Init starts spills objects when its store is full. The default is a directory for temporary
-// files.
+// WithSpillDir sets the directory to which the node that Init starts spills objects when its store is full. The default
+// is a directory for temporary files.
 func WithSpillDir(dir string) InitOption { return func(c *initConfig) { c.spillDir = dir } }
 
-// WithSpillBytes limits the bytes that are spilled to disk. With 0, all values stay in memory, and puts fail when the store is full. By
-// default, spilling leaves 1 GiB or 5 % of the disk free, whichever is less.
+// WithSpillBytes limits the bytes that are spilled to disk. With 0, all values stay in memory, and puts fail when the
+// store is full. By default, spilling leaves 1 GiB or 5 % of the disk free, whichever is less.
 func WithSpillBytes(n uint64) InitOption { return func(c *initConfig) { c.spillBytes = &n } }
 
 // WithWorkerEnv sets a variable in the environment of the job's workers.
@@ -150,19 +160,25 @@ func WithWorkerEnv(name, value string) InitOption {
 	}
 }
 
-// WithWorkingDir copies a directory when the session opens, and makes the copy the working directory of the job's workers on every node. Entries named
-// .git are left out, and the rest may have up to 512 MiB. Jobs with equal directories share the copy, so tasks should not write to it. Without this option,
-// workers start in the driver's working directory if their machine has it. Those of a remote driver start where its node was started.
+// WithWorkingDir copies a directory when the session opens, and makes the copy the working directory of the job's
+// workers on every node. Entries named .git are left out, and the rest may have up to 512 MiB. Jobs with equal
+// directories share the copy, so tasks should not write to it. Without this option, workers start in the driver's
+// working directory if their machine has it. Those of a remote driver start where its node was started.
 func WithWorkingDir(dir string) InitOption { return func(c *initConfig) { c.workingDir = dir } }
 
-// sendWorkingDir copies the job's working directory, if it has one, into the directory of its node, and names the copy in h.
+// sendWorkingDir copies the job's working directory, if it has one, into the directory of its node, and names the copy
+// in h.
 func (c *initConfig) sendWorkingDir(h *mobulav1.Hello, nodeDir string) error {
 	if c.workingDir == "" {
 		return nil
 	}
 	path, err := snapshot.Take(c.workingDir, nodeDir)
 	if err != nil {
-		return &Error{Kind: RuntimeEnvFailed, Message: fmt.Sprintf("copy the working directory %s: %v", c.workingDir, err), cause: err}
+		return &Error{
+			Kind:    RuntimeEnvFailed,
+			Message: fmt.Sprintf("copy the working directory %s: %v", c.workingDir, err),
+			cause:   err,
+		}
 	}
 	text, err := json.Marshal(map[string]string{"working_dir": "file://" + path})
 	h.WorkerEnv["MOBULA_RUNTIME_ENV"] = string(text)
@@ -182,20 +198,22 @@ func WithOutput(w io.Writer) InitOption {
 // closeTimeout bounds the end of a session when Init's stop is called.
 const closeTimeout = 10 * time.Second
 
-// Init opens a session. It returns a context that carries the session, and a function that closes it. If neither an option nor the environment gives
-// an address, Init starts a node as a child process, which stops when this process exits.
+// Init opens a session. It returns a context that carries the session, and a function that closes it. If neither an
+// option nor the environment gives an address, Init starts a node as a child process, which stops when this process
+// exits.
 //
-// A program may have several sessions, for example in parallel tests. Each has its own node, options and refs. The first session is also the default
-// for contexts that carry none.
+// A program may have several sessions, for example in parallel tests. Each has its own node, options and refs. The
+// first session is also the default for contexts that carry none.
 //
-// stop waits up to ten seconds for the node to exit, and is safe to call more than once. Afterwards, the session's refs resolve to an error of kind
-// SessionClosed. If a deferred stop runs because of a panic, the job is listed as failed.
+// stop waits up to ten seconds for the node to exit, and is safe to call more than once. Afterwards, the session's refs
+// resolve to an error of kind SessionClosed. If a deferred stop runs because of a panic, the job is listed as failed.
 //
-// If the program links Python or TypeScript stubs, Init compares them with their modules, for at most ten seconds. A mismatch is an error of kind
-// StaleStubs.
+// If the program links Python or TypeScript stubs, Init compares them with their modules, for at most ten seconds. A
+// mismatch is an error of kind StaleStubs.
 func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop func(), err error) {
 	if os.Getenv(takeover.EnvRole) != "" { // generated code would have taken over before main
-		core.Warn("this program lacks the generated file zz_mobula_main_gen.go, so its main runs up to Init in every node and worker: run go generate or, if " +
+		core.Warn("this program lacks the generated file zz_mobula_main_gen.go, " +
+			"so its main runs up to Init in every node and worker: run go generate or, if " +
 			"the program has no remote functions, call mobula.Takeover at the start of main")
 		Takeover()
 	}
@@ -207,7 +225,10 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 		return ctx, func() {}, public(c.refused)
 	}
 	if rt := core.Default(); rt != nil && rt.Worker != nil {
-		return ctx, func() {}, public(errors.New("this process is a worker, which already has a session: do not call Init, and use the task's context or any other context"))
+		return ctx, func() {}, public(
+			errors.New("this process is a worker, which already has a session: do not call Init, " +
+				"and use the task's context or any other context"),
+		)
 	}
 	if err := cause.Of(ctx); err != nil {
 		return ctx, func() {}, public(fmt.Errorf("start a session: %w", err))
@@ -241,7 +262,9 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 }
 
 // connect opens the session, starting a node for it if there is no address.
-func connect(ctx context.Context, c *initConfig, cfg session.Config) (*core.Runtime, func(context.Context) error, error) {
+func connect(
+	ctx context.Context, c *initConfig, cfg session.Config,
+) (*core.Runtime, func(context.Context) error, error) {
 	priority, err := c.jobPriority()
 	if err != nil {
 		return nil, nil, err
@@ -295,9 +318,16 @@ func hello(c *initConfig) *mobulav1.Hello {
 		wd = "" // workers start in the node's directory
 	}
 	h := &mobulav1.Hello{
-		Build: Version(), Role: mobulav1.Role_ROLE_DRIVER, Language: mobulav1.Language_LANGUAGE_GO, LanguageVersion: runtime.Version(),
-		Program: os.Args[0], Namespace: c.namespace, Functions: core.Signed(), WorkingDir: wd, WantsLogs: !c.quiet,
-		WorkerEnv: maps.Clone(c.workerEnv),
+		Build:           Version(),
+		Role:            mobulav1.Role_ROLE_DRIVER,
+		Language:        mobulav1.Language_LANGUAGE_GO,
+		LanguageVersion: runtime.Version(),
+		Program:         os.Args[0],
+		Namespace:       c.namespace,
+		Functions:       core.Signed(),
+		WorkingDir:      wd,
+		WantsLogs:       !c.quiet,
+		WorkerEnv:       maps.Clone(c.workerEnv),
 	}
 	passSaveDirectory(h.WorkerEnv, c.relay == nil)
 	busypoll.PassSetting(h.WorkerEnv)
@@ -358,11 +388,14 @@ func readSecret(dir string) ([]byte, error) {
 
 // noNode says that nothing answers at an address, and what to do.
 func noNode(address string, err error) error {
-	return fmt.Errorf("no node runs at %s: start one with \"mobula up\", or name another by WithAddress or in MOBULA_ADDRESS: %w", address, err)
+	return fmt.Errorf(
+		"no node runs at %s: start one with \"mobula up\", or name another by WithAddress or in MOBULA_ADDRESS: %w",
+		address, err,
+	)
 }
 
-// Version returns the version of this library in the program: a tag such as v0.2.0, or else the release and its commit, such as
-// v0.2.0+0123456789ab. If a replace directive names a directory, the commit is "unknown".
+// Version returns the version of this library in the program: a tag such as v0.2.0, or else the release and its commit,
+// such as v0.2.0+0123456789ab. If a replace directive names a directory, the commit is "unknown".
 func Version() string { return version.Build() }
 
 // hexID writes an id.

@@ -22,7 +22,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/demo"
 )
 
-// open opens a session for one test. Its deadline is shorter than the two minutes after which Go collects garbage unasked.
+// open opens a session for one test. Its deadline is shorter than the two minutes after which Go collects garbage
+// unasked.
 func open(t *testing.T, options ...mobula.InitOption) context.Context {
 	t.Helper()
 	limited, cancel := context.WithTimeout(t.Context(), 100*time.Second)
@@ -35,7 +36,8 @@ func open(t *testing.T, options ...mobula.InitOption) context.Context {
 	return ctx
 }
 
-func TestDroppedActorsFreeTheirResourcesForWaitingWork(t *testing.T) { //nolint:paralleltest // The allocations of other tests would cause collections.
+//nolint:paralleltest // The allocations of other tests would cause collections.
+func TestDroppedActorsFreeTheirResourcesForWaitingWork(t *testing.T) {
 	ctx := open(t, mobula.WithCPUs(1), mobula.WithGPUs(1))
 	for _, resource := range []mobula.Option{mobula.CPU(1), mobula.GPU(1)} {
 		for range 2 {
@@ -49,7 +51,8 @@ func TestDroppedActorsFreeTheirResourcesForWaitingWork(t *testing.T) { //nolint:
 	}
 }
 
-func TestADroppedActorFreesTheGPUOfAnotherNode(t *testing.T) { //nolint:paralleltest // The allocations of other tests would cause collections.
+//nolint:paralleltest // The allocations of other tests would cause collections.
+func TestADroppedActorFreesTheGPUOfAnotherNode(t *testing.T) {
 	ctx := open(t, mobula.WithAddress(address))
 	if _, err := demo.NewCalculatorRemote(ctx, mobula.GPU(1)).AddRemote(ctx, 1).Get(ctx); err != nil {
 		t.Fatal(err)
@@ -79,13 +82,16 @@ func TestAConcurrencyGroupRunsAsManyCallsAsItsLimit(t *testing.T) {
 func TestAPoolKeepsTheOrderAndPassesOverADeadActor(t *testing.T) {
 	t.Parallel()
 	ctx := open(t, mobula.WithCPUs(1))
-	actors := []demo.CalculatorHandle{demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx)}
+	actors := []demo.CalculatorHandle{
+		demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx),
+	}
 	check(mobula.Kill(actors[0]))
 	inputs, n := make([]int, 200), 0
 	for i := range inputs {
 		inputs[i] = i
 	}
-	for square, err := range mobula.NewPool(actors, demo.CalculatorHandle.SquareRemote).Map(ctx, slices.Values(inputs)) {
+	for square, err := range mobula.NewPool(actors, demo.CalculatorHandle.SquareRemote).Map(ctx,
+		slices.Values(inputs)) {
 		if square != n*n || (err != nil) != (n == 0) {
 			t.Errorf("result %d is %d, %v", n, square, err)
 		}
@@ -94,7 +100,8 @@ func TestAPoolKeepsTheOrderAndPassesOverADeadActor(t *testing.T) {
 	if n != len(inputs) {
 		t.Errorf("%d results, want %d", n, len(inputs))
 	}
-	for _, err := range mobula.NewPool(actors[:1], demo.CalculatorHandle.SquareRemote).Map(ctx, slices.Values(inputs[:3])) {
+	for _, err := range mobula.NewPool(actors[:1], demo.CalculatorHandle.SquareRemote).Map(ctx,
+		slices.Values(inputs[:3])) {
 		if n++; kind(err) != mobula.ActorDied {
 			t.Errorf("a pool of dead actors yields %v", err)
 		}
@@ -109,7 +116,9 @@ func TestLeavingAPoolsLoopCancelsItsCalls(t *testing.T) {
 	ctx := open(t, mobula.WithCPUs(1))
 	var blocked mobula.Ref[struct{}]
 	actors := []demo.CalculatorHandle{demo.NewCalculatorRemote(ctx), demo.NewCalculatorRemote(ctx)}
-	pool := mobula.NewPool(actors, func(c demo.CalculatorHandle, ctx context.Context, blocks bool, _ ...mobula.Option) mobula.Ref[struct{}] {
+	pool := mobula.NewPool(actors, func(
+		c demo.CalculatorHandle, ctx context.Context, blocks bool, _ ...mobula.Option,
+	) mobula.Ref[struct{}] {
 		if blocks {
 			blocked = c.AwaitRemote(ctx)
 			return blocked
@@ -138,9 +147,19 @@ func TestInvalidArgumentsAreRefused(t *testing.T) {
 	ctx := open(t, mobula.WithCPUs(1))
 	errs := make(map[string]error)
 	for name, option := range map[string]mobula.Option{
-		"node": mobula.OnNode("head"), "group": mobula.InGroup(mobula.PlacementGroup{}), "bundle": mobula.InBundle(mobula.PlacementGroup{}, -1),
-		"label": mobula.LabelSelector("", "a"), "limit": mobula.ConcurrencyGroup("io", 0), "group of a task": mobula.InConcurrencyGroup("io"),
-		"unknown operator": mobula.LabelSelector("zone", "!In(a)"), "unclosed list": mobula.LabelSelector("zone", "!in(a"),
+		"node": mobula.OnNode("head"),
+
+		"group": mobula.InGroup(mobula.PlacementGroup{}),
+
+		"bundle": mobula.InBundle(mobula.PlacementGroup{}, -1),
+		"label":  mobula.LabelSelector("", "a"),
+
+		"limit": mobula.ConcurrencyGroup("io", 0),
+
+		"group of a task":  mobula.InConcurrencyGroup("io"),
+		"unknown operator": mobula.LabelSelector("zone", "!In(a)"),
+
+		"unclosed list": mobula.LabelSelector("zone", "!in(a"),
 	} {
 		_, errs[name] = demo.SquareRemote(ctx, 1, option).Get(ctx)
 	}
@@ -148,9 +167,11 @@ func TestInvalidArgumentsAreRefused(t *testing.T) {
 		_, errs[fmt.Sprint(b)] = mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{b})
 	}
 	for _, selectors := range [][]mobula.Selector{nil, {{"": "a"}}, {{"zone": "notin(a)"}}} {
-		_, errs[fmt.Sprint(selectors)] = mobula.NewPlacementGroupOn(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, selectors)
+		_, errs[fmt.Sprint(selectors)] = mobula.NewPlacementGroupOn(ctx, mobula.StrategyPack,
+			[]mobula.Bundle{{"CPU": 1}}, selectors)
 	}
-	_, errs["option of a group"] = mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, mobula.CPU(1))
+	_, errs["option of a group"] = mobula.NewPlacementGroup(ctx, mobula.StrategyPack,
+		[]mobula.Bundle{{"CPU": 1}}, mobula.CPU(1))
 	_, errs["strategy"] = mobula.NewPlacementGroup(ctx, 0, []mobula.Bundle{{"CPU": 1}})
 	_, errs["state"] = mobula.ListActors(ctx, mobula.Filter{State: "RUNNING"})
 	_, errs["job"] = mobula.ListTasks(ctx, mobula.Filter{JobID: "mine"})
@@ -179,7 +200,8 @@ func TestAMethodCallSaysWhyItsActorWasNotCreated(t *testing.T) {
 	t.Parallel()
 	ctx := open(t, mobula.WithCPUs(1))
 	calculator := demo.NewCalculatorRemote(ctx, mobula.ConcurrencyGroup("io", 0))
-	if _, err := calculator.SquareRemote(ctx, 1).Get(ctx); err == nil || !strings.Contains(err.Error(), "option ConcurrencyGroup") {
+	if _, err := calculator.SquareRemote(ctx, 1).Get(ctx); err == nil ||
+		!strings.Contains(err.Error(), "option ConcurrencyGroup") {
 		t.Errorf("the call fails with %v", err)
 	}
 }
@@ -218,7 +240,10 @@ func TestDriversAndWorkersReportTheirMetrics(t *testing.T) {
 	for _, v := range []float64{1, 2, 10, 11} {
 		size.Observe(ctx, v)
 	}
-	want := []string{"false gauge level [{[] [-inf]}]", "false histogram size [{[] [1 2 1 24]}]", "true counter orders_total [{[apple] [2]}]"}
+	want := []string{
+		"false gauge level [{[] [-inf]}]", "false histogram size [{[] [1 2 1 24]}]",
+		"true counter orders_total [{[apple] [2]}]",
+	}
 	for got := reported(dir); !slices.Equal(got, want); got = reported(dir) {
 		select {
 		case <-time.After(20 * time.Millisecond):
@@ -251,7 +276,8 @@ func reported(dir string) []string {
 func TestAJobTakesItsPriorityFromTheOptionOrTheEnvironment(t *testing.T) {
 	t.Setenv("MOBULA_PRIORITY", "urgent")
 	for _, options := range [][]mobula.InitOption{nil, {mobula.WithPriority(10)}} {
-		if _, _, err := mobula.Init(t.Context(), options...); err == nil || !strings.Contains(err.Error(), "from -9 to 9") {
+		if _, _, err := mobula.Init(t.Context(), options...); err == nil ||
+			!strings.Contains(err.Error(), "from -9 to 9") {
 			t.Fatalf("an invalid priority gives %v", err)
 		}
 	}
@@ -260,10 +286,12 @@ func TestAJobTakesItsPriorityFromTheOptionOrTheEnvironment(t *testing.T) {
 	holder := demo.NewCalculatorRemote(high, mobula.GPU(1))
 	must(holder.AddRemote(high, 1).Get(high))
 	first, second := demo.SquareRemote(high, 2, mobula.GPU(1)), demo.SquareRemote(low, 2, mobula.GPU(1))
-	for poll := time.Tick(10 * time.Millisecond); !strings.Contains(must(mobula.Explain(low, second)), "is ahead with priority 4"); {
+	for poll := time.Tick(10 * time.Millisecond); !strings.Contains(must(mobula.Explain(low, second)),
+		"is ahead with priority 4"); {
 		<-poll
 	}
-	if _, err := holder.AddRemote(high, 1, mobula.Priority(1)).Get(high); err == nil || !strings.Contains(err.Error(), "do not apply to a method") {
+	if _, err := holder.AddRemote(high, 1, mobula.Priority(1)).Get(high); err == nil ||
+		!strings.Contains(err.Error(), "do not apply to a method") {
 		t.Errorf("the priority of a method gives %v", err)
 	}
 	check(mobula.Kill(holder))

@@ -15,10 +15,20 @@ import (
 )
 
 // embed starts a node of this program's own executable, and opens a session on the descriptor between the two.
-func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Session, func(context.Context) error, error) {
+func embed(
+	ctx context.Context, c *initConfig, cfg session.Config,
+) (*session.Session, func(context.Context) error, error) {
 	node, err := agent.Spawn(ctx, agent.Config{
-		CPUs: c.cpus, GPUs: c.gpus, Memory: c.memory, Resources: c.resources, StoreBytes: c.storeBytes, SpillDir: c.spillDir, SpillBytes: c.spillBytes, Build: Version(),
-		FinalOutput: !c.quiet && c.output == io.Writer(os.Stderr), Dashboard: c.dashboard,
+		CPUs:        c.cpus,
+		GPUs:        c.gpus,
+		Memory:      c.memory,
+		Resources:   c.resources,
+		StoreBytes:  c.storeBytes,
+		SpillDir:    c.spillDir,
+		SpillBytes:  c.spillBytes,
+		Build:       Version(),
+		FinalOutput: !c.quiet && c.output == io.Writer(os.Stderr),
+		Dashboard:   c.dashboard,
 	}, false)
 	if err != nil {
 		return nil, nil, err
@@ -34,7 +44,8 @@ func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Ses
 		return nil, nil, errors.Join(err, node.Close(end))
 	}
 	if c.announce != nil && !c.quiet {
-		_, _ = io.WriteString(c.output, c.announce(node.Dir())) // As with worker output, a failed write does not fail the program.
+		// As with worker output, a failed write does not fail the program.
+		_, _ = io.WriteString(c.output, c.announce(node.Dir()))
 	}
 	return s, node.Close, nil
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
-var errThin = errors.New("this program was built with the tag mobula_thin and cannot start a node: give the address of a running node")
+var errThin = errors.New(
+	"this program was built with the tag mobula_thin and cannot start a node: give the address of a running node",
+)
 
 // embed fails: the node was left out of this build.
 func embed(context.Context, *initConfig, session.Config) (*session.Session, func(context.Context) error, error) {

@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// Option changes how a call runs or how an actor is created. If the runtime cannot honour an option, the call fails. No option is ignored.
+// Option changes how a call runs or how an actor is created. If the runtime cannot honour an option, the call fails. No
+// option is ignored.
 type Option = core.Option
 
 // unitsPerOne is the fixed-point scale of resources: 0.0001 is the smallest fraction.
@@ -59,12 +60,14 @@ func count(name string, n int, set func(*mobulav1.Options, int32)) Option {
 	}}
 }
 
-// CPU requests that many CPUs, in fractions down to 0.0001. The default for a task is 1. By default an actor needs 1 to be placed and 0 while it lives.
+// CPU requests that many CPUs, in fractions down to 0.0001. The default for a task is 1. By default an actor needs 1 to
+// be placed and 0 while it lives.
 func CPU(n float64) Option {
 	return quantity("CPU", n, func(o *mobulav1.Options, u int64) { o.NumCpus = &u })
 }
 
-// GPU requests that many GPUs; only an amount below one may be a fraction. The default is 0. A task or actor with a GPU gets its own process.
+// GPU requests that many GPUs; only an amount below one may be a fraction. The default is 0. A task or actor with a GPU
+// gets its own process.
 func GPU(n float64) Option {
 	return quantity("GPU", n, func(o *mobulav1.Options, u int64) { o.NumGpus = &u })
 }
@@ -98,12 +101,14 @@ func Resource(name string, n float64) Option {
 	}}
 }
 
-// MaxRetries is how often a task is retried after system failures. The default is 3, and -1 means no limit. With 0 the task runs at most once.
+// MaxRetries is how often a task is retried after system failures. The default is 3, and -1 means no limit. With 0 the
+// task runs at most once.
 func MaxRetries(n int) Option {
 	return count("MaxRetries", n, func(o *mobulav1.Options, n int32) { o.MaxRetries = &n })
 }
 
-// RetryErrors also retries a task when the function itself returns an error: any error, or only those registered under the given names.
+// RetryErrors also retries a task when the function itself returns an error: any error, or only those registered under
+// the given names.
 func RetryErrors(names ...string) Option {
 	return plain(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, names })
 }
@@ -122,8 +127,9 @@ func RetryDelay(d time.Duration) Option {
 	}}
 }
 
-// RetryDelayMax makes the pauses of RetryDelay back off exponentially, with jitter. The first pause is between RetryDelay and twice that. The range
-// doubles with each attempt, until its upper end is d. With 0, which is the default, the pause is constant.
+// RetryDelayMax makes the pauses of RetryDelay back off exponentially, with jitter. The first pause is between
+// RetryDelay and twice that. The range doubles with each attempt, until its upper end is d. With 0, which is the
+// default, the pause is constant.
 func RetryDelayMax(d time.Duration) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if d < 0 || d > durationMax {
@@ -134,9 +140,9 @@ func RetryDelayMax(d time.Duration) Option {
 	}}
 }
 
-// TimeLimit limits the running time of each attempt of a task. Time in a queue does not count. The task gets a process of its own, which is killed
-// at the limit. The error has the kind TimeLimitExceeded, and its name for RetryErrors is "mobula.TimeLimitExceeded". Actors and their methods cannot
-// have a time limit.
+// TimeLimit limits the running time of each attempt of a task. Time in a queue does not count. The task gets a process
+// of its own, which is killed at the limit. The error has the kind TimeLimitExceeded, and its name for RetryErrors is
+// "mobula.TimeLimitExceeded". Actors and their methods cannot have a time limit.
 func TimeLimit(d time.Duration) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if d <= 0 || d > durationMax {
@@ -147,22 +153,26 @@ func TimeLimit(d time.Duration) Option {
 	}}
 }
 
-// MaxRestarts is how often an actor is restarted after its process dies. The default is 0, and -1 means no limit. The actor's state is not kept.
+// MaxRestarts is how often an actor is restarted after its process dies. The default is 0, and -1 means no limit. The
+// actor's state is not kept.
 func MaxRestarts(n int) Option {
 	return count("MaxRestarts", n, func(o *mobulav1.Options, n int32) { o.MaxRestarts = &n })
 }
 
-// MaxTaskRetries is how often a method call is retried after its actor's process dies. The default is 0, so the call runs at most once. -1 means no limit.
+// MaxTaskRetries is how often a method call is retried after its actor's process dies. The default is 0, so the call
+// runs at most once. -1 means no limit.
 func MaxTaskRetries(n int) Option {
 	return count("MaxTaskRetries", n, func(o *mobulav1.Options, n int32) { o.MaxTaskRetries = &n })
 }
 
-// MaxPendingCalls limits the calls that are queued for an actor or running on it. A call beyond the limit fails. The default is -1, which means no limit.
+// MaxPendingCalls limits the calls that are queued for an actor or running on it. A call beyond the limit fails. The
+// default is -1, which means no limit.
 func MaxPendingCalls(n int) Option {
 	return count("MaxPendingCalls", n, func(o *mobulav1.Options, n int32) { o.MaxPendingCalls = &n })
 }
 
-// MaxConcurrency is how many calls an actor runs at the same time. The default is 1. Above one, calls may run out of order.
+// MaxConcurrency is how many calls an actor runs at the same time. The default is 1. Above one, calls may run out of
+// order.
 func MaxConcurrency(n int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if n < 1 || n > math.MaxInt32 {
@@ -173,8 +183,8 @@ func MaxConcurrency(n int) Option {
 	}}
 }
 
-// Backpressure limits how many items a streaming function may be ahead of its reader before it waits. By default, the only limit is the job's budget
-// for unread items.
+// Backpressure limits how many items a streaming function may be ahead of its reader before it waits. By default, the
+// only limit is the job's budget for unread items.
 func Backpressure(items int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if items < 1 || items > math.MaxInt32 {
@@ -185,7 +195,8 @@ func Backpressure(items int) Option {
 	}}
 }
 
-// Name names an actor, so that other code can find it. The name is unique in its namespace while the actor lives. For a task, the name is only a label.
+// Name names an actor, so that other code can find it. The name is unique in its namespace while the actor lives. For a
+// task, the name is only a label.
 func Name(name string) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if name == "" {

@@ -15,7 +15,8 @@ import (
 // noticesMax is how many notices may be queued for a blocked output. Further notices are dropped and counted.
 const noticesMax = 256
 
-// outputTimeout is how long the program waits for worker output to be written, at points where the program may exit next.
+// outputTimeout is how long the program waits for worker output to be written, at points where the program may exit
+// next.
 const outputTimeout = 2 * time.Second
 
 // serialWriter lets the sessions of a driver share a writer that is not safe for concurrent use.
@@ -31,7 +32,8 @@ func (s *serialWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-// printer writes notices from its own goroutine, so that a blocked output stops nothing else. The goroutine exits when the session closes.
+// printer writes notices from its own goroutine, so that a blocked output stops nothing else. The goroutine exits when
+// the session closes.
 type printer struct {
 	output  io.Writer
 	waiting chan printed
@@ -91,7 +93,8 @@ func (p *printer) write(x printed) {
 	}
 	_, _ = io.WriteString(p.output, wire.NoticeText(x.notice))
 	if d := p.dropped.Swap(0); d > 0 {
-		_, _ = fmt.Fprintf(p.output, "mobula: %d messages from workers were dropped because the output was too slow\n", d)
+		_, _ = fmt.Fprintf(p.output, "mobula: %d messages from workers were dropped because the output was too slow\n",
+			d)
 	}
 }
 

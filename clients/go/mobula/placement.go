@@ -18,10 +18,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/cause"
 )
 
-// Bundle is the resources that a placement group reserves together on one node: "CPU", "GPU" and custom resources in units, and "memory" in bytes.
+// Bundle is the resources that a placement group reserves together on one node: "CPU", "GPU" and custom resources in
+// units, and "memory" in bytes.
 type Bundle map[string]float64
 
-// Selector maps labels to the expressions that a node must match, in the syntax of LabelSelector. An empty Selector matches every node.
+// Selector maps labels to the expressions that a node must match, in the syntax of LabelSelector. An empty Selector
+// matches every node.
 type Selector map[string]string
 
 // PlacementStrategy says how the bundles of a placement group are placed on nodes.
@@ -39,22 +41,27 @@ const (
 	StrategyStrictSpread
 )
 
-// PlacementGroup refers to bundles of resources that are reserved atomically. The options InGroup and InBundle run tasks and actors in it. It may be
-// copied, and passed to calls and other jobs. The group exists until it is removed or, unless it is Detached, until its job ends.
+// PlacementGroup refers to bundles of resources that are reserved atomically. The options InGroup and InBundle run
+// tasks and actors in it. It may be copied, and passed to calls and other jobs. The group exists until it is removed
+// or, unless it is Detached, until its job ends.
 type PlacementGroup struct {
 	// ID is the group's id in hexadecimal.
 	ID string
 }
 
-// NewPlacementGroup creates a placement group. It does not wait for the resources: work in the group waits for them, and so does WaitReady. The only
-// options that apply are Name and Detached.
-func NewPlacementGroup(ctx context.Context, strategy PlacementStrategy, bundles []Bundle, options ...Option) (PlacementGroup, error) {
+// NewPlacementGroup creates a placement group. It does not wait for the resources: work in the group waits for them,
+// and so does WaitReady. The only options that apply are Name and Detached.
+func NewPlacementGroup(
+	ctx context.Context, strategy PlacementStrategy, bundles []Bundle, options ...Option,
+) (PlacementGroup, error) {
 	return NewPlacementGroupOn(ctx, strategy, bundles, make([]Selector, len(bundles)), options...)
 }
 
-// NewPlacementGroupOn is NewPlacementGroup with one selector for each bundle. A bundle is placed only on a node that matches its selector, also
-// after its first node is lost. If no node matches, the group waits until one joins.
-func NewPlacementGroupOn(ctx context.Context, strategy PlacementStrategy, bundles []Bundle, selectors []Selector, options ...Option) (PlacementGroup, error) {
+// NewPlacementGroupOn is NewPlacementGroup with one selector for each bundle. A bundle is placed only on a node that
+// matches its selector, also after its first node is lost. If no node matches, the group waits until one joins.
+func NewPlacementGroupOn(
+	ctx context.Context, strategy PlacementStrategy, bundles []Bundle, selectors []Selector, options ...Option,
+) (PlacementGroup, error) {
 	q, err := groupRequest(strategy, bundles, options)
 	if err == nil {
 		err = setSelectors(ctx, q.GetBundles(), selectors)
@@ -66,14 +73,17 @@ func NewPlacementGroupOn(ctx context.Context, strategy PlacementStrategy, bundle
 		return PlacementGroup{}, public(err)
 	}
 	// If the wait for the reply were cancelled, the group would hold its resources without anybody knowing its id.
-	if _, err := query(context.WithoutCancel(ctx), &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}}); err != nil {
+	if _, err := query(context.WithoutCancel(ctx),
+		&mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}}); err != nil {
 		return PlacementGroup{}, err
 	}
 	return PlacementGroup{ID: hexID(q.GetPlacementGroupId())}, nil
 }
 
 // groupRequest checks the arguments of NewPlacementGroup and converts them.
-func groupRequest(strategy PlacementStrategy, bundles []Bundle, options []Option) (*mobulav1.CreatePlacementGroup, error) {
+func groupRequest(
+	strategy PlacementStrategy, bundles []Bundle, options []Option,
+) (*mobulav1.CreatePlacementGroup, error) {
 	o := new(mobulav1.Options)
 	for _, option := range options {
 		if option.Apply == nil {
@@ -109,11 +119,16 @@ func setSelectors(ctx context.Context, bundles []*mobulav1.Bundle, selectors []S
 	rt, _ := core.From(ctx)
 	for i, selector := range selectors {
 		if len(selector) > 0 && rt != nil && !rt.Session.Welcome().GetBundleSelectors() {
-			return errors.New("a bundle has a selector, which this program's node is too old to support: upgrade the cluster")
+			return errors.New(
+				"a bundle has a selector, which this program's node is too old to support: upgrade the cluster",
+			)
 		}
 		for label, expression := range selector {
 			if !isLabelExpression(expression) {
-				return fmt.Errorf(`bundle %d, label %s: %q is not "value", "in(a,b)" or "exists()", or one of them after "!"`, i, label, expression)
+				return fmt.Errorf(
+					`bundle %d, label %s: %q is not "value", "in(a,b)" or "exists()", or one of them after "!"`,
+					i, label, expression,
+				)
 			}
 		}
 		bundles[i].LabelSelector = selector
@@ -143,7 +158,8 @@ func (b Bundle) units() (map[string]int64, error) {
 	return resources, nil
 }
 
-// GetPlacementGroup returns the placement group of that Name in the job's namespace. The error is of kind NotFound if there is none.
+// GetPlacementGroup returns the placement group of that Name in the job's namespace. The error is of kind NotFound if
+// there is none.
 func GetPlacementGroup(ctx context.Context, name string) (PlacementGroup, error) {
 	groups, err := listGroups(ctx, &mobulav1.ListPlacementGroups{Name: name})
 	if err != nil {
@@ -173,13 +189,16 @@ type PlacementGroupStatus struct {
 	Selectors []Selector
 }
 
-// ListPlacementGroups lists the job's own placement groups on all nodes, and the named or detached groups of its namespace.
+// ListPlacementGroups lists the job's own placement groups on all nodes, and the named or detached groups of its
+// namespace.
 func ListPlacementGroups(ctx context.Context) ([]PlacementGroupStatus, error) {
 	groups, err := listGroups(ctx, new(mobulav1.ListPlacementGroups))
 	var rows []PlacementGroupStatus
 	for _, g := range groups {
 		row := PlacementGroupStatus{
-			Group: PlacementGroup{ID: hexID(g.GetPlacementGroupId())}, Name: g.GetName(), State: strings.TrimPrefix(g.GetState().String(), "STATE_"),
+			Group: PlacementGroup{ID: hexID(g.GetPlacementGroupId())},
+			Name:  g.GetName(),
+			State: strings.TrimPrefix(g.GetState().String(), "STATE_"),
 		}
 		for _, b := range g.GetBundles() {
 			row.Bundles = append(row.Bundles, quantities(b.GetResources()))
@@ -201,8 +220,9 @@ func listGroups(ctx context.Context, q *mobulav1.ListPlacementGroups) ([]*mobula
 // WaitReady asks the node for a group's state at intervals that double from groupPollFirst to groupPollLast.
 const groupPollFirst, groupPollLast = time.Millisecond, 200 * time.Millisecond
 
-// WaitReady waits until the group's resources are reserved. A task releases its CPU while it waits. If ctx is done first, the error's Hint says why the
-// group is pending. If the group is removed, the error is of kind PlacementGroupRemoved.
+// WaitReady waits until the group's resources are reserved. A task releases its CPU while it waits. If ctx is done
+// first, the error's Hint says why the group is pending. If the group is removed, the error is of kind
+// PlacementGroupRemoved.
 func (g PlacementGroup) WaitReady(ctx context.Context) error {
 	gid, err := parseID("placement group", g.ID)
 	if err != nil {
@@ -235,7 +255,12 @@ func (g PlacementGroup) WaitReady(ctx context.Context) error {
 		}
 	}
 	err = cause.Of(ctx)
-	return &Error{Kind: localKind(err), Message: fmt.Sprintf("wait for placement group %s: %v", g.ID, err), Hint: reason, cause: err}
+	return &Error{
+		Kind:    localKind(err),
+		Message: fmt.Sprintf("wait for placement group %s: %v", g.ID, err),
+		Hint:    reason,
+		cause:   err,
+	}
 }
 
 // Remove releases the group's resources, and stops the tasks and actors in it. Removing a group again does nothing.
@@ -244,7 +269,11 @@ func (g PlacementGroup) Remove(ctx context.Context) error {
 	if err != nil {
 		return public(err)
 	}
-	_, err = query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid}}})
+	_, err = query(ctx, &mobulav1.Query{
+		Kind: &mobulav1.Query_RemovePlacementGroup{
+			RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid},
+		},
+	})
 	return err
 }
 

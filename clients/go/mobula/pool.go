@@ -7,24 +7,30 @@ import (
 	"slices"
 )
 
-// Pool distributes inputs over a fixed set of actors. An actor gets its next input when it has finished the previous one. A Pool may be used by several
-// goroutines. Iterations that run at the same time share the actors.
+// Pool distributes inputs over a fixed set of actors. An actor gets its next input when it has finished the previous
+// one. A Pool may be used by several goroutines. Iterations that run at the same time share the actors.
 type Pool[In, Out any] struct {
 	size int
 	call func(ctx context.Context, actor int, input In) Ref[Out]
 }
 
-// NewPool returns a pool that calls one method of the actors. method is usually a method expression of a generated handle, such as
-// CounterHandle.AddRemote. For a method that does not have exactly one parameter, pass a function that calls it.
+// NewPool returns a pool that calls one method of the actors. method is usually a method expression of a generated
+// handle, such as CounterHandle.AddRemote. For a method that does not have exactly one parameter, pass a function that
+// calls it.
 func NewPool[A Actor, In, Out any](actors []A, method func(A, context.Context, In, ...Option) Ref[Out]) *Pool[In, Out] {
 	actors = slices.Clone(actors)
-	return &Pool[In, Out]{size: len(actors), call: func(ctx context.Context, actor int, input In) Ref[Out] { return method(actors[actor], ctx, input) }}
+	return &Pool[In, Out]{
+		size: len(actors),
+		call: func(ctx context.Context, actor int, input In) Ref[Out] { return method(actors[actor], ctx, input) },
+	}
 }
 
-// Map calls the method for each input, and yields the results in the order of the inputs. It reads the inputs as they are needed.
+// Map calls the method for each input, and yields the results in the order of the inputs. It reads the inputs as they
+// are needed.
 //
-// A call that fails yields its error, and the iteration continues. An actor that has died gets no more inputs, unless it is the last one. If ctx is
-// done, the iteration yields that error and stops. When the iteration stops early, the unfinished calls are cancelled.
+// A call that fails yields its error, and the iteration continues. An actor that has died gets no more inputs, unless
+// it is the last one. If ctx is done, the iteration yields that error and stops. When the iteration stops early, the
+// unfinished calls are cancelled.
 func (p *Pool[In, Out]) Map(ctx context.Context, inputs iter.Seq[In]) iter.Seq2[Out, error] {
 	return p.iterate(ctx, inputs, true)
 }
@@ -96,7 +102,8 @@ func (r *poolRun[Out]) advance(ctx context.Context) bool {
 		return false
 	}
 	e, _ := errors.AsType[*Error](c.err)
-	if died := e != nil && e.Kind == ActorDied && e.Reason != ReasonArgumentFailed; !died || len(r.idle)+len(r.running) == 0 {
+	if died := e != nil && e.Kind == ActorDied && e.Reason != ReasonArgumentFailed; !died ||
+		len(r.idle)+len(r.running) == 0 {
 		r.idle = append(r.idle, c.actor)
 	}
 	if !r.ordered {

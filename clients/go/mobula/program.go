@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// ProgramFunc is a function in another Go program, as returned by ProgramFunction. It may be copied and kept in a package variable, and is safe for
-// concurrent use.
+// ProgramFunc is a function in another Go program, as returned by ProgramFunction. It may be copied and kept in a
+// package variable, and is safe for concurrent use.
 type ProgramFunc[T any] struct {
 	f       *core.Func
 	options []Option
@@ -32,8 +32,8 @@ func ProgramFunction[T any](program, name string, options ...Option) ProgramFunc
 	return ProgramFunc[T]{f: core.OfProgram(path, name), options: options}
 }
 
-// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value. If the call is invalid, the returned ref has
-// the error.
+// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value. If the call is
+// invalid, the returned ref has the error.
 func (p ProgramFunc[T]) Remote(ctx context.Context, args ...any) Ref[T] {
 	if p.f == nil {
 		return RefOf[T](nil, errors.Join(p.err, errors.New("the function has no name: use ProgramFunction")))

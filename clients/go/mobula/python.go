@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// PythonFunc is a Python function or method whose result is read as a T. PythonFunction and PythonMethod return it. It may be copied and kept in a
-// package variable, and is safe for concurrent use.
+// PythonFunc is a Python function or method whose result is read as a T. PythonFunction and PythonMethod return it. It
+// may be copied and kept in a package variable, and is safe for concurrent use.
 type PythonFunc[T any] struct {
 	f       *core.Func
 	actor   Handle // of a method
@@ -54,9 +54,10 @@ func (p PythonFunc[T]) With(options ...Option) PythonFunc[T] {
 	return p
 }
 
-// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value, and the call starts when that value is ready.
-// If the name or the arguments are invalid, the returned ref has the error. An exception becomes an *Error of kind TaskFailed. Its message begins
-// with the name of the exception's class, and its Stack is the Python traceback.
+// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value, and the call
+// starts when that value is ready. If the name or the arguments are invalid, the returned ref has the error. An
+// exception becomes an *Error of kind TaskFailed. Its message begins with the name of the exception's class, and its
+// Stack is the Python traceback.
 func (p PythonFunc[T]) Remote(ctx context.Context, args ...any) Ref[T] {
 	if p.f == nil || p.err != nil {
 		return RefOf[T](nil, errors.Join(p.err, unnamed(p.f)))
@@ -144,7 +145,8 @@ type argument interface{ appendTo(c *core.Call) }
 
 func (r Ref[T]) appendTo(c *core.Call) { ArgOf(c, r) }
 
-// submit gives a call its arguments and sends it. It is as far below the user's code as package stub is, so that the call site is the user's line.
+// submit gives a call its arguments and sends it. It is as far below the user's code as package stub is, so that the
+// call site is the user's line.
 func submit(c *core.Call, args []any) (*session.Object, error) {
 	give(c, args)
 	objects, err := c.Submit()

@@ -15,13 +15,16 @@ type ErrorReason uint8
 const (
 	// NoReason means that the kind needs no further detail, or that the node is too old to send reasons.
 	NoReason ErrorReason = iota
-	// ReasonArgumentFailed means that the task did not run because an argument failed. The error has the kind of the argument's error, and wraps it.
+	// ReasonArgumentFailed means that the task did not run because an argument failed. The error has the kind of the
+	// argument's error, and wraps it.
 	ReasonArgumentFailed
 	// ReasonRetriesExhausted means that a lost object is not reconstructed because its task has no retries left.
 	ReasonRetriesExhausted
-	// ReasonLineageEvicted means that a lost object is not reconstructed because its job had no room to keep the lineage.
+	// ReasonLineageEvicted means that a lost object is not reconstructed because its job had no room to keep the
+	// lineage.
 	ReasonLineageEvicted
-	// ReasonActorCreationFailed means that the actor's constructor or one of its arguments failed, or that the actor could not be scheduled or started.
+	// ReasonActorCreationFailed means that the actor's constructor or one of its arguments failed, or that the actor
+	// could not be scheduled or started.
 	ReasonActorCreationFailed
 	// ReasonActorProcessDied means that the actor's process or node died.
 	ReasonActorProcessDied
@@ -35,20 +38,23 @@ const (
 	ReasonActorStopped
 	// ReasonActorOwnerDied means that the actor was stopped because its owner node was declared dead.
 	ReasonActorOwnerDied
-	// ReasonObjectNotReconstructed means that the object was lost with its node and cannot be reconstructed, and that no
-	// more specific reason applies.
+	// ReasonObjectNotReconstructed means that the object was lost with its node and cannot be reconstructed, and that
+	// no more specific reason applies.
 	ReasonObjectNotReconstructed
 	// ReasonObjectOwnerDied means that the object was lost with its owner node.
 	ReasonObjectOwnerDied
 	// ReasonObjectUnreachable means that the object could not be fetched from a node that may be alive.
 	ReasonObjectUnreachable
-	// ReasonObjectFreed means that the node does not know the object, because its last ref was released or its job has ended.
+	// ReasonObjectFreed means that the node does not know the object, because its last ref was released or its job has
+	// ended.
 	ReasonObjectFreed
 )
 
 var reasonNames = [...]string{
-	"NoReason", "ArgumentFailed", "RetriesExhausted", "LineageEvicted", "ActorCreationFailed", "ActorProcessDied", "ActorKilled", "ActorExited",
-	"ActorOutOfScope", "ActorStopped", "ActorOwnerDied", "ObjectNotReconstructed", "ObjectOwnerDied", "ObjectUnreachable", "ObjectFreed",
+	"NoReason", "ArgumentFailed", "RetriesExhausted", "LineageEvicted", "ActorCreationFailed", "ActorProcessDied",
+	"ActorKilled", "ActorExited",
+	"ActorOutOfScope", "ActorStopped", "ActorOwnerDied", "ObjectNotReconstructed", "ObjectOwnerDied",
+	"ObjectUnreachable", "ObjectFreed",
 }
 
 // String returns the reason's name.

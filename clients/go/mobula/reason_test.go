@@ -24,7 +24,8 @@ func TestEveryKindOnTheWireHasItsConstant(t *testing.T) {
 	t.Parallel()
 	for number, name := range mobulav1.ErrorKind_name {
 		want := strings.ReplaceAll(strings.TrimPrefix(name, "ERROR_KIND_"), "_", "")
-		if got := kinds[mobulav1.ErrorKind(number)]; number != 0 && !strings.HasPrefix(strings.ToUpper(got.String()), want) {
+		if got := kinds[mobulav1.ErrorKind(number)]; number != 0 &&
+			!strings.HasPrefix(strings.ToUpper(got.String()), want) {
 			t.Errorf("%s becomes %v", name, got)
 		}
 	}

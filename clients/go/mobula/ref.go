@@ -11,11 +11,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// Ref is a future of a T: the result of a call, an object that was put, or a value of this process (Val). It may be copied, passed to
-// other calls, and sent inside values. The zero Ref is empty: using it is an error.
+// Ref is a future of a T: the result of a call, an object that was put, or a value of this process (Val). It may be
+// copied, passed to other calls, and sent inside values. The zero Ref is empty: using it is an error.
 //
-// Objects are reference counted. An object exists while a Ref to it is reachable in any process, or is contained in another live object. Release
-// drops a reference earlier.
+// Objects are reference counted. An object exists while a Ref to it is reachable in any process, or is contained in
+// another live object. Release drops a reference earlier.
 type Ref[T any] struct {
 	object *session.Object
 	local  *local[T]
@@ -30,8 +30,8 @@ type local[T any] struct {
 // Val wraps a local value in a Ref, so that you can mix values into calls that take refs.
 func Val[T any](v T) Ref[T] { return Ref[T]{local: &local[T]{value: v}} }
 
-// Put stores a copy of v as an object, and returns its ref. It fails if v cannot be sent, if the object store is still full when ctx is done, or if
-// the session is closed.
+// Put stores a copy of v as an object, and returns its ref. It fails if v cannot be sent, if the object store is still
+// full when ctx is done, or if the session is closed.
 func Put[T any](ctx context.Context, v T) (Ref[T], error) {
 	rt, _ := core.From(ctx)
 	if rt == nil {
@@ -44,8 +44,9 @@ func Put[T any](ctx context.Context, v T) (Ref[T], error) {
 	return Ref[T]{object: o}, nil
 }
 
-// Get waits for the value and returns a copy of it. If the task failed or the wait was aborted, the error is an *Error. A task's failure unwraps to
-// the error that the function returned, as Error describes. ctx can be any context. Its deadline and cancellation limit the wait, not the task.
+// Get waits for the value and returns a copy of it. If the task failed or the wait was aborted, the error is an *Error.
+// A task's failure unwraps to the error that the function returned, as Error describes. ctx can be any context. Its
+// deadline and cancellation limit the wait, not the task.
 func (r Ref[T]) Get(ctx context.Context) (T, error) {
 	switch {
 	case r.local != nil:
@@ -63,8 +64,8 @@ func (r Ref[T]) Get(ctx context.Context) (T, error) {
 	return v, public(err)
 }
 
-// View calls f with the value without copying it out of shared memory: its numeric slices and byte slices are read-only and valid only
-// until f returns. It returns f's error.
+// View calls f with the value without copying it out of shared memory: its numeric slices and byte slices are read-only
+// and valid only until f returns. It returns f's error.
 func (r Ref[T]) View(ctx context.Context, f func(T) error) error {
 	switch {
 	case r.local != nil && r.local.err != nil:
@@ -91,8 +92,9 @@ func (r Ref[T]) runtime(ctx context.Context) (*core.Runtime, error) {
 // Ready reports whether Get would return at once, as far as this process knows.
 func (r Ref[T]) Ready() bool { return r.local != nil || (r.object != nil && r.object.Ready()) }
 
-// Release drops this process's reference to the object without waiting for the garbage collector. Do not use the ref or its copies afterwards.
-// Release has no effect on one of several results of a call, or on a ref that arrived inside a value, because such refs are released together.
+// Release drops this process's reference to the object without waiting for the garbage collector. Do not use the ref or
+// its copies afterwards. Release has no effect on one of several results of a call, or on a ref that arrived inside a
+// value, because such refs are released together.
 func (r Ref[T]) Release() {
 	if r.object != nil {
 		r.object.Release()
@@ -122,10 +124,12 @@ func (r Ref[T]) ref() (*session.Object, error) {
 	return r.object, nil
 }
 
-// Wait waits until k of the refs are ready, until ctx is done, or until the timeout has passed. A timeout of zero means no limit.
+// Wait waits until k of the refs are ready, until ctx is done, or until the timeout has passed. A timeout of zero means
+// no limit.
 //
-// It returns at most k ready refs and all other refs, each in their original order. Both slices may share memory with refs. A ref whose task failed
-// counts as ready. Wait returns an error only if ctx is done, if k is not between 1 and len(refs), or if a ref is empty.
+// It returns at most k ready refs and all other refs, each in their original order. Both slices may share memory with
+// refs. A ref whose task failed counts as ready. Wait returns an error only if ctx is done, if k is not between 1 and
+// len(refs), or if a ref is empty.
 func Wait[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Duration) (ready, rest []R, err error) {
 	if k < 1 || k > len(refs) {
 		return nil, refs, public(fmt.Errorf("wait for %d of %d refs: want 1 to %d", k, len(refs), len(refs)))
@@ -196,12 +200,13 @@ func waitRefs[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Durat
 	return nil
 }
 
-// Cancel cancels the task or method call that produces the ref, and the tasks that it has submitted. A waiting task is dropped, and a running task's
-// context is cancelled. The ref then resolves to an error of kind Cancelled, unless the task finished first.
+// Cancel cancels the task or method call that produces the ref, and the tasks that it has submitted. A waiting task is
+// dropped, and a running task's context is cancelled. The ref then resolves to an error of kind Cancelled, unless the
+// task finished first.
 func Cancel(ref AnyRef) error { return cancel(ref, false) }
 
-// CancelForce is like Cancel, but also kills the process of a running task. Other tasks in that process run again. An actor's process is never
-// killed: its call is only cancelled.
+// CancelForce is like Cancel, but also kills the process of a running task. Other tasks in that process run again. An
+// actor's process is never killed: its call is only cancelled.
 func CancelForce(ref AnyRef) error { return cancel(ref, true) }
 
 func cancel(ref AnyRef, force bool) error {
@@ -218,7 +223,9 @@ func (r Ref[T]) MobulaEncodeRef() (codec.Ref, error) {
 		if r.local.err != nil {
 			return codec.Ref{}, r.local.err
 		}
-		return codec.Ref{}, errors.New("a ref made by Val cannot be sent inside a value: use Put, or send the plain value")
+		return codec.Ref{}, errors.New(
+			"a ref made by Val cannot be sent inside a value: use Put, or send the plain value",
+		)
 	}
 	if r.object == nil {
 		return codec.Ref{}, nil

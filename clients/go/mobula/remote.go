@@ -14,15 +14,18 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// WithWorkerExecutable makes the job's workers run the executable at path, which must be a build of this program for the nodes' system.
+// WithWorkerExecutable makes the job's workers run the executable at path, which must be a build of this program for
+// the nodes' system.
 //
-// By default, workers run the driver's own executable. If a remote driver has another GOOS or GOARCH than its node, Init builds the program for
-// the node, without cgo. Use this option if the driver's machine lacks the source or the go command, or if the program needs cgo.
+// By default, workers run the driver's own executable. If a remote driver has another GOOS or GOARCH than its node,
+// Init builds the program for the node, without cgo. Use this option if the driver's machine lacks the source or the go
+// command, or if the program needs cgo.
 func WithWorkerExecutable(path string) InitOption {
 	return func(c *initConfig) { c.workerExecutable = path }
 }
 
-// openExecutable opens the executable of the job's workers. It returns nil if a remote driver has no functions, and so needs no workers of its own.
+// openExecutable opens the executable of the job's workers. It returns nil if a remote driver has no functions, and so
+// needs no workers of its own.
 func (c *initConfig) openExecutable(ctx context.Context) (*os.File, error) {
 	if c.relay == nil && c.workerExecutable == "" {
 		f, err := os.Open(platform.Executable())
@@ -39,11 +42,16 @@ func (c *initConfig) openExecutable(ctx context.Context) (*os.File, error) {
 	if c.relay != nil {
 		system, dir = executable.System{OS: c.relay.OS, Arch: c.relay.Arch}, c.relay.Dir
 	}
-	path, err := executable.Provide(ctx, executable.Config{System: system, Given: c.workerExecutable, Dir: dir, Building: func(source string) {
-		if !c.quiet {
-			_, _ = fmt.Fprintf(c.output, "mobula: building %s for the cluster's workers, which run on %v\n", source, system) // As with worker output, a failure is ignored.
-		}
-	}})
+	path, err := executable.Provide(ctx, executable.Config{System: system,
+		Given: c.workerExecutable,
+		Dir:   dir,
+		Building: func(source string) {
+			if !c.quiet {
+				// As with worker output, a failure is ignored.
+				_, _ = fmt.Fprintf(c.output, "mobula: building %s for the cluster's workers, which run on %v\n",
+					source, system)
+			}
+		}})
 	switch {
 	case err == nil:
 		return os.Open(path)
@@ -51,12 +59,15 @@ func (c *initConfig) openExecutable(ctx context.Context) (*os.File, error) {
 		return nil, fmt.Errorf("build the workers' executable: %w", err)
 	}
 	return nil, &Error{
-		Kind: WorkerStart, Message: fmt.Sprintf("the job's workers need a build of this program for %v: %v", system, err), Execution: NotExecuted, cause: err,
-		Hint: fmt.Sprintf("run \"GOOS=%s GOARCH=%s go build\", and give the result to mobula.WithWorkerExecutable", system.OS, system.Arch),
+		Kind: WorkerStart, Message: fmt.Sprintf("the job's workers need a build of this program for %v: %v", system,
+			err), Execution: NotExecuted, cause: err,
+		Hint: fmt.Sprintf("run \"GOOS=%s GOARCH=%s go build\", and give the result to mobula.WithWorkerExecutable",
+			system.OS, system.Arch),
 	}
 }
 
-// dialRelay opens the session of a remote driver. Only ctx limits the handshake, because the relay first uploads the job's files.
+// dialRelay opens the session of a remote driver. Only ctx limits the handshake, because the relay first uploads the
+// job's files.
 func dialRelay(ctx context.Context, c *initConfig, cfg session.Config) (_ *session.Session, err error) {
 	cfg.Remote = &session.RemoteConfig{Address: c.address, Dir: c.relay.Dir}
 	if cfg.Hello.Secret, err = readSecret(c.relay.Dir); err != nil {

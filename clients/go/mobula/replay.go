@@ -9,11 +9,13 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/taskfile"
 )
 
-// Replay runs a failed task again on the calling goroutine, where a debugger can stop it. Workers save failed tasks if MOBULA_SAVE_FAILED_TASKS
-// names a directory, and the task's error then names the file. Replay needs a session only if the function uses one.
+// Replay runs a failed task again on the calling goroutine, where a debugger can stop it. Workers save failed tasks if
+// MOBULA_SAVE_FAILED_TASKS names a directory, and the task's error then names the file. Replay needs a session only if
+// the function uses one.
 //
-// It returns the function's results, or the items of its stream, and the function's own error. A panic is not recovered. If the file is damaged,
-// or if this program lacks the function or has it with another signature, the function is not called and the error is an *Error.
+// It returns the function's results, or the items of its stream, and the function's own error. A panic is not
+// recovered. If the file is damaged, or if this program lacks the function or has it with another signature, the
+// function is not called and the error is an *Error.
 func Replay(ctx context.Context, path string) ([]any, error) {
 	t, err := taskfile.Read(path)
 	if err != nil {
@@ -30,8 +32,8 @@ func Replay(ctx context.Context, path string) ([]any, error) {
 // replayedKey is the key of the TaskInfo in the context of a replayed task.
 type replayedKey struct{}
 
-// passSaveDirectory tells the job's workers where to save failed tasks, unless an option does. A worker's own directory may be a temporary copy, so
-// a local driver resolves a relative path.
+// passSaveDirectory tells the job's workers where to save failed tasks, unless an option does. A worker's own directory
+// may be a temporary copy, so a local driver resolves a relative path.
 func passSaveDirectory(workerEnv map[string]string, local bool) {
 	dir := os.Getenv(taskfile.Variable)
 	if _, given := workerEnv[taskfile.Variable]; given || dir == "" {

@@ -11,8 +11,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// ErrIncomplete means that a list lacks rows, because a node did not answer or because more than 10,000 rows match. The functions that return it also
-// return the rows that they have.
+// ErrIncomplete means that a list lacks rows, because a node did not answer or because more than 10,000 rows match. The
+// functions that return it also return the rows that they have.
 var ErrIncomplete = errors.New("the list is incomplete")
 
 // listMax is the most rows that a node returns for one list.
@@ -52,7 +52,8 @@ type ActorStatus struct {
 
 // TaskStatus describes a task or a method call.
 type TaskStatus struct {
-	// ID, JobID, NodeID and ActorID are in hexadecimal. NodeID is empty if no node has the task yet. ActorID is empty for the call of a function.
+	// ID, JobID, NodeID and ActorID are in hexadecimal. NodeID is empty if no node has the task yet. ActorID is empty
+	// for the call of a function.
 	ID, JobID, NodeID, ActorID string
 	// State is "WAITING" (for arguments), "QUEUED", "RUNNING", "BLOCKED" (in a get), "FINISHED" or "FAILED".
 	State string
@@ -67,7 +68,8 @@ type TaskStatus struct {
 	Error string
 }
 
-// Filter selects actors or tasks. A row must match all fields that are set, so the zero Filter selects everything in the cluster.
+// Filter selects actors or tasks. A row must match all fields that are set, so the zero Filter selects everything in
+// the cluster.
 type Filter struct {
 	// State is a state of ActorStatus or of TaskStatus.
 	State string
@@ -88,7 +90,8 @@ func (f Filter) parse(prefix string, states map[string]int32) (job []byte, state
 	return job, state, public(err)
 }
 
-// ListNodes lists the nodes of the cluster, including dead ones, newest first. The free resources of other nodes are those of their last heartbeats.
+// ListNodes lists the nodes of the cluster, including dead ones, newest first. The free resources of other nodes are
+// those of their last heartbeats.
 func ListNodes(ctx context.Context) ([]NodeStatus, error) {
 	var nodes []NodeStatus
 	err := list(ctx, "ListNodes", func(token []byte, limit uint32) proto.Message {
@@ -102,15 +105,18 @@ func ListNodes(ctx context.Context) ([]NodeStatus, error) {
 	return nodes, err
 }
 
-// ClusterResources is like Resources, for all nodes together, except those that are draining. It asks each node, and adds "object_store_memory" in
-// bytes. If a node does not answer, the error is ErrIncomplete. That node then counts with its last heartbeat, and without its store.
+// ClusterResources is like Resources, for all nodes together, except those that are draining. It asks each node, and
+// adds "object_store_memory" in bytes. If a node does not answer, the error is ErrIncomplete. That node then counts
+// with its last heartbeat, and without its store.
 func ClusterResources(ctx context.Context) (total, available map[string]float64, err error) {
 	const store = "object_store_memory"
 	all, free := make(map[string]int64), make(map[string]int64)
 	var capacity, used uint64
 	rows := 0
 	err = list(ctx, "ListNodes", func(token []byte, limit uint32) proto.Message {
-		return &mobulav1.ListNodesRequest{PageToken: token, Limit: limit, Scope: mobulav1.Scope_SCOPE_CLUSTER, WithoutClocks: true}
+		return &mobulav1.ListNodesRequest{
+			PageToken: token, Limit: limit, Scope: mobulav1.Scope_SCOPE_CLUSTER, WithoutClocks: true,
+		}
 	}, func(page *mobulav1.ListNodesResponse) int {
 		for _, n := range page.GetNodes() {
 			if rows++; n.GetRecord().GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE {
@@ -140,8 +146,13 @@ func nodeStatus(n *mobulav1.NodeInfo) NodeStatus {
 		total[use.GetName()], free[use.GetName()] = use.GetTotal(), use.GetFree()
 	}
 	return NodeStatus{
-		ID: hexID(r.GetRef().GetNodeId()), State: strings.TrimPrefix(r.GetStatus().String(), "NODE_STATUS_"), Hostname: r.GetHostname(), Address: r.GetAddress(),
-		Labels: labels, Total: quantities(total), Available: quantities(free),
+		ID:        hexID(r.GetRef().GetNodeId()),
+		State:     strings.TrimPrefix(r.GetStatus().String(), "NODE_STATUS_"),
+		Hostname:  r.GetHostname(),
+		Address:   r.GetAddress(),
+		Labels:    labels,
+		Total:     quantities(total),
+		Available: quantities(free),
 	}
 }
 
@@ -154,13 +165,36 @@ func ListActors(ctx context.Context, f Filter) ([]ActorStatus, error) {
 	}
 	var actors []ActorStatus
 	err = list(ctx, "ListActors", func(token []byte, limit uint32) proto.Message {
-		return &mobulav1.ListActorsRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, PageToken: token, Limit: limit, JobId: job, Status: mobulav1.ActorStatus(state), Class: f.Contains}
+		return &mobulav1.ListActorsRequest{
+			Scope:     mobulav1.Scope_SCOPE_CLUSTER,
+			PageToken: token,
+			Limit:     limit,
+			JobId:     job,
+			Status:    mobulav1.ActorStatus(state),
+			Class:     f.Contains,
+		}
 	}, func(page *mobulav1.ListActorsResponse) int {
 		for _, a := range page.GetActors() {
 			r := a.GetRecord()
 			actors = append(actors, ActorStatus{
-				ID: hexID(r.GetActorId()), JobID: hexID(r.GetJobId()), NodeID: hexID(r.GetNode().GetNodeId()), State: strings.TrimPrefix(r.GetStatus().String(), prefix),
-				Class: r.GetClass(), Name: r.GetName(), Namespace: r.GetNamespace(), Labels: a.GetLabels(), Restarts: int(r.GetRestarts()), DeathCause: r.GetCause().GetMessage(),
+				ID: hexID(r.GetActorId()),
+
+				JobID: hexID(r.GetJobId()),
+
+				NodeID: hexID(r.GetNode().GetNodeId()),
+
+				State: strings.TrimPrefix(r.GetStatus().String(), prefix),
+				Class: r.GetClass(),
+
+				Name: r.GetName(),
+
+				Namespace: r.GetNamespace(),
+
+				Labels: a.GetLabels(),
+
+				Restarts: int(r.GetRestarts()),
+
+				DeathCause: r.GetCause().GetMessage(),
 			})
 		}
 		return len(actors)
@@ -168,7 +202,8 @@ func ListActors(ctx context.Context, f Filter) ([]ActorStatus, error) {
 	return actors, err
 }
 
-// ListTasks lists the tasks of the cluster that match the filter, oldest first. A finished task is listed at least while a ref of its result is held.
+// ListTasks lists the tasks of the cluster that match the filter, oldest first. A finished task is listed at least
+// while a ref of its result is held.
 func ListTasks(ctx context.Context, f Filter) ([]TaskStatus, error) {
 	const prefix = "TASK_STATE_"
 	job, state, err := f.parse(prefix, mobulav1.TaskState_value)
@@ -177,13 +212,34 @@ func ListTasks(ctx context.Context, f Filter) ([]TaskStatus, error) {
 	}
 	var tasks []TaskStatus
 	err = list(ctx, "ListTasks", func(token []byte, limit uint32) proto.Message {
-		return &mobulav1.ListTasksRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, PageToken: token, Limit: limit, JobId: job, State: mobulav1.TaskState(state), Function: f.Contains}
+		return &mobulav1.ListTasksRequest{
+			Scope:     mobulav1.Scope_SCOPE_CLUSTER,
+			PageToken: token,
+			Limit:     limit,
+			JobId:     job,
+			State:     mobulav1.TaskState(state),
+			Function:  f.Contains,
+		}
 	}, func(page *mobulav1.ListTasksResponse) int {
 		for _, t := range page.GetTasks() {
 			tasks = append(tasks, TaskStatus{
-				ID: hexID(t.GetTaskId()), JobID: hexID(t.GetJobId()), NodeID: hexID(t.GetNodeId()), ActorID: hexID(t.GetActorId()),
-				State: strings.TrimPrefix(t.GetState().String(), prefix), Function: t.GetFunction(), Name: t.GetName(), Labels: t.GetLabels(),
-				Attempt: int(t.GetAttempt()), Error: t.GetError(),
+				ID: hexID(t.GetTaskId()),
+
+				JobID: hexID(t.GetJobId()),
+
+				NodeID: hexID(t.GetNodeId()),
+
+				ActorID: hexID(t.GetActorId()),
+				State:   strings.TrimPrefix(t.GetState().String(), prefix),
+
+				Function: t.GetFunction(),
+
+				Name: t.GetName(),
+
+				Labels:  t.GetLabels(),
+				Attempt: int(t.GetAttempt()),
+
+				Error: t.GetError(),
 			})
 		}
 		return len(tasks)
@@ -200,8 +256,11 @@ type listPage[R any] interface {
 	GetCoverage() *mobulav1.Coverage
 }
 
-// list calls a list method of the node's state API for each page. add takes the rows of a page, and returns how many rows there are so far.
-func list[R any, P listPage[R]](ctx context.Context, method string, request func(token []byte, limit uint32) proto.Message, add func(P) int) error {
+// list calls a list method of the node's state API for each page. add takes the rows of a page, and returns how many
+// rows there are so far.
+func list[R any, P listPage[R]](
+	ctx context.Context, method string, request func(token []byte, limit uint32) proto.Message, add func(P) int,
+) error {
 	var token []byte
 	var incomplete error
 	for rows := 0; ; {
@@ -209,7 +268,9 @@ func list[R any, P listPage[R]](ctx context.Context, method string, request func
 		if err != nil {
 			return public(err)
 		}
-		r, err := query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: encoded}}})
+		r, err := query(ctx, &mobulav1.Query{
+			Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: encoded}},
+		})
 		if err != nil {
 			return err
 		}
@@ -219,10 +280,19 @@ func list[R any, P listPage[R]](ctx context.Context, method string, request func
 		}
 		rows, token = add(page), page.GetNextPageToken()
 		for _, m := range page.GetCoverage().GetMissing() {
-			incomplete = &Error{Kind: Unavailable, Message: fmt.Sprintf("%v: node %x did not answer: %s", ErrIncomplete, m.GetNodeId(), m.GetReason()), cause: ErrIncomplete}
+			incomplete = &Error{
+				Kind:    Unavailable,
+				Message: fmt.Sprintf("%v: node %x did not answer: %s", ErrIncomplete, m.GetNodeId(), m.GetReason()),
+				cause:   ErrIncomplete,
+			}
 		}
 		if rows >= listMax && page.GetTotal() > uint64(rows) {
-			return &Error{Kind: InvalidArgument, Message: fmt.Sprintf("%v: it has %d of %d rows", ErrIncomplete, rows, page.GetTotal()), Hint: "use a narrower filter", cause: ErrIncomplete}
+			return &Error{
+				Kind:    InvalidArgument,
+				Message: fmt.Sprintf("%v: it has %d of %d rows", ErrIncomplete, rows, page.GetTotal()),
+				Hint:    "use a narrower filter",
+				cause:   ErrIncomplete,
+			}
 		}
 		if len(token) == 0 || rows >= listMax {
 			return incomplete

@@ -9,19 +9,22 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// Stream delivers the items of a remote function while the function runs. In Go, such a function returns iter.Seq[T] or iter.Seq2[T, error]. In
-// Python or TypeScript, it is a generator. A Stream is read once, with All or Refs, and only in the process that made the call. To share its items,
-// pass their refs. The zero Stream is empty, and reading it is an error.
+// Stream delivers the items of a remote function while the function runs. In Go, such a function returns iter.Seq[T] or
+// iter.Seq2[T, error]. In Python or TypeScript, it is a generator. A Stream is read once, with All or Refs, and only in
+// the process that made the call. To share its items, pass their refs. The zero Stream is empty, and reading it is an
+// error.
 //
-// The function runs ahead of its reader, up to the limit of the option Backpressure and the job's budget for unread items. If a Stream is dropped
-// before its end, a Go function leaves its loop. The remaining items of a function in another language are discarded.
+// The function runs ahead of its reader, up to the limit of the option Backpressure and the job's budget for unread
+// items. If a Stream is dropped before its end, a Go function leaves its loop. The remaining items of a function in
+// another language are discarded.
 type Stream[T any] struct {
 	stream *session.Stream
 	err    error
 }
 
-// All yields the values in order. If the function fails, All yields its error after all earlier items, and stops. If ctx is done, All yields that
-// error and stops. Leaving the loop early closes the stream, and cancels the function's context.
+// All yields the values in order. If the function fails, All yields its error after all earlier items, and stops. If
+// ctx is done, All yields that error and stops. Leaving the loop early closes the stream, and cancels the function's
+// context.
 func (s Stream[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for ref, err := range s.Refs(ctx) {
@@ -67,8 +70,8 @@ func (s Stream[T]) Refs(ctx context.Context) iter.Seq2[Ref[T], error] {
 	}
 }
 
-// Close cancels the function's context, and discards the unread items. Call it if you do not read the stream in a loop. Closing a finished stream
-// does nothing.
+// Close cancels the function's context, and discards the unread items. Call it if you do not read the stream in a loop.
+// Closing a finished stream does nothing.
 func (s Stream[T]) Close() {
 	if s.stream != nil {
 		s.stream.Close()
@@ -84,5 +87,6 @@ func (s Stream[T]) check() error {
 	return s.err
 }
 
-// StreamOf returns the stream of a call, or of an error. It is for package stub: users cannot name its parameter's type.
+// StreamOf returns the stream of a call, or of an error. It is for package stub: users cannot name its parameter's
+// type.
 func StreamOf[T any](s *session.Stream, err error) Stream[T] { return Stream[T]{stream: s, err: err} }

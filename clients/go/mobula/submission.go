@@ -13,7 +13,8 @@ import (
 // The variables with which the supervisor of a submission starts its entrypoint. See services/jobs/internal/supervisor.
 const envJobConfig, envSubmissionDir = "RAY_JOB_CONFIG_JSON_ENV_VAR", "MOBULA_SUBMISSION_DIR"
 
-// inheritSubmission gives the workers of a submitted program the variables and the working directory of its submission. Options take precedence.
+// inheritSubmission gives the workers of a submitted program the variables and the working directory of its submission.
+// Options take precedence.
 func (c *initConfig) inheritSubmission() {
 	dir := os.Getenv(envSubmissionDir)
 	var config struct {
@@ -35,7 +36,8 @@ func (c *initConfig) inheritSubmission() {
 	}
 }
 
-// reportToSubmission tells the supervisor of a submitted program which job the program has become. If that fails, the submission shows no job.
+// reportToSubmission tells the supervisor of a submitted program which job the program has become. If that fails, the
+// submission shows no job.
 func reportToSubmission(job id.Job) {
 	dir := os.Getenv(envSubmissionDir)
 	if dir == "" {

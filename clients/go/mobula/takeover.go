@@ -22,8 +22,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
-// Takeover turns the process into a worker or a node when it was started as one, and then never returns. Generated code calls it from an
-// init function of package main, after all registrations and before main. A program without generated code must call it at the start of main.
+// Takeover turns the process into a worker or a node when it was started as one, and then never returns. Generated code
+// calls it from an init function of package main, after all registrations and before main. A program without generated
+// code must call it at the start of main.
 func Takeover() {
 	if os.Getenv(takeover.EnvRole) != "" && (testsFollow() || gotest.PostponeForCoverage(takeOver)) {
 		return
@@ -77,7 +78,8 @@ var lateInits = sync.OnceFunc(func() {
 	}
 	defer f.Close() //nolint:errcheck // it is only read
 	if file := takeover.Late(f); file != "" {
-		core.Warn("workers take over in " + file + ", so they do not run the init functions in files that the go command compiles after it: " +
+		core.Warn("workers take over in " + file +
+			", so they do not run the init functions in files that the go command compiles after it: " +
 			"run go generate, which renames that file so that it sorts last")
 	}
 })
@@ -92,14 +94,20 @@ func runWorker(child *takeover.Child) error {
 	w.PaceCollector(ctx)
 	w.WhenSetUp(func() {
 		tracer, err := telemetry.Open(ctx, telemetry.Config{
-			Role: "worker", UseGlobal: true, InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker,
+			Role:          "worker",
+			UseGlobal:     true,
+			InstallGlobal: true,
+			NodeID:        child.Node,
+			JobID:         child.Job,
+			WorkerID:      child.Worker,
 		})
 		if err != nil {
 			core.Warn("tracing is off: " + err.Error())
 		}
 		rt.Tracer.Store(tracer)
 	})
-	if l, err := stacks.Listen(ctx, child.Worker); err == nil { // Otherwise the node reports that the worker gives no stacks.
+	// Otherwise the node reports that the worker gives no stacks.
+	if l, err := stacks.Listen(ctx, child.Worker); err == nil {
 		defer l.Close() //nolint:errcheck // It only stops Serve.
 		go stacks.Serve(l, w.Stacks)
 	}
@@ -111,9 +119,23 @@ func runWorker(child *takeover.Child) error {
 	signal.Notify(terminate, syscall.SIGTERM)
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
-			Build: Version(), Role: mobulav1.Role_ROLE_WORKER, Secret: child.Secret[:], Language: mobulav1.Language_LANGUAGE_GO,
-			LanguageVersion: runtime.Version(), Program: os.Args[0], Functions: core.Infos(), WorkerId: child.Worker[:], UsesPermits: true,
-			CleansUp: true,
+			Build: Version(),
+
+			Role: mobulav1.Role_ROLE_WORKER,
+
+			Secret: child.Secret[:],
+
+			Language:        mobulav1.Language_LANGUAGE_GO,
+			LanguageVersion: runtime.Version(),
+
+			Program: os.Args[0],
+
+			Functions: core.Infos(),
+
+			WorkerId: child.Worker[:],
+
+			UsesPermits: true,
+			CleansUp:    true,
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {

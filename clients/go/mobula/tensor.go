@@ -8,11 +8,12 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 )
 
-// Tensor is an array of numbers or bools with any number of dimensions, like a NumPy array. A one-dimensional Tensor can also be sent and read as a
-// slice.
+// Tensor is an array of numbers or bools with any number of dimensions, like a NumPy array. A one-dimensional Tensor
+// can also be sent and read as a slice.
 type Tensor = codec.Tensor
 
-// Element lists the element types of TensorOf and Elements. If a Tensor has a DType that Go lacks, such as float16, read its elements from Data.
+// Element lists the element types of TensorOf and Elements. If a Tensor has a DType that Go lacks, such as float16,
+// read its elements from Data.
 type Element interface {
 	bool | int8 | uint8 | int16 | uint16 | int32 | uint32 | int64 | uint64 | float32 | float64 | complex64 | complex128
 }
@@ -50,8 +51,8 @@ func dtypeOf[T Element]() codec.DType {
 	}
 }
 
-// TensorOf returns a Tensor with the given elements in row-major order. The shape lists the outermost dimension first. Without a shape, the Tensor
-// has one dimension. TensorOf panics if the shape does not match the number of elements.
+// TensorOf returns a Tensor with the given elements in row-major order. The shape lists the outermost dimension first.
+// Without a shape, the Tensor has one dimension. TensorOf panics if the shape does not match the number of elements.
 func TensorOf[T Element](elements []T, shape ...int) Tensor {
 	if len(shape) == 0 {
 		shape = []int{len(elements)}

@@ -8,8 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// TypeScriptFunc is a TypeScript or JavaScript function or method whose result is read as a T. TypeScriptFunction and TypeScriptMethod return it. It
-// has the same methods as a PythonFunc.
+// TypeScriptFunc is a TypeScript or JavaScript function or method whose result is read as a T. TypeScriptFunction and
+// TypeScriptMethod return it. It has the same methods as a PythonFunc.
 type TypeScriptFunc[T any] = PythonFunc[T]
 
 // TypeScriptFunction returns the function that a TypeScript or JavaScript module exports, or registers, under a name:
@@ -18,8 +18,9 @@ type TypeScriptFunc[T any] = PythonFunc[T]
 //
 //	words, err := parse.Remote(ctx, "so it goes").Get(ctx)
 //
-// The module is imported from the driver's working directory, where the npm package mobula must be installed. The node runs it with the Node.js in
-// the environment variable MOBULA_NODE, or else with node. Arguments and results must be portable, as for PythonFunction.
+// The module is imported from the driver's working directory, where the npm package mobula must be installed. The node
+// runs it with the Node.js in the environment variable MOBULA_NODE, or else with node. Arguments and results must be
+// portable, as for PythonFunction.
 func TypeScriptFunction[T any](module, name string, options ...Option) TypeScriptFunc[T] {
 	f, err := typescriptFunc(mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, module, name)
 	return TypeScriptFunc[T]{f: f, options: options, err: err}
@@ -36,10 +37,12 @@ func TypeScriptMethod[T any](actor Actor, name string, options ...Option) TypeSc
 	return TypeScriptFunc[T]{f: f, actor: h, options: options, err: err}
 }
 
-// TypeScriptClass is a TypeScript class whose instances are actors, as returned by NewTypeScriptClass. Use TypeScriptMethod to call their methods.
+// TypeScriptClass is a TypeScript class whose instances are actors, as returned by NewTypeScriptClass. Use
+// TypeScriptMethod to call their methods.
 type TypeScriptClass = PythonClass
 
-// NewTypeScriptClass returns the named class in a TypeScript module. TypeScriptFunction describes how the module is found.
+// NewTypeScriptClass returns the named class in a TypeScript module. TypeScriptFunction describes how the module is
+// found.
 func NewTypeScriptClass(module, name string, options ...Option) TypeScriptClass {
 	f, err := typescriptFunc(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, module, name)
 	return TypeScriptClass{f: f, options: options, err: err}

@@ -1,7 +1,9 @@
-"""Switches an environment to Mobula: ``import ray`` and the commands ``ray`` and ``serve`` use Mobula, unless MOBULA_RAY is 0.
+"""Switches an environment to Mobula.
 
-Every start of the interpreter imports this module through mobula_ray.pth, or from Python 3.15 on through mobula_ray.start.
-So it imports nothing that is not loaded already.
+Then ``import ray`` and the commands ``ray`` and ``serve`` use Mobula, unless MOBULA_RAY is 0.
+
+Every start of the interpreter imports this module through mobula_ray.pth, or from Python 3.15 on through
+mobula_ray.start. So it imports nothing that is not loaded already.
 """
 
 import os
@@ -58,8 +60,10 @@ def unmet_requirement() -> str:
             return ""
         found = f"but this environment has version {__version__}"
     return (
-        f"mobula-ray needs Mobula {_VERSION}, {found}. Run `pip install ./clients/python ./clients/python-ray` in a clone of Mobula's repository, "
-        "or install both wheels of one release. The project named mobula on PyPI is unrelated. To use Ray, uninstall mobula-ray or set MOBULA_RAY=0."
+        f"mobula-ray needs Mobula {_VERSION}, {found}. Run `pip install ./clients/python ./clients/python-ray` in a "
+        "clone of Mobula's repository, "
+        "or install both wheels of one release. The project named mobula on PyPI is unrelated. To use Ray, "
+        "uninstall mobula-ray or set MOBULA_RAY=0."
     )
 
 
@@ -73,7 +77,10 @@ install_guard = install  # The .pth file of earlier versions calls this name.
 
 
 def import_ray() -> "ModuleType":
-    """Returns the module that ``import ray`` gives. Raises ImportError if Mobula is missing, or if the selected Ray is missing."""
+    """Returns the module that ``import ray`` gives.
+
+    Raises ImportError if Mobula is missing, or if the selected Ray is missing.
+    """
     if _is_off():
         return _import_real_ray()
     if problem := unmet_requirement():
@@ -111,11 +118,17 @@ def _is_unrelated(origin: str) -> bool:
     directory = os.path.dirname(origin)
     if os.path.basename(origin) == "ray.py":
         return not os.path.exists(os.path.join(directory, "mobula_ray.py"))
-    return not any(os.path.exists(os.path.join(directory, name)) for name in ("_version.py", "_raylet.so", "../mobula_ray.py", "../../_hook.py"))
+    return not any(
+        os.path.exists(os.path.join(directory, name))
+        for name in ("_version.py", "_raylet.so", "../mobula_ray.py", "../../_hook.py")
+    )
 
 
 class _Finder:
-    """Finds the module and the distribution ``ray``. Packages search for Ray without needing it, so a search imports nothing of Mobula."""
+    """Finds the module and the distribution ``ray``.
+
+    Packages search for Ray without needing it, so a search imports nothing of Mobula.
+    """
 
     def find_spec(self, fullname: str, path: object = None, target: object = None) -> "ModuleSpec | None":
         if fullname != "ray" or _is_off():
@@ -133,7 +146,12 @@ class _Finder:
 
     def find_distributions(self, context: "DistributionFinder.Context") -> "list[Distribution]":
         # pip searches one directory at a time. It must not find Ray there, or it would never install Ray.
-        if _is_off() or context.path is not sys.path or (context.name or "ray").lower() != "ray" or not (directory := _drop_in()):
+        if (
+            _is_off()
+            or context.path is not sys.path
+            or (context.name or "ray").lower() != "ray"
+            or not (directory := _drop_in())
+        ):
             return []
         from importlib.metadata import DistributionFinder, MetadataPathFinder
 
@@ -142,7 +160,8 @@ class _Finder:
 
         substitute = os.path.join(directory, "_path")
         installed = search([entry for entry in sys.path if entry != substitute])
-        if substitute in sys.path:  # In a submitted job, Python's own finder would return the substitute before the installed Ray.
+        # In a submitted job, Python's own finder would return the substitute before the installed Ray.
+        if substitute in sys.path:
             return installed if context.name else []
         return [] if installed else search([substitute])
 

@@ -1,4 +1,6 @@
-"""Fixtures for tests against a real node: one per module, of the binary that the package carries or that Go builds here."""
+"""Fixtures for tests against a real node: one per module, of the binary that the package carries or that Go builds
+here.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +27,10 @@ if TYPE_CHECKING:
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
 _LONGEST = (
-    "cluster/test_reclaiming", "crosslanguage/test_crosslanguage", "cluster/test_cluster_groups", "conformance/test_cluster",
-    "cluster/test_cluster_sharing", "workers/test_runtime_env", "objects/test_spilling", "submissions/test_submissions",
-    "submissions/test_submissions_recovery", "cluster/test_cluster_ownership_transfer", "calls/test_detached_values", "dropin/test_dropin",
+    "cluster/test_reclaiming", "crosslanguage/test_crosslanguage", "cluster/test_cluster_groups",
+    "conformance/test_cluster", "cluster/test_cluster_sharing", "workers/test_runtime_env", "objects/test_spilling",
+    "submissions/test_submissions", "submissions/test_submissions_recovery", "cluster/test_cluster_ownership_transfer",
+    "calls/test_detached_values", "dropin/test_dropin",
 )  # fmt: skip
 _WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "numpy"}
 _WARM_IN_LIBRARIES = {
@@ -42,7 +45,9 @@ _WARM_IN_LIBRARIES = {
     "torch": ("torch", "torch._dynamo"),
     "xgboost": ("xgboost",),
 }
-"""The modules that the zygote imports for the tests in a library's folder, and for a test module that imports a package."""
+"""The modules that the zygote imports for the tests in a library's folder, and for a test module that imports a
+package.
+"""
 
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -56,8 +61,12 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
-    config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test have the mark extended")
+    config.addinivalue_line(
+        "markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds"
+    )
+    config.addinivalue_line(
+        "markers", "quick_cases(*ids): the other cases of this parametrized test have the mark extended"
+    )
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
 
@@ -66,11 +75,17 @@ def _configure_hypothesis() -> None:
     from hypothesis import HealthCheck, settings
     from hypothesis.internal.conjecture import providers
 
-    # The machine may be busy, so examples have no deadline. Every run draws the same examples, unless it has --hypothesis-profile=random.
-    settings.register_profile("fixed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True, database=None)
-    settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, max_examples=2000, print_blob=True)
+    # The machine may be busy, so examples have no deadline. Every run draws the same examples, unless it has
+    # --hypothesis-profile=random.
+    settings.register_profile(
+        "fixed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True, database=None
+    )
+    settings.register_profile(
+        "random", settings.get_profile("fixed"), derandomize=False, max_examples=2000, print_blob=True
+    )
     settings.load_profile("fixed")
-    # Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
+    # Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this
+    # process has run before.
     assert hasattr(providers, "_get_local_constants")
     providers._get_local_constants = lambda: providers._local_constants
 
@@ -86,7 +101,9 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
     """Lets one process of a parallel run compile a test module, so that the other processes find its bytecode."""
     if not isinstance(collector, pytest.Module):
         return (yield)
@@ -121,14 +138,20 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(autouse=True, scope="module")
 def _small_collections() -> None:
-    """Hides what earlier modules have imported from the garbage collector. A full store and many tests ask for collections, which would scan it."""
+    """Hides what earlier modules have imported from the garbage collector.
+
+    A full store and many tests ask for collections, which would scan it.
+    """
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(autouse=True, scope="module")
 def _own_stubs() -> Iterator[None]:
-    """Forgets the stubs that a module's tests have imported. Otherwise every later ``init`` in this process would submit tasks to check them."""
+    """Forgets the stubs that a module's tests have imported.
+
+    Otherwise every later ``init`` in this process would submit tasks to check them.
+    """
     yield
     if connect := sys.modules.get("mobula.stubs._connect"):
         connect.sources.clear()
@@ -148,7 +171,10 @@ def _lease_of_module(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _lease_of_test(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Applies the mark of a single test. Members learn the lease from their head, so mark the module if its tests share a cluster."""
+    """Applies the mark of a single test.
+
+    Members learn the lease from their head, so mark the module if its tests share a cluster.
+    """
     yield from _set_lease(request)
 
 
@@ -169,16 +195,21 @@ def binary(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(autouse=True, scope="session")
 def _alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keeps tests away from the nodes and the temporary files of this machine, including those of tests in other processes.
+    """Keeps tests away from the nodes and the temporary files of this machine, including those of tests in other
+    processes.
 
     The temporary directory is not below pytest's own, where the paths of sockets would be too long.
     """
     for name in ("MOBULA_ADDRESS", "RAY_ADDRESS"):
         os.environ.pop(name, None)
-    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # Otherwise AWS's clients ask a metadata address for credentials and a region.
+    # Otherwise AWS's clients ask a metadata address for credentials and a region.
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     os.environ["XDG_RUNTIME_DIR"] = "/nonexistent"
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
-    with tempfile.TemporaryDirectory(prefix="mt-", ignore_cleanup_errors=True) as directory, pytest.MonkeyPatch.context() as patch:
+    with (
+        tempfile.TemporaryDirectory(prefix="mt-", ignore_cleanup_errors=True) as directory,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         patch.setenv("TMPDIR", directory)
         patch.setattr(tempfile, "tempdir", directory)
         yield
@@ -188,9 +219,10 @@ def _alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
     """Makes workers cheap to start, although each of them may import the test module.
 
-    They get a substitute for pytest, and the zygote imports what the test module uses. Preloading is off for the jobs of this process, which
-    has imported the packages of all test modules. It is also off for the programs that tests start, because most of them exit before it is
-    finished. The programs of the libraries' tests and those from PyPI preload as usual.
+    They get a substitute for pytest, and the zygote imports what the test module uses. Preloading is off for the jobs
+    of this process, which has imported the packages of all test modules. It is also off for the programs that tests
+    start, because most of them exit before it is finished. The programs of the libraries' tests and those from PyPI
+    preload as usual.
     """
     with pytest.MonkeyPatch.context() as patch:
         if os.environ.get("CONFORMANCE_BACKEND", "mobula") == "mobula":
@@ -206,7 +238,9 @@ def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
                 patch.setattr(preload, "used", lambda: "")
             elif request.path.name not in ("test_third_party.py", "test_llm_frameworks.py"):
                 patch.setenv(preload.VARIABLE, "")
-            patch.setattr(preload, "for_libraries", lambda: {**variables, preload.WARM_VARIABLE: ",".join(sorted(warm))})
+            patch.setattr(
+                preload, "for_libraries", lambda: {**variables, preload.WARM_VARIABLE: ",".join(sorted(warm))}
+            )
         yield
 
 

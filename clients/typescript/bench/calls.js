@@ -1,5 +1,6 @@
 // Calls per second from Node.js to an actor of Go, one at a time and pipelined, by name and through generated stubs.
-// `make bench SUITES=typescript` runs it. It is stored here so that the generated stubs can import this package by its name.
+// `make bench SUITES=typescript` runs it. It is stored here so that the generated stubs can import this package by its
+// name.
 import { appendFileSync } from "node:fs";
 
 import { Account } from "../build/stubs/actors.js";
@@ -29,7 +30,10 @@ async function pipelined(deposit) {
 }
 
 function record(table, name, column, unit, values) {
-  appendFileSync(process.env.BENCH_SAMPLES, `${JSON.stringify({ table, case: `Node.js, ${name}`, column, unit, values })}\n`);
+  appendFileSync(
+    process.env.BENCH_SAMPLES,
+    `${JSON.stringify({ table, case: `Node.js, ${name}`, column, unit, values })}\n`,
+  );
 }
 
 for (const [name, measure] of Object.entries({ "one at a time": oneAtATime, pipelined })) {

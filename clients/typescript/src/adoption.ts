@@ -1,11 +1,13 @@
-// Lets a driver's current session use the refs and actors of its earlier sessions. docs/internals/protocol/recovery.md describes the node's side.
+// Lets a driver's current session use the refs and actors of its earlier sessions. docs/internals/protocol/recovery.md
+// describes the node's side.
 
 import type { Entry } from "./entry.js";
 import type { Session } from "./session.js";
 
 /**
- * Returns the entry that stands for an earlier session's object in `session`. The earlier entry holds it. The entry can be used at once, because the node
- * queues its calls until it has found the object. If the node fails to find it, those calls fail, and the next use asks again.
+ * Returns the entry that stands for an earlier session's object in `session`. The earlier entry holds it. The entry can
+ * be used at once, because the node queues its calls until it has found the object. If the node fails to find it, those
+ * calls fail, and the next use asks again.
  */
 export function adopt(session: Session, earlier: Entry, from: Session): Entry {
   if (earlier.successor?.session === session) return earlier.successor.entry;

@@ -5,12 +5,16 @@ const BYTES_MAX = 8192;
 const ENTRIES_MAX = 64;
 const TOKEN = /^[\w!#$%&'*+.^`|~-]+$/;
 
-/** Returns the header of a baggage. It leaves out the entries that do not fit, and those whose keys the standard does not allow. */
+/**
+ * Returns the header of a baggage. It leaves out the entries that do not fit, and those whose keys the standard does
+ * not allow.
+ */
 export function encodeBaggage(baggage: Baggage | undefined): string {
   const kept: string[] = [];
   let room = BYTES_MAX + 1;
   for (const [key, { value }] of baggage?.getAllEntries() ?? []) {
-    const entry = `${key}=${encodeURIComponent(Buffer.from(String(value)).toString())}`; // The buffer replaces lone surrogates, which would throw.
+    // The buffer replaces lone surrogates, which would throw.
+    const entry = `${key}=${encodeURIComponent(Buffer.from(String(value)).toString())}`;
     if (!TOKEN.test(key) || entry.length >= room || kept.length === ENTRIES_MAX) continue;
     kept.push(entry);
     room -= entry.length + 1;

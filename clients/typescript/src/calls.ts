@@ -4,7 +4,13 @@ import type { Entry, ResultSink } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import { Language, TemplateKind } from "./gen/mobula/v1/task_pb.js";
 import { fullName, register } from "./modules.js";
-import { type ActorOptions, encode as encodeOptions, type MethodOptions, nanoseconds, type TaskOptions } from "./options.js";
+import {
+  type ActorOptions,
+  encode as encodeOptions,
+  type MethodOptions,
+  nanoseconds,
+  type TaskOptions,
+} from "./options.js";
 import { placeholderSession } from "./placeholder-session.js";
 import { type ActorKind, currentSession, getValue, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
 import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
@@ -22,21 +28,27 @@ export type AnyFunction = (...args: never[]) => unknown;
 /** The arguments for a list of parameters: each is a value or a ref to one. */
 export type Arguments<A extends readonly unknown[]> = { [I in keyof A]: A[I] | Ref<A[I]> };
 
-/** The arguments of a function. Without the spread, early versions of TypeScript 5 do not see that they are an array. */
+/**
+ * The arguments of a function. Without the spread, early versions of TypeScript 5 do not see that they are an array.
+ */
 type ArgumentsOf<F extends AnyFunction> = Arguments<[...Parameters<F>]>;
 
 /** A function or a method that runs in another process. */
 export interface Remote<F extends AnyFunction, O> {
-  /** Submits a call and returns a promise of its value. The promise rejects with every error, including that of an argument that cannot be sent. */
+  /**
+   * Submits a call and returns a promise of its value. The promise rejects with every error, including that of an
+   * argument that cannot be sent.
+   */
   call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>>;
   /**
-   * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call starts when that value is ready. It
-   * throws a MobulaError for arguments that cannot be sent. Every other error is reported by `get`.
+   * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call
+   * starts when that value is ready. It throws a MobulaError for arguments that cannot be sent. Every other error is
+   * reported by `get`.
    */
   remote(...args: ArgumentsOf<F>): Ref<Awaited<ReturnType<F>>>;
   /**
-   * Submits a call of a generator, whose items can be read while it runs. The generator waits when the node has no more room for unread items, or when it
-   * reaches the limit of the option `backpressure`.
+   * Submits a call of a generator, whose items can be read while it runs. The generator waits when the node has no more
+   * room for unread items, or when it reaches the limit of the option `backpressure`.
    */
   stream(...args: ArgumentsOf<F>): Stream<Yielded<ReturnType<F>>>;
   /** Returns a copy for a function that returns a list of `numReturns` results. Each result gets its own ref. */
@@ -70,41 +82,70 @@ export interface ActorClass<C, A extends readonly unknown[]> {
 
 /** The handle of an actor: it has the methods of the class, each with `call`, `remote`, `stream` and `options`. */
 export type Actor<C> = {
-  readonly [K in keyof C as C[K] extends AnyFunction ? Exclude<K, symbol> : never]: C[K] extends AnyFunction ? Remote<C[K], MethodOptions> : never;
+  readonly [K in keyof C as C[K] extends AnyFunction ? Exclude<K, symbol> : never]: C[K] extends AnyFunction
+    ? Remote<C[K], MethodOptions>
+    : never;
 };
 
 /**
- * Makes a function of this module remote. Its calls run in worker processes, which import the module and look up the name. So call `remote` at the top
- * level of the module, and not inside another function. The rest of the module runs in the workers too: up to its `await init()`, or up to its first wait
- * for a result if `remote` comes after `init`. It throws if the module already has another function of that name.
+ * Makes a function of this module remote. Its calls run in worker processes, which import the module and look up the
+ * name. So call `remote` at the top level of the module, and not inside another function. The rest of the module runs
+ * in the workers too: up to its `await init()`, or up to its first wait for a result if `remote` comes after `init`. It
+ * throws if the module already has another function of that name.
  */
-export function remote<F extends AnyFunction>(name: string, code: F, options: TaskOptions = {}): Remote<F, TaskOptions> {
-  if (/^class[\s{]/.test(String(code))) throw new MobulaError("INVALID_ARGUMENT", `${name} is a class: make it remote with mobula.actor`);
+export function remote<F extends AnyFunction>(
+  name: string,
+  code: F,
+  options: TaskOptions = {},
+): Remote<F, TaskOptions> {
+  if (/^class[\s{]/.test(String(code)))
+    throw new MobulaError("INVALID_ARGUMENT", `${name} is a class: make it remote with mobula.actor`);
   const module = register(name, code, remote);
-  return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT }, options);
+  return remoteFunction(
+    { name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT },
+    options,
+  );
 }
 
-/** Makes a class of this module remote: its instances are actors, each in its own process. Call it at the top level of the module, like `remote`. */
-export function actor<A extends readonly unknown[], C>(name: string, code: new (...args: A) => C, options: ActorOptions = {}): ActorClass<C, A> {
+/**
+ * Makes a class of this module remote: its instances are actors, each in its own process. Call it at the top level of
+ * the module, like `remote`.
+ */
+export function actor<A extends readonly unknown[], C>(
+  name: string,
+  code: new (...args: A) => C,
+  options: ActorOptions = {},
+): ActorClass<C, A> {
   const module = register(name, code as unknown as AnyFunction, actor);
   return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, options);
 }
 
 /**
- * Returns the function that a TypeScript or JavaScript module exports, or registers with `remote`, under that name. This process does not load the module.
- * `module` is an import specifier relative to the working directory ("./tools.js" or "package/tools"), or a file URL such as
- * `import.meta.resolve("./tools.js")`. Here and in the functions below, `contract` is for generated modules: it is the signature that they expect.
+ * Returns the function that a TypeScript or JavaScript module exports, or registers with `remote`, under that name.
+ * This process does not load the module. `module` is an import specifier relative to the working directory
+ * ("./tools.js" or "package/tools"), or a file URL such as `import.meta.resolve("./tools.js")`. Here and in the
+ * functions below, `contract` is for generated modules: it is the signature that they expect.
  */
 export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
   module: string,
   name: string,
   contract = "",
 ): Remote<F, TaskOptions> {
-  return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT, contract }, {});
+  return remoteFunction(
+    { name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT, contract },
+    {},
+  );
 }
 
-/** Returns the class that a TypeScript or JavaScript module exports, or registers with `actor`, under that name. See `typescriptFunction`. */
-export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
+/**
+ * Returns the class that a TypeScript or JavaScript module exports, or registers with `actor`, under that name. See
+ * `typescriptFunction`.
+ */
+export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(
+  module: string,
+  name: string,
+  contract = "",
+): ActorClass<C, A> {
   return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, {}, { contract });
 }
 
@@ -117,8 +158,15 @@ export function pythonFunction<F extends AnyFunction = (...args: unknown[]) => u
   return remoteFunction({ name: () => `${module}.${name}`, language: Language.PYTHON, contract }, {});
 }
 
-/** Returns the class of that name in a Python module. `C` has its methods, and `A` lists the parameters of its constructor. */
-export function pythonClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
+/**
+ * Returns the class of that name in a Python module. `C` has its methods, and `A` lists the parameters of its
+ * constructor.
+ */
+export function pythonClass<C, A extends readonly unknown[] = unknown[]>(
+  module: string,
+  name: string,
+  contract = "",
+): ActorClass<C, A> {
   return actorClass(() => `${module}.${name}`, Language.PYTHON, {}, { contract });
 }
 
@@ -131,7 +179,10 @@ export function goFunction<F extends AnyFunction = (...args: unknown[]) => unkno
   return remoteFunction({ name: () => name, language: Language.GO, executable: resolve(executable), contract }, {});
 }
 
-/** Returns the Go actor type "import/path.Type". `maker` names its constructor in the same package; the default is "NewType". */
+/**
+ * Returns the Go actor type "import/path.Type". `maker` names its constructor in the same package; the default is
+ * "NewType".
+ */
 export function goActor<C, A extends readonly unknown[] = unknown[]>(
   name: string,
   executable: string,
@@ -154,7 +205,9 @@ export function setSession(session: Session | undefined): void {
 export function session(): Session {
   const load = loading();
   if (current) return load?.hasCalledInit ? placeholderSession(load, current) : current;
-  throw new MobulaError("SESSION_CLOSED", "this program is not connected to a node: await init() first", { execution: "not executed" });
+  throw new MobulaError("SESSION_CLOSED", "this program is not connected to a node: await init() first", {
+    execution: "not executed",
+  });
 }
 
 function kindOf(className: string, language: Language): ActorKind {
@@ -184,7 +237,9 @@ function remoteFunction<F extends AnyFunction>(place: Place, options: TaskOption
   const shared = { ...rest, kind: TemplateKind.FUNCTION, portable: true };
   const [plainTemplate, streamTemplate] = [false, true].map((streaming) => {
     const rest = returns(options, streaming);
-    return forSession((directory) => ({ ...shared, name: name(directoryOf(options, directory)), ...rest }) as TemplateInit);
+    return forSession(
+      (directory) => ({ ...shared, name: name(directoryOf(options, directory)), ...rest }) as TemplateInit,
+    );
   }) as [TemplateFactory, TemplateFactory];
   return remoteOf(
     (args, streams) => {
@@ -203,7 +258,10 @@ function directoryOf({ workingDir }: TaskOptions | ActorOptions, directory: stri
 type TemplateFactory = (session: Session) => TemplateInit;
 
 /** Returns the fields of a template that describe its results and its options. */
-function returns(options: TaskOptions & MethodOptions, streaming: boolean): Pick<TemplateInit, "numReturns" | "options"> {
+function returns(
+  options: TaskOptions & MethodOptions,
+  streaming: boolean,
+): Pick<TemplateInit, "numReturns" | "options"> {
   return {
     numReturns: streaming ? 1 : (options.numReturns ?? 1),
     options: { ...encodeOptions(options), ...(streaming ? { streaming } : {}) },
@@ -215,7 +273,9 @@ export type Submit = (args: readonly unknown[], streams: boolean) => unknown;
 
 const SUBMIT = Symbol("submit");
 
-/** Returns the submit function of a remote function or method, for callers that already have the arguments as a list. */
+/**
+ * Returns the submit function of a remote function or method, for callers that already have the arguments as a list.
+ */
 export function submitOf(remote: object): Submit {
   return (remote as { [SUBMIT]: Submit })[SUBMIT];
 }
@@ -252,7 +312,14 @@ function actorClass<C, A extends readonly unknown[]>(
   maker?: Partial<Omit<Place, "language">>,
 ): ActorClass<C, A> {
   const { name = className, ...rest } = maker ?? {};
-  const shared = { ...rest, language, kind: TemplateKind.ACTOR, numReturns: 1, portable: true, options: encodeOptions(options) } as TemplateInit;
+  const shared = {
+    ...rest,
+    language,
+    kind: TemplateKind.ACTOR,
+    numReturns: 1,
+    portable: true,
+    options: encodeOptions(options),
+  } as TemplateInit;
   const templateFor = forSession((session) => {
     const directory = directoryOf(options, session);
     return { ...shared, name: name(directory), class: className(directory) };
@@ -278,7 +345,8 @@ export function actorHandle<C>(held: Held & { readonly actor: ActorKind }): Acto
   const methods = new Map<string, Remote<AnyFunction, MethodOptions>>();
   const handle: object = new Proxy(Object.freeze({}), {
     get: (_, name) => {
-      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined; // await and JSON.stringify look for these
+      // await and JSON.stringify look for these
+      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined;
       const method = methods.get(name) ?? remoteMethod(handle, name, {});
       methods.set(name, method);
       return method;
@@ -324,7 +392,14 @@ function remoteMethod(handle: object, name: string, options: MethodOptions): Rem
 }
 
 /** Submits a call and returns its ref, its refs or its stream. */
-function call(session: Session, template: TemplateInit, args: readonly unknown[], options: MethodOptions, streams: boolean, actor?: Entry): unknown {
+function call(
+  session: Session,
+  template: TemplateInit,
+  args: readonly unknown[],
+  options: MethodOptions,
+  streams: boolean,
+  actor?: Entry,
+): unknown {
   if (streams) {
     let items: Items | undefined;
     const makeSink = (stream: Entry) => {
@@ -393,13 +468,19 @@ function submit(
     actor: actor?.id,
     trace: submitted(template.name ?? "", running()?.trace ?? NO_TRACE),
   };
-  const entry = session.submit(template, call, inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses, makeSink);
+  const entry = session.submit(
+    template,
+    call,
+    inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses,
+    makeSink,
+  );
   for (const one of put) session.release(one); // the call holds them
   if (signal) {
     const cancel = () => session.cancel(entry, false, false);
     signal.addEventListener("abort", cancel, { once: true });
     entry.watch(() => {
-      if (entry.ready || session.ended) signal.removeEventListener("abort", cancel); // each item of a stream also notifies the watchers
+      // each item of a stream also notifies the watchers
+      if (entry.ready || session.ended) signal.removeEventListener("abort", cancel);
     });
   }
   return { session, entry, read: undefined }; // a typed stub sets it, and adding a property would cost an allocation
@@ -409,5 +490,7 @@ function submit(
 export function found(session: Session, { id, className }: Named): unknown {
   const entry = session.refer(id);
   // Whatever the language of an actor is, its process knows its methods.
-  return className === undefined ? new Ref({ session, entry }) : actorHandle({ session, entry, actor: kindOf(className, Language.PYTHON) });
+  return className === undefined
+    ? new Ref({ session, entry })
+    : actorHandle({ session, entry, actor: kindOf(className, Language.PYTHON) });
 }

@@ -1,4 +1,5 @@
-// When a driver connects, it compares the generated modules that it has imported with the programs and modules that they describe.
+// When a driver connects, it compares the generated modules that it has imported with the programs and modules that
+// they describe.
 import { type AnyFunction, found, type Remote } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import type { TaskOptions } from "./options.js";
@@ -18,7 +19,11 @@ export async function connectStubs(): Promise<void> {
   await Promise.all(
     connectors.map(async (connector) => {
       try {
-        await getValue(heldBy(connector().options({ numCpus: 0, maxRetries: 0 }).remote()), { timeoutMs: CONNECT_TIMEOUT_MS }, found);
+        await getValue(
+          heldBy(connector().options({ numCpus: 0, maxRetries: 0 }).remote()),
+          { timeoutMs: CONNECT_TIMEOUT_MS },
+          found,
+        );
       } catch (error) {
         if (!(error instanceof MobulaError) || error.code === "STALE_STUBS") throw error;
       }

@@ -1,8 +1,9 @@
 import { isWorker } from "./task.js";
 
 /**
- * The state of a program's connection to its cluster. Calls work while it is "connected" or "draining". While it is "reconnecting", they throw NODE_LOST.
- * It is "closed" before `init`, after `shutdown`, and after a loss from which the program does not recover.
+ * The state of a program's connection to its cluster. Calls work while it is "connected" or "draining". While it is
+ * "reconnecting", they throw NODE_LOST. It is "closed" before `init`, after `shutdown`, and after a loss from which the
+ * program does not recover.
  */
 export type ConnectionState = "connected" | "draining" | "reconnecting" | "closed";
 

@@ -6,7 +6,10 @@ import { Ref } from "./refs.js";
 import { isBytes, isDate, isMap } from "./values/realms.js";
 import { Complex, Duration, Float, Tensor } from "./values/types.js";
 
-/** Returns nothing for a value that fits, else the path within it and what is wrong there: ".Cents is a string, where int is declared". */
+/**
+ * Returns nothing for a value that fits, else the path within it and what is wrong there: ".Cents is a string, where
+ * int is declared".
+ */
 type Check = (value: unknown) => string | undefined;
 
 interface Field {
@@ -15,11 +18,15 @@ interface Field {
   readonly optional: boolean;
 }
 
-/** Throws for arguments, in the form in which they are sent, that the function cannot take. It returns them as they are submitted. */
+/**
+ * Throws for arguments, in the form in which they are sent, that the function cannot take. It returns them as they are
+ * submitted.
+ */
 export type CheckArguments = (args: readonly unknown[]) => readonly unknown[];
 
 const isReal = (value: unknown) => typeof value === "number" || typeof value === "bigint" || value instanceof Float;
-const isRecord = (value: unknown): value is Record<string, unknown> => Object.prototype.toString.call(value) === "[object Object]";
+const isRecord = (value: unknown): value is Record<string, unknown> =>
+  Object.prototype.toString.call(value) === "[object Object]";
 
 /** What the words take. Those that are missing take anything. */
 const WORDS = new Map<string, (value: unknown) => boolean>([
@@ -52,7 +59,8 @@ export class Contract {
     for (const left = [name]; left.length > 0; ) {
       const next = left.pop() ?? "";
       const line = this.#lines.get(next);
-      if (!line || found.has(line) || (found.size > 0 && line[next.length] !== "{")) continue; // a field may be called as a function is
+      // a field may be called as a function is
+      if (!line || found.has(line) || (found.size > 0 && line[next.length] !== "{")) continue;
       found.add(line);
       left.push(...(line.slice(next.length).match(/[\p{L}_][\p{L}\p{N}_]*/gu) ?? []));
     }
@@ -64,7 +72,10 @@ export class Contract {
     if (!this.#lines.has(name)) return (args) => args;
     const parameters = this.#fields(name);
     const refuse = (what: string) =>
-      new MobulaError("INVALID_ARGUMENT", `${name}: ${what}`, { execution: "not executed", hint: `it is declared as ${this.#lines.get(name)}` });
+      new MobulaError("INVALID_ARGUMENT", `${name}: ${what}`, {
+        execution: "not executed",
+        hint: `it is declared as ${this.#lines.get(name)}`,
+      });
     const rest = parameters.findIndex(({ name }) => name.startsWith("..."));
     const places = rest < 0 ? parameters.length : rest;
     return (args) => {
@@ -95,7 +106,9 @@ export class Contract {
   #checkCase(union: string, value: Record<string, unknown>): string | undefined {
     let cases = this.#unions.get(union);
     if (!cases) {
-      cases = this.#fields(union).flatMap(({ name, check }) => [...new URLSearchParams(name)].map(([key, tag]) => ({ key, tag, check })));
+      cases = this.#fields(union).flatMap(({ name, check }) =>
+        [...new URLSearchParams(name)].map(([key, tag]) => ({ key, tag, check })),
+      );
       this.#unions.set(union, cases);
     }
     const found = cases.find(({ key, tag }) => String(value[key]) === tag);
@@ -119,7 +132,8 @@ export class Contract {
     }
     if (type.startsWith("{")) {
       const check = this.#check(parts(type, ":")[1] ?? "");
-      return (value) => (isMap(value) ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value));
+      return (value) =>
+        isMap(value) ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value);
     }
     if (/^\{[^ ]*=/.test(this.#lines.get(type)?.slice(type.length) ?? ""))
       return (value) => (isRecord(value) ? this.#checkCase(type, value) : misfit(value));
@@ -138,13 +152,20 @@ export class Contract {
   }
 }
 
-/** Has those arguments go by name that must: Python takes them only so, or one before them is left out and keeps its default. */
+/**
+ * Has those arguments go by name that must: Python takes them only so, or one before them is left out and keeps its
+ * default.
+ */
 function named(args: readonly unknown[], parameters: readonly Field[]): readonly unknown[] {
   const leftOut = (i: number) => i >= args.length || (args[i] === undefined && parameters[i]?.optional);
   const first = args.findIndex((_, i) => leftOut(i) || parameters[i]?.name.endsWith("="));
   if (first < 0) return args;
   const given = (_: unknown, i: number) => i >= first && !leftOut(i);
-  return [...args.slice(0, first), ...args.filter(given), new Keywords(parameters.filter(given).map(({ name }) => name.replace("=", "")))];
+  return [
+    ...args.slice(0, first),
+    ...args.filter(given),
+    new Keywords(parameters.filter(given).map(({ name }) => name.replace("=", ""))),
+  ];
 }
 
 function each(entries: Iterable<readonly [unknown, unknown]>, check: Check): string | undefined {

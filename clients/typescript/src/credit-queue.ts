@@ -98,7 +98,8 @@ export class CreditQueue {
   #spend({ kind, payload, done }: QueuedFrame): boolean {
     if (!payload) return false;
     if (kind === FrameKind.SUBMIT || kind === FrameKind.PUT) {
-      if (this.#used.bytes + payload.length > this.#credit.bytes || this.#used.count >= this.#credit.count) return false;
+      if (this.#used.bytes + payload.length > this.#credit.bytes || this.#used.count >= this.#credit.count)
+        return false;
       this.#used.bytes += payload.length;
       this.#used.count++;
     }

@@ -9,11 +9,14 @@ const PORT_MAX = 65_535;
 /** The options of `init` for the dashboard. */
 export interface DashboardOptions {
   /**
-   * Makes a node that `init` starts serve the dashboard, by default at 127.0.0.1:8265. If the port is taken or 0, the node uses a free port. `init` prints
-   * a link that logs a browser in. A running node keeps its own dashboard.
+   * Makes a node that `init` starts serve the dashboard, by default at 127.0.0.1:8265. If the port is taken or 0, the
+   * node uses a free port. `init` prints a link that logs a browser in. A running node keeps its own dashboard.
    */
   readonly dashboard?: boolean | { readonly host?: string; readonly port?: number };
-  /** A directory in which a node that `init` starts keeps a record of the job, for `mobula dashboard DIR` and `mobula report`. */
+  /**
+   * A directory in which a node that `init` starts keeps a record of the job, for `mobula dashboard DIR` and
+   * `mobula report`.
+   */
   readonly historyDir?: string;
 }
 
@@ -30,8 +33,14 @@ export function dashboardSettings({ dashboard, historyDir }: DashboardOptions): 
   const at = typeof dashboard === "object" && dashboard !== null ? dashboard : {};
   refuseUnknown(at, ["host", "port"]);
   const { host = "", port = DEFAULT_PORT } = at;
-  if (!Number.isInteger(port) || port < 0 || port > PORT_MAX) throw invalid(`the dashboard's port is ${port}, but must be from 0 to ${PORT_MAX}`);
-  return { Serve: Boolean(dashboard), Host: host, Port: port, HistoryDir: historyDir === undefined ? "" : resolve(historyDir) };
+  if (!Number.isInteger(port) || port < 0 || port > PORT_MAX)
+    throw invalid(`the dashboard's port is ${port}, but must be from 0 to ${PORT_MAX}`);
+  return {
+    Serve: Boolean(dashboard),
+    Host: host,
+    Port: port,
+    HistoryDir: historyDir === undefined ? "" : resolve(historyDir),
+  };
 }
 
 const directoryOf = (nodeAddress: string) => dirname(nodeAddress.replace(/^unix:/, ""));
@@ -48,11 +57,16 @@ export function announceDashboard(nodeAddress: string, owned: boolean): void {
   const directory = directoryOf(nodeAddress);
   if (!access) process.stderr.write(`The node in ${directory} serves no dashboard.\n`);
   else if (owned) process.stderr.write(access.announcement);
-  else process.stderr.write(`The running node serves the dashboard at ${access.url}. To log in, run: mobula dashboard --address ${directory}\n`);
+  else
+    process.stderr.write(
+      `The running node serves the dashboard at ${access.url}. To log in, run: mobula dashboard --address ${directory}\n`,
+    );
 }
 
 /** Prints where a remote driver's cluster has its dashboard, if that is known. */
 export function announceRemoteDashboard(url: string | undefined): void {
-  const where = url ? `The cluster serves the dashboard at ${url}.` : "The cluster keeps its own dashboard, on another port than that for ray://.";
+  const where = url
+    ? `The cluster serves the dashboard at ${url}.`
+    : "The cluster keeps its own dashboard, on another port than that for ray://.";
   process.stderr.write(`${where} To log in, run \`mobula dashboard\` on the node's machine.\n`);
 }

@@ -1,11 +1,14 @@
-// Converts the plain data that another language sent to the type that a schema declares. A value that already has its type is not changed or copied, and a
-// value of another kind is left as it is.
+// Converts the plain data that another language sent to the type that a schema declares. A value that already has its
+// type is not changed or copied, and a value of another kind is left as it is.
 import type { Definition, Field, Type } from "./gen-schema/schema.js";
 import { heldBy, Ref } from "./refs.js";
 import { codecOf, decode } from "./values/codecs.js";
 import { Tensor, TYPED_ARRAYS } from "./values/types.js";
 
-/** Returns a value as its declared type. It may change the value in place. `seen` has the structures that were already converted, for values with cycles. */
+/**
+ * Returns a value as its declared type. It may change the value in place. `seen` has the structures that were already
+ * converted, for values with cycles.
+ */
 export type Fit = (value: unknown, seen: Set<object>) => unknown;
 
 export type Fields = Record<string, unknown>;
@@ -24,7 +27,10 @@ function fold(name: string): string {
   return name.replace(/[^\p{L}\p{N}]/gu, "").toLowerCase() || name;
 }
 
-/** Returns the key of an object that is another language's spelling of a field's name. Keys that are `known` belong to other fields. */
+/**
+ * Returns the key of an object that is another language's spelling of a field's name. Keys that are `known` belong to
+ * other fields.
+ */
 export function otherSpelling(value: object, name: string, known: ReadonlySet<string>): string | undefined {
   return Object.keys(value).find((key) => !known.has(key) && fold(key) === fold(name));
 }
@@ -34,10 +40,15 @@ function prefixOf(name: string): string {
   return name.replace(/[\p{L}\p{N}].*/su, "");
 }
 
-/** Returns the key of an object that holds a field. An optional field may really be missing, so `_id` is not taken for `id`, or `id` for `_id`. */
+/**
+ * Returns the key of an object that holds a field. An optional field may really be missing, so `_id` is not taken for
+ * `id`, or `id` for `_id`.
+ */
 function keyOf(value: object, { name, optional }: Field, known: ReadonlySet<string>): string | undefined {
   if (Object.hasOwn(value, name)) return name;
-  return Object.keys(value).find((key) => !known.has(key) && fold(key) === fold(name) && (!optional || prefixOf(key) === prefixOf(name)));
+  return Object.keys(value).find(
+    (key) => !known.has(key) && fold(key) === fold(name) && (!optional || prefixOf(key) === prefixOf(name)),
+  );
 }
 
 /** Reports whether an object is not empty, and all of its keys are spellings of these fields. */
@@ -51,22 +62,30 @@ function narrow(value: unknown): unknown {
   return typeof value === "bigint" && Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
-/** Returns the elements of a list, of an array of numbers or of a nil slice. It returns undefined for any other value. */
+/**
+ * Returns the elements of a list, of an array of numbers or of a nil slice. It returns undefined for any other value.
+ */
 export function elementsOf(value: unknown): unknown[] | undefined {
   if (Array.isArray(value)) return value;
   if (value === null) return [];
-  if (ArrayBuffer.isView(value) && !(value instanceof DataView)) return Array.from(value as unknown as ArrayLike<unknown>, narrow);
-  if (value instanceof Tensor && value.dtype === "bool" && value.shape.length === 1) return Array.from(value.data, (byte) => byte !== 0);
+  if (ArrayBuffer.isView(value) && !(value instanceof DataView))
+    return Array.from(value as unknown as ArrayLike<unknown>, narrow);
+  if (value instanceof Tensor && value.dtype === "bool" && value.shape.length === 1)
+    return Array.from(value.data, (byte) => byte !== 0);
   return undefined;
 }
 
-/** Returns a list of numbers as a typed array. It returns the value itself if an integer array cannot hold its elements. */
+/**
+ * Returns a list of numbers as a typed array. It returns the value itself if an integer array cannot hold its elements.
+ */
 export function toTypedArray(of: TypedArrayClass, value: unknown): unknown {
   const elements = value instanceof of ? undefined : elementsOf(value);
   if (!elements) return value;
   if (of === Float32Array || of === Float64Array) return of.from(elements.map(Number) as never);
   if (!elements.every((n) => typeof n === "bigint" || Number.isInteger(n))) return value;
-  const exact = (elements as number[]).map((n) => (of === BigInt64Array || of === BigUint64Array ? BigInt(n) : Number(n)));
+  const exact = (elements as number[]).map((n) =>
+    of === BigInt64Array || of === BigUint64Array ? BigInt(n) : Number(n),
+  );
   const made = of.from(exact as never) as ArrayLike<unknown>;
   return exact.every((n, i) => made[i] === n) ? made : value;
 }
@@ -119,10 +138,15 @@ export class Declared {
     }
   }
 
-  /** Returns the conversion for a field or a parameter. If it may be left out and its type has no null, nil means that it is left out. */
+  /**
+   * Returns the conversion for a field or a parameter. If it may be left out and its type has no null, nil means that
+   * it is left out.
+   */
   fitOf({ type, optional: mayBeMissing }: Pick<Field, "type" | "optional">): Fit | undefined {
     const fit = this.fit(type);
-    return mayBeMissing && !["KIND_OPTIONAL", "KIND_ANY", "KIND_NIL"].includes(type.kind) ? optional(fit, this.#marksNull) : fit;
+    return mayBeMissing && !["KIND_OPTIONAL", "KIND_ANY", "KIND_NIL"].includes(type.kind)
+      ? optional(fit, this.#marksNull)
+      : fit;
   }
 
   #declared(definition: Definition | undefined): Fit | undefined {
@@ -160,7 +184,8 @@ export class Declared {
   #structure(definition: Definition): Fit {
     const { id } = definition;
     const known = new Set(definition.fields?.map(({ name }) => name));
-    let fields: readonly (readonly [Field, Fit | undefined])[] | undefined; // made on first use, because types may refer to each other
+    // made on first use, because types may refer to each other
+    let fields: readonly (readonly [Field, Fit | undefined])[] | undefined;
     const fit: Fit =
       this.#structures.get(id) ??
       ((value, seen) => {
@@ -192,7 +217,9 @@ export class Declared {
         const matching = alternatives.filter(({ type, fit }) => type.kind === kind && fit);
         if (matching.length > 1) return value; // nothing in the value says which one is meant
         if (matching[0]?.fit) return matching[0].fit(value, seen);
-        if (typeof value === "number" && types.some((type) => type.kind === "KIND_DECLARED" && !this.fit(type))) return value; // an enum
+        // an enum
+        if (typeof value === "number" && types.some((type) => type.kind === "KIND_DECLARED" && !this.fit(type)))
+          return value;
       }
       return value;
     };
@@ -208,7 +235,9 @@ export function kindsOf(value: unknown): readonly string[] {
   if (value instanceof Map) return ["KIND_MAP"];
   if (isPlainObject(value)) return ["KIND_DECLARED", "KIND_MAP"];
   if (ArrayBuffer.isView(value) || value instanceof Tensor) return ["KIND_TENSOR", "KIND_LIST", "KIND_TUPLE"];
-  return value === null || Array.isArray(value) ? ["KIND_LIST", "KIND_TUPLE", "KIND_TENSOR", "KIND_MAP", "KIND_BYTES"] : [];
+  return value === null || Array.isArray(value)
+    ? ["KIND_LIST", "KIND_TUPLE", "KIND_TENSOR", "KIND_MAP", "KIND_BYTES"]
+    : [];
 }
 
 function typedArrayOf({ element, rank }: Type): TypedArrayClass | undefined {
@@ -219,7 +248,8 @@ function typedArrayOf({ element, rank }: Type): TypedArrayClass | undefined {
 function toBytes(sent: unknown, className: string | undefined): unknown {
   const value = sent === null ? new Uint8Array() : sent;
   if (!(value instanceof Uint8Array)) return value;
-  if (className === "Buffer" && !Buffer.isBuffer(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  if (className === "Buffer" && !Buffer.isBuffer(value))
+    return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return className === "ArrayBuffer" ? new Uint8Array(value).buffer : value;
 }
 
@@ -279,8 +309,8 @@ export const describers = new WeakMap<object, Describe>();
 const descriptions = new WeakMap<object, string>();
 
 /**
- * Returns the type of a ref from a generated stub as JSON, or null if its value needs no conversion. A call of TypeScript sends it in the place of the ref, because
- * the worker may not know the types of its function.
+ * Returns the type of a ref from a generated stub as JSON, or null if its value needs no conversion. A call of
+ * TypeScript sends it in the place of the ref, because the worker may not know the types of its function.
  */
 export function descriptionOf(read: object | undefined): string | null {
   const describe = read && describers.get(read);

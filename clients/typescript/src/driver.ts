@@ -24,8 +24,12 @@ export interface DriverPlan {
 export function splitAddresses(text: string): string[] {
   if (!text.includes(",") || existsSync(text.replace(/^unix:/, ""))) return [text];
   const addresses = text.split(",").map((address) => address.trim());
-  if (addresses.some((address) => ["", "local", "auto"].includes(address) || isRemote(address) !== isRemote(text.trim()))) {
-    throw invalid("in a list of addresses, either each names a node on this machine, or each begins with mobula://, mobulas:// or ray://");
+  if (
+    addresses.some((address) => ["", "local", "auto"].includes(address) || isRemote(address) !== isRemote(text.trim()))
+  ) {
+    throw invalid(
+      "in a list of addresses, either each names a node on this machine, or each begins with mobula://, mobulas:// or ray://",
+    );
   }
   return addresses;
 }
@@ -36,7 +40,10 @@ export function wantsReconnection(option: boolean | undefined): boolean {
   return !process.env.MOBULA_SUBMISSION_DIR && (option ?? process.env.MOBULA_RECONNECT !== "0");
 }
 
-/** Owns the sessions of a program from `init` to `shutdown`. It replaces a session that is lost or whose node is draining. */
+/**
+ * Owns the sessions of a program from `init` to `shutdown`. It replaces a session that is lost or whose node is
+ * draining.
+ */
 export class Driver {
   readonly #plan: DriverPlan;
   readonly #sessions = new Set<Session>(); // the current one, and those that finish their work
@@ -70,13 +77,15 @@ export class Driver {
     if (this.#isClosed) return;
     const { failure, drainStep } = session;
     const reconnects = this.#plan.addresses.length > 0;
-    if (reconnects && (failure || drainStep === Notice_Drain.DONE)) void session.close().then(() => this.#sessions.delete(session));
+    if (reconnects && (failure || drainStep === Notice_Drain.DONE))
+      void session.close().then(() => this.#sessions.delete(session));
     if (session !== this.#current) return;
     if (failure && !(reconnects && failure.code === "NODE_LOST")) {
       this.#isClosed = true;
       announce("closed", failure.message);
     } else if (failure) announce("reconnecting", failure.message);
-    else if (drainStep !== Notice_Drain.UNSPECIFIED) announce("draining", `the node at ${this.#plan.addresses[this.#at]} is being drained`);
+    else if (drainStep !== Notice_Drain.UNSPECIFIED)
+      announce("draining", `the node at ${this.#plan.addresses[this.#at]} is being drained`);
     if (!this.#isReplacing) void this.#replace();
   }
 
@@ -92,7 +101,10 @@ export class Driver {
     return !this.#isClosed && (this.#current.ended || this.#current.drainStep === Notice_Drain.MOVE);
   }
 
-  /** Tries the addresses in turn, until the current session needs no replacement. The pauses do not keep the program alive. */
+  /**
+   * Tries the addresses in turn, until the current session needs no replacement. The pauses do not keep the program
+   * alive.
+   */
   async #replace(): Promise<void> {
     const { addresses } = this.#plan;
     const reported = new Set<string>();
@@ -109,14 +121,18 @@ export class Driver {
         });
       }
       const { ended, relay } = this.#current;
-      if (this.#needsSession()) await sleep(ended ? (relay ? REMOTE_PAUSE_MS : LOCAL_PAUSE_MS) : MOVE_PAUSE_MS, undefined, { ref: false });
+      if (this.#needsSession())
+        await sleep(ended ? (relay ? REMOTE_PAUSE_MS : LOCAL_PAUSE_MS) : MOVE_PAUSE_MS, undefined, { ref: false });
     }
     this.#isReplacing = false;
   }
 
   async #attempt(at: number): Promise<void> {
     const [old, address] = [this.#current, this.#plan.addresses[at] ?? ""];
-    const next = await this.#plan.open(address, Buffer.concat(old.ended ? [] : [old.welcome.nodeId, old.welcome.jobId]));
+    const next = await this.#plan.open(
+      address,
+      Buffer.concat(old.ended ? [] : [old.welcome.nodeId, old.welcome.jobId]),
+    );
     const canContinue = next.welcome.adopts && Buffer.compare(next.welcome.clusterId, old.welcome.clusterId) === 0;
     if (this.#isClosed || !(old.ended || canContinue)) {
       await next.close();

@@ -21,7 +21,8 @@ export class Entry {
   asked: "" | "ready" | "value" = "";
   /** Receives the further results of the call whose first result this is. */
   sink: ResultSink | undefined;
-  // Only a driver that reconnects sets the next three fields. They are merely declared, so that they do not enlarge every entry.
+  // Only a driver that reconnects sets the next three fields. They are merely declared, so that they do not enlarge
+  // every entry.
   /** The id of the actor that `getIfExists` has found for this handle. */
   declare aliasOf?: Uint8Array;
   /** The same object in a later session. This entry has a hold on it. */
@@ -30,7 +31,10 @@ export class Entry {
   declare isExpected?: boolean;
   #watchers: Set<() => void> | undefined;
 
-  /** `id` is the object's id. With `isRoot`, it is the prefix of the session's own ids instead, and `key` is the object's number. */
+  /**
+   * `id` is the object's id. With `isRoot`, it is the prefix of the session's own ids instead, and `key` is the
+   * object's number.
+   */
   constructor(id: Uint8Array, key: Key, isRoot = false) {
     this.key = key;
     if (isRoot) this.#root = id;

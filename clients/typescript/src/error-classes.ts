@@ -10,17 +10,21 @@ const classes = new Map<string, ErrorClass>([[`${PREFIX}AggregateError`, Aggrega
 const names = new WeakMap<object, string>([[AggregateError.prototype, `${PREFIX}AggregateError`]]); // by prototype
 
 /**
- * Makes the errors of a class keep that class when a task throws, takes or returns them. Call it at the top level of a module that both sides import.
- * A received error has the message, the fields and the causes of the original. Its constructor is not called, so it has no private fields.
- * `name` must be unique in the program. Pass it if the class's own name is not unique, or if a minifier changes it.
+ * Makes the errors of a class keep that class when a task throws, takes or returns them. Call it at the top level of a
+ * module that both sides import. A received error has the message, the fields and the causes of the original. Its
+ * constructor is not called, so it has no private fields. `name` must be unique in the program. Pass it if the class's
+ * own name is not unique, or if a minifier changes it.
  */
 export function registerError(type: ErrorClass, name: string = type?.name): void {
   if (!(type?.prototype instanceof Error)) throw new TypeError("registerError takes a class that extends Error");
-  if (typeof name !== "string" || name === "") throw new TypeError("registerError needs a name for a class that has none");
+  if (typeof name !== "string" || name === "")
+    throw new TypeError("registerError needs a name for a class that has none");
   const known = classes.get(PREFIX + name);
   // A development server evaluates a module several times, so a repeated name cannot be refused.
   if (known && String(known) !== String(type)) {
-    process.emitWarning(`another error class is already registered as ${name}, and is replaced: pass registerError a unique name`);
+    process.emitWarning(
+      `another error class is already registered as ${name}, and is replaced: pass registerError a unique name`,
+    );
   }
   classes.set(PREFIX + name, type);
   names.set(type.prototype, PREFIX + name);
@@ -35,7 +39,10 @@ export function registeredName(error: object): string | undefined {
   return undefined;
 }
 
-/** Creates an error of the class that is registered under a name, without calling its constructor. It returns undefined if there is no such class. */
+/**
+ * Creates an error of the class that is registered under a name, without calling its constructor. It returns undefined
+ * if there is no such class.
+ */
 export function registeredError(registered: string | undefined, name: string, message: string): Error | undefined {
   const type = classes.get(registered ?? "");
   if (!type) return undefined;

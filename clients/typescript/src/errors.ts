@@ -1,6 +1,6 @@
 /**
- * The kind of an error. The names are those of ErrorKind in proto/mobula/v1/value.proto. The one addition is GET_TIMEOUT: a wait timed out, and the
- * result may still arrive.
+ * The kind of an error. The names are those of ErrorKind in proto/mobula/v1/value.proto. The one addition is
+ * GET_TIMEOUT: a wait timed out, and the result may still arrive.
  */
 export type ErrorCode =
   | "TASK_FAILED"
@@ -68,7 +68,10 @@ export interface ErrorDetails {
   readonly remoteStack?: string;
 }
 
-/** The class of every error of this package, except for TypeError and RangeError, which report an argument that is plainly wrong. */
+/**
+ * The class of every error of this package, except for TypeError and RangeError, which report an argument that is
+ * plainly wrong.
+ */
 export class MobulaError extends Error {
   override readonly name: string = "MobulaError";
   readonly code: ErrorCode;

@@ -1,4 +1,5 @@
-// Exports spans as the OTEL_* variables say, in a process that has registered no provider of its own. docs/reference/environment.md lists them.
+// Exports spans as the OTEL_* variables say, in a process that has registered no provider of its own.
+// docs/reference/environment.md lists them.
 import { hostname } from "node:os";
 
 import type { NodeTracerProvider, SpanExporter } from "@opentelemetry/sdk-trace-node";
@@ -22,28 +23,44 @@ export function wantsExport(): boolean {
 /** Creates a provider that exports spans. It throws if the variables cannot be honoured. */
 export async function createProvider(role: "driver" | "worker"): Promise<NodeTracerProvider> {
   const exporter = process.env.OTEL_TRACES_EXPORTER?.trim() || "otlp";
-  if (exporter.toLowerCase() !== "otlp") throw new Error(`OTEL_TRACES_EXPORTER is ${exporter}, and only otlp and none are supported`);
+  if (exporter.toLowerCase() !== "otlp")
+    throw new Error(`OTEL_TRACES_EXPORTER is ${exporter}, and only otlp and none are supported`);
   const protocol = variable("PROTOCOL") || (/:4318(\/|\?|$)/.test(variable("ENDPOINT")) ? "http/protobuf" : "grpc");
   const transport = EXPORTERS.get(protocol);
-  if (!transport) throw new Error(`OTEL_EXPORTER_OTLP_PROTOCOL is ${protocol}, and only ${[...EXPORTERS.keys()].join(", ")} are supported`);
+  if (!transport)
+    throw new Error(
+      `OTEL_EXPORTER_OTLP_PROTOCOL is ${protocol}, and only ${[...EXPORTERS.keys()].join(", ")} are supported`,
+    );
   const [sdk, resources, { OTLPTraceExporter }] = await Promise.all([
     load<Sdk>("sdk-trace-node"),
     load<Resources>("resources"),
     load<Exporter>(`exporter-trace-otlp-${transport}`),
   ]);
   const resource = resources
-    .resourceFromAttributes({ "service.name": "mobula", "mobula.role": role, "process.pid": process.pid, "host.name": hostname() })
+    .resourceFromAttributes({
+      "service.name": "mobula",
+      "mobula.role": role,
+      "process.pid": process.pid,
+      "host.name": hostname(),
+    })
     .merge(resources.detectResources({ detectors: [resources.envDetector] }));
-  return new sdk.NodeTracerProvider({ resource, spanProcessors: [new sdk.BatchSpanProcessor(reporting(new OTLPTraceExporter()))] });
+  return new sdk.NodeTracerProvider({
+    resource,
+    spanProcessors: [new sdk.BatchSpanProcessor(reporting(new OTLPTraceExporter()))],
+  });
 }
 
-/** Returns an exporter that warns of its first failure, and of the first failure after each success. The SDK itself is silent. */
+/**
+ * Returns an exporter that warns of its first failure, and of the first failure after each success. The SDK itself is
+ * silent.
+ */
 function reporting(exporter: SpanExporter): SpanExporter {
   let isFailing = false;
   return {
     export: (spans, done) =>
       exporter.export(spans, (result) => {
-        if (result.error && !isFailing) process.emitWarning(`Mobula cannot export spans: ${result.error.message || String(result.error)}`);
+        if (result.error && !isFailing)
+          process.emitWarning(`Mobula cannot export spans: ${result.error.message || String(result.error)}`);
         isFailing = result.error !== undefined;
         done(result);
       }),

@@ -68,7 +68,8 @@ export class Reader {
     this.#from = this.#at;
     this.number = this.#varint();
     if (tag % 8 === 0) return true;
-    if (tag % 8 !== 2 || this.#at + this.number > this.#data.length) throw new RangeError(`field ${this.field} of a message is malformed`);
+    if (tag % 8 !== 2 || this.#at + this.number > this.#data.length)
+      throw new RangeError(`field ${this.field} of a message is malformed`);
     this.bytes = this.#data.subarray(this.#at, this.#at + this.number);
     this.#at += this.number;
     return true;

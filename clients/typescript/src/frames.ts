@@ -19,7 +19,9 @@ export class Frames {
   #needed = HEADER;
   #finished = false;
 
-  /** Reads from a socket: `handle` is called with each frame, and `end` once, with the reason if it was no orderly end. */
+  /**
+   * Reads from a socket: `handle` is called with each frame, and `end` once, with the reason if it was no orderly end.
+   */
   constructor(socket: Socket, handle: (kind: FrameKind, payload: Uint8Array) => void, end: (reason: string) => void) {
     this.#socket = socket;
     let failed = "the other side closed it";

@@ -1,5 +1,6 @@
-// A generated module declares a Go parameter *Grid as Grid, and a result *Grid as Grid | null. These types let the ref of such a result be the argument of
-// such a parameter, as it can be in Go. A schema does not say which parameters are pointers, so they apply to every structure.
+// A generated module declares a Go parameter *Grid as Grid, and a result *Grid as Grid | null. These types let the ref
+// of such a result be the argument of such a parameter, as it can be in Go. A schema does not say which parameters are
+// pointers, so they apply to every structure.
 
 import type { AnyFunction, Remote, RemoteSeveral } from "./calls.js";
 import type { Ref } from "./refs.js";

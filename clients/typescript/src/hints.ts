@@ -1,4 +1,5 @@
-// A node writes its advice with the names of Python's and Go's options, because it does not know the language of the reader.
+// A node writes its advice with the names of Python's and Go's options, because it does not know the language of the
+// reader.
 
 import { OPTION_NAMES } from "./options.js";
 

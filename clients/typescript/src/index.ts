@@ -3,7 +3,16 @@ import { serveIfWorkerOfBundle } from "./worker/bundle.js";
 export type { Checkpointed } from "./actor-hooks.js";
 export { checkpoint, exitActor, restore } from "./actor-hooks.js";
 export type { Actor, ActorClass, AnyFunction, Arguments, Remote, RemoteSeveral, Yielded } from "./calls.js";
-export { actor, goActor, goFunction, pythonClass, pythonFunction, remote, typescriptClass, typescriptFunction } from "./calls.js";
+export {
+  actor,
+  goActor,
+  goFunction,
+  pythonClass,
+  pythonFunction,
+  remote,
+  typescriptClass,
+  typescriptFunction,
+} from "./calls.js";
 export type { ConnectionState } from "./connection-state.js";
 export { connectionState, watchConnection } from "./connection-state.js";
 export type { DashboardOptions } from "./dashboard.js";

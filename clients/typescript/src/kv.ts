@@ -30,15 +30,25 @@ export async function get(key: string, options: Options = {}): Promise<Entry | u
 }
 
 /**
- * Writes a key, and returns its new version. A string is written as UTF-8. With `ifVersion`, it rejects with ALREADY_EXISTS if the key has another version.
- * Version 0 means that the key does not exist.
+ * Writes a key, and returns its new version. A string is written as UTF-8. With `ifVersion`, it rejects with
+ * ALREADY_EXISTS if the key has another version. Version 0 means that the key does not exist.
  */
-export async function put(key: string, value: string | Uint8Array, options: Options & { readonly ifVersion?: number } = {}): Promise<number> {
+export async function put(
+  key: string,
+  value: string | Uint8Array,
+  options: Options & { readonly ifVersion?: number } = {},
+): Promise<number> {
   const { ifVersion, ...rest } = options;
-  if (!(value instanceof Uint8Array || isText(value))) throw new TypeError("a value must be a Uint8Array or a well-formed string");
+  if (!(value instanceof Uint8Array || isText(value)))
+    throw new TypeError("a value must be a Uint8Array or a well-formed string");
   const bytes = Buffer.from(value);
   if (bytes.length > VALUE_BYTES) throw invalid(`the value has ${bytes.length} bytes, and the limit is ${VALUE_BYTES}`);
-  const op = ifVersion === undefined ? KeyValue_Op.PUT : ifVersion === 0 ? KeyValue_Op.PUT_IF_ABSENT : KeyValue_Op.COMPARE_AND_SET;
+  const op =
+    ifVersion === undefined
+      ? KeyValue_Op.PUT
+      : ifVersion === 0
+        ? KeyValue_Op.PUT_IF_ABSENT
+        : KeyValue_Op.COMPARE_AND_SET;
   const [entry] = await access({ op, key, value: bytes, version: whole("ifVersion", ifVersion ?? 0) }, rest);
   return Number(entry?.version);
 }
@@ -63,11 +73,15 @@ export async function list(prefix = "", options: Options = {}): Promise<string[]
   return entries.map(({ key }) => key);
 }
 
-async function access(request: { op: KeyValue_Op; key: string; value?: Uint8Array; version?: bigint }, options: Options): Promise<KeyValueEntry[]> {
+async function access(
+  request: { op: KeyValue_Op; key: string; value?: Uint8Array; version?: bigint },
+  options: Options,
+): Promise<KeyValueEntry[]> {
   refuseUnknown(options, ["namespace", "signal", "timeoutMs"]);
   if (!isText(request.key)) throw new TypeError("a key must be a well-formed string");
   const { namespace = "", ...limits } = options;
-  if (namespace.startsWith(RESERVED)) throw invalid(`the namespaces that begin with "${RESERVED}" are reserved for Mobula`);
+  if (namespace.startsWith(RESERVED))
+    throw invalid(`the namespaces that begin with "${RESERVED}" are reserved for Mobula`);
   limits.signal?.throwIfAborted();
   return (await session().query({ case: "keyValue", value: { ...request, namespace } }, limits)).entries;
 }

@@ -21,7 +21,10 @@ const OPTIONS =
 const OWN = /^(NODE_(CHANNEL_|UNIQUE_ID|TEST_)|MOBULA_(ROLE|PROCESS|RUNTIME))/;
 const SHORT: ReadonlySet<string> = new Set(["-r", "-C"]);
 
-/** Under `node -e`, newer versions of `util.parseArgs` read argv from index 1. This expression makes it read from index 2, as in the driver. */
+/**
+ * Under `node -e`, newer versions of `util.parseArgs` read argv from index 1. This expression makes it read from index
+ * 2, as in the driver.
+ */
 const FIX_PARSE_ARGS =
   'Promise.all([import("node:util"), import("node:module")]).then(([{ default: util }, { default: modules }]) => {' +
   " const { parseArgs } = util;" +
@@ -29,8 +32,9 @@ const FIX_PARSE_ARGS =
   " modules.syncBuiltinESMExports(); })";
 
 /**
- * Returns Node.js with the arguments that make a process a worker: among them those of this process that say how modules are loaded, and the program's own.
- * If `project` is set, workers start in a copy of that directory, and use the files and packages of the copy.
+ * Returns Node.js with the arguments that make a process a worker: among them those of this process that say how
+ * modules are loaded, and the program's own. If `project` is set, workers start in a copy of that directory, and use
+ * the files and packages of the copy.
  */
 export function workerArgs(project?: string): string[] {
   const given: string[] = [];
@@ -44,14 +48,19 @@ export function workerArgs(project?: string): string[] {
   }
   const args = process.argv.slice(2).map((arg) => arg.toWellFormed());
   const fits = args.reduce((sum, arg) => sum + Buffer.byteLength(arg) + 4, 0) <= ARGUMENT_BYTES;
-  // The second element of argv is not the program's file, so that a test for "is this the main module" stays false in workers.
-  const placeholder = project ? "package.json" : IS_BUNDLED ? process.execPath : join(PACKAGE_DIRECTORY, "worker", "index.js");
+  // The second element of argv is not the program's file, so that a test for "is this the main module" stays false in
+  // workers.
+  const placeholder = project
+    ? "package.json"
+    : IS_BUNDLED
+      ? process.execPath
+      : join(PACKAGE_DIRECTORY, "worker", "index.js");
   return [process.execPath, ...given, "-e", workerScript(fits, project), "--", placeholder, ...(fits ? args : [])];
 }
 
 /**
- * Returns `workerArgs` for a remote driver, whose workers start in a directory that takes the place of `directory`. Loaders such as tsx give Node.js the
- * absolute paths of their files, so the paths in that directory become relative.
+ * Returns `workerArgs` for a remote driver, whose workers start in a directory that takes the place of `directory`.
+ * Loaders such as tsx give Node.js the absolute paths of their files, so the paths in that directory become relative.
  */
 export function remoteWorkerArgs(directory: string): string[] {
   const command = workerArgs(directory);
@@ -65,14 +74,18 @@ export function remoteWorkerArgs(directory: string): string[] {
 }
 
 /**
- * Returns the script with which a worker starts. Only such a script can import packages as a module in the working directory does. It is valid as CommonJS
- * and as an ES module, because threads would inherit --input-type and refuse it. It removes itself from execArgv, which child processes inherit.
+ * Returns the script with which a worker starts. Only such a script can import packages as a module in the working
+ * directory does. It is valid as CommonJS and as an ES module, because threads would inherit --input-type and refuse
+ * it. It removes itself from execArgv, which child processes inherit.
  */
 function workerScript(hasArguments: boolean, project: string | undefined): string {
   const url = JSON.stringify(workerModule(project));
   const file = programFile();
-  const program = project && file ? `process.cwd() + ${JSON.stringify(`/${relative(project, file)}`)}` : JSON.stringify(file);
-  const tooLong = JSON.stringify(`the arguments of the program have more than ${ARGUMENT_BYTES >> 10} KiB, so they are not passed to workers`);
+  const program =
+    project && file ? `process.cwd() + ${JSON.stringify(`/${relative(project, file)}`)}` : JSON.stringify(file);
+  const tooLong = JSON.stringify(
+    `the arguments of the program have more than ${ARGUMENT_BYTES >> 10} KiB, so they are not passed to workers`,
+  );
   const statements = [
     'process.execArgv.splice(process.execArgv.lastIndexOf("-e"));',
     hasArguments ? "" : `Object.defineProperty(process.argv, 2, { get() { throw new Error(${tooLong}); } });`,
@@ -99,7 +112,10 @@ export function programFile(): string {
   }
 }
 
-/** Returns the variables of this process that its workers get: all of them if the node is its own, and else what concerns Node.js. */
+/**
+ * Returns the variables of this process that its workers get: all of them if the node is its own, and else what
+ * concerns Node.js.
+ */
 export function environment(whole: boolean): Record<string, string> {
   const found: Record<string, string> = {};
   for (const [name, value = ""] of Object.entries(process.env)) {

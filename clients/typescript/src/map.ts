@@ -12,7 +12,10 @@ const CONCURRENCY = 64;
 export interface MapOptions {
   /** The limit on calls that are submitted and not yet handled by the loop. The default is 64. */
   readonly concurrency?: number;
-  /** Whether the outcomes come in the order of the inputs, which is the default. Otherwise they come as the calls finish. */
+  /**
+   * Whether the outcomes come in the order of the inputs, which is the default. Otherwise they come as the calls
+   * finish.
+   */
   readonly ordered?: boolean;
   /** Cancels the calls when it aborts. The loop then throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -26,11 +29,12 @@ export type Outcome<I, T> =
 type Submit<I, T> = (input: I) => Ref<T> | Promise<Ref<T>>;
 
 /**
- * Submits a call for each input, and yields each input with its value or error: `for await (const outcome of map(files, (file) => count.remote(file)))`.
+ * Submits a call for each input, and yields each input with its value or error: `for await (const outcome of map(files,
+ * (file) => count.remote(file)))`.
  *
- * It reads an input only when fewer than `concurrency` calls are outstanding, so the inputs may be endless. A failed call does not stop the others.
- * Leaving the loop cancels the unfinished calls with the tasks that they have submitted, and closes the iterator. If the iterator throws, the loop throws
- * that error after the outcomes of the earlier inputs.
+ * It reads an input only when fewer than `concurrency` calls are outstanding, so the inputs may be endless. A failed
+ * call does not stop the others. Leaving the loop cancels the unfinished calls with the tasks that they have submitted,
+ * and closes the iterator. If the iterator throws, the loop throws that error after the outcomes of the earlier inputs.
  */
 export function map<I, T>(
   inputs: Iterable<I> | AsyncIterable<I>,
@@ -39,7 +43,8 @@ export function map<I, T>(
 ): AsyncGenerator<Outcome<I, T>, void, void> {
   refuseUnknown(options, ["concurrency", "ordered", "signal"]);
   const { concurrency = CONCURRENCY, ordered = true, signal } = options;
-  if (!(Number.isInteger(concurrency) && concurrency >= 1)) throw invalid("the option concurrency must be a positive integer");
+  if (!(Number.isInteger(concurrency) && concurrency >= 1))
+    throw invalid("the option concurrency must be a positive integer");
   const mapping = new Mapping(submit, concurrency, ordered);
   const outcomes = mapping.run(inputs, [signal, running()?.context.signal]);
   // A generator runs no `finally` block while it waits for an outcome.
@@ -67,13 +72,18 @@ class Mapping<I, T> {
     setMaxListeners(0, this.#stop.signal); // Each call waits with this signal.
   }
 
-  async *run(inputs: Iterable<I> | AsyncIterable<I>, signals: readonly (AbortSignal | undefined)[]): AsyncGenerator<Outcome<I, T>, void, void> {
+  async *run(
+    inputs: Iterable<I> | AsyncIterable<I>,
+    signals: readonly (AbortSignal | undefined)[],
+  ): AsyncGenerator<Outcome<I, T>, void, void> {
     const check = () => {
       for (const signal of signals) signal?.throwIfAborted();
     };
     check();
     const source =
-      Symbol.asyncIterator in Object(inputs) ? (inputs as AsyncIterable<I>)[Symbol.asyncIterator]() : (inputs as Iterable<I>)[Symbol.iterator]();
+      Symbol.asyncIterator in Object(inputs)
+        ? (inputs as AsyncIterable<I>)[Symbol.asyncIterator]()
+        : (inputs as Iterable<I>)[Symbol.iterator]();
     this.#source = source;
     const stop = () => this.stop();
     for (const signal of signals) signal?.addEventListener("abort", stop);
@@ -100,7 +110,10 @@ class Mapping<I, T> {
     }
   }
 
-  /** Cancels the unfinished calls, and closes the source. It does not wait for the source, which may be waiting for its next input. */
+  /**
+   * Cancels the unfinished calls, and closes the source. It does not wait for the source, which may be waiting for its
+   * next input.
+   */
   stop(): void {
     if (this.#isStopped) return;
     for (const ref of this.#unfinished) cancelUnlessDone(ref);
@@ -133,7 +146,9 @@ class Mapping<I, T> {
       return { input, ok: false, error };
     }
     if (!(ref instanceof Ref))
-      throw new TypeError("the function of map must return a ref, by which the call can be cancelled: use .remote(), not .call()");
+      throw new TypeError(
+        "the function of map must return a ref, by which the call can be cancelled: use .remote(), not .call()",
+      );
     if (this.#isStopped) cancelUnlessDone(ref);
     this.#unfinished.add(ref);
     try {

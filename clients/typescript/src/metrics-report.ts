@@ -1,4 +1,5 @@
-// Keeps the metrics of this process, and writes them to the folder from which its node serves them. The Go package services/metrics defines the format.
+// Keeps the metrics of this process, and writes them to the folder from which its node serves them. The Go package
+// services/metrics defines the format.
 
 import { randomBytes } from "node:crypto";
 import { existsSync, renameSync, writeFileSync } from "node:fs";
@@ -37,12 +38,16 @@ export class Metric {
   static of(definition: Definition): Metric {
     const metric = metrics.get(definition.name) ?? new Metric(definition);
     const shape = ({ kind, tags, bounds }: Definition) => JSON.stringify([kind, tags, bounds]);
-    if (shape(metric.#definition) !== shape(definition)) throw invalid(`the metric ${definition.name} exists with another kind, tags or bounds`);
+    if (shape(metric.#definition) !== shape(definition))
+      throw invalid(`the metric ${definition.name} exists with another kind, tags or bounds`);
     metrics.set(definition.name, metric);
     return metric;
   }
 
-  /** Lets `change` update a series. A histogram has the count of each bucket and then the sum, and the other kinds have one value. */
+  /**
+   * Lets `change` update a series. A histogram has the count of each bucket and then the sum, and the other kinds have
+   * one value.
+   */
   record(given: Readonly<Record<string, string>> | undefined, change: (values: number[]) => void): void {
     const { name, kind, tags: names, bounds } = this.#definition;
     const tags = names.map((tag) => given?.[tag]).filter((value) => typeof value === "string");
@@ -53,7 +58,8 @@ export class Metric {
     const key = JSON.stringify(tags);
     let series = this.#series.get(key);
     if (!series) {
-      if (this.#series.size >= SERIES) throw invalid(`the metric ${name} has ${SERIES} combinations of tags: do not use ids as tags`);
+      if (this.#series.size >= SERIES)
+        throw invalid(`the metric ${name} has ${SERIES} combinations of tags: do not use ids as tags`);
       series = { tags, values: new Array<number>(kind === "histogram" ? bounds.length + 2 : 1).fill(0) };
       this.#series.set(key, series);
     }
@@ -62,12 +68,18 @@ export class Metric {
   }
 
   toJSON(): object {
-    const series = [...this.#series.values()].map(({ tags, values }) => ({ tags, values: values.map((n) => (Number.isFinite(n) ? n : String(n))) }));
+    const series = [...this.#series.values()].map(({ tags, values }) => ({
+      tags,
+      values: values.map((n) => (Number.isFinite(n) ? n : String(n))),
+    }));
     return { ...this.#definition, series };
   }
 }
 
-/** Reports the metrics to the node at an address from now on, if that node serves metrics. `worker` is the id of this process; a driver has none. */
+/**
+ * Reports the metrics to the node at an address from now on, if that node serves metrics. `worker` is the id of this
+ * process; a driver has none.
+ */
 export function reportMetrics(address: string, worker: Uint8Array = new Uint8Array()): void {
   const folder = join(dirname(address.replace(/^unix:/, "")), "metrics");
   if (report?.isIn(folder)) return; // A second report to the same node would count everything twice.
@@ -109,11 +121,15 @@ class Report {
     });
   }
 
-  /** Listens on a socket, by which the node can tell that this process runs. Other clients lock a file, which Node.js cannot do. */
+  /**
+   * Listens on a socket, by which the node can tell that this process runs. Other clients lock a file, which Node.js
+   * cannot do.
+   */
   #open(): void {
     this.#isOpen = true;
     const warn = (why: string) => process.emitWarning(`the metrics of this process are not reported: ${why}`);
-    if (Buffer.byteLength(this.#path) > SOCKET_PATH_BYTES) return warn(`${this.#path} is too long for a socket; give the node a shorter directory`);
+    if (Buffer.byteLength(this.#path) > SOCKET_PATH_BYTES)
+      return warn(`${this.#path} is too long for a socket; give the node a shorter directory`);
     this.#server = createServer((socket) => socket.destroy())
       .on("error", (error) => warn(error.message))
       .listen({ path: this.#path, exclusive: true })
@@ -123,14 +139,17 @@ class Report {
 
   #write(): void {
     this.#timer = undefined;
-    if (report !== this || !existsSync(this.#path)) return; // Without the socket, the node would count each write as another process.
-    // The node reads only the first 16 MiB. With the shortest metrics first, a metric with very many series hides no other metric.
+    // Without the socket, the node would count each write as another process.
+    if (report !== this || !existsSync(this.#path)) return;
+    // The node reads only the first 16 MiB. With the shortest metrics first, a metric with very many series hides no
+    // other metric.
     const texts = [...metrics.values()].map((metric) => JSON.stringify(metric)).sort((a, b) => a.length - b.length);
     try {
       writeFileSync(`${this.#path}.new`, `{"worker":"${this.#worker}","metrics":[${texts.join(",")}]}`);
       renameSync(`${this.#path}.new`, `${this.#path}.json`);
     } catch {
-      // The node has stopped or its disk is full. Metrics must not fail the program, and the next change writes all of them again.
+      // The node has stopped or its disk is full. Metrics must not fail the program, and the next change writes all of
+      // them again.
     }
   }
 }

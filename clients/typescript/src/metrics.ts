@@ -33,7 +33,8 @@ export function counter<Tag extends string = never>(name: string, options: Optio
   const metric = define("counter", name, options, []);
   return {
     add: (amount, ...[tags]) => {
-      if (!(Number.isFinite(amount) && amount >= 0)) throw new RangeError(`${amount} cannot be added to the counter ${name}`);
+      if (!(Number.isFinite(amount) && amount >= 0))
+        throw new RangeError(`${amount} cannot be added to the counter ${name}`);
       metric.record(tags, (values) => increase(values, 0, amount));
     },
   };
@@ -50,9 +51,19 @@ export function gauge<Tag extends string = never>(name: string, options: Options
   };
 }
 
-/** Returns the histogram of that name. `bounds` are the inclusive upper bounds of its buckets, in ascending order. A last bucket has the other values. */
-export function histogram<Tag extends string = never>(name: string, bounds: readonly number[], options: Options<Tag> = {}): Histogram<Tag> {
-  if (bounds.length === 0 || !bounds.every((bound, i) => Number.isFinite(bound) && bound > (bounds[i - 1] ?? -Infinity))) {
+/**
+ * Returns the histogram of that name. `bounds` are the inclusive upper bounds of its buckets, in ascending order. A
+ * last bucket has the other values.
+ */
+export function histogram<Tag extends string = never>(
+  name: string,
+  bounds: readonly number[],
+  options: Options<Tag> = {},
+): Histogram<Tag> {
+  if (
+    bounds.length === 0 ||
+    !bounds.every((bound, i) => Number.isFinite(bound) && bound > (bounds[i - 1] ?? -Infinity))
+  ) {
     throw invalid(`the bounds of the histogram ${name} must be finite numbers in ascending order`);
   }
   const upper = [...bounds, Infinity];
@@ -69,11 +80,17 @@ export function histogram<Tag extends string = never>(name: string, bounds: read
   };
 }
 
-function define(kind: "counter" | "gauge" | "histogram", name: string, options: Options<string>, bounds: readonly number[]): Metric {
+function define(
+  kind: "counter" | "gauge" | "histogram",
+  name: string,
+  options: Options<string>,
+  bounds: readonly number[],
+): Metric {
   refuseUnknown(options, ["description", "tags"]);
   const { description = "", tags = [] } = options;
   const wrong = [name, ...tags].find((one) => !/^[a-zA-Z_][a-zA-Z0-9_]*$/.test(one));
-  if (wrong !== undefined) throw invalid(`"${wrong}" cannot name a metric or a tag: use letters, digits and underscores, and no digit first`);
+  if (wrong !== undefined)
+    throw invalid(`"${wrong}" cannot name a metric or a tag: use letters, digits and underscores, and no digit first`);
   return Metric.of({ name, kind, help: description, tags: [...new Set(tags)].sort(), bounds });
 }
 

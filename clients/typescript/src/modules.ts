@@ -7,8 +7,8 @@ import { programFile } from "./launch.js";
 import { callSites, fileOf, IS_BUNDLED, IS_SANDBOXED, PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
 import { isWorker, loading } from "./task.js";
 
-// A function or class of TypeScript is found by its module and its name there. Between processes they are one text, "./tools.js#square": the module's path is
-// that from the working directory if it lies there.
+// A function or class of TypeScript is found by its module and its name there. Between processes they are one text,
+// "./tools.js#square": the module's path is that from the working directory if it lies there.
 
 /** What the modules of this process have registered, by "file#name". */
 const registered = new Map<string, AnyFunction>();
@@ -22,8 +22,8 @@ export function noteResult(): void {
 }
 
 /**
- * Calls `define`, whose registrations belong to `file`. A bundler may evaluate its module many times, so a repeated name is no error here. The worker that
- * imports the file reports a name that is really used twice.
+ * Calls `define`, whose registrations belong to `file`. A bundler may evaluate its module many times, so a repeated
+ * name is no error here. The worker that imports the file reports a name that is really used twice.
  */
 export function defineIn<T>(file: string, define: () => T): T {
   chosenFile = file;
@@ -34,7 +34,10 @@ export function defineIn<T>(file: string, define: () => T): T {
   }
 }
 
-/** Registers a function under a name in its module, and returns the module's file. `caller` is the function of this package that the program has called. */
+/**
+ * Registers a function under a name in its module, and returns the module's file. `caller` is the function of this
+ * package that the program has called.
+ */
 export function register(name: string, code: AnyFunction, caller: AnyFunction): string {
   if (chosenFile) return chosenFile;
   const file = definingFile(caller);
@@ -86,9 +89,9 @@ export function schemaFile(file: string): string {
 }
 
 /**
- * Returns the module that a worker must import for a registration to happen again: the one whose top-level code has led to the call, possibly through
- * helpers in other modules. If there is none on the stack, or if a worker cannot reach the call in it, it is the file of the direct caller, which may export
- * the function.
+ * Returns the module that a worker must import for a registration to happen again: the one whose top-level code has led
+ * to the call, possibly through helpers in other modules. If there is none on the stack, or if a worker cannot reach
+ * the call in it, it is the file of the direct caller, which may export the function.
  */
 function definingFile(caller: AnyFunction): string | undefined {
   const sites = callSites(caller).filter((site) => {
@@ -104,7 +107,8 @@ function definingFile(caller: AnyFunction): string | undefined {
 function isTopLevel(site: NodeJS.CallSite): boolean {
   const start = site as Partial<Record<"getEnclosingLineNumber" | "getEnclosingColumnNumber", () => number | null>>;
   const [line, column] = [start.getEnclosingLineNumber?.(), start.getEnclosingColumnNumber?.()];
-  if (IS_SANDBOXED && line === 1 && site.getFunctionName() === "Object.<anonymous>") return true; // Jest wraps a module in this function.
+  // Jest wraps a module in this function.
+  if (IS_SANDBOXED && line === 1 && site.getFunctionName() === "Object.<anonymous>") return true;
   // Vite creates a function from the text of a module, and only that function begins in line 1.
   return line === 1 && (site.isEval() || (!site.getFunctionName() && (column ?? 1) <= 1)) && fileOf(site) !== undefined;
 }

@@ -1,6 +1,17 @@
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { accessSync, closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync, readSync, renameSync, rmSync } from "node:fs";
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  readSync,
+  renameSync,
+  rmSync,
+} from "node:fs";
 import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, delimiter, dirname, join, resolve } from "node:path";
@@ -27,7 +38,10 @@ export interface Connection {
   readonly relay?: Relay;
 }
 
-/** Writes files into a node's directory. It runs before the connection is opened, because the node waits only a few seconds for the first frame. */
+/**
+ * Writes files into a node's directory. It runs before the connection is opened, because the node waits only a few
+ * seconds for the first frame.
+ */
 export type Prepare = (directory: string) => void;
 
 /** A node that this process has started. */
@@ -61,14 +75,16 @@ const ROLE_FD = 3;
 /**
  * Returns the address of the node to join, given the option of `init`; "" when the program is to start its own node.
  *
- * A user who also runs Ray may have set RAY_ADDRESS for a cluster of Ray. So if only that variable names a cluster, and this machine has no node
- * of it, the program starts its own node and prints a warning.
+ * A user who also runs Ray may have set RAY_ADDRESS for a cluster of Ray. So if only that variable names a cluster, and
+ * this machine has no node of it, the program starts its own node and prints a warning.
  */
 export async function chooseAddress(option: string | undefined): Promise<string> {
   const { MOBULA_ADDRESS: ours, RAY_ADDRESS: rays = "" } = process.env;
   if (option === undefined && !ours && !isRemote(rays) && needsLookup(rays)) {
     return lookUp(rays, rays === "auto" ? ["--long-running"] : []).catch((error: Error) => {
-      process.emitWarning(`this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: ${error.message}`);
+      process.emitWarning(
+        `this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: ${error.message}`,
+      );
       return "";
     });
   }
@@ -86,11 +102,15 @@ function needsLookup(address: string): boolean {
   return /^(?!unix:)(auto|[^/]*:\d+|\w+:\/\/.*)$/.test(address) && !existsSync(address);
 }
 
-/** Returns the directory of this machine's node for host:port or "auto". The mobula program does the lookup, so that all clients agree. */
+/**
+ * Returns the directory of this machine's node for host:port or "auto". The mobula program does the lookup, so that all
+ * clients agree.
+ */
 function lookUp(address: string, flags: readonly string[] = []): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(findProgram(), ["address", ...flags, "--", address], { timeout: LOOKUP_MS }, (cause, stdout, stderr) => {
-      if (cause) reject(new MobulaError("UNAVAILABLE", stderr.trim().replace(/^mobula: /, "") || cause.message, { cause }));
+      if (cause)
+        reject(new MobulaError("UNAVAILABLE", stderr.trim().replace(/^mobula: /, "") || cause.message, { cause }));
       else resolve(stdout.replace(/\n$/, ""));
     });
   });
@@ -101,7 +121,9 @@ async function dial(path: string): Promise<Socket> {
   const deadline = performance.now() + DIAL_MS;
   for (;;) {
     const socket = connect(path);
-    const error = await new Promise<NodeJS.ErrnoException | undefined>((resolve) => socket.once("connect", resolve).once("error", resolve));
+    const error = await new Promise<NodeJS.ErrnoException | undefined>((resolve) =>
+      socket.once("connect", resolve).once("error", resolve),
+    );
     if (!error) return socket;
     if (error.code !== "EAGAIN" || performance.now() > deadline) throw error;
     await new Promise((resolve) => setTimeout(resolve, DIAL_RETRY_MS));
@@ -128,19 +150,26 @@ export async function joinNode(address: string, prepare?: Prepare): Promise<Conn
 /**
  * Starts a node that stops when the session on its connection closes, or when this process exits.
  *
- * `membership` makes it a node of a cluster, and has more fields of Go's agent.Config. The connection then carries no session, and the node stops when the
- * connection closes. With `logs`, the node prints what workers print after the session has closed, such as the errors of their clean-up.
+ * `membership` makes it a node of a cluster, and has more fields of Go's agent.Config. The connection then carries no
+ * session, and the node stops when the connection closes. With `logs`, the node prints what workers print after the
+ * session has closed, such as the errors of their clean-up.
  */
 export async function startNode(
   settings: NodeSettings,
-  { membership, prepare, dashboard, logs }: { membership?: object; prepare?: Prepare; dashboard?: DashboardSettings; logs?: boolean } = {},
+  {
+    membership,
+    prepare,
+    dashboard,
+    logs,
+  }: { membership?: object; prepare?: Prepare; dashboard?: DashboardSettings; logs?: boolean } = {},
 ): Promise<StartedNode> {
   const program = findProgram();
   const directory = mkdtempSync(join(tmpdir(), "mobula-node-"));
   const [snapshots, keptAside] = [join(directory, "runtime"), join(directory, "runtime.new")];
   try {
     prepare?.(directory);
-    if (existsSync(snapshots)) renameSync(snapshots, keptAside); // A node that starts deletes the snapshots that it finds.
+    // A node that starts deletes the snapshots that it finds.
+    if (existsSync(snapshots)) renameSync(snapshots, keptAside);
   } catch (error) {
     rmSync(directory, { recursive: true, force: true });
     throw error;
@@ -168,7 +197,12 @@ export async function startNode(
   const exit = new Promise<void>((resolve) => child.once("exit", () => resolve()).once("error", () => resolve()));
   const socket = child.stdio[ROLE_FD] as Socket;
   const kept = membership ? { kept: "1" } : {};
-  const role = { version: ROLE_VERSION, kind: "node", secret: secret.toString("hex"), settings: { head: JSON.stringify(config), ...kept } };
+  const role = {
+    version: ROLE_VERSION,
+    kind: "node",
+    secret: secret.toString("hex"),
+    settings: { head: JSON.stringify(config), ...kept },
+  };
   const message = Buffer.from(JSON.stringify(role));
   const length = Buffer.alloc(4);
   length.writeUInt32BE(message.length);
@@ -213,7 +247,8 @@ function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Pr
         if (!part) return;
         got = Buffer.concat([got, part]);
         if (got[0] === 1) return done();
-        if (got.length >= 5 && got.length >= 5 + got.readUInt32BE(1)) return done(new Error(`it refused: ${got.subarray(5)}`));
+        if (got.length >= 5 && got.length >= 5 + got.readUInt32BE(1))
+          return done(new Error(`it refused: ${got.subarray(5)}`));
       }
     };
     socket.on("readable", read).once("error", done).once("end", ended);
@@ -223,8 +258,8 @@ function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Pr
 }
 
 /**
- * Returns the path of the mobula program. It tries MOBULA_BINARY, the checkout that contains this package, the platform package that npm installs next to
- * this package, and PATH.
+ * Returns the path of the mobula program. It tries MOBULA_BINARY, the checkout that contains this package, the platform
+ * package that npm installs next to this package, and PATH.
  */
 export function findProgram(): string {
   const given = process.env.MOBULA_BINARY;
@@ -256,7 +291,10 @@ export function checkVersion(version: string): void {
   });
 }
 
-/** Reports whether a file is a binary and not a script. The Python package has a script of the same name, which starts Python first. */
+/**
+ * Reports whether a file is a binary and not a script. The Python package has a script of the same name, which starts
+ * Python first.
+ */
 function isProgram(path: string): boolean {
   try {
     accessSync(path, constants.X_OK);

@@ -23,11 +23,15 @@ interface ResourceOptions {
   readonly isolated?: boolean;
   /** Labels for listings and queries. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. "exists()" and a leading "!" work too. */
+  /**
+   * Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. "exists()" and a leading
+   * "!" work too.
+   */
   readonly labelSelector?: Readonly<Record<string, string>>;
   /**
-   * Spreads calls over all nodes, runs them on the node with that id, or runs them in a placement group. With `soft`, another node is used if that node
-   * cannot run them. `bundle` is an index into the group's bundles; by default any bundle with room is used.
+   * Spreads calls over all nodes, runs them on the node with that id, or runs them in a placement group. With `soft`,
+   * another node is used if that node cannot run them. `bundle` is an index into the group's bundles; by default any
+   * bundle with room is used.
    */
   readonly scheduling?:
     | "spread"
@@ -48,7 +52,10 @@ interface CallOptions {
   readonly timeoutMs?: number;
   /** The pause before each retry that `retryExceptions` allows; 1000 by default. */
   readonly retryDelayMs?: number;
-  /** Makes that pause back off with jitter: its range doubles with each attempt, up to this limit. By default, the pause is constant. */
+  /**
+   * Makes that pause back off with jitter: its range doubles with each attempt, up to this limit. By default, the pause
+   * is constant.
+   */
   readonly retryDelayMaxMs?: number;
   /** Cancels the task when it aborts. */
   readonly signal?: AbortSignal;
@@ -65,8 +72,9 @@ export interface TaskOptions extends ResourceOptions, CallOptions {
   /** How often the task is retried after its process dies; 3 by default, and −1 means no limit. */
   readonly maxRetries?: number;
   /**
-   * How long each attempt may run. Unlike with `timeoutMs`, time in a queue does not count. At the limit, the task's process is killed. The error has the
-   * code TIME_LIMIT_EXCEEDED, and its name for `retryExceptions` is "mobula.TimeLimitExceeded".
+   * How long each attempt may run. Unlike with `timeoutMs`, time in a queue does not count. At the limit, the task's
+   * process is killed. The error has the code TIME_LIMIT_EXCEEDED, and its name for `retryExceptions` is
+   * "mobula.TimeLimitExceeded".
    */
   readonly timeLimitMs?: number;
   /** Whether the task is also retried when the function fails, or the names of the errors for which it is retried. */
@@ -99,7 +107,10 @@ export interface ActorOptions extends ResourceOptions {
   readonly maxTaskRetries?: number;
   /** The number of calls that may run at the same time. The default is 1. */
   readonly maxConcurrency?: number;
-  /** Named groups of calls, each with its own limit: { health: 1 }. The calls of a group do not wait for the calls of other groups. */
+  /**
+   * Named groups of calls, each with its own limit: { health: 1 }. The calls of a group do not wait for the calls of
+   * other groups.
+   */
   readonly concurrencyGroups?: Readonly<Record<string, number>>;
   /** How many calls may be pending for the actor. */
   readonly maxPendingCalls?: number;
@@ -180,16 +191,22 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     ...(retryDelayMaxMs === undefined ? {} : { retryDelayMaxNs: duration("retryDelayMaxMs", retryDelayMaxMs, true) }),
     ...(timeLimitMs === undefined ? {} : { timeLimitNs: duration("timeLimitMs", timeLimitMs, false) }),
     ...(scheduling === undefined ? {} : { schedulingStrategy: { kind: strategy(scheduling) } }),
-    ...(workingDir === undefined ? {} : { runtimeEnv: JSON.stringify({ working_dir: pathToFileURL(workingDir).href, env_vars: given.env ?? {} }) }),
+    ...(workingDir === undefined
+      ? {}
+      : { runtimeEnv: JSON.stringify({ working_dir: pathToFileURL(workingDir).href, env_vars: given.env ?? {} }) }),
     ...(backpressure === undefined ? {} : { generatorBackpressure: backpressure }),
     ...(lifetime === undefined ? {} : { lifetime: Lifetime.DETACHED }),
     resources: Object.fromEntries(Object.entries(resources ?? {}).map(([name, n]) => [name, units(name, n)])),
   };
 }
 
-/** Warns of conditions that a node would not understand. It cannot refuse them, because the value of a label may itself have parentheses. */
+/**
+ * Warns of conditions that a node would not understand. It cannot refuse them, because the value of a label may itself
+ * have parentheses.
+ */
 export function checkLabelSelector(selector: Readonly<Record<string, unknown>>): void {
-  if (typeof selector !== "object" || Array.isArray(selector)) throw invalid('the option labelSelector must be an object, such as { zone: "a" }');
+  if (typeof selector !== "object" || Array.isArray(selector))
+    throw invalid('the option labelSelector must be an object, such as { zone: "a" }');
   for (const [label, expression] of Object.entries(selector)) {
     if (label === "") warnOnce("the option labelSelector has an empty label, which no node has");
     if (typeof expression === "string" && LABEL_EXPRESSION.test(expression)) continue;
@@ -213,7 +230,10 @@ function strategy(scheduling: NonNullable<ResourceOptions["scheduling"]>) {
     refuseUnknown(scheduling, ["placementGroup", "bundle"]);
     const { placementGroup, bundle } = scheduling;
     const bundleIndex = bundle === undefined ? -1 : Number(whole("bundle", bundle));
-    return { case: "placementGroup", value: { placementGroupId: idBytes(placementGroup?.id, "a placement group"), bundleIndex } } as const;
+    return {
+      case: "placementGroup",
+      value: { placementGroupId: idBytes(placementGroup?.id, "a placement group"), bundleIndex },
+    } as const;
   }
   const { nodeId, soft = false } = scheduling;
   return { case: "nodeAffinity", value: { nodeId: idBytes(nodeId, "a node"), soft } } as const;
@@ -238,7 +258,8 @@ export function invalid(message: string): MobulaError {
 
 /** Converts a time limit or a retry delay to the protocol's nanoseconds. */
 function duration(name: string, ms: number, mayBeZero: boolean): bigint {
-  if (typeof ms === "number" && (ms > 0 || (mayBeZero && ms === 0)) && ms <= DURATION_MAX_MS) return BigInt(Math.ceil(ms * 1e6));
+  if (typeof ms === "number" && (ms > 0 || (mayBeZero && ms === 0)) && ms <= DURATION_MAX_MS)
+    return BigInt(Math.ceil(ms * 1e6));
   throw invalid(`the option ${name} must be a ${mayBeZero ? "non-negative" : "positive"} number, and at most 365 days`);
 }
 

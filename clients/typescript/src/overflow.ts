@@ -3,7 +3,10 @@ import type { Entry } from "./entry.js";
 const CACHE_BYTES = 64 << 20;
 const CACHED_MAX = 256; // a value up to this size costs about as much as its ref
 
-/** Limits this process's copies of the inline values that overflow the job's budget. A get requests a dropped value again. */
+/**
+ * Limits this process's copies of the inline values that overflow the job's budget. A get requests a dropped value
+ * again.
+ */
 export class Overflow {
   /** Whether the node has reported that the job's values overflow. */
   active = false;

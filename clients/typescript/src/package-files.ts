@@ -5,7 +5,10 @@ import { fileURLToPath } from "node:url";
 
 const STACK_FRAMES = 64;
 
-/** The file that contains this module. A development build of webpack evaluates each module from a string, so its file is further out on the stack. */
+/**
+ * The file that contains this module. A development build of webpack evaluates each module from a string, so its file
+ * is further out on the stack.
+ */
 export const PACKAGE_FILE = callSites().map(fileOf).find(Boolean) ?? process.execPath;
 
 /** The directory of this package's modules, or of the bundle. */
@@ -17,7 +20,10 @@ export const IS_SANDBOXED = basename(PACKAGE_FILE) === "sandboxed.cjs";
 /** Whether a bundler has copied this package into a file of the program. */
 export const IS_BUNDLED = basename(PACKAGE_FILE) !== "package-files.js" && !IS_SANDBOXED;
 
-/** Returns the `require` of a file. webpack would follow a direct call of `createRequire`, and fail on optional packages that are not installed. */
+/**
+ * Returns the `require` of a file. webpack would follow a direct call of `createRequire`, and fail on optional packages
+ * that are not installed.
+ */
 export function requireFrom(file: string): NodeJS.Require {
   return Reflect.get(modules, "createRequire")(file);
 }
@@ -36,7 +42,9 @@ export function callSites(below: (...args: never[]) => unknown = callSites): Nod
   }
 }
 
-/** Returns the file of a stack frame; undefined for Node.js itself, and for code that was typed in or created from text. */
+/**
+ * Returns the file of a stack frame; undefined for Node.js itself, and for code that was typed in or created from text.
+ */
 export function fileOf(site: NodeJS.CallSite | undefined): string | undefined {
   const name = site?.getFileName() ?? site?.getEvalOrigin() ?? "";
   const file = name.startsWith("file:") ? fileURLToPath(name) : name;

@@ -6,8 +6,9 @@ import { type Loading, running } from "./task.js";
 const placeholders = new WeakMap<Loading, Session>();
 
 /**
- * Returns the session for the code of a driver's module that runs in a worker after `init`. The driver makes these calls itself, so this session submits
- * nothing. Calls and puts return refs that never become ready, and every other method blocks the module.
+ * Returns the session for the code of a driver's module that runs in a worker after `init`. The driver makes these
+ * calls itself, so this session submits nothing. Calls and puts return refs that never become ready, and every other
+ * method blocks the module.
  */
 export function placeholderSession(load: Loading, { directory, welcome }: Session): Session {
   const known = placeholders.get(load);
@@ -40,13 +41,16 @@ export function placeholderSession(load: Loading, { directory, welcome }: Sessio
     refuseTask();
     return load.block();
   };
-  const session = new Proxy(members, { get: (_, name) => (name in members ? members[name as keyof Session] : block) }) as Session;
+  const session = new Proxy(members, {
+    get: (_, name) => (name in members ? members[name as keyof Session] : block),
+  }) as Session;
   placeholders.set(load, session);
   return session;
 }
 
 function refuseTask(): void {
   if (!running()) return;
-  const what = "a task uses a ref or an actor that the top level of its module has created, and which exists only in the driver";
+  const what =
+    "a task uses a ref or an actor that the top level of its module has created, and which exists only in the driver";
   throw new MobulaError("INVALID_ARGUMENT", `${what}: pass it as an argument`, { execution: "not executed" });
 }

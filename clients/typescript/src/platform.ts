@@ -13,7 +13,10 @@ export interface Segments extends Pick<SharedMemory, "tell" | "read" | "forget" 
 }
 
 /** Sends Query.copy_block. It writes the data if there is any, and otherwise returns the block's bytes. */
-export type CopyBlock = (block: { segment: number; offset: bigint; size: bigint }, data: Uint8Array) => Promise<Uint8Array>;
+export type CopyBlock = (
+  block: { segment: number; offset: bigint; size: bigint },
+  data: Uint8Array,
+) => Promise<Uint8Array>;
 
 export function segmentsOf({ portable, nodePid }: Welcome, copy: CopyBlock): Segments {
   return portable ? new CopiedSegments(copy) : new SharedMemory(nodePid);
@@ -30,12 +33,18 @@ class CopiedSegments implements Segments {
 
   async read(segment: number, offset: number, size: number): Promise<Uint8Array> {
     const block = Buffer.allocUnsafeSlow(size);
-    await this.#inPieces(block, async (piece, at) => piece.set(await this.#copy(place(segment, offset + at, piece), new Uint8Array())));
+    await this.#inPieces(block, async (piece, at) =>
+      piece.set(await this.#copy(place(segment, offset + at, piece), new Uint8Array())),
+    );
     return block;
   }
 
   async write({ segment }: { readonly segment: number }, { parts }: Layout): Promise<void> {
-    await Promise.all(parts.map((part) => this.#inPieces(part.data, (piece, at) => this.#copy(place(segment, part.at + at, piece), piece))));
+    await Promise.all(
+      parts.map((part) =>
+        this.#inPieces(part.data, (piece, at) => this.#copy(place(segment, part.at + at, piece), piece)),
+      ),
+    );
   }
 
   #inPieces(bytes: Uint8Array, copy: (piece: Uint8Array, at: number) => Promise<unknown>): Promise<unknown> {

@@ -6,13 +6,20 @@ import { Results } from "./results.js";
 
 const ITEMS_PER_ACTOR = 4; // how far `map` reads ahead, so that one slow call does not leave the other actors idle
 
-/** Gives each call to an idle actor. An actor that has died leaves the pool. When none is left, calls reject with the error of the last one. */
+/**
+ * Gives each call to an idle actor. An actor that has died leaves the pool. When none is left, calls reject with the
+ * error of the last one.
+ */
 export interface ActorPool<A> {
-  /** Waits for an idle actor, calls `submit` with it, and returns the value of the ref. The actor is busy until that ref is ready. */
+  /**
+   * Waits for an idle actor, calls `submit` with it, and returns the value of the ref. The actor is busy until that ref
+   * is ready.
+   */
   run<T>(submit: (actor: A) => Ref<T>): Promise<T>;
   /**
-   * Runs a call for each item, and yields the results in the order of the items, or with `ordered: false` as they finish. It reads at most four items per
-   * actor ahead of the loop. When a call fails or the loop is left, the items that wait for an actor are dropped.
+   * Runs a call for each item, and yields the results in the order of the items, or with `ordered: false` as they
+   * finish. It reads at most four items per actor ahead of the loop. When a call fails or the loop is left, the items
+   * that wait for an actor are dropped.
    */
   map<I, T>(
     items: Iterable<I> | AsyncIterable<I>,
@@ -21,7 +28,10 @@ export interface ActorPool<A> {
   ): AsyncGenerator<T>;
 }
 
-/** Returns a pool of actors of any language, typed stubs included. To give an actor several calls at a time, list it several times. */
+/**
+ * Returns a pool of actors of any language, typed stubs included. To give an actor several calls at a time, list it
+ * several times.
+ */
 export function actorPool<A extends object>(actors: readonly A[]): ActorPool<A> {
   if (actors.length === 0) throw invalid("a pool needs at least one actor");
   for (const actor of actors) heldBy(actor); // throws for anything but an actor
@@ -43,7 +53,8 @@ class Pool<A extends object> implements ActorPool<A> {
 
   async run<T>(submit: (actor: A) => Ref<T>): Promise<T> {
     if (this.#alive === 0) throw this.#lastDeath;
-    const actor = this.#idle.shift() ?? (await new Promise<A>((resolve, reject) => this.#waiting.add({ resolve, reject })));
+    const actor =
+      this.#idle.shift() ?? (await new Promise<A>((resolve, reject) => this.#waiting.add({ resolve, reject })));
     try {
       const value = await get(submit(actor));
       this.#release(actor);
@@ -55,7 +66,11 @@ class Pool<A extends object> implements ActorPool<A> {
     }
   }
 
-  async *map<I, T>(items: Iterable<I> | AsyncIterable<I>, submit: (actor: A, item: I) => Ref<T>, options: { readonly ordered?: boolean } = {}) {
+  async *map<I, T>(
+    items: Iterable<I> | AsyncIterable<I>,
+    submit: (actor: A, item: I) => Ref<T>,
+    options: { readonly ordered?: boolean } = {},
+  ) {
     refuseUnknown(options, ["ordered"]);
     const results = new Results<T>(options.ordered ?? true);
     const stop = new AbortController();
@@ -101,7 +116,10 @@ class Pool<A extends object> implements ActorPool<A> {
   }
 }
 
-/** Reports whether an error says that this actor is dead. A call also fails with ACTOR_DIED if another actor that produces its argument dies. */
+/**
+ * Reports whether an error says that this actor is dead. A call also fails with ACTOR_DIED if another actor that
+ * produces its argument dies.
+ */
 function isDeathOf(actor: object, error: unknown): boolean {
   const id = Buffer.from(heldBy(actor).entry.id.subarray(0, 16)).toString("hex");
   return error instanceof MobulaError && error.code === "ACTOR_DIED" && error.actorId === id;

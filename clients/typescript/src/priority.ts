@@ -16,5 +16,7 @@ export function jobPriority(option: number | undefined): number {
 
 /** Returns the error for a priority that the node would ignore. */
 export function noPriorities(): MobulaError {
-  return new MobulaError("INVALID_ARGUMENT", "the node has an earlier version, which has no priorities: upgrade it", { execution: "not executed" });
+  return new MobulaError("INVALID_ARGUMENT", "the node has an earlier version, which has no priorities: upgrade it", {
+    execution: "not executed",
+  });
 }

@@ -1,7 +1,13 @@
 import { type Actor, actorHandle, found, session, setSession } from "./calls.js";
 import { connectStubs } from "./connect.js";
 import { connectionState } from "./connection-state.js";
-import { announceDashboard, announceRemoteDashboard, type DashboardOptions, dashboardSettings, readDashboard } from "./dashboard.js";
+import {
+  announceDashboard,
+  announceRemoteDashboard,
+  type DashboardOptions,
+  dashboardSettings,
+  readDashboard,
+} from "./dashboard.js";
 import { Driver, splitAddresses, wantsReconnection } from "./driver.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
@@ -10,7 +16,16 @@ import { inTypeScript } from "./hints.js";
 import { environment, remoteWorkerArgs, SETUP_VARIABLE, workerArgs } from "./launch.js";
 import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
-import { BUILD, checkVersion, chooseAddress, isRemote, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
+import {
+  BUILD,
+  checkVersion,
+  chooseAddress,
+  isRemote,
+  joinNode,
+  type NodeSettings,
+  PROTOCOL_VERSION,
+  startNode,
+} from "./node.js";
 import { invalid } from "./options.js";
 import { jobPriority, noPriorities } from "./priority.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
@@ -28,32 +43,50 @@ import { closeTracing, identifySpans, openTracing } from "./tracing.js";
 const SOURCE = "\x1e\x1emobula-source ";
 
 /** The options that give a node its resources, and those that make it serve or record something. */
-const RESOURCE_OPTIONS: readonly string[] = ["numCpus", "numGpus", "memory", "resources", "storeBytes"] satisfies (keyof InitOptions)[];
+const RESOURCE_OPTIONS: readonly string[] = [
+  "numCpus",
+  "numGpus",
+  "memory",
+  "resources",
+  "storeBytes",
+] satisfies (keyof InitOptions)[];
 const SERVICE_OPTIONS: readonly string[] = ["metricsPort", "dashboard", "historyDir"] satisfies (keyof InitOptions)[];
 /** The options that also apply to the later sessions of a driver. */
-const JOB_OPTIONS: readonly string[] = ["workerEnv", "logs", "project", "priority", "setup"] satisfies (keyof InitOptions)[];
+const JOB_OPTIONS: readonly string[] = [
+  "workerEnv",
+  "logs",
+  "project",
+  "priority",
+  "setup",
+] satisfies (keyof InitOptions)[];
 
 /** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
-   * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster on this machine.
-   * If there is no long-running node, "auto" means the node that another program has started for itself.
-   * "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
+   * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the
+   * only cluster on this machine. If there is no long-running node, "auto" means the node that another program has
+   * started for itself. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
    *
-   * "mobula://host", "mobulas://host" (with TLS) and "ray://host:10001" make the program a remote driver of a cluster on other machines. That needs a token
-   * in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's variables, except those of `workerEnv`. See also `project`.
+   * "mobula://host", "mobulas://host" (with TLS) and "ray://host:10001" make the program a remote driver of a cluster
+   * on other machines. That needs a token in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this
+   * machine's variables, except those of `workerEnv`. See also `project`.
    *
-   * Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on when that node is lost or drained.
+   * Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on
+   * when that node is lost or drained.
    */
   readonly address?: string;
   /**
-   * Whether a program that has joined a running node opens a new session after it has lost its own. The default is true, unless MOBULA_RECONNECT is 0.
-   * By default, a remote driver with one address first waits up to ten minutes for its connection to return. With `true`, it waits at most three seconds.
+   * Whether a program that has joined a running node opens a new session after it has lost its own. The default is
+   * true, unless MOBULA_RECONNECT is 0. By default, a remote driver with one address first waits up to ten minutes for
+   * its connection to return. With `true`, it waits at most three seconds.
    */
   readonly reconnect?: boolean;
   /** The namespace of named actors. By default the job gets a namespace of its own. */
   readonly namespace?: string;
-  /** The job's priority, from −9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY, or else 0. */
+  /**
+   * The job's priority, from −9 to 9. The waiting work of a job with a higher priority starts first. The default is
+   * MOBULA_PRIORITY, or else 0.
+   */
   readonly priority?: number;
   /** Variables of the workers' environment. */
   readonly workerEnv?: Readonly<Record<string, string>>;
@@ -62,11 +95,12 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
   /** Whether this program prints worker output; true by default. */
   readonly logs?: boolean;
   /**
-   * A project that is copied to each node that runs tasks of this program. The node installs its packages with `npm ci`, and workers start in the copy. By
-   * default workers start in this program's working directory, and a node that lacks it gets a copy, with its node_modules.
+   * A project that is copied to each node that runs tasks of this program. The node installs its packages with
+   * `npm ci`, and workers start in the copy. By default workers start in this program's working directory, and a node
+   * that lacks it gets a copy, with its node_modules.
    *
-   * The default project of a remote driver is its working directory, without hidden files. With `false`, a remote driver sends no files, and its workers
-   * start in the directory in which its node was started.
+   * The default project of a remote driver is its working directory, without hidden files. With `false`, a remote
+   * driver sends no files, and its workers start in the directory in which its node was started.
    */
   readonly project?: Project | false;
 }
@@ -85,8 +119,8 @@ export interface Cluster extends AsyncDisposable {
 let opening: Promise<Driver> | undefined;
 
 /**
- * Starts a node that stops when the program exits, or connects to a running node. It compares imported generated modules with their sources, for at most
- * ten seconds, and rejects with STALE_STUBS if they do not match.
+ * Starts a node that stops when the program exits, or connects to a running node. It compares imported generated
+ * modules with their sources, for at most ten seconds, and rejects with STALE_STUBS if they do not match.
  */
 export async function init(options: InitOptions = {}): Promise<Cluster> {
   checkVersion(process.version);
@@ -96,8 +130,10 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
     return load.init().then(() => clusterOf(session()));
   }
   if (running()) throw new MobulaError("ALREADY_EXISTS", "a task is already connected to its node: do not call init()");
-  if (isWorker()) return new Promise<never>(() => {}); // a worker that started a node would run the program again, and so would its workers
-  if (opening) throw new MobulaError("ALREADY_EXISTS", "the program already has a node: await shutdown() before another init()");
+  // a worker that started a node would run the program again, and so would its workers
+  if (isWorker()) return new Promise<never>(() => {});
+  if (opening)
+    throw new MobulaError("ALREADY_EXISTS", "the program already has a node: await shutdown() before another init()");
   opening = connect(options);
   try {
     const opened = await opening;
@@ -134,12 +170,20 @@ async function connect({ address: option, reconnect, ...options }: InitOptions):
   const reconnects = wantsReconnection(reconnect);
   const addresses = splitAddresses(await chooseAddress(option));
   const mayMove = reconnects && addresses.length > 1;
-  const shared = { failover: mayMove || (reconnects && reconnect === true), workingDirectory: process.cwd(), hello: { reconnects, mayMove } };
+  const shared = {
+    failover: mayMove || (reconnects && reconnect === true),
+    workingDirectory: process.cwd(),
+    hello: { reconnects, mayMove },
+  };
   for (let at = 0; ; at++) {
     const address = addresses[at] ?? "";
     const attempt = { ...shared, address, option: addresses.length > 1 ? address : option };
     const first = await openSession(attempt, options).catch((error: unknown) => {
-      if (at === addresses.length - 1 || !(error instanceof MobulaError && ["UNAVAILABLE", "NODE_LOST"].includes(error.code))) throw error;
+      if (
+        at === addresses.length - 1 ||
+        !(error instanceof MobulaError && ["UNAVAILABLE", "NODE_LOST"].includes(error.code))
+      )
+        throw error;
     });
     if (!first) continue;
     const { opened, owned } = first;
@@ -147,7 +191,11 @@ async function connect({ address: option, reconnect, ...options }: InitOptions):
     if (address === "auto") addresses[at] = opened.welcome.address; // Later, "auto" might mean another cluster.
     const ofJob = Object.entries(options).filter(([name]) => JOB_OPTIONS.includes(name));
     const later = { ...Object.fromEntries(ofJob), namespace: opened.welcome.namespace };
-    return new Driver(opened, at, { addresses: reconnects && !owned ? addresses : [], open: reopener(attempt, later), use: useSession });
+    return new Driver(opened, at, {
+      addresses: reconnects && !owned ? addresses : [],
+      open: reopener(attempt, later),
+      use: useSession,
+    });
   }
 }
 
@@ -211,7 +259,8 @@ async function announceSession(opened: Session, owned: boolean, settings: Dashbo
   if (!owned && !relay) reportToSubmission(opened.welcome.jobId);
   if (settings.dashboard && relay) announceRemoteDashboard(relay.dashboardUrl);
   else if (settings.dashboard) announceDashboard(opened.welcome.address, owned);
-  process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
+  // the program is about to exit, and the final output of its workers may not have arrived yet
+  process.once("beforeExit", shutdown);
 }
 
 /** Starts a node or a relay, or finds a running node. It sends the project there, and connects. */
@@ -226,8 +275,10 @@ async function reachNode(
   const relay = isRemote(address) ? await reachCluster(address, option, failover) : undefined;
   if (isRemote(address) && !relay) address = "";
   try {
-    if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
-    if (address && settings.historyDir !== undefined) throw invalid("historyDir needs a node that init starts; use `mobula up --history-dir`");
+    if (address && settings.metricsPort !== undefined)
+      throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
+    if (address && settings.historyDir !== undefined)
+      throw invalid("historyDir needs a node that init starts; use `mobula up --history-dir`");
     warnOfUnused(settings, address);
     if (relay && project === undefined) files = readWorkingDirectory();
     const projectEnv: Record<string, string> = {};
@@ -235,21 +286,30 @@ async function reachNode(
       if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
     };
     if (relay) return { connection: await joinRelay(relay, prepare), files, projectEnv };
-    return { connection: address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard, logs }), files, projectEnv };
+    return {
+      connection: address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard, logs }),
+      files,
+      projectEnv,
+    };
   } catch (error) {
     await relay?.close();
     throw error;
   }
 }
 
-/** Warns of options that have no effect. They are not refused, because MOBULA_ADDRESS may give an address to a program that was written without one. */
+/**
+ * Warns of options that have no effect. They are not refused, because MOBULA_ADDRESS may give an address to a program
+ * that was written without one.
+ */
 function warnOfUnused(settings: NodeSettings & DashboardOptions, address: string): void {
   const given = Object.entries(settings).flatMap(([name, value]) => (value === undefined ? [] : [name]));
   const unknown = given.filter((name) => !RESOURCE_OPTIONS.includes(name) && !SERVICE_OPTIONS.includes(name));
   if (unknown.length > 0) process.emitWarning(`init has no option ${unknown.join(", ")}`);
   const unused = address ? given.filter((name) => RESOURCE_OPTIONS.includes(name)) : [];
   if (unused.length > 0) {
-    process.emitWarning(`init ignores ${unused.join(", ")}: this program uses the node at ${address}, which got its settings from \`mobula up\``);
+    process.emitWarning(
+      `init ignores ${unused.join(", ")}: this program uses the node at ${address}, which got its settings from \`mobula up\``,
+    );
   }
 }
 
@@ -278,7 +338,10 @@ export async function put<T>(value: T, options: WaitOptions = {}): Promise<Ref<T
   return new Ref({ session: s, entry: await s.put(packed, uses, options) });
 }
 
-/** Waits for the value of a ref, or for the values of several refs in their order. It rejects with the error of the first ref that failed. */
+/**
+ * Waits for the value of a ref, or for the values of several refs in their order. It rejects with the error of the
+ * first ref that failed.
+ */
 export function get<T>(ref: Ref<T>, options?: WaitOptions): Promise<T>;
 export function get<T extends readonly Ref<unknown>[]>(
   refs: readonly [...T],
@@ -295,14 +358,15 @@ export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options:
 }
 
 /**
- * Waits until `count` of the refs are ready (one by default), and returns those refs and the rest. After `timeoutMs` it returns the refs that are ready by
- * then.
+ * Waits until `count` of the refs are ready (one by default), and returns those refs and the rest. After `timeoutMs` it
+ * returns the refs that are ready by then.
  */
 export async function wait<R extends Ref<unknown>>(
   refs: readonly R[],
   { count = 1, signal, timeoutMs }: WaitOptions & { readonly count?: number } = {},
 ): Promise<{ ready: R[]; rest: R[] }> {
-  if (!(Number.isInteger(count) && count >= 1 && count <= refs.length)) throw new RangeError(`count is ${count}, and there are ${refs.length} refs`);
+  if (!(Number.isInteger(count) && count >= 1 && count <= refs.length))
+    throw new RangeError(`count is ${count}, and there are ${refs.length} refs`);
   const held = refs.map(heldBy);
   const isDone = ({ session, entry }: Held) => entry.ready || session.ended; // After a loss, `get` fails at once.
   const isReady = () => held.filter(isDone).length >= count;
@@ -327,7 +391,10 @@ export async function wait<R extends Ref<unknown>>(
   return { ready: [...ready], rest: refs.filter((ref) => !ready.has(ref)) };
 }
 
-/** Cancels the task that produces a result, unless it is done. `force` kills its process. `recursive` also cancels the tasks that it has submitted. */
+/**
+ * Cancels the task that produces a result, unless it is done. `force` kills its process. `recursive` also cancels the
+ * tasks that it has submitted.
+ */
 export function cancel(ref: Ref<unknown> | Stream<unknown>, { force = false, recursive = false } = {}): void {
   const { session, entry } = heldBy(ref);
   session.cancel(entry, force, recursive);
@@ -356,14 +423,18 @@ export async function getActor<C>(
 }
 
 /**
- * Waits until the node has accepted all submitted calls. Calls for which the node has no room are queued in this program, up to 131,072 calls or 64 MiB.
- * The next call throws a MobulaError of code QUEUE_FULL. A program that submits continuously must await `drain` from time to time.
+ * Waits until the node has accepted all submitted calls. Calls for which the node has no room are queued in this
+ * program, up to 131,072 calls or 64 MiB. The next call throws a MobulaError of code QUEUE_FULL. A program that submits
+ * continuously must await `drain` from time to time.
  */
 export function drain(options: WaitOptions = {}): Promise<void> {
   return session().drain(options);
 }
 
-/** Returns a function that prints worker output, with the source before each line. A JSON object gets no prefix, so that programs can read it. */
+/**
+ * Returns a function that prints worker output, with the source before each line. A JSON object gets no prefix, so that
+ * programs can read it.
+ */
 function printer(): (notice: Notice) => void {
   const sources = new Map<string, string>(); // the source that each process has announced for each of its outputs
   return ({ kind, pid, source, lines }) => {

@@ -1,4 +1,5 @@
-// Sends a project to the cluster. The driver copies it into its node's directory. Other nodes fetch the copy from there, and each node runs `npm ci`.
+// Sends a project to the cluster. The driver copies it into its node's directory. Other nodes fetch the copy from
+// there, and each node runs `npm ci`.
 
 import { createHash } from "node:crypto";
 import {
@@ -27,7 +28,10 @@ const PROJECT_BYTES = 512 << 20;
 /** A directory with a package.json and a package-lock.json. */
 export interface Project {
   readonly directory: string;
-  /** Files and directories that are not copied, relative to the project. Directories named node_modules, .git and .venv are never copied. */
+  /**
+   * Files and directories that are not copied, relative to the project. Directories named node_modules, .git and .venv
+   * are never copied.
+   */
   readonly exclude?: readonly string[];
 }
 
@@ -39,23 +43,38 @@ export interface ProjectFiles {
   readonly files: readonly string[];
 }
 
-/** Lists the files of a remote driver that has named no project. Hidden files are left out, because they often have credentials. */
+/**
+ * Lists the files of a remote driver that has named no project. Hidden files are left out, because they often have
+ * credentials.
+ */
 export function readWorkingDirectory(): ProjectFiles {
   const directory = process.cwd();
-  const hint = "run the program in its project, name that with the option `project`, or pass `project: false` to send no files";
-  if (existsSync(homedir()) && directory === realpathSync(homedir())) throw refused("a remote driver does not send the home directory", hint);
+  const hint =
+    "run the program in its project, name that with the option `project`, or pass `project: false` to send no files";
+  if (existsSync(homedir()) && directory === realpathSync(homedir()))
+    throw refused("a remote driver does not send the home directory", hint);
   if (!LOCK_FILES.some((name) => existsSync(name)))
-    throw refused(`a remote driver sends its working directory to the nodes, but ${directory} has no package-lock.json`, hint);
+    throw refused(
+      `a remote driver sends its working directory to the nodes, but ${directory} has no package-lock.json`,
+      hint,
+    );
   return readProject({ directory }, (name) => name.startsWith(".") || NEVER_COPIED.has(name));
 }
 
-/** Lists the files of a project. It throws if the project is too large, or if other machines could not install its packages. */
+/**
+ * Lists the files of a project. It throws if the project is too large, or if other machines could not install its
+ * packages.
+ */
 export function readProject(project: Project, isLeftOut = (name: string) => NEVER_COPIED.has(name)): ProjectFiles {
-  if (typeof project?.directory !== "string") throw new TypeError('the option project needs a directory: { directory: "." }');
+  if (typeof project?.directory !== "string")
+    throw new TypeError('the option project needs a directory: { directory: "." }');
   refuseUnknown(project, ["directory", "exclude"]);
   const lockFile = LOCK_FILES.find((name) => existsSync(join(project.directory, name)));
   if (!lockFile)
-    throw refused(`${resolve(project.directory)} has no package-lock.json`, "run `npm install` there; other lock files are not supported");
+    throw refused(
+      `${resolve(project.directory)} has no package-lock.json`,
+      "run `npm install` there; other lock files are not supported",
+    );
   const directory = realpathSync(project.directory);
   checkLockFile(directory, lockFile);
   const excluded = new Set(project.exclude?.map((path) => resolve(directory, path)));
@@ -73,7 +92,8 @@ export function readProject(project: Project, isLeftOut = (name: string) => NEVE
       } else if (stats?.isFile()) {
         files.push(relative(directory, path));
         bytes += stats.size;
-        if (bytes > PROJECT_BYTES) throw refused(`${directory} has more than ${PROJECT_BYTES >> 20} MiB`, "list large files in project.exclude");
+        if (bytes > PROJECT_BYTES)
+          throw refused(`${directory} has more than ${PROJECT_BYTES >> 20} MiB`, "list large files in project.exclude");
       }
     }
   };
@@ -86,7 +106,10 @@ export function sendProject(project: ProjectFiles, nodeDirectory: string): strin
   try {
     return JSON.stringify({ working_dir: `file://${takeSnapshot(project, nodeDirectory)}`, npm: true });
   } catch (cause) {
-    throw new MobulaError("RUNTIME_ENV", `copy ${project.directory} to the node: ${(cause as Error).message}`, { cause, execution: "not executed" });
+    throw new MobulaError("RUNTIME_ENV", `copy ${project.directory} to the node: ${(cause as Error).message}`, {
+      cause,
+      execution: "not executed",
+    });
   }
 }
 
@@ -124,7 +147,10 @@ function checkLockFile(directory: string, lockFile: string): void {
   };
   for (const [name, { resolved = "", link }] of Object.entries(packages)) {
     const path = resolved.replace(/^file:/, "");
-    if ((link || path !== resolved) && (isAbsolute(path) || relative(directory, resolve(directory, path)).split(sep)[0] === "..")) {
+    if (
+      (link || path !== resolved) &&
+      (isAbsolute(path) || relative(directory, resolve(directory, path)).split(sep)[0] === "..")
+    ) {
       throw refused(
         `${lockFile} installs ${name} from ${path}, which is outside the project`,
         "put a tarball of it into the project, and install that",

@@ -25,7 +25,10 @@ export interface Held {
   readonly actor?: ActorKind;
   /** Converts the value to the ref's declared type. */
   read?: ((value: unknown) => unknown) | undefined;
-  /** Converts the value to the type of the parameter that took the ref. Unlike `read`, it gets a value from TypeScript exactly as it was sent. */
+  /**
+   * Converts the value to the type of the parameter that took the ref. Unlike `read`, it gets a value from TypeScript
+   * exactly as it was sent.
+   */
   fit?: (value: unknown) => unknown;
 }
 
@@ -35,7 +38,10 @@ let behindRef: (object: object) => Held | undefined;
 
 declare const type: unique symbol;
 
-/** The result of a call, or a value that was put. It may not be ready yet, and it may be an error. The value is kept for as long as a ref to it exists. */
+/**
+ * The result of a call, or a value that was put. It may not be ready yet, and it may be an error. The value is kept for
+ * as long as a ref to it exists.
+ */
 export class Ref<T> {
   declare readonly [type]: T;
   readonly #held: Held;
@@ -74,7 +80,12 @@ export function heldBy(owner: object): Held {
 }
 
 /** Packs a value with `write`, and lists the objects that it refers to. */
-export function packFor(session: Session, value: unknown, root?: string, write = pack): { packed: Packed; uses: Entry[] } {
+export function packFor(
+  session: Session,
+  value: unknown,
+  root?: string,
+  write = pack,
+): { packed: Packed; uses: Entry[] } {
   const uses: Entry[] = [];
   const names = (object: object): Named | undefined => {
     const held = behindRef(object) ?? behind.get(object);
@@ -93,9 +104,13 @@ export function use(session: Session, held: Held): Entry {
     if (held.session.ended && !(held.actor && session.welcome.adopts)) held.session.admit(); // throws
     return adopt(session, held.entry, held.session);
   }
-  throw new MobulaError("INVALID_ARGUMENT", "a ref or an actor belongs to an earlier session, or to the top level of the driver's module", {
-    execution: "not executed",
-  });
+  throw new MobulaError(
+    "INVALID_ARGUMENT",
+    "a ref or an actor belongs to an earlier session, or to the top level of the driver's module",
+    {
+      execution: "not executed",
+    },
+  );
 }
 
 /** Returns the session through which an actor is reached now. */
@@ -104,7 +119,11 @@ export function currentSession({ session }: Held): Session {
 }
 
 /** Waits for a value and reads it. `make` gives the program's object for a ref or an actor inside. */
-export async function getValue(held: Held, options: WaitOptions, make: (session: Session, named: Named) => unknown): Promise<unknown> {
+export async function getValue(
+  held: Held,
+  options: WaitOptions,
+  make: (session: Session, named: Named) => unknown,
+): Promise<unknown> {
   const { session, entry } = held;
   entry.holds++; // the program may drop its ref meanwhile
   try {
@@ -112,7 +131,9 @@ export async function getValue(held: Held, options: WaitOptions, make: (session:
     if (!entry.value) await session.until("value", entry, options);
     noteResult();
     const parts = session.read(entry.value ?? new Uint8Array(), left?.());
-    const value = (held.read ? unpackPortable : unpack)(parts instanceof Promise ? await parts : parts, (named) => make(session, named));
+    const value = (held.read ? unpackPortable : unpack)(parts instanceof Promise ? await parts : parts, (named) =>
+      make(session, named),
+    );
     const convert = held.read ?? held.fit;
     return convert ? convert(value) : value;
   } finally {

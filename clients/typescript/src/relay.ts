@@ -12,7 +12,10 @@ const START_MS = 120_000; // the relay itself gives up connecting after 30 s
 const EXIT_MS = 2000; // a relay whose connection is down stays longer, to deliver the driver's last frames
 const LINE_CHARACTERS = 64 << 10;
 
-/** A relay that has connected to its cluster. It serves one session, and exits when that session closes or this process exits. */
+/**
+ * A relay that has connected to its cluster. It serves one session, and exits when that session closes or this process
+ * exits.
+ */
 export interface Relay {
   /** The cluster's address, as the user has given it. */
   readonly address: string;
@@ -31,16 +34,23 @@ interface Report {
 }
 
 /**
- * Starts a relay for the address that `chooseAddress` has returned for an option. If only RAY_ADDRESS says "ray://", the server may be Ray's own. The rule
- * of `chooseAddress` then applies, and the result is undefined, unless a gateway has refused the token.
+ * Starts a relay for the address that `chooseAddress` has returned for an option. If only RAY_ADDRESS says "ray://",
+ * the server may be Ray's own. The rule of `chooseAddress` then applies, and the result is undefined, unless a gateway
+ * has refused the token.
  */
-export async function reachCluster(address: string, option: string | undefined, failover: boolean): Promise<Relay | undefined> {
+export async function reachCluster(
+  address: string,
+  option: string | undefined,
+  failover: boolean,
+): Promise<Relay | undefined> {
   try {
     return await startRelay(address, failover);
   } catch (error) {
     const mayBeRays = option === undefined && !process.env.MOBULA_ADDRESS && address.startsWith("ray://");
     if (!mayBeRays || !(error instanceof MobulaError) || error.code === "PERMISSION_DENIED") throw error;
-    process.emitWarning(`this program starts its own node, because RAY_ADDRESS names no Mobula cluster that it can reach: ${error.message}`);
+    process.emitWarning(
+      `this program starts its own node, because RAY_ADDRESS names no Mobula cluster that it can reach: ${error.message}`,
+    );
     return undefined;
   }
 }
@@ -70,9 +80,13 @@ async function startRelay(address: string, failover: boolean): Promise<Relay> {
   if (dir) return { address, directory: dir, dashboardUrl: address.startsWith("ray://") ? undefined : url, close };
   await close();
   if (error) throw new MobulaError(error.kind, error.message, { execution: "not executed", hint: error.hint });
-  throw new MobulaError("UNAVAILABLE", `${program} started no relay: it may be an older version of the mobula program`, {
-    hint: "MOBULA_BINARY names another program",
-  });
+  throw new MobulaError(
+    "UNAVAILABLE",
+    `${program} started no relay: it may be an older version of the mobula program`,
+    {
+      hint: "MOBULA_BINARY names another program",
+    },
+  );
 }
 
 /** Reads the relay's first line, and closes the pipe. The result is empty if no valid line comes in time. */

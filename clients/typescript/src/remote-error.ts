@@ -40,8 +40,9 @@ export function fromErrorValue(value: ErrorValue): MobulaError {
 }
 
 /**
- * Builds the first error of a chain with its causes, and removes their links from the chain. In a plain list, each link is the cause of the link before it.
- * Any error but an AggregateError that has several causes gets an AggregateError as its cause.
+ * Builds the first error of a chain with its causes, and removes their links from the chain. In a plain list, each link
+ * is the cause of the link before it. Any error but an AggregateError that has several causes gets an AggregateError as
+ * its cause.
  */
 function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const link = links.shift();
@@ -56,7 +57,8 @@ function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const message = link.message.startsWith(title) ? link.message.slice(title.length) : link.message;
   const own = registeredError(link.registered, name, message);
   if (own) return complete(own, link, causes);
-  const error = knownErrors.get(link.registered)?.(link, message, asOne(causes)) ?? new RemoteError(name, message, asOne(causes));
+  const error =
+    knownErrors.get(link.registered)?.(link, message, asOne(causes)) ?? new RemoteError(name, message, asOne(causes));
   if (link.payload) restoreErrorFields(error, link.payload);
   if (link.registered) receivedAs.set(error, link);
   return error;
@@ -87,5 +89,8 @@ export function encodeError(error: unknown): Uint8Array {
     hint,
     execution: EXECUTIONS.indexOf("not executed"),
   });
-  return toBinary(ValueSchema, create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, value) }));
+  return toBinary(
+    ValueSchema,
+    create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, value) }),
+  );
 }

@@ -43,7 +43,16 @@ import { running } from "./task.js";
 import { Transfers } from "./transfers.js";
 import { ids, lay, open } from "./values/stored.js";
 import type { Packed } from "./values/write.js";
-import { type Call, decodeResult, decodeValue, encodePlaced, encodeRelease, encodeSubmit, encodeValue, sizeOf } from "./wire.js";
+import {
+  type Call,
+  decodeResult,
+  decodeValue,
+  encodePlaced,
+  encodeRelease,
+  encodeSubmit,
+  encodeValue,
+  sizeOf,
+} from "./wire.js";
 
 export const RESULT_WINDOW = 64 << 20; // bytes of results that the node may push before this process has read them
 /** Arguments whose total size exceeds this limit go through shared memory. */
@@ -145,7 +154,8 @@ export class Session {
       handle = (kind, payload) => {
         try {
           const session = new Session(connection, frames, welcomed(kind, payload), hello.workingDir, listener);
-          handle = (kind, payload) => session.#handle(kind, payload); // may be called immediately, because frames may arrive together with Welcome
+          // may be called immediately, because frames may arrive together with Welcome
+          handle = (kind, payload) => session.#handle(kind, payload);
           end = (reason) => session.#end(reason);
           resolve(session);
         } catch (error) {
@@ -154,7 +164,9 @@ export class Session {
       };
     });
     // A relay first uploads the job's files, and has time limits of its own.
-    const timer = connection.relay ? undefined : setTimeout(() => end(`it did not answer within ${HANDSHAKE_MS / 1000} s`), HANDSHAKE_MS);
+    const timer = connection.relay
+      ? undefined
+      : setTimeout(() => end(`it did not answer within ${HANDSHAKE_MS / 1000} s`), HANDSHAKE_MS);
     frames.send(FrameKind.HELLO, toBinary(HelloSchema, { ...create(HelloSchema, hello), noDescriptors: true }));
     try {
       return await opened;
@@ -167,7 +179,13 @@ export class Session {
     }
   }
 
-  private constructor(connection: Connection, frames: Frames, welcome: Welcome, directory: string, listener: SessionListener) {
+  private constructor(
+    connection: Connection,
+    frames: Frames,
+    welcome: Welcome,
+    directory: string,
+    listener: SessionListener,
+  ) {
     this.#connection = connection;
     this.#frames = frames;
     this.#listener = listener;
@@ -201,13 +219,21 @@ export class Session {
   }
 
   /**
-   * Submits a call without waiting, and returns its first result, which the caller holds. Call `admit` first. `makeSink` creates the receiver of any
-   * further results.
+   * Submits a call without waiting, and returns its first result, which the caller holds. Call `admit` first.
+   * `makeSink` creates the receiver of any further results.
    */
-  submit(templateInit: TemplateInit, call: Call, uses: readonly Entry[], makeSink?: (first: Entry) => ResultSink): Entry {
+  submit(
+    templateInit: TemplateInit,
+    call: Call,
+    uses: readonly Entry[],
+    makeSink?: (first: Entry) => ResultSink,
+  ): Entry {
     if (call.args.length > ARGS_BYTES) {
       const what = `the arguments have ${call.args.length} bytes, not counting large ones, and a call can carry ${ARGS_BYTES}`;
-      throw new MobulaError("BAD_VALUE", what, { execution: "not executed", hint: "store them with put(), and pass their refs" });
+      throw new MobulaError("BAD_VALUE", what, {
+        execution: "not executed",
+        hint: "store them with put(), and pass their refs",
+      });
     }
     const template = this.#number(templateInit);
     const entry = this.#hold(this.#newEntry());
@@ -222,8 +248,8 @@ export class Session {
   }
 
   /**
-   * Encodes a value for the node. If the value is too long for a frame, it waits for room and writes the value to shared memory. It copies the buffers
-   * before it waits, because the program may change its arrays meanwhile.
+   * Encodes a value for the node. If the value is too long for a frame, it waits for room and writes the value to
+   * shared memory. It copies the buffers before it waits, because the program may change its arrays meanwhile.
    */
   async encode(packed: Packed, options: WaitOptions = {}): Promise<Uint8Array> {
     if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) return encodeValue(packed);
@@ -233,7 +259,10 @@ export class Session {
     const id = ++this.#query;
     let grant: Grant | MobulaError | undefined;
     const bytes = BigInt(layout.size);
-    this.#frames.send(FrameKind.GRANT_REQUEST, toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, bytes, byNode: true })));
+    this.#frames.send(
+      FrameKind.GRANT_REQUEST,
+      toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, bytes, byNode: true })),
+    );
     await this.wait(options, (wake) => {
       this.#grants.set(id, (answer) => {
         grant = answer;
@@ -241,10 +270,15 @@ export class Session {
       });
       return () => {
         this.#grants.delete(id);
-        if (!grant) this.#frames.send(FrameKind.GRANT_REQUEST, toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, withdraw: true })));
+        if (!grant)
+          this.#frames.send(
+            FrameKind.GRANT_REQUEST,
+            toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, withdraw: true })),
+          );
       };
     });
-    if (!grant || grant instanceof Error) throw grant ?? new MobulaError("INTERNAL", "a request for room got no answer");
+    if (!grant || grant instanceof Error)
+      throw grant ?? new MobulaError("INTERNAL", "a request for room got no answer");
     if (grant.error) throw fromErrorValue(grant.error);
     try {
       await this.shared.write(grant, layout);
@@ -259,7 +293,10 @@ export class Session {
   async #copyBlock(...[value, blockData]: Parameters<CopyBlock>): Promise<Uint8Array> {
     this.check();
     const id = ++this.#query;
-    this.#frames.send(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id, kind: { case: "copyBlock", value }, blockData })));
+    this.#frames.send(
+      FrameKind.QUERY,
+      toBinary(QuerySchema, create(QuerySchema, { id, kind: { case: "copyBlock", value }, blockData })),
+    );
     if (this.#waiting++ === 0) this.#connection.socket.ref();
     const reply = await new Promise<Reply | MobulaError>((resolve) => this.#queries.set(id, resolve));
     this.#queries.delete(id);
@@ -273,7 +310,10 @@ export class Session {
     this.#frames.send(FrameKind.SEGMENT_GONE, toBinary(SegmentGoneSchema, create(SegmentGoneSchema, { segment })));
   }
 
-  /** Creates an object and returns immediately. Later frames wait until the value is written. If that fails, the error becomes the object's value. */
+  /**
+   * Creates an object and returns immediately. Later frames wait until the value is written. If that fails, the error
+   * becomes the object's value.
+   */
   putLarge(packed: Packed, uses: readonly Entry[]): Entry {
     const entry = this.#hold(this.#newEntry());
     const frame = this.enqueue(FrameKind.PUT, undefined, [...uses, entry], undefined, sizeOf(packed));
@@ -307,7 +347,8 @@ export class Session {
     });
     this.check();
     const entry = this.#hold(made);
-    const inline = sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0); // a stored value may move, so only the node knows its location
+    // a stored value may move, so only the node knows its location
+    const inline = sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0);
     if (inline && this.#overflow.keeps(value)) entry.value = value;
     entry.ready = true;
     return entry;
@@ -335,7 +376,8 @@ export class Session {
         throw new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
       }
       if (template.options?.retryDelayMaxNs && !this.welcome.retryBackoff) {
-        const message = "the node has an earlier version, whose retries cannot back off: upgrade it, or remove retryDelayMaxMs";
+        const message =
+          "the node has an earlier version, whose retries cannot back off: upgrade it, or remove retryDelayMaxMs";
         throw new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
       }
       const [oldest] = this.#templates;
@@ -358,8 +400,17 @@ export class Session {
     return new Entry(this.welcome.idRoot, ++this.#ids, true);
   }
 
-  /** Sends a frame after all frames that wait for credit. The frame holds the objects that it uses until then, so that no Release overtakes it. */
-  enqueue(kind: FrameKind, payload: Uint8Array | undefined, uses: readonly Entry[] = [], sent?: () => void, size?: number): QueuedFrame {
+  /**
+   * Sends a frame after all frames that wait for credit. The frame holds the objects that it uses until then, so that
+   * no Release overtakes it.
+   */
+  enqueue(
+    kind: FrameKind,
+    payload: Uint8Array | undefined,
+    uses: readonly Entry[] = [],
+    sent?: () => void,
+    size?: number,
+  ): QueuedFrame {
     for (const entry of uses) entry.holds++;
     const done = () => {
       for (const entry of uses) this.release(entry);
@@ -370,7 +421,10 @@ export class Session {
     return frame;
   }
 
-  /** Calls a function when every frame that is queued so far has left this process or has been dropped. It gets the error of a failed write. */
+  /**
+   * Calls a function when every frame that is queued so far has left this process or has been dropped. It gets the
+   * error of a failed write.
+   */
   whenWritten(then: (error?: Error | null) => void): void {
     this.#queue.whenEmpty(() => this.#frames.whenWritten(then));
   }
@@ -383,8 +437,8 @@ export class Session {
   // Objects
 
   /**
-   * Returns and holds the entry of an object that a value or a reply refers to. Another hold must cover the object, unless the node has `given` this
-   * session one.
+   * Returns and holds the entry of an object that a value or a reply refers to. Another hold must cover the object,
+   * unless the node has `given` this session one.
    */
   refer(id: Uint8Array, given = false): Entry {
     const key = keyOf(id, this.welcome.idRoot);
@@ -425,7 +479,8 @@ export class Session {
   /** Adds an id to the next batch of releases, which is sent in a microtask. */
   #sendRelease(gone: Entry | Uint8Array): void {
     if (this.#released === 0) queueMicrotask(() => this.#sendReleases());
-    if (this.#released + ID_BYTES > this.#releases.length) this.#releases = Buffer.concat([this.#releases], 2 * this.#releases.length);
+    if (this.#released + ID_BYTES > this.#releases.length)
+      this.#releases = Buffer.concat([this.#releases], 2 * this.#releases.length);
     if (gone instanceof Entry) gone.writeId(this.#releases, this.#released);
     else this.#releases.set(gone, this.#released);
     this.#released += ID_BYTES;
@@ -477,32 +532,46 @@ export class Session {
     if (this.#ended || entry.submitted || entry.value || (what === "ready" && entry.ready)) return;
     if (entry.asked === what || entry.asked === "value") return;
     entry.asked = what;
-    this.#frames.send(FrameKind.GET, toBinary(GetSchema, create(GetSchema, { objectIds: entry.id, readyOnly: what === "ready" })));
+    this.#frames.send(
+      FrameKind.GET,
+      toBinary(GetSchema, create(GetSchema, { objectIds: entry.id, readyOnly: what === "ready" })),
+    );
   }
 
   /**
-   * Returns the parts of an encoded value, synchronously unless they are in the object store. If the value is an error, it throws that error. The options
-   * limit the download of a remote driver.
+   * Returns the parts of an encoded value, synchronously unless they are in the object store. If the value is an error,
+   * it throws that error. The options limit the download of a remote driver.
    */
   read(encoded: Uint8Array, options: WaitOptions = {}): Packed | Promise<Packed> {
     const { format, meta, buffers, refs, block } = decodeValue(encoded);
-    if (block && this.#transfers) return this.#transfers.download(block, options).then((bytes) => readable(format, open(bytes)));
-    if (block) return this.shared.read(block.segment, block.offset, block.size).then((bytes) => readable(format, open(bytes)));
+    if (block && this.#transfers)
+      return this.#transfers.download(block, options).then((bytes) => readable(format, open(bytes)));
+    if (block)
+      return this.shared.read(block.segment, block.offset, block.size).then((bytes) => readable(format, open(bytes)));
     return readable(format, { meta, buffers: buffers.map((b) => new Uint8Array(b)), refs: ids(refs) });
   }
 
   // Other requests
 
   cancel(entry: Entry, force: boolean, recursive: boolean): void {
-    this.enqueue(FrameKind.CANCEL, toBinary(CancelSchema, create(CancelSchema, { objectId: entry.id, force, recursive })));
+    this.enqueue(
+      FrameKind.CANCEL,
+      toBinary(CancelSchema, create(CancelSchema, { objectId: entry.id, force, recursive })),
+    );
   }
 
   kill(actorId: Uint8Array, noRestart: boolean): void {
-    this.enqueue(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart, fromHandle: true })));
+    this.enqueue(
+      FrameKind.KILL_ACTOR,
+      toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart, fromHandle: true })),
+    );
   }
 
   /** Sends a query to the node. It rejects if the reply is an error. */
-  async query(kind: NonNullable<MessageInitShape<typeof QuerySchema>["kind"]>, options: WaitOptions = {}): Promise<Reply> {
+  async query(
+    kind: NonNullable<MessageInitShape<typeof QuerySchema>["kind"]>,
+    options: WaitOptions = {},
+  ): Promise<Reply> {
     this.check();
     const id = ++this.#query;
     let reply: Reply | MobulaError | undefined;
@@ -522,11 +591,15 @@ export class Session {
   // Waiting
 
   /**
-   * Waits until the callback that `begin` receives is called, and keeps the program alive meanwhile. `begin` returns a function that abandons the wait. A
-   * task releases its CPU while it waits, and stops waiting when it is cancelled. `asked` is the awaited object, if the task has requested it from the
-   * node.
+   * Waits until the callback that `begin` receives is called, and keeps the program alive meanwhile. `begin` returns a
+   * function that abandons the wait. A task releases its CPU while it waits, and stops waiting when it is cancelled.
+   * `asked` is the awaited object, if the task has requested it from the node.
    */
-  async wait({ signal, timeoutMs }: WaitOptions, begin: (wake: () => void) => () => void, asked?: Uint8Array): Promise<void> {
+  async wait(
+    { signal, timeoutMs }: WaitOptions,
+    begin: (wake: () => void) => () => void,
+    asked?: Uint8Array,
+  ): Promise<void> {
     const task = running();
     const signals = [signal, task?.context.signal].filter((one) => one !== undefined);
     for (const one of signals) one.throwIfAborted();
@@ -540,7 +613,8 @@ export class Session {
         aborted = () => reject(signals.find((one) => one.aborted)?.reason);
         for (const one of signals) one.addEventListener("abort", aborted);
         if (timeoutMs !== undefined) {
-          const error = () => new MobulaError("GET_TIMEOUT", `the wait timed out after ${timeoutMs} ms; the result may still arrive`);
+          const error = () =>
+            new MobulaError("GET_TIMEOUT", `the wait timed out after ${timeoutMs} ms; the result may still arrive`);
           timer = setTimeout(() => reject(error()), timeoutMs);
         }
         stop = begin(resolve);
@@ -577,7 +651,8 @@ export class Session {
       case FrameKind.COLLECT:
         return collectGarbage();
       case FrameKind.SEGMENT: {
-        const { segment, nodeFd } = fromBinary(SegmentSchema, payload); // Node.js cannot receive the descriptor that comes with it
+        // Node.js cannot receive the descriptor that comes with it
+        const { segment, nodeFd } = fromBinary(SegmentSchema, payload);
         return this.shared.tell(segment, nodeFd);
       }
       case FrameKind.GRANT: {
@@ -623,7 +698,10 @@ export class Session {
     this.#results.taken += value.length;
     if (this.#results.granted - this.#results.taken <= RESULT_WINDOW / 2) {
       this.#results.granted = this.#results.taken + RESULT_WINDOW;
-      this.#frames.send(FrameKind.CREDIT, toBinary(CreditSchema, create(CreditSchema, { bytes: BigInt(this.#results.granted) })));
+      this.#frames.send(
+        FrameKind.CREDIT,
+        toBinary(CreditSchema, create(CreditSchema, { bytes: BigInt(this.#results.granted) })),
+      );
     }
     let entry = sequence ? this.#pending.get(sequence) : this.#objects.get(keyOf(objectId, this.welcome.idRoot));
     if (!entry) return; // it was released meanwhile
@@ -655,7 +733,10 @@ export class Session {
   leave(): void {
     this.#leaves = this.#puts > 0;
     if (this.#leaves) return;
-    this.enqueue(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id: ++this.#query, kind: { case: "leave", value: true } })));
+    this.enqueue(
+      FrameKind.QUERY,
+      toBinary(QuerySchema, create(QuerySchema, { id: ++this.#query, kind: { case: "leave", value: true } })),
+    );
   }
 
   /** Throws if the session has closed. */
@@ -666,10 +747,17 @@ export class Session {
   #end(reason: string): void {
     const { nodePid } = this.welcome;
     const [peer, advice] = this.relay
-      ? [`${this.relay.address}, through the relay (pid ${nodePid}),`, "check that the cluster is running, and submit the work again"]
+      ? [
+          `${this.relay.address}, through the relay (pid ${nodePid}),`,
+          "check that the cluster is running, and submit the work again",
+        ]
       : [`the node (pid ${nodePid})`, "its log says why; submit the work again"];
     const [code, message, hint]: [ErrorCode, string, string] = this.#closing
-      ? ["SESSION_CLOSED", "the session was closed by this program", "get the results that you need before you shut down"]
+      ? [
+          "SESSION_CLOSED",
+          "the session was closed by this program",
+          "get the results that you need before you shut down",
+        ]
       : ["NODE_LOST", `the connection to ${peer} ended: ${reason}`, advice];
     this.#ended = this.#stopped ?? new MobulaError(code, message, { execution: "may have executed", hint });
     for (const entry of [...this.#objects.values()]) entry.notify();
@@ -681,7 +769,9 @@ export class Session {
     this.driver?.changed(this);
   }
 
-  /** Closes the session gracefully, and stops the node if the session started it. Pending worker output arrives first. */
+  /**
+   * Closes the session gracefully, and stops the node if the session started it. Pending worker output arrives first.
+   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -689,8 +779,14 @@ export class Session {
 
   async #close(): Promise<void> {
     if (!this.#ended) {
-      const failure = Number(process.exitCode ?? 0) === 0 ? {} : { error: { message: `the driver exited with status ${process.exitCode}` } };
-      this.#frames.finish(FrameKind.GOODBYE, toBinary(GoodbyeSchema, create(GoodbyeSchema, { reason: "closed by the client", ...failure })));
+      const failure =
+        Number(process.exitCode ?? 0) === 0
+          ? {}
+          : { error: { message: `the driver exited with status ${process.exitCode}` } };
+      this.#frames.finish(
+        FrameKind.GOODBYE,
+        toBinary(GoodbyeSchema, create(GoodbyeSchema, { reason: "closed by the client", ...failure })),
+      );
       this.#connection.socket.ref();
       const timer = setTimeout(() => this.#connection.socket.destroy(), END_MS);
       await this.#closed;
@@ -716,9 +812,13 @@ function welcomed(kind: FrameKind, payload: Uint8Array): Welcome {
   throw refusal ? fromErrorValue(refusal) : new MobulaError("UNAVAILABLE", "the peer is not a Mobula node");
 }
 
-/** Runs the garbage collector, to find refs that the program has dropped. Node.js has no function for that, but its inspector does, and needs no port. */
+/**
+ * Runs the garbage collector, to find refs that the program has dropped. Node.js has no function for that, but its
+ * inspector does, and needs no port.
+ */
 function collectGarbage(): void {
   const inspector = new Inspector();
   inspector.connect();
-  inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect())); // disconnect() never returns if it is called inside the callback
+  // disconnect() never returns if it is called inside the callback
+  inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect()));
 }

@@ -26,7 +26,10 @@ export class SharedMemory {
     if (nodeFd > 0) this.#nodeFds.set(segment, nodeFd);
   }
 
-  /** Returns a copy of a range of a segment. It throws a MobulaError with code BAD_VALUE if this process cannot read the segment. */
+  /**
+   * Returns a copy of a range of a segment. It throws a MobulaError with code BAD_VALUE if this process cannot read the
+   * segment.
+   */
   async read(segment: number, offset: number, size: number): Promise<Uint8Array> {
     try {
       let file = this.#files.get(segment);
@@ -48,14 +51,23 @@ export class SharedMemory {
     }
   }
 
-  /** Writes a value to the start of a segment that the node has allocated for it. Each part is written directly, without a copy. */
+  /**
+   * Writes a value to the start of a segment that the node has allocated for it. Each part is written directly, without
+   * a copy.
+   */
   async write({ nodeFd }: { readonly nodeFd: number }, { size, parts }: Layout): Promise<void> {
     try {
       const fd = await promisify(open)(`/proc/${this.#pid}/fd/${nodeFd}`, "r+");
       try {
         for (const { at, data } of parts) {
           for (let done = 0; done < data.length; ) {
-            const { bytesWritten } = await promisify(write)(fd, data, done, Math.min(data.length - done, CALL_BYTES), at + done);
+            const { bytesWritten } = await promisify(write)(
+              fd,
+              data,
+              done,
+              Math.min(data.length - done, CALL_BYTES),
+              at + done,
+            );
             done += bytesWritten;
           }
         }

@@ -1,6 +1,14 @@
-// Lists of the cluster's nodes, actors and tasks. The messages of the state API are large, so they are imported on first use.
+// Lists of the cluster's nodes, actors and tasks. The messages of the state API are large, so they are imported on
+// first use.
 
-import { create, type DescMessage, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
 
 import { session } from "./calls.js";
 import { MobulaError } from "./errors.js";
@@ -44,7 +52,10 @@ export interface ActorInfo {
 /** A task. Fields that do not apply are empty strings. */
 export interface TaskInfo {
   readonly id: string;
-  /** A task is "waiting" for its arguments, "queued" for resources or its actor, and "blocked" while it waits for a result itself. */
+  /**
+   * A task is "waiting" for its arguments, "queued" for resources or its actor, and "blocked" while it waits for a
+   * result itself.
+   */
   readonly state: (typeof TASK_STATES)[number];
   /** The full name of its function or method, such as "./tools.js#square". */
   readonly function: string;
@@ -63,7 +74,10 @@ export interface ListOptions<State> extends WaitOptions {
   readonly state?: State;
   /** Lists the rows of all jobs. By default, the list covers only this program's job. */
   readonly allJobs?: boolean;
-  /** Lists only this many of the oldest rows, up to 10,000. Without a limit, the call rejects if more than 10,000 rows match. */
+  /**
+   * Lists only this many of the oldest rows, up to 10,000. Without a limit, the call rejects if more than 10,000 rows
+   * match.
+   */
   readonly limit?: number;
 }
 
@@ -71,7 +85,14 @@ export interface ListOptions<State> extends WaitOptions {
 export async function listNodes(options: WaitOptions = {}): Promise<NodeInfo[]> {
   refuseUnknown(options, ["signal", "timeoutMs"]);
   const api = await import("./gen/mobula/v1/state_pb.js");
-  const nodes = await list("ListNodes", api.ListNodesRequestSchema, {}, api.ListNodesResponseSchema, (page) => page.nodes, options);
+  const nodes = await list(
+    "ListNodes",
+    api.ListNodesRequestSchema,
+    {},
+    api.ListNodesResponseSchema,
+    (page) => page.nodes,
+    options,
+  );
   return nodes.map(({ record, resources }) => {
     const amounts = (field: "total" | "free") =>
       Object.fromEntries(resources.map((one) => [one.name, Number(one[field]) / (one.name === "memory" ? 1 : UNITS)]));
@@ -92,12 +113,22 @@ export interface ClusterResources {
   readonly available: Readonly<Record<string, number>>;
 }
 
-/** Returns the resources of all nodes together, except those that are draining. It rejects with UNAVAILABLE if a node does not answer. */
+/**
+ * Returns the resources of all nodes together, except those that are draining. It rejects with UNAVAILABLE if a node
+ * does not answer.
+ */
 export async function clusterResources(options: WaitOptions = {}): Promise<ClusterResources> {
   refuseUnknown(options, ["signal", "timeoutMs"]);
   const api = await import("./gen/mobula/v1/state_pb.js");
   const request = { scope: api.Scope.CLUSTER, withoutClocks: true };
-  const nodes = await list("ListNodes", api.ListNodesRequestSchema, request, api.ListNodesResponseSchema, (page) => page.nodes, options);
+  const nodes = await list(
+    "ListNodes",
+    api.ListNodesRequestSchema,
+    request,
+    api.ListNodesResponseSchema,
+    (page) => page.nodes,
+    options,
+  );
   const uses = nodes
     .filter(({ record }) => nameOf(NODE_STATES, record?.status) === "alive")
     .flatMap(({ resources, store: { capacityBytes = 0n, objectBytes = 0n } = {} }) => [
@@ -107,17 +138,29 @@ export async function clusterResources(options: WaitOptions = {}): Promise<Clust
   const amounts = (field: "total" | "free") => {
     const sums = new Map<string, number>();
     for (const use of uses) sums.set(use.name, (sums.get(use.name) ?? 0) + Math.max(0, Number(use[field])));
-    return Object.fromEntries([...sums].map(([name, sum]) => [name, name === "memory" || name === "object_store_memory" ? sum : sum / UNITS]));
+    return Object.fromEntries(
+      [...sums].map(([name, sum]) => [name, name === "memory" || name === "object_store_memory" ? sum : sum / UNITS]),
+    );
   };
   return { total: amounts("total"), available: amounts("free") };
 }
 
-/** Lists the actors on all nodes, oldest first, including dead ones. It rejects with UNAVAILABLE if a node does not answer. */
+/**
+ * Lists the actors on all nodes, oldest first, including dead ones. It rejects with UNAVAILABLE if a node does not
+ * answer.
+ */
 export async function listActors(options: ListOptions<ActorInfo["state"]> = {}): Promise<ActorInfo[]> {
   const api = await import("./gen/mobula/v1/state_pb.js");
   const { jobId, state } = filterOf(options, ACTOR_STATES);
   const request = { scope: api.Scope.CLUSTER, jobId, status: state };
-  const actors = await list("ListActors", api.ListActorsRequestSchema, request, api.ListActorsResponseSchema, (page) => page.actors, options);
+  const actors = await list(
+    "ListActors",
+    api.ListActorsRequestSchema,
+    request,
+    api.ListActorsResponseSchema,
+    (page) => page.actors,
+    options,
+  );
   return actors.map(({ record, labels }) => ({
     id: hex(record?.actorId),
     state: nameOf(ACTOR_STATES, record?.status),
@@ -132,13 +175,20 @@ export async function listActors(options: ListOptions<ActorInfo["state"]> = {}):
 }
 
 /**
- * Lists the tasks on all nodes, oldest first. A task that has finished is listed for at least as long as its result is held. It rejects with UNAVAILABLE
- * if a node does not answer.
+ * Lists the tasks on all nodes, oldest first. A task that has finished is listed for at least as long as its result is
+ * held. It rejects with UNAVAILABLE if a node does not answer.
  */
 export async function listTasks(options: ListOptions<TaskInfo["state"]> = {}): Promise<TaskInfo[]> {
   const api = await import("./gen/mobula/v1/state_pb.js");
   const request = { scope: api.Scope.CLUSTER, ...filterOf(options, TASK_STATES) };
-  const tasks = await list("ListTasks", api.ListTasksRequestSchema, request, api.ListTasksResponseSchema, (page) => page.tasks, options);
+  const tasks = await list(
+    "ListTasks",
+    api.ListTasksRequestSchema,
+    request,
+    api.ListTasksResponseSchema,
+    (page) => page.tasks,
+    options,
+  );
   return tasks.map((task) => ({
     id: hex(task.taskId),
     state: nameOf(TASK_STATES, task.state),
@@ -156,7 +206,8 @@ export async function listTasks(options: ListOptions<TaskInfo["state"]> = {}): P
 function filterOf(options: ListOptions<string>, states: readonly string[]): { jobId: Uint8Array; state: number } {
   refuseUnknown(options, ["state", "allJobs", "limit", "signal", "timeoutMs"]);
   const { state, allJobs } = options;
-  if (state !== undefined && !states.includes(state)) throw invalid(`the state is ${state}; it can be ${states.join(", ")}`);
+  if (state !== undefined && !states.includes(state))
+    throw invalid(`the state is ${state}; it can be ${states.join(", ")}`);
   return { jobId: allJobs ? new Uint8Array() : session().welcome.jobId, state: states.indexOf(state ?? "") + 1 };
 }
 
@@ -177,17 +228,24 @@ async function list<Request extends DescMessage, Response extends DescMessage, R
   options: ListOptions<string>,
 ): Promise<Row[]> {
   const { limit = ROWS } = options;
-  if (!(Number.isInteger(limit) && limit >= 1 && limit <= ROWS)) throw invalid(`the limit is ${limit}; it can be 1 to ${ROWS}`);
+  if (!(Number.isInteger(limit) && limit >= 1 && limit <= ROWS))
+    throw invalid(`the limit is ${limit}; it can be 1 to ${ROWS}`);
   const left = countdown(options);
   const rows: Row[] = [];
   let pageToken: Uint8Array = new Uint8Array();
   do {
-    const request = toBinary(requestSchema, create(requestSchema, { ...filter, limit: limit - rows.length, pageToken }));
+    const request = toBinary(
+      requestSchema,
+      create(requestSchema, { ...filter, limit: limit - rows.length, pageToken }),
+    );
     const reply = await session().query({ case: "state", value: { method, request } }, left());
     const page = fromBinary(responseSchema, reply.state) as MessageShape<Response> & Page;
     const [missing] = page.coverage?.missing ?? [];
     if (missing)
-      throw new MobulaError("UNAVAILABLE", `the list is incomplete, because node ${hex(missing.nodeId)} did not answer: ${missing.reason}`);
+      throw new MobulaError(
+        "UNAVAILABLE",
+        `the list is incomplete, because node ${hex(missing.nodeId)} did not answer: ${missing.reason}`,
+      );
     if (options.limit === undefined && page.total > ROWS)
       throw invalid(`${page.total} rows match, and a list has at most ${ROWS}: set state or limit`);
     rows.push(...rowsOf(page));

@@ -41,7 +41,10 @@ export class Items implements ResultSink {
     this.close(false);
   }
 
-  /** Waits for the next item, which the caller then holds. After the last item it returns undefined, or throws the stream's error. */
+  /**
+   * Waits for the next item, which the caller then holds. After the last item it returns undefined, or throws the
+   * stream's error.
+   */
   async next(): Promise<Entry | undefined> {
     const session = this.#session;
     const stream = this.#stream;
@@ -74,11 +77,17 @@ export class Items implements ResultSink {
   }
 
   #consumed(items: bigint): void {
-    this.#session.enqueue(FrameKind.CONSUMED, toBinary(ConsumedSchema, create(ConsumedSchema, { objectId: this.#stream.id, items })));
+    this.#session.enqueue(
+      FrameKind.CONSUMED,
+      toBinary(ConsumedSchema, create(ConsumedSchema, { objectId: this.#stream.id, items })),
+    );
   }
 }
 
-/** The items that a function yields while it runs. A stream is read once: `for await (const item of stream)`. Leaving the loop early cancels the task. */
+/**
+ * The items that a function yields while it runs. A stream is read once: `for await (const item of stream)`. Leaving
+ * the loop early cancels the task.
+ */
 export class Stream<T> implements AsyncIterable<T> {
   readonly #held: Held;
   readonly #items: Items;
@@ -101,12 +110,17 @@ export class Stream<T> implements AsyncIterable<T> {
     return this.#cancelOnReturn(this.#refs());
   }
 
-  /** A stream in JSON is usually a mistake, so this emits a warning, and returns a text that says how to get the items. */
+  /**
+   * A stream in JSON is usually a mistake, so this emits a warning, and returns a text that says how to get the items.
+   */
   toJSON(): string {
     return misplacedInJson("Stream", "read its items with for await", this.toJSON);
   }
 
-  /** Makes `return` cancel the task at once. A generator runs no `finally` block if it has not started, and none while it waits for an item. */
+  /**
+   * Makes `return` cancel the task at once. A generator runs no `finally` block if it has not started, and none while
+   * it waits for an item.
+   */
   #cancelOnReturn<I>(generator: AsyncGenerator<I, void, void>): AsyncGenerator<I, void, void> {
     const finish = generator.return.bind(generator);
     generator.return = (value) => {

@@ -1,6 +1,6 @@
 /**
- * Support for the typed modules that mobula-gen generates. They call functions and actors in other languages, and convert values to the names and
- * types that TypeScript programs expect.
+ * Support for the typed modules that mobula-gen generates. They call functions and actors in other languages, and
+ * convert values to the names and types that TypeScript programs expect.
  */
 import { delimiter, resolve } from "node:path";
 
@@ -87,7 +87,10 @@ export interface DeclaredActor {
   readonly takes?: readonly (Shape | null)[];
   /** The default options of its actors. */
   readonly options?: ActorOptions;
-  /** The methods by their TypeScript names. Each value is the method's name in its own language, or its whole declaration. */
+  /**
+   * The methods by their TypeScript names. Each value is the method's name in its own language, or its whole
+   * declaration.
+   */
   readonly methods: Readonly<Record<string, string | DeclaredMethod>>;
 }
 
@@ -129,8 +132,8 @@ export interface GoSource {
 const PROGRAMS = "MOBULA_GO_PROGRAM"; // one for all packages, and package=program for some, separated as paths are
 
 /**
- * Sets the program that serves Go functions and actors: those of one package, or of all packages without a program of their own. The environment
- * variable MOBULA_GO_PROGRAM can name the program too.
+ * Sets the program that serves Go functions and actors: those of one package, or of all packages without a program of
+ * their own. The environment variable MOBULA_GO_PROGRAM can name the program too.
  */
 export function goProgram(program: string, goPackage = ""): void {
   const programs = goPrograms().set(goPackage, resolve(program));
@@ -139,7 +142,12 @@ export function goProgram(program: string, goPackage = ""): void {
 
 function goPrograms(): Map<string, string> {
   const entries = (process.env[PROGRAMS] ?? "").split(delimiter).filter((entry) => entry);
-  return new Map(entries.map((entry) => [entry.slice(0, Math.max(0, entry.lastIndexOf("="))), entry.slice(entry.lastIndexOf("=") + 1)]));
+  return new Map(
+    entries.map((entry) => [
+      entry.slice(0, Math.max(0, entry.lastIndexOf("="))),
+      entry.slice(entry.lastIndexOf("=") + 1),
+    ]),
+  );
 }
 
 function programOf(goPackage: string): string {
@@ -153,8 +161,9 @@ function programOf(goPackage: string): string {
 }
 
 /**
- * Returns the source for a Go package, by its import path. The contract lists what the declarations expect, with one line for each function and each
- * type. If the program has changed so that a call could not work, `init` fails, or else the call fails.
+ * Returns the source for a Go package, by its import path. The contract lists what the declarations expect, with one
+ * line for each function and each type. If the program has changed so that a call could not work, `init` fails, or else
+ * the call fails.
  */
 export function goPackage(path: string, believed = ""): GoSource {
   return source(
@@ -174,7 +183,10 @@ export function pythonModule(module: string, believed = ""): Source {
   );
 }
 
-/** Returns the source for a TypeScript or JavaScript module, given as an import specifier relative to the working directory. */
+/**
+ * Returns the source for a TypeScript or JavaScript module, given as an import specifier relative to the working
+ * directory.
+ */
 export function typescriptModule(module: string, believed = ""): Source {
   return source(
     (name, contract) => typescriptFunction(module, name, contract),
@@ -201,13 +213,24 @@ function source(
   if (believed) connectors.push(() => functionOf(CONNECT, believed));
   const declare = (declared: string | DeclaredFunction): unknown => {
     const { options = {}, ...known } = typeof declared === "string" ? { name: declared } : declared;
-    return shaped(() => functionOf(known.name, contract.concerning(known.name)), known, options, contract.checker(known.name));
+    return shaped(
+      () => functionOf(known.name, contract.concerning(known.name)),
+      known,
+      options,
+      contract.checker(known.name),
+    );
   };
   return {
-    function: <F extends AnyFunction>(declared: string | DeclaredFunction) => declare(declared) as Remote<F, TaskOptions>,
+    function: <F extends AnyFunction>(declared: string | DeclaredFunction) =>
+      declare(declared) as Remote<F, TaskOptions>,
     several: <F extends AnyFunction>(declared: DeclaredFunction) => declare(declared) as RemoteSeveral<F, TaskOptions>,
     actor: <H, A extends readonly unknown[]>(declared: DeclaredActor) =>
-      maker<H, A>(() => classOf(declared.name, contract.concerning(declared.maker), declared.maker), declared, declared.options ?? {}, contract),
+      maker<H, A>(
+        () => classOf(declared.name, contract.concerning(declared.maker), declared.maker),
+        declared,
+        declared.options ?? {},
+        contract,
+      ),
   };
 }
 
@@ -247,7 +270,9 @@ function shaped<O extends TaskOptions | MethodOptions>(
 
 /** Converts an argument to its wire form. Refs and primitive values need no conversion. */
 function sent(arg: unknown, shape: Shape | null | undefined): unknown {
-  return shape?.write && typeof arg === "object" && arg !== null && !(arg instanceof Ref) ? shape.write(arg as never) : arg;
+  return shape?.write && typeof arg === "object" && arg !== null && !(arg instanceof Ref)
+    ? shape.write(arg as never)
+    : arg;
 }
 
 function sentAll(args: readonly unknown[], takes: Declared["takes"], check: CheckArguments): never[] {
@@ -334,7 +359,9 @@ export const plain: Shape = { read: (value) => value };
 export const anything: Shape = { read: (value) => value };
 
 /** Integers of any size. */
-export const bigint: Shape = typed(() => ({ kind: "KIND_INT" }), { read: (value) => (typeof value === "number" ? BigInt(value) : value) });
+export const bigint: Shape = typed(() => ({ kind: "KIND_INT" }), {
+  read: (value) => (typeof value === "number" ? BigInt(value) : value),
+});
 
 /** Bytes. A nil slice is read as empty. */
 export const bytes: Shape = typed(() => ({ kind: "KIND_BYTES" }), { read: (value) => value ?? new Uint8Array() });
@@ -344,7 +371,9 @@ export function list(element: Shape = plain): Shape {
   const { write } = element;
   return typed((definitions) => ({ kind: "KIND_LIST", element: typeOf(element, definitions) }), {
     read: (value) => elementsOf(value)?.map(element.read) ?? value,
-    ...(write ? { write: (value: unknown) => (Array.isArray(value) ? value.map((one) => sent(one, element)) : value) } : {}),
+    ...(write
+      ? { write: (value: unknown) => (Array.isArray(value) ? value.map((one) => sent(one, element)) : value) }
+      : {}),
   });
 }
 
@@ -355,10 +384,13 @@ export function rest(element: Shape): Shape {
 
 /** A list whose elements have shapes of their own. */
 export function tuple(...elements: readonly Shape[]): Shape {
-  return typed((definitions) => ({ kind: "KIND_TUPLE", elements: elements.map((element) => typeOf(element, definitions)) }), {
-    read: (value) => elementsOf(value)?.map((one, i) => (elements[i] ?? plain).read(one)) ?? value,
-    write: (value: readonly unknown[]) => value.map((one, i) => sent(one, elements[i])),
-  });
+  return typed(
+    (definitions) => ({ kind: "KIND_TUPLE", elements: elements.map((element) => typeOf(element, definitions)) }),
+    {
+      read: (value) => elementsOf(value)?.map((one, i) => (elements[i] ?? plain).read(one)) ?? value,
+      write: (value: readonly unknown[]) => value.map((one, i) => sent(one, elements[i])),
+    },
+  );
 }
 
 /** An object with string keys. A nil map is read as empty. */
@@ -374,10 +406,25 @@ export function record(element: Shape = plain): Shape {
 
 /** A map whose keys are not all strings. A nil map is read as empty. */
 export function map(key: Shape = plain, element: Shape = plain): Shape {
-  return typed((definitions) => ({ kind: "KIND_MAP", id: "Map", key: typeOf(key, definitions), element: typeOf(element, definitions) }), {
-    read: (value) => new Map([...(value instanceof Map ? value : Object.entries(value ?? {}))].map(([k, v]) => [key.read(k), element.read(v)])),
-    write: (value: unknown) => (value instanceof Map ? new Map([...value].map(([k, v]) => [sent(k, key), sent(v, element)])) : value),
-  });
+  return typed(
+    (definitions) => ({
+      kind: "KIND_MAP",
+      id: "Map",
+      key: typeOf(key, definitions),
+      element: typeOf(element, definitions),
+    }),
+    {
+      read: (value) =>
+        new Map(
+          [...(value instanceof Map ? value : Object.entries(value ?? {}))].map(([k, v]) => [
+            key.read(k),
+            element.read(v),
+          ]),
+        ),
+      write: (value: unknown) =>
+        value instanceof Map ? new Map([...value].map(([k, v]) => [sent(k, key), sent(v, element)])) : value,
+    },
+  );
 }
 
 /** A value that may be null. */
@@ -389,7 +436,10 @@ export function optional(element: Shape = plain): Shape {
   });
 }
 
-/** One of several types. The shapes are those of the alternatives that need a conversion. A value that matches none or several is not converted. */
+/**
+ * One of several types. The shapes are those of the alternatives that need a conversion. A value that matches none or
+ * several is not converted.
+ */
 export function union(...alternatives: readonly Shape[]): Shape {
   let kinds: readonly string[] | undefined; // found on first use, because a structure may be declared later
   const shapeOf = (value: unknown): Shape | undefined => {
@@ -401,20 +451,32 @@ export function union(...alternatives: readonly Shape[]): Shape {
     };
     const shape = only(kind);
     // A structure drops the keys that are not its fields, so an object with other keys is the map.
-    return shape && kind === "KIND_DECLARED" && next && !hasOnlyFields(value as object, fieldsOf(shape)) ? only(next) : shape;
+    return shape && kind === "KIND_DECLARED" && next && !hasOnlyFields(value as object, fieldsOf(shape))
+      ? only(next)
+      : shape;
   };
-  return typed((definitions) => ({ kind: "KIND_UNION", elements: alternatives.map((alternative) => typeOf(alternative, definitions)) }), {
-    read: (value) => (shapeOf(value) ?? plain).read(value),
-    write: (value: unknown) => sent(value, shapeOf(value)),
-  });
+  return typed(
+    (definitions) => ({
+      kind: "KIND_UNION",
+      elements: alternatives.map((alternative) => typeOf(alternative, definitions)),
+    }),
+    {
+      read: (value) => (shapeOf(value) ?? plain).read(value),
+      write: (value: unknown) => sent(value, shapeOf(value)),
+    },
+  );
 }
 
 /** An array of numbers. A nil slice is read as empty, and a received list is converted to an array. */
 export function numbers(of: TypedArrayClass): Shape {
-  const [, kind = "", bits] = /^([a-z]+)(\d+)$/.exec(Object.entries(TYPED_ARRAYS).find(([, known]) => known === of)?.[0] ?? "") ?? [];
-  return typed(() => ({ kind: "KIND_TENSOR", rank: 1, element: { kind: `KIND_${kind.toUpperCase()}`, bits: Number(bits) } }), {
-    read: (value) => toTypedArray(of, value),
-  });
+  const [, kind = "", bits] =
+    /^([a-z]+)(\d+)$/.exec(Object.entries(TYPED_ARRAYS).find(([, known]) => known === of)?.[0] ?? "") ?? [];
+  return typed(
+    () => ({ kind: "KIND_TENSOR", rank: 1, element: { kind: `KIND_${kind.toUpperCase()}`, bits: Number(bits) } }),
+    {
+      read: (value) => toTypedArray(of, value),
+    },
+  );
 }
 
 /** A list of booleans, which arrives as an array of bytes. */
@@ -436,19 +498,26 @@ export function actor(declared: () => DeclaredActor["methods"]): Shape {
 }
 
 /**
- * A structure whose fields have other names in its source. Each entry is the source's name, optionally with the field's shape. A field that the
- * source omits is omitted here too. A nil pointer to a structure is read as null.
+ * A structure whose fields have other names in its source. Each entry is the source's name, optionally with the field's
+ * shape. A field that the source omits is omitted here too. A nil pointer to a structure is read as null.
  */
-export function structure<T>(fields: { readonly [K in keyof T]-?: string | readonly [name: string, shape: () => Shape] }): Shape {
+export function structure<T>(
+  fields: { readonly [K in keyof T]-?: string | readonly [name: string, shape: () => Shape] },
+): Shape {
   const all = Object.entries<string | readonly [string, () => Shape]>(fields).map(([name, field]) => {
     let shape: Shape | undefined;
-    return typeof field === "string" ? { name, there: field, shape: () => plain } : { name, there: field[0], shape: () => (shape ??= field[1]()) };
+    return typeof field === "string"
+      ? { name, there: field, shape: () => plain }
+      : { name, there: field[0], shape: () => (shape ??= field[1]()) };
   });
   const known = new Set(all.map(({ there }) => there));
   const read = (value: unknown) => {
     if (value === null) return null;
     if (typeof value !== "object") {
-      throw new MobulaError("BAD_VALUE", `${value} was received where an object with the fields ${Object.keys(fields).join(", ")} was declared`);
+      throw new MobulaError(
+        "BAD_VALUE",
+        `${value} was received where an object with the fields ${Object.keys(fields).join(", ")} was declared`,
+      );
     }
     const made: Fields = {};
     for (const { name, there, shape } of all) {
@@ -462,7 +531,10 @@ export function structure<T>(fields: { readonly [K in keyof T]-?: string | reado
     if (!definitions.has(read)) {
       const definition: Definition = { id, name: id, form: "FORM_STRUCTURE" };
       definitions.set(read, definition); // before its fields, which may have the same type
-      definitions.set(read, { ...definition, fields: all.map(({ name, shape }) => ({ name, type: typeOf(shape(), definitions) })) });
+      definitions.set(read, {
+        ...definition,
+        fields: all.map(({ name, shape }) => ({ name, type: typeOf(shape(), definitions) })),
+      });
     }
     return { kind: "KIND_DECLARED", id };
   };
@@ -476,8 +548,19 @@ export function structure<T>(fields: { readonly [K in keyof T]-?: string | reado
   });
 }
 
-/** A discriminated union. Its tag is the property `name`, which its source calls `sent`. The cases are the shapes of structures, by tag. */
-export function discriminated({ name, sent: there, cases }: { name: string; sent: string; cases: Readonly<Record<string, () => Shape>> }): Shape {
+/**
+ * A discriminated union. Its tag is the property `name`, which its source calls `sent`. The cases are the shapes of
+ * structures, by tag.
+ */
+export function discriminated({
+  name,
+  sent: there,
+  cases,
+}: {
+  name: string;
+  sent: string;
+  cases: Readonly<Record<string, () => Shape>>;
+}): Shape {
   const caseOf = (tag: unknown) => (Object.hasOwn(cases, String(tag)) ? cases[String(tag)]?.() : undefined);
   const read = (value: unknown) => {
     if (value === null) return null;
@@ -485,7 +568,10 @@ export function discriminated({ name, sent: there, cases }: { name: string; sent
     const tag = fields[Object.hasOwn(fields, there) ? there : (otherSpelling(fields, there, new Set()) ?? there)];
     const shape = caseOf(tag);
     if (shape) return { [name]: tag, ...(shape.read(value) as Fields) };
-    throw new MobulaError("BAD_VALUE", `a value whose ${name} is ${tag} was received where one of ${Object.keys(cases).join(", ")} was declared`);
+    throw new MobulaError(
+      "BAD_VALUE",
+      `a value whose ${name} is ${tag} was received where one of ${Object.keys(cases).join(", ")} was declared`,
+    );
   };
   const describe: Describe = (definitions) => {
     const id = definitions.get(read)?.id ?? String(definitions.size);
@@ -499,7 +585,10 @@ export function discriminated({ name, sent: there, cases }: { name: string; sent
     }
     return { kind: "KIND_DECLARED", id };
   };
-  return typed(describe, { read, write: (value: Fields) => ({ ...(sent(value, caseOf(value[name])) as Fields), [there]: value[name] }) });
+  return typed(describe, {
+    read,
+    write: (value: Fields) => ({ ...(sent(value, caseOf(value[name])) as Fields), [there]: value[name] }),
+  });
 }
 
 // Errors

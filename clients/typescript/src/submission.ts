@@ -1,4 +1,5 @@
-// What a submitted program takes from its submission, and tells its supervisor. services/jobs/internal/supervisor sets the variables.
+// What a submitted program takes from its submission, and tells its supervisor. services/jobs/internal/supervisor sets
+// the variables.
 
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +9,9 @@ export function submissionVariables(): Record<string, string> {
   const text = process.env.MOBULA_SUBMISSION_DIR && process.env.RAY_JOB_CONFIG_JSON_ENV_VAR;
   if (!text) return {};
   const config = JSON.parse(text) as { runtime_env?: { env_vars?: Record<string, string> | null } };
-  return Object.fromEntries(Object.keys(config.runtime_env?.env_vars ?? {}).map((name) => [name, process.env[name] ?? ""]));
+  return Object.fromEntries(
+    Object.keys(config.runtime_env?.env_vars ?? {}).map((name) => [name, process.env[name] ?? ""]),
+  );
 }
 
 /** Tells the supervisor which job this program has become. */

@@ -10,7 +10,10 @@ export interface Running {
   readonly number: TaskNumber;
   /** The trace to which its calls belong. */
   readonly trace: Trace;
-  /** Is called when the task begins to wait, with the awaited object if there is one. It returns a function to call when the task resumes. */
+  /**
+   * Is called when the task begins to wait, with the awaited object if there is one. It returns a function to call when
+   * the task resumes.
+   */
   readonly waits: (asked: Uint8Array | undefined) => () => void;
   /** Makes the actor exit after this call. It returns false if the task is not a running method. */
   readonly exitActor: () => boolean;
@@ -26,7 +29,10 @@ export interface TaskContext {
   readonly function: string;
   /** CUDA's names for the GPUs of the task or actor, numbers or UUIDs. CUDA_VISIBLE_DEVICES lists them. */
   readonly gpuIds: readonly string[];
-  /** Aborts when the task is cancelled or its deadline passes. Pass it to the operations that the task waits for. The reason is a MobulaError. */
+  /**
+   * Aborts when the task is cancelled or its deadline passes. Pass it to the operations that the task waits for. The
+   * reason is a MobulaError.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -60,7 +66,9 @@ export function loading(): Loading | undefined {
   return store && "block" in store ? store : undefined;
 }
 
-/** Attributes code without a context to a module while `wait` is pending. Some runtimes lose the context in `import()`. */
+/**
+ * Attributes code without a context to a module while `wait` is pending. Some runtimes lose the context in `import()`.
+ */
 export async function awaitLoad(load: Loading, wait: () => Promise<void>): Promise<void> {
   awaited = load;
   try {

@@ -40,7 +40,10 @@ export interface TestCluster extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-/** Starts a cluster on this machine, with one node for each element of the list. The first node is the head. Nodes listen only on the loopback address. */
+/**
+ * Starts a cluster on this machine, with one node for each element of the list. The first node is the head. Nodes
+ * listen only on the loopback address.
+ */
 export async function startCluster(nodes: readonly TestNodeSettings[] = [{}]): Promise<TestCluster> {
   if (nodes.length === 0) throw invalid("a cluster needs at least one node");
   const load = loading();
@@ -116,7 +119,10 @@ function kill(started: StartedNode): Promise<void> {
   return started.ended();
 }
 
-/** Returns a node's id and network address. It asks through the mobula program, because a session would add a job to the cluster. */
+/**
+ * Returns a node's id and network address. It asks through the mobula program, because a session would add a job to the
+ * cluster.
+ */
 async function describe({ directory, process: { pid } }: StartedNode): Promise<{ node_id: string; address: string }> {
   const { stdout } = await promisify(execFile)(findProgram(), ["list", "nodes", "--json", "--address", directory]);
   const { nodes } = JSON.parse(stdout) as { nodes: { node_id: string; address: string; pid: number }[] };
@@ -125,7 +131,10 @@ async function describe({ directory, process: { pid } }: StartedNode): Promise<{
   return row;
 }
 
-/** Returns the cluster for a driver's module that a worker evaluates. The module is paused as it is at `init`, and it starts and stops no nodes. */
+/**
+ * Returns the cluster for a driver's module that a worker evaluates. The module is paused as it is at `init`, and it
+ * starts and stops no nodes.
+ */
 async function placeholderCluster(load: Loading, count: number): Promise<TestCluster> {
   await load.init();
   const block = () => load.block();

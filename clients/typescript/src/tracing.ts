@@ -25,11 +25,15 @@ export const NO_TRACE: Trace = { traceparent: "", tracestate: "", baggage: "" };
 
 let otel: typeof import("@opentelemetry/api") | undefined;
 let own: Record<string, string> = {};
-/** The provider that the variables describe, until the first span. The program may register its own provider until then. */
+/**
+ * The provider that the variables describe, until the first span. The program may register its own provider until then.
+ */
 let fallback: { register(): void } | undefined;
 
 /** Loads OpenTelemetry if it is there. `ids` are said by all spans of this process. */
-export async function openTracing(ids: Readonly<Record<"node" | "job" | "worker", Uint8Array | undefined>>): Promise<void> {
+export async function openTracing(
+  ids: Readonly<Record<"node" | "job" | "worker", Uint8Array | undefined>>,
+): Promise<void> {
   if (process.env.OTEL_SDK_DISABLED?.toLowerCase() === "true") return;
   identifySpans(ids);
   try {
@@ -55,7 +59,10 @@ function registered(): { readonly trace?: unknown } | undefined {
   return (globalThis as { [REGISTERED]?: object })[REGISTERED];
 }
 
-/** Reports whether anything has been registered with OpenTelemetry. First it registers the fallback, unless the program has a provider. */
+/**
+ * Reports whether anything has been registered with OpenTelemetry. First it registers the fallback, unless the program
+ * has a provider.
+ */
 function isActive(): boolean {
   if (fallback && !registered()?.trace) fallback.register();
   fallback = undefined;
@@ -98,7 +105,9 @@ export async function traced<T>(
 
 /** Has the last spans of this process exported, which may take two seconds. */
 export async function closeTracing(): Promise<void> {
-  const proxy = otel?.trace.getTracerProvider() as { getDelegate?: () => { forceFlush?: () => Promise<void> } } | undefined;
+  const proxy = otel?.trace.getTracerProvider() as
+    | { getDelegate?: () => { forceFlush?: () => Promise<void> } }
+    | undefined;
   const flushed = proxy
     ?.getDelegate?.()
     .forceFlush?.()
@@ -108,20 +117,33 @@ export async function closeTracing(): Promise<void> {
 
 function contextOf({ traceparent, tracestate, baggage }: Trace) {
   const { ROOT_CONTEXT, createTraceState, propagation, trace } = otel as NonNullable<typeof otel>;
-  const root = baggage ? propagation.setBaggage(ROOT_CONTEXT, propagation.createBaggage(decodeBaggage(baggage))) : ROOT_CONTEXT;
+  const root = baggage
+    ? propagation.setBaggage(ROOT_CONTEXT, propagation.createBaggage(decodeBaggage(baggage)))
+    : ROOT_CONTEXT;
   const [, traceId, spanId, flags] = /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/.exec(traceparent) ?? [];
   if (!traceId || !spanId || !flags) return root;
   const traceState = createTraceState(tracestate);
-  return trace.setSpanContext(root, { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true });
+  return trace.setSpanContext(root, {
+    traceId,
+    spanId,
+    traceFlags: Number.parseInt(flags, 16),
+    traceState,
+    isRemote: true,
+  });
 }
 
 /** Returns the trace of a span, or that of its parent if the span is not valid. */
 function traceOf(span: Span, parent: Trace, baggage: string): Trace {
   const context = span.spanContext();
-  if (!otel?.isSpanContextValid(context)) return { traceparent: parent.traceparent, tracestate: parent.tracestate, baggage };
+  if (!otel?.isSpanContextValid(context))
+    return { traceparent: parent.traceparent, tracestate: parent.tracestate, baggage };
   const state = context.traceState?.serialize() ?? "";
   const flags = context.traceFlags.toString(16).padStart(2, "0");
-  return { traceparent: `00-${context.traceId}-${context.spanId}-${flags}`, tracestate: state.length <= STATE_CHARACTERS ? state : "", baggage };
+  return {
+    traceparent: `00-${context.traceId}-${context.spanId}-${flags}`,
+    tracestate: state.length <= STATE_CHARACTERS ? state : "",
+    baggage,
+  };
 }
 
 /** Returns a function's name without the directories of its module. */

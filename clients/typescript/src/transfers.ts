@@ -35,7 +35,10 @@ export interface TransferSession {
   readonly giveBack: (segment: number) => void;
 }
 
-/** Takes the place of shared memory for a remote driver. It copies large values to and from the node through the relay, with one connection for each. */
+/**
+ * Takes the place of shared memory for a remote driver. It copies large values to and from the node through the relay,
+ * with one connection for each.
+ */
 export class Transfers {
   readonly #relay: Relay;
   readonly #session: TransferSession;
@@ -52,23 +55,30 @@ export class Transfers {
   async upload({ size, parts }: Layout, options: WaitOptions): Promise<number> {
     const answer: Buffer[] = [];
     const grant = () => fromBinary(GrantSchema, Buffer.concat(answer));
-    const why = await this.#transfer(this.#uploads, request(WRITE, { segment: 0, offset: 0, size }), options, (socket) => {
-      socket.on("data", (data) => answer.push(data));
-      let written = 0;
-      socket.cork();
-      for (const { at, data } of parts) {
-        if (at > written) socket.write(Buffer.alloc(at - written));
-        socket.write(data);
-        written = at + data.length;
-      }
-      if (size > written) socket.write(Buffer.alloc(size - written));
-      socket.uncork();
-      return () => {
-        if (socket.connecting || socket.writableLength > 0) return void socket.destroy();
-        // The relay has all bytes, so it may still answer with a segment.
-        socket.unref().once("close", () => answer.length > 0 && !grant().error && this.#session.giveBack(grant().segment));
-      };
-    });
+    const why = await this.#transfer(
+      this.#uploads,
+      request(WRITE, { segment: 0, offset: 0, size }),
+      options,
+      (socket) => {
+        socket.on("data", (data) => answer.push(data));
+        let written = 0;
+        socket.cork();
+        for (const { at, data } of parts) {
+          if (at > written) socket.write(Buffer.alloc(at - written));
+          socket.write(data);
+          written = at + data.length;
+        }
+        if (size > written) socket.write(Buffer.alloc(size - written));
+        socket.uncork();
+        return () => {
+          if (socket.connecting || socket.writableLength > 0) return void socket.destroy();
+          // The relay has all bytes, so it may still answer with a segment.
+          socket
+            .unref()
+            .once("close", () => answer.length > 0 && !grant().error && this.#session.giveBack(grant().segment));
+        };
+      },
+    );
     if (answer.length === 0) return this.#fail("upload", why);
     const { segment, error } = grant();
     if (error) throw fromErrorValue(error);
@@ -89,10 +99,15 @@ export class Transfers {
   }
 
   /**
-   * Sends a request on a new connection, waits until the connection has closed, and returns why it has. `begin` returns a function that abandons the
-   * transfer, which is called if the wait is aborted.
+   * Sends a request on a new connection, waits until the connection has closed, and returns why it has. `begin` returns
+   * a function that abandons the transfer, which is called if the wait is aborted.
    */
-  async #transfer(semaphore: Semaphore, header: Buffer, options: WaitOptions, begin: (socket: Socket) => () => void): Promise<string> {
+  async #transfer(
+    semaphore: Semaphore,
+    header: Buffer,
+    options: WaitOptions,
+    begin: (socket: Socket) => () => void,
+  ): Promise<string> {
     let why = "the relay closed the connection";
     await this.#session.wait(options, (wake) => {
       let abandon: () => void = () => semaphore.withdraw(start);

@@ -8,7 +8,10 @@ import type { Packed } from "./values/write.js";
 const REFS_PER_FRAME = 50_000;
 const TASK_BYTES = 16; // of the 20 of an object's id: those of the task that makes it
 
-/** The node's number of a task that it has given to this process, as it is encoded: numbers of 64 bits are more than JavaScript counts. */
+/**
+ * The node's number of a task that it has given to this process, as it is encoded: numbers of 64 bits are more than
+ * JavaScript counts.
+ */
 export type TaskNumber = Uint8Array;
 
 /** What is said of a call, but for its number and its id. */
@@ -25,7 +28,10 @@ export interface Call {
   readonly trace: Trace;
 }
 
-/** Encodes the Submit of a call whose result has the id `result`. `parent` is the number of the task that makes the call, if one does. */
+/**
+ * Encodes the Submit of a call whose result has the id `result`. `parent` is the number of the task that makes the
+ * call, if one does.
+ */
 export function encodeSubmit(
   sequence: number,
   result: Uint8Array,
@@ -35,8 +41,11 @@ export function encodeSubmit(
 ): Uint8Array {
   const { traceparent, tracestate, baggage } = trace;
   const texts =
-    3 * (traceparent.length + tracestate.length + baggage.length) + (keywords?.reduce((sum, name) => sum + FIELD_BYTES + 3 * name.length, 0) ?? 0);
-  const message = new Writer(11 * FIELD_BYTES + texts + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES));
+    3 * (traceparent.length + tracestate.length + baggage.length) +
+    (keywords?.reduce((sum, name) => sum + FIELD_BYTES + 3 * name.length, 0) ?? 0);
+  const message = new Writer(
+    11 * FIELD_BYTES + texts + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES),
+  );
   message.uint(1, sequence);
   message.bytes(2, result, TASK_BYTES);
   message.uint(3, template);
@@ -66,7 +75,10 @@ export function encodeRelease(objectIds: Uint8Array): Uint8Array {
 
 /** Returns how long a value is when it goes inline, at most. */
 export function sizeOf({ meta, buffers, refs }: Packed): number {
-  return buffers.reduce((sum, buffer) => sum + FIELD_BYTES + buffer.length, 3 * FIELD_BYTES + meta.length + 20 * refs.length);
+  return buffers.reduce(
+    (sum, buffer) => sum + FIELD_BYTES + buffer.length,
+    3 * FIELD_BYTES + meta.length + 20 * refs.length,
+  );
 }
 
 /** Encodes a Value of the format MSGPACK. */
@@ -84,7 +96,8 @@ export function encodePlaced(refs: readonly Uint8Array[], segment: number, size:
   const block = new Writer(3 * FIELD_BYTES);
   block.uint(1, segment);
   block.uint(3, size);
-  const listed = refs.length > REFS_PER_FRAME ? Buffer.alloc(20) : Buffer.concat(refs); // an id of zeros refers the node to the stored layout
+  // an id of zeros refers the node to the stored layout
+  const listed = refs.length > REFS_PER_FRAME ? Buffer.alloc(20) : Buffer.concat(refs);
   const message = new Writer(5 * FIELD_BYTES + listed.length);
   message.uint(1, 1);
   if (listed.length > 0) message.bytes(4, listed);

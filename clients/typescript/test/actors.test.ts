@@ -20,7 +20,10 @@ after(async () => {
 
 test("each concurrency group has its own limit", async () => {
   const gates = RemoteGates.options({ concurrencyGroups: { io: 2, control: 1 } }).remote();
-  const [io, open] = [gates.pass.options({ concurrencyGroup: "io" }), gates.open.options({ concurrencyGroup: "control" })];
+  const [io, open] = [
+    gates.pass.options({ concurrencyGroup: "io" }),
+    gates.open.options({ concurrencyGroup: "control" }),
+  ];
   await get(gates.echo.remote(0));
   const calls = [gates.pass.remote("a"), gates.pass.remote("b"), io.remote("c"), io.remote("d"), io.remote("e")];
   assert.deepEqual((await get(open.remote("e"))).sort(), ["a", "c", "d"]);
@@ -44,7 +47,10 @@ test("a restarted actor has the state that it saved last", async () => {
 });
 
 test("an actor with only one of the checkpoint methods is not created", async () => {
-  await assert.rejects(get(HalfStore.remote().ping.remote()), { code: "ACTOR_DIED", message: /needs both of the methods/ });
+  await assert.rejects(get(HalfStore.remote().ping.remote()), {
+    code: "ACTOR_DIED",
+    message: /needs both of the methods/,
+  });
 });
 
 test("an actor that exits finishes its running calls, starts no others, and is not restarted", async () => {
@@ -66,7 +72,8 @@ test("a pool", async (t) => {
   const Gates = RemoteGates.options({ concurrencyGroups: { control: 1 } });
   const [first, second] = [Gates.remote(), Gates.remote()];
   const pool = mobula.actorPool([first, second]);
-  const open = (name: string) => get([first, second].map((gates) => gates.open.options({ concurrencyGroup: "control" }).remote(name)));
+  const open = (name: string) =>
+    get([first, second].map((gates) => gates.open.options({ concurrencyGroup: "control" }).remote(name)));
   const all = async <T>(results: AsyncIterable<T>) => {
     const values: T[] = [];
     for await (const value of results) values.push(value);

@@ -30,8 +30,14 @@ test("call returns a promise of the value, and rejects with every error", async 
   await assert.rejects(app.double.call(Symbol() as never), { code: "BAD_VALUE" });
 
   const source = mobula.stubs.typescriptModule(new URL("application.js", import.meta.url).href);
-  assert.equal(await source.function<(n: number) => bigint>({ name: "double", gives: mobula.stubs.bigint }).call(2), 4n);
-  assert.deepEqual(await source.several<(n: number) => unknown>({ name: "pair", results: [mobula.stubs.bigint, null] }).call(2), [2n, "2"]);
+  assert.equal(
+    await source.function<(n: number) => bigint>({ name: "double", gives: mobula.stubs.bigint }).call(2),
+    4n,
+  );
+  assert.deepEqual(
+    await source.several<(n: number) => unknown>({ name: "pair", results: [mobula.stubs.bigint, null] }).call(2),
+    [2n, "2"],
+  );
 });
 
 test("a ref in JSON says what is missing, and is reported with its place", async () => {
@@ -42,14 +48,22 @@ test("a ref in JSON says what is missing, and is reported with its place", async
 
 test("hints use the names of TypeScript's options", async () => {
   await assert.rejects(app.crash.call(), { hint: /its maxRetries is 0/ });
-  await assert.rejects(app.hang.options({ timeoutMs: 1 }).call(join(directory, "late")), { hint: "raise the option timeoutMs" });
-  await assert.rejects(app.double.options({ retryDelayMaxMs: 10 }).call(1), { message: /retryDelayMaxMs must be from retryDelayMs/ });
+  await assert.rejects(app.hang.options({ timeoutMs: 1 }).call(join(directory, "late")), {
+    hint: "raise the option timeoutMs",
+  });
+  await assert.rejects(app.double.options({ retryDelayMaxMs: 10 }).call(1), {
+    message: /retryDelayMaxMs must be from retryDelayMs/,
+  });
   const own = 'jobs.max_retries, "num_cpus", /tmp/working_dir and load_rows';
-  assert.equal(inTypeScript(`set max_task_retries or time_limit. See ${own}`), `set maxTaskRetries or timeLimitMs. See ${own}`);
+  assert.equal(
+    inTypeScript(`set max_task_retries or time_limit. See ${own}`),
+    `set maxTaskRetries or timeLimitMs. See ${own}`,
+  );
 });
 
 test("values of another vm context are sent like those of this one", () => {
-  const source = "({ map: new Map([['k', new Date(1)]]), bytes: new Uint8Array(2), numbers: new Float64Array(2), list: [{}] })";
+  const source =
+    "({ map: new Map([['k', new Date(1)]]), bytes: new Uint8Array(2), numbers: new Float64Array(2), list: [{}] })";
   const [foreign, own] = [runInNewContext(source), new Function(`return ${source}`)()];
   assert.deepEqual(packPortable(foreign), packPortable(own));
   assert.deepEqual(pack([foreign, runInNewContext("new Set([/a/])")]), pack([own, new Set([/a/])]));
@@ -70,7 +84,10 @@ test("an AggregateError keeps its errors and its cause", async () => {
   for (const [count, why] of [[0], [1], [2], [0, "why"], [2, "why"]] as [number, string?][]) {
     const cause = await causeOf(app.throwSeveral.call(count, why));
     assert.ok(cause instanceof AggregateError);
-    assert.deepEqual([cause.message, cause.errors.length, (cause.cause as Error | undefined)?.message], ["all have failed", count, why]);
+    assert.deepEqual(
+      [cause.message, cause.errors.length, (cause.cause as Error | undefined)?.message],
+      ["all have failed", count, why],
+    );
     assert.ok(cause.errors.every((error) => error instanceof app.TooLong && error.limit === 5));
   }
 });
@@ -89,7 +106,10 @@ test("a stray rejection fails the running call that has caused it, and ends an a
   const pid = await journal.leaveStray.call("rejection");
   assert.equal(await journal.meetStray.call(), pid);
   assert.equal(await journal.add.call("alive"), "alive");
-  const [cause] = await Promise.all([causeOf(app.ownStray.call()), assert.rejects(journal.ownStray.call(), { code: "ACTOR_DIED" })]);
+  const [cause] = await Promise.all([
+    causeOf(app.ownStray.call()),
+    assert.rejects(journal.ownStray.call(), { code: "ACTOR_DIED" }),
+  ]);
   assert.ok(cause instanceof app.TooLong);
 });
 
@@ -100,7 +120,9 @@ test("map gives each input with its value or error, and then the error of the it
   }
   const seen: unknown[] = [];
   const read = async () => {
-    for await (const outcome of mobula.map(inputs(), (n) => (n === 0 ? assert.fail("refused") : app.double.remote(n)))) {
+    for await (const outcome of mobula.map(inputs(), (n) =>
+      n === 0 ? assert.fail("refused") : app.double.remote(n),
+    )) {
       seen.push([outcome.input, outcome.ok ? outcome.value : (outcome.error as Error).message]);
     }
   };

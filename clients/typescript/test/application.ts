@@ -38,10 +38,16 @@ export const throwTooLong = mobula.remote("throwTooLong", () => {
   throw new FarTooLong(3, { cause: new TooLong(2) });
 });
 export const throwSeveral = mobula.remote("throwSeveral", (count: number, cause?: string) => {
-  throw new AggregateError(Array(count).fill(new TooLong(5)), "all have failed", cause ? { cause: new Error(cause) } : {});
+  throw new AggregateError(
+    Array(count).fill(new TooLong(5)),
+    "all have failed",
+    cause ? { cause: new Error(cause) } : {},
+  );
 });
 export const passOn = mobula.remote("passOn", () => throwTooLong.call());
-export const limitOf = mobula.remote("limitOf", (error: Error) => (error instanceof TooLong ? new TooLong(error.limit + 1) : undefined));
+export const limitOf = mobula.remote("limitOf", (error: Error) =>
+  error instanceof TooLong ? new TooLong(error.limit + 1) : undefined,
+);
 
 // A worker's next task triggers the stray error that its last task has prepared.
 let trigger: (() => void) | undefined;
@@ -126,4 +132,7 @@ export const services = mobula.setup("services", async (config: Config, { defer,
   return { config, calls, setups: ++setups };
 });
 
-export const inspect = mobula.remote("inspect", () => ({ ...services.get(), variables: JSON.stringify(Object.keys(process.env)) }));
+export const inspect = mobula.remote("inspect", () => ({
+  ...services.get(),
+  variables: JSON.stringify(Object.keys(process.env)),
+}));

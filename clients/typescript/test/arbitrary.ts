@@ -1,7 +1,17 @@
 // Random values of the kinds that structuredClone copies, and an exact description by which two values are compared.
 import { types } from "node:util";
 
-const VIEWS = [Int8Array, Uint8Array, Uint8ClampedArray, Int16Array, Uint32Array, Float32Array, Float64Array, BigInt64Array, DataView];
+const VIEWS = [
+  Int8Array,
+  Uint8Array,
+  Uint8ClampedArray,
+  Int16Array,
+  Uint32Array,
+  Float32Array,
+  Float64Array,
+  BigInt64Array,
+  DataView,
+];
 const NUMBERS = [0, -0, 1, -1, 127, 128, 0.1, 2 ** 32, 2 ** 53, -(2 ** 53) + 1, Number.NaN, -Infinity];
 const BIGINTS = [0n, 5n, -5n, 2n ** 63n, -(10n ** 40n)];
 const TEXTS = ["", "a", "\ufeffé😀", "\ud800", "x".repeat(1500), "é".repeat(5000), `\udc00${"y".repeat(900)}`];
@@ -48,7 +58,8 @@ export function arbitrary(seed: number): unknown {
       () => add(new Map(), (map) => map.set(below(2) ? pick(KEYS) : child(), child())),
       () => add(new Set(), (values) => values.add(child())),
       // structuredClone cannot copy an error whose cause leads back to it.
-      () => add(new (pick([Error, TypeError, RangeError]))(pick(TEXTS), below(2) ? { cause: pick(BIGINTS) } : undefined)),
+      () =>
+        add(new (pick([Error, TypeError, RangeError]))(pick(TEXTS), below(2) ? { cause: pick(BIGINTS) } : undefined)),
       () => {
         const shared = memories.length > 0 ? pick(memories) : memory();
         const offset = shared.byteLength > 0 ? pick([0, 8]) : 0;
@@ -69,17 +80,23 @@ export function fingerprint(root: unknown): unknown {
     numbers.set(value, numbers.size);
     const type = Object.getPrototypeOf(value).constructor.name;
     if (ArrayBuffer.isView(value)) {
-      // Only an ArrayBuffer that is itself in the value is compared, at the end: a large view may lie in the memory of the whole value.
+      // Only an ArrayBuffer that is itself in the value is compared, at the end: a large view may lie in the memory of
+      // the whole value.
       const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString("hex");
       views.push(value);
       return [type, bytes];
     }
     if (types.isAnyArrayBuffer(value)) return [type, Buffer.from(value).toString("hex")];
-    if (value instanceof Map || value instanceof Set) return [type, [...value.entries()].map((entry) => entry.map(describe))];
+    if (value instanceof Map || value instanceof Set)
+      return [type, [...value.entries()].map((entry) => entry.map(describe))];
     if (value instanceof Date || types.isBoxedPrimitive(value)) return [type, value.valueOf()];
     if (value instanceof RegExp) return [type, String(value)];
     if (value instanceof Error) return [type, value.message, value.stack, "cause" in value, describe(value.cause)];
-    return [type, Array.isArray(value) && value.length, Object.entries(value).map(([key, one]) => [key, describe(one)])];
+    return [
+      type,
+      Array.isArray(value) && value.length,
+      Object.entries(value).map(([key, one]) => [key, describe(one)]),
+    ];
   };
   const views: ArrayBufferView[] = [];
   const description = describe(root);

@@ -20,5 +20,7 @@ test("clients wait for a node whose listen backlog is full", { skip }, async (t)
   });
   await once(server, "listening");
   // The server shares this thread, so it accepts nothing until all clients have tried once.
-  await assert.doesNotReject(Promise.all(Array.from({ length: 10 }, async () => (await joinNode(directory)).socket.destroy())));
+  await assert.doesNotReject(
+    Promise.all(Array.from({ length: 10 }, async () => (await joinNode(directory)).socket.destroy())),
+  );
 });

@@ -17,12 +17,14 @@ interface Account {
   Withdraw(amount: number): number;
 }
 
-const python = <F extends mobula.AnyFunction = (...args: unknown[]) => unknown>(name: string) => mobula.pythonFunction<F>("functions", name);
+const python = <F extends mobula.AnyFunction = (...args: unknown[]) => unknown>(name: string) =>
+  mobula.pythonFunction<F>("functions", name);
 const add = python<(a: number, b: number) => number>("add");
 const same = python("same");
 const sleep = python<(seconds: number) => null>("sleep");
 const Counter = mobula.pythonClass<Counter, [start?: number]>("functions", "Counter");
-const code = (wanted: mobula.ErrorCode) => (error: unknown) => error instanceof mobula.MobulaError && error.code === wanted;
+const code = (wanted: mobula.ErrorCode) => (error: unknown) =>
+  error instanceof mobula.MobulaError && error.code === wanted;
 const scratch = mkdtempSync(join(tmpdir(), "mobula-test-"));
 
 let cluster: mobula.Cluster;
@@ -39,7 +41,11 @@ test("a function of Python is called, and refs are arguments", async () => {
   const three = add.remote(1, 2);
   assert.equal(await mobula.get(add.remote(three, await mobula.put(4))), 7);
   const inside = python<(refs: mobula.Ref<number>[]) => number>("inside");
-  assert.equal(await mobula.get(inside.remote([three, add.remote(three, 1)])), 7, "the function gets refs that are inside a value by itself");
+  assert.equal(
+    await mobula.get(inside.remote([three, add.remote(three, 1)])),
+    7,
+    "the function gets refs that are inside a value by itself",
+  );
 });
 
 test("values come back as they went", async () => {
@@ -86,7 +92,10 @@ test("an exception is a TaskError with its causes", async () => {
   assert.equal(error.execution, "executed and failed");
   assert.match(error.remoteStack, /functions\.py.*in fail/);
   const cause = error.cause as mobula.RemoteError;
-  assert.deepEqual([cause.name, cause.message, (cause.cause as Error).name], ["builtins.ValueError", "no", "builtins.KeyError"]);
+  assert.deepEqual(
+    [cause.name, cause.message, (cause.cause as Error).name],
+    ["builtins.ValueError", "no", "builtins.KeyError"],
+  );
   await assert.rejects(
     mobula.get(add.remote(python<() => number>("fail").options({ maxRetries: 0 }).remote(), 1)),
     mobula.MobulaError,
@@ -98,7 +107,10 @@ test("what cannot be called or read says so", async () => {
   await assert.rejects(mobula.get(python("nothing").remote()), code("NOT_FOUND"));
   await assert.rejects(mobula.get(python("opaque").remote()), code("BAD_VALUE"));
   assert.throws(() => add.options({ numCpu: 1 } as mobula.TaskOptions), /there is no option numCpu/);
-  await assert.rejects(mobula.get(add.options({ resources: { none: 1 }, timeoutMs: 200 }).remote(1, 2)), code("DEADLINE_EXCEEDED"));
+  await assert.rejects(
+    mobula.get(add.options({ resources: { none: 1 }, timeoutMs: 200 }).remote(1, 2)),
+    code("DEADLINE_EXCEEDED"),
+  );
 });
 
 test("a wait ends by its time limit or its signal, and the task goes on", async () => {
@@ -134,14 +146,22 @@ test("an actor runs its calls in order, is found by its name, and ends", async (
   await assert.rejects(mobula.getActor("nobody"), { code: "NOT_FOUND", reason: "" });
   const pid = await mobula.get(counter.pid.remote());
   mobula.kill(counter);
-  await assert.rejects(mobula.get(found.add.remote(1)), { code: "ACTOR_DIED", reason: "ACTOR_KILLED", actorId: /^[0-9a-f]{32}$/, objectId: "" });
+  await assert.rejects(mobula.get(found.add.remote(1)), {
+    code: "ACTOR_DIED",
+    reason: "ACTOR_KILLED",
+    actorId: /^[0-9a-f]{32}$/,
+    objectId: "",
+  });
   await assert.rejects(mobula.get(same.remote(found.add.remote(1))), { code: "ACTOR_DIED", reason: "ARGUMENT_FAILED" });
   await eventually("the actor's process has ended", () => !lives(pid));
 });
 
 test("an actor of Go is called", async () => {
   const account = mobula
-    .goActor<Account, [owner: string, balance: number]>("github.com/mobula-dev/mobula/examples/actors.Account", GO_PROGRAM)
+    .goActor<Account, [owner: string, balance: number]>(
+      "github.com/mobula-dev/mobula/examples/actors.Account",
+      GO_PROGRAM,
+    )
     .remote("Ann", 100);
   assert.equal(await mobula.get(account.Deposit.remote(add.remote(20, 30))), 150);
   await assert.rejects(mobula.get(account.Withdraw.remote(1000)), mobula.TaskError);
@@ -161,5 +181,8 @@ test("calls beyond what the node takes wait here, and are refused when there are
 });
 
 test("remote refuses a class, and names what takes one", () => {
-  assert.throws(() => mobula.remote("Empty", class {} as never), { code: "INVALID_ARGUMENT", message: /mobula\.actor/ });
+  assert.throws(() => mobula.remote("Empty", class {} as never), {
+    code: "INVALID_ARGUMENT",
+    message: /mobula\.actor/,
+  });
 });

@@ -10,7 +10,10 @@ import { startCutProxy, startGateway } from "./gateway.js";
 export const TESTS = fileURLToPath(new URL("../../test/", import.meta.url));
 export const GO_PROGRAM = fileURLToPath(new URL("../actors", import.meta.url));
 
-/** Starts a node whose workers find the functions of the tests. Under remote-suite.ts, the test becomes a remote driver of that node. */
+/**
+ * Starts a node whose workers find the functions of the tests. Under remote-suite.ts, the test becomes a remote driver
+ * of that node.
+ */
 export function testNode(options: InitOptions = {}): Promise<Cluster> {
   if (process.env.MOBULA_TEST_REMOTE) return remoteTestNode(options);
   process.chdir(TESTS);
@@ -23,7 +26,11 @@ async function remoteTestNode({ numCpus = 2, storeBytes, ...options }: InitOptio
   copyFileSync(join(TESTS, "functions.py"), join(directory, "functions.py"));
   process.chdir(directory);
   process.env.MOBULA_RECONNECT_GRACE_SECONDS = "10"; // A driver cannot tell a killed node from a network that is down.
-  const gateway = await startGateway(directory, ["--cpus", String(numCpus), ...(storeBytes ? ["--store-bytes", String(storeBytes)] : [])]);
+  const gateway = await startGateway(directory, [
+    "--cpus",
+    String(numCpus),
+    ...(storeBytes ? ["--store-bytes", String(storeBytes)] : []),
+  ]);
   process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
   process.env.RAY_AUTH_TOKEN = gateway.token;
   const host = process.env.MOBULA_TEST_REMOTE === "cut" ? await startCutProxy(gateway.host) : gateway.host;
@@ -39,11 +46,17 @@ export function lives(pid: number): boolean {
   }
 }
 
-/** Creates a package named mobula that exports the modules under test. It has no dependencies, so npm can install it without a registry. */
+/**
+ * Creates a package named mobula that exports the modules under test. It has no dependencies, so npm can install it
+ * without a registry.
+ */
 export function installPackage(directory: string): void {
   mkdirSync(directory, { recursive: true });
   const exports = { ".": "./index.js", "./worker": "./worker.js" };
-  writeFileSync(join(directory, "package.json"), JSON.stringify({ name: "mobula", version: "0.1.0", type: "module", exports }));
+  writeFileSync(
+    join(directory, "package.json"),
+    JSON.stringify({ name: "mobula", version: "0.1.0", type: "module", exports }),
+  );
   writeFileSync(join(directory, "index.js"), `export * from "${new URL("../src/index.js", import.meta.url)}";`);
   writeFileSync(join(directory, "worker.js"), `export * from "${new URL("../src/worker/index.js", import.meta.url)}";`);
 }

@@ -32,7 +32,11 @@ test("an argument gets its declared type", () => {
     [int32s, new BigInt64Array([1n]), new Int32Array([1])],
     [int32s, [2 ** 40], [2 ** 40]],
     [{ kind: "KIND_UNION", elements: [{ kind: "KIND_STRING" }, node, list] }, new Float64Array([1]), [1]],
-    [{ kind: "KIND_UNION", elements: [{ kind: "KIND_STRING" }, node, list] }, { Sizes: null, next_node: null }, { sizes: [] }],
+    [
+      { kind: "KIND_UNION", elements: [{ kind: "KIND_STRING" }, node, list] },
+      { Sizes: null, next_node: null },
+      { sizes: [] },
+    ],
   ];
   for (const [type, sent, want] of cases) assert.deepEqual(fit(type, sent), want);
 });
@@ -51,7 +55,11 @@ test("a value that has its type keeps its identity and its cycles", () => {
 test("the result of a stub gets its declared type", () => {
   const item = stubs.structure<{ unitPrice: number }>({ unitPrice: "unit_price" });
   const either = stubs.union(item, stubs.list(item));
-  assert.deepEqual([{ unit_price: 1 }, [{ UnitPrice: 2 }], "text"].map(either.read), [{ unitPrice: 1 }, [{ unitPrice: 2 }], "text"]);
+  assert.deepEqual([{ unit_price: 1 }, [{ UnitPrice: 2 }], "text"].map(either.read), [
+    { unitPrice: 1 },
+    [{ unitPrice: 2 }],
+    "text",
+  ]);
   assert.deepEqual(stubs.map(stubs.anything).read({ a: 1 }), new Map([["a", 1]]));
   assert.deepEqual(stubs.numbers(BigInt64Array).read([1]), new BigInt64Array([1n]));
   assert.deepEqual(stubs.list(item).read([null]), [null]);

@@ -14,6 +14,10 @@ export const fail = mobula.remote("fail", () => {
   try {
     readFileSync("no-such-file");
   } catch (cause) {
-    throw Object.assign(new Error("not found", { cause }), { retry: () => {}, body: "x".repeat(1 << 20), status: 404n });
+    throw Object.assign(new Error("not found", { cause }), {
+      retry: () => {},
+      body: "x".repeat(1 << 20),
+      status: 404n,
+    });
   }
 });

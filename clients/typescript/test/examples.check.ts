@@ -31,8 +31,14 @@ after(async () => {
 
 test("every exported function has an example, and every example is run", () => {
   const functions = (prefix: string, exports: object) =>
-    Object.entries(exports).flatMap(([name, value]) => (typeof value === "function" && /^[a-z]/.test(name) ? [`${prefix}.${name}(`] : []));
-  const calls = [...functions("mobula", mobula), ...functions("mobula.kv", mobula.kv), ...functions("mobula.metrics", mobula.metrics)];
+    Object.entries(exports).flatMap(([name, value]) =>
+      typeof value === "function" && /^[a-z]/.test(name) ? [`${prefix}.${name}(`] : [],
+    );
+  const calls = [
+    ...functions("mobula", mobula),
+    ...functions("mobula.kv", mobula.kv),
+    ...functions("mobula.metrics", mobula.metrics),
+  ];
   const missing = calls.filter((call) => !examples.some(({ code }) => code.includes(call)));
   assert.deepEqual(missing, []);
   assert.equal(examples.length, page.split("```js\n").length - 1);
@@ -42,7 +48,11 @@ for (const { title, code, output } of examples) {
   test(`example: ${title}`, async () => {
     writeFileSync(join(directory, "main.js"), code);
     const env = { ...process.env, MOBULA_ADDRESS: cluster.address, FORCE_COLOR: "0" };
-    const { stdout } = await promisify(execFile)(process.execPath, ["main.js"], { cwd: directory, env, timeout: 120_000 });
+    const { stdout } = await promisify(execFile)(process.execPath, ["main.js"], {
+      cwd: directory,
+      env,
+      timeout: 120_000,
+    });
     assert.equal(stdout, output);
   });
 }

@@ -34,12 +34,20 @@ export function size(quickSize: number, longSize: number): number {
 
 type Truthy<T> = Exclude<NonNullable<T>, false>;
 
-/** Polls until `look` returns a truthy value, and returns that value. If `what` is a function, it is called only after the timeout. */
-export async function eventually<T>(what: string | (() => string), look: () => T | Promise<T>, timeoutMs = 60_000): Promise<Truthy<T>> {
+/**
+ * Polls until `look` returns a truthy value, and returns that value. If `what` is a function, it is called only after
+ * the timeout.
+ */
+export async function eventually<T>(
+  what: string | (() => string),
+  look: () => T | Promise<T>,
+  timeoutMs = 60_000,
+): Promise<Truthy<T>> {
   for (const end = performance.now() + timeoutMs; ; await sleep(25)) {
     const found = await look();
     if (found) return found as Truthy<T>;
-    if (performance.now() > end) throw new Error(`not within ${timeoutMs} ms: ${typeof what === "string" ? what : what()}`);
+    if (performance.now() > end)
+      throw new Error(`not within ${timeoutMs} ms: ${typeof what === "string" ? what : what()}`);
   }
 }
 
@@ -51,7 +59,10 @@ export interface NodeOptions {
   readonly parent?: string;
 }
 
-/** A process of `mobula up` or `mobula join`. When this process exits, the node is killed, and its log is printed if a test has failed. */
+/**
+ * A process of `mobula up` or `mobula join`. When this process exits, the node is killed, and its log is printed if a
+ * test has failed.
+ */
 export class NodeProcess {
   readonly directory: string;
   readonly #binary: string;
@@ -60,15 +71,30 @@ export class NodeProcess {
   #child: ChildProcess;
   #exited: Promise<unknown>;
 
-  /** Starts a node, and does not wait for it. Other programs find it only by its directory, unless `env` has their XDG directories. */
+  /**
+   * Starts a node, and does not wait for it. Other programs find it only by its directory, unless `env` has their XDG
+   * directories.
+   */
   constructor(binary: string, args: readonly string[], { env, cwd, parent = tmpdir() }: NodeOptions = {}) {
     const home = mkdtempSync(join(parent, "mobula-test-"));
     this.directory = join(home, "node");
     this.#binary = binary;
-    this.#env = { ...process.env, XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, MOBULA_ADDRESS: "", RAY_ADDRESS: "", RAY_AUTH_TOKEN: "", ...env };
+    this.#env = {
+      ...process.env,
+      XDG_STATE_HOME: home,
+      XDG_RUNTIME_DIR: home,
+      MOBULA_ADDRESS: "",
+      RAY_ADDRESS: "",
+      RAY_AUTH_TOKEN: "",
+      ...env,
+    };
     this.#start = () => {
       const log = openSync(`${this.directory}.log`, "w");
-      const child = spawn(binary, [...args, "--dir", this.directory], { env: this.#env, cwd, stdio: ["ignore", log, log] });
+      const child = spawn(binary, [...args, "--dir", this.directory], {
+        env: this.#env,
+        cwd,
+        stdio: ["ignore", log, log],
+      });
       closeSync(log);
       child.unref();
       return child;
@@ -77,7 +103,8 @@ export class NodeProcess {
     this.#exited = once(this.#child, "exit");
     process.once("exit", () => {
       this.#child.kill("SIGKILL");
-      if (process.exitCode) console.error(`The log of the node in ${this.directory}:\n${this.log().slice(-REPORTED_CHARACTERS)}`);
+      if (process.exitCode)
+        console.error(`The log of the node in ${this.directory}:\n${this.log().slice(-REPORTED_CHARACTERS)}`);
       rmSync(home, { recursive: true, force: true, maxRetries: 10 });
     });
   }
@@ -108,7 +135,10 @@ export class NodeProcess {
 
   /** Returns the arguments with which another node joins this node's cluster. */
   joinArguments(): string[] {
-    return /mobula (join .*)\n/.exec(this.log())?.[1]?.split(" ") ?? assert.fail("the node has printed no command to join it");
+    return (
+      /mobula (join .*)\n/.exec(this.log())?.[1]?.split(" ") ??
+      assert.fail("the node has printed no command to join it")
+    );
   }
 
   /** Runs a command against this node, and returns its output. The command must succeed. */

@@ -48,7 +48,14 @@ before(async () => {
     npm_config_offline: "true",
     npm_config_cache: join(home, "cache"),
   });
-  gateway = await startGateway(home, ["--cpus", "1", "--store-bytes", String(64 << 20), "--spill-bytes", String(64 << 20)]);
+  gateway = await startGateway(home, [
+    "--cpus",
+    "1",
+    "--store-bytes",
+    String(64 << 20),
+    "--spill-bytes",
+    String(64 << 20),
+  ]);
   process.env.RAY_AUTH_TOKEN = gateway.token;
   process.env.TMPDIR = home; // A relay that is killed leaves its directory behind.
   process.chdir(home);
@@ -65,10 +72,21 @@ test(
   async () => {
     installPackage(join(project, "vendor", "mobula"));
     const manifest = JSON.stringify({ type: "module", dependencies: { mobula: "file:vendor/mobula" } });
-    const files = { "package.json": manifest, "main.js": MAIN, "hook.js": "globalThis.hook = import.meta.url;", ".env": "" };
+    const files = {
+      "package.json": manifest,
+      "main.js": MAIN,
+      "hook.js": "globalThis.hook = import.meta.url;",
+      ".env": "",
+    };
     for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
-    const env = { ...process.env, MOBULA_ADDRESS: `mobula://${gateway.host}`, NODE_SECRET: "of the laptop", NODE_NO_WARNINGS: "1" };
-    const run = (program: string, ...args: string[]) => promisify(execFile)(program, args, { cwd: project, env, timeout: 240_000 });
+    const env = {
+      ...process.env,
+      MOBULA_ADDRESS: `mobula://${gateway.host}`,
+      NODE_SECRET: "of the laptop",
+      NODE_NO_WARNINGS: "1",
+    };
+    const run = (program: string, ...args: string[]) =>
+      promisify(execFile)(program, args, { cwd: project, env, timeout: 240_000 });
     await run("npm", "install", "--no-audit", "--no-fund", "--no-update-notifier");
     mkdirSync(join(project, "node_modules", "stray"));
 
@@ -89,14 +107,18 @@ test("more values than there are connections go both ways, and an aborted downlo
   assert.deepEqual(await Promise.all(refs.map((ref) => mobula.get(ref))), values);
   const controller = new AbortController();
   setMaxListeners(refs.length, controller.signal);
-  const aborted = refs.map((ref) => assert.rejects(mobula.get(ref, { signal: controller.signal }), { name: "AbortError" }));
+  const aborted = refs.map((ref) =>
+    assert.rejects(mobula.get(ref, { signal: controller.signal }), { name: "AbortError" }),
+  );
   controller.abort();
   await Promise.all(aborted);
   assert.deepEqual(await mobula.get(refs), values);
   await assert.rejects(mobula.put(new Uint8Array(65 << 20)), { code: "STORE_FULL" });
 
   process.kill(cluster.nodePid, "SIGKILL");
-  await assert.rejects(mobula.get(mobula.pythonFunction("time", "sleep").options({ numCpus: 2 }).remote(1)), { code: "NODE_LOST" });
+  await assert.rejects(mobula.get(mobula.pythonFunction("time", "sleep").options({ numCpus: 2 }).remote(1)), {
+    code: "NODE_LOST",
+  });
 });
 
 test("init says why it cannot become a remote driver", async (t) => {

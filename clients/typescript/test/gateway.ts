@@ -22,11 +22,17 @@ export interface Gateway {
 /** Runs `mobula up` with further flags in a working directory. */
 export async function startGateway(cwd: string, flags: readonly string[]): Promise<Gateway> {
   const node = await new NodeProcess(findProgram(), ["up", "--dashboard-port", "0", ...flags], { cwd }).ready();
-  const { url, token } = JSON.parse(readFileSync(join(node.directory, "http-api.json"), "utf8")) as { url: string; token: string };
+  const { url, token } = JSON.parse(readFileSync(join(node.directory, "http-api.json"), "utf8")) as {
+    url: string;
+    token: string;
+  };
   return { host: new URL(url).host, token, node };
 }
 
-/** Starts a proxy that cuts and delays the connections to a host, and returns its host and port. It exits with this process. */
+/**
+ * Starts a proxy that cuts and delays the connections to a host, and returns its host and port. It exits with this
+ * process.
+ */
 export async function startCutProxy(target: string): Promise<string> {
   const flags = ["-target", target, "-cut-bytes", "4000000", "-cut-every", "300ms", "-delay", "1ms"];
   const proxy = spawn(CUT_PROXY, flags, { stdio: ["pipe", "pipe", "inherit"] });

@@ -29,15 +29,19 @@ test("large values are arguments, results, items and puts, and go when nobody ne
   await mobula.shutdown();
 });
 
-test("calls to an actor keep their order behind a large argument", long("it starts a node and workers of its own"), async () => {
-  await testNode();
-  const account = remote.RemoteAccount.remote("Ann");
-  const large = account.deposit.remote(new Uint8Array(5_000_000) as never);
-  const small = account.deposit.remote(1);
-  assert.match(String(await mobula.get(large)), /^0/);
-  assert.match(String(await mobula.get(small)), /1$/);
-  await mobula.shutdown();
-});
+test(
+  "calls to an actor keep their order behind a large argument",
+  long("it starts a node and workers of its own"),
+  async () => {
+    await testNode();
+    const account = remote.RemoteAccount.remote("Ann");
+    const large = account.deposit.remote(new Uint8Array(5_000_000) as never);
+    const small = account.deposit.remote(1);
+    assert.match(String(await mobula.get(large)), /^0/);
+    assert.match(String(await mobula.get(small)), /1$/);
+    await mobula.shutdown();
+  },
+);
 
 test("values that are larger than the store go to disk", async () => {
   await testNode({ storeBytes: 4 << 20 });

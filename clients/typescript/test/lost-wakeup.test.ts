@@ -10,7 +10,10 @@ import { testNode } from "./cluster.js";
 import { long } from "./framework.js";
 import { readWithLostWakeup } from "./remote.js";
 
-/** While LOSE_WAKEUP is set, this library drops the main thread's next signal of a condition variable, and then removes the variable. */
+/**
+ * While LOSE_WAKEUP is set, this library drops the main thread's next signal of a condition variable, and then removes
+ * the variable.
+ */
 const LIBRARY = `
 #define _GNU_SOURCE
 #include <pthread.h>
@@ -23,7 +26,8 @@ int pthread_cond_signal(pthread_cond_t *condition) {
   return pthread_cond_broadcast(condition);
 }
 `;
-const missing = (process.platform !== "linux" || spawnSync("cc", ["--version"]).status !== 0) && "needs Linux and a C compiler";
+const missing =
+  (process.platform !== "linux" || spawnSync("cc", ["--version"]).status !== 0) && "needs Linux and a C compiler";
 const skip = missing || long("it compiles a library, and waits for the worker to recover").skip;
 
 test("a worker recovers from a lost wakeup in its thread pool", { skip }, async (t) => {

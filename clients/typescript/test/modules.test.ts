@@ -51,16 +51,20 @@ test(
   },
 );
 
-test("functions that a helper registers belong to the modules that call it", long("it starts a program with a node and workers"), async (t) => {
-  const { sh } = project(t, {
-    "helper.cjs": `exports.tasks = (mobula, all) => Object.entries(all).map(([name, code]) => mobula.remote(name, code));`,
-    "a.mjs": `${IMPORT} import { tasks } from "./helper.cjs"; export const [run] = tasks(mobula, { run: () => "a" }); ${INIT}`,
-    "b.mjs": `${IMPORT} import "./a.mjs"; import { tasks } from "./helper.cjs"; export const [run] = tasks(mobula, { run: () => "b" });`,
-    "main.mjs": `${IMPORT} import * as a from "./a.mjs"; import * as b from "./b.mjs";
+test(
+  "functions that a helper registers belong to the modules that call it",
+  long("it starts a program with a node and workers"),
+  async (t) => {
+    const { sh } = project(t, {
+      "helper.cjs": `exports.tasks = (mobula, all) => Object.entries(all).map(([name, code]) => mobula.remote(name, code));`,
+      "a.mjs": `${IMPORT} import { tasks } from "./helper.cjs"; export const [run] = tasks(mobula, { run: () => "a" }); ${INIT}`,
+      "b.mjs": `${IMPORT} import "./a.mjs"; import { tasks } from "./helper.cjs"; export const [run] = tasks(mobula, { run: () => "b" });`,
+      "main.mjs": `${IMPORT} import * as a from "./a.mjs"; import * as b from "./b.mjs";
       console.log(await mobula.get(a.run.remote()), await mobula.get(b.run.remote()));`,
-  });
-  assert.equal(await sh("node main.mjs"), "a b\n");
-});
+    });
+    assert.equal(await sh("node main.mjs"), "a b\n");
+  },
+);
 
 test(
   "null stays null for an optional parameter if the schema does not mark which types have it",
@@ -98,7 +102,10 @@ test("two functions with one name are an error, and one function may be register
   const code = () => 1;
   mobula.remote("twice", code);
   mobula.remote("twice", code, { numCpus: 2 });
-  assert.throws(() => mobula.remote("twice", () => 1), { code: "ALREADY_EXISTS", message: /modules\.test\.js already has .* named twice/ });
+  assert.throws(() => mobula.remote("twice", () => 1), {
+    code: "ALREADY_EXISTS",
+    message: /modules\.test\.js already has .* named twice/,
+  });
   assert.throws(() => mobula.actor("twice", class {}), { code: "ALREADY_EXISTS" });
 });
 
@@ -140,7 +147,8 @@ test(
         return [...messages.map(([text]) => text), typeof require].join();
       }`,
       "main.mjs": `${IMPORT} ${INIT} console.log(await mobula.get(mobula.typescriptFunction("./tools.mjs", "both").remote()));`,
-      "main.py": 'import mobula\nmobula.init(num_cpus=1)\nprint(mobula.get(mobula.typescript_function("./tools.mjs#both").remote()))\n',
+      "main.py":
+        'import mobula\nmobula.init(num_cpus=1)\nprint(mobula.get(mobula.typescript_function("./tools.mjs#both").remote()))\n',
     });
     assert.equal(await sh('node main.mjs; "$MOBULA_PYTHON" main.py'), "thread,child,undefined\n".repeat(2));
   },

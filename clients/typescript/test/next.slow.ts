@@ -12,12 +12,21 @@ import { emptyProject, PACKAGE } from "./project.js";
 const GUIDE = readFileSync(join(PACKAGE, "..", "..", "docs", "typescript", "nextjs.md"), "utf8");
 const NEXT = "node_modules/.bin/next";
 const VARIABLES = { NEXT_TELEMETRY_DISABLED: "1", MOBULA_ADDRESS: "", MOBULA_BINARY: "" };
-const DEPENDENCIES = { next: "16.5.3", react: "19", "react-dom": "19", typescript: "5", "@types/node": "20", "@types/react": "19" };
+const DEPENDENCIES = {
+  next: "16.5.3",
+  react: "19",
+  "react-dom": "19",
+  typescript: "5",
+  "@types/node": "20",
+  "@types/react": "19",
+};
 
 const FILES = {
   ...Object.fromEntries([...GUIDE.matchAll(/```ts\n(\/\/ (\S+)[\s\S]*?)```/g)].map(([, text, file]) => [file, text])),
   "package.json": JSON.stringify({ dependencies: DEPENDENCIES }),
-  "tsconfig.json": JSON.stringify({ compilerOptions: { module: "esnext", moduleResolution: "bundler", paths: { "@/*": ["./*"] } } }),
+  "tsconfig.json": JSON.stringify({
+    compilerOptions: { module: "esnext", moduleResolution: "bundler", paths: { "@/*": ["./*"] } },
+  }),
   "lib/offset.ts": "export const offset = 100;",
   "lib/more.ts": `import "server-only";
     import { actor, get, remote as task } from "mobula";
@@ -37,7 +46,12 @@ const FILES = {
 };
 
 /** Starts a server that stops after the test, checks each route, and returns a function that reads a path. */
-async function serveAndCheck(t: TestContext, cwd: string, command: string, variables = {}): Promise<(path: string) => Promise<string>> {
+async function serveAndCheck(
+  t: TestContext,
+  cwd: string,
+  command: string,
+  variables = {},
+): Promise<(path: string) => Promise<string>> {
   const probe = createServer().listen(0, "127.0.0.1");
   await once(probe, "listening");
   const { port } = probe.address() as AddressInfo;
@@ -85,7 +99,8 @@ test("the tasks and actors of a Next.js application run", async (t) => {
   }
 
   await t.test("in a standalone build that was moved away from its sources", async (t) => {
-    const config = 'import { withMobula } from "mobula/next"; export default withMobula(() => ({ output: "standalone" }));';
+    const config =
+      'import { withMobula } from "mobula/next"; export default withMobula(() => ({ output: "standalone" }));';
     writeFileSync(join(directory, "next.config.ts"), config);
     await sh(`${NEXT} build >&2`, VARIABLES);
     const moved = emptyProject(t, {}).directory;

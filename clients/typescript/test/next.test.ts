@@ -9,7 +9,10 @@ import { long } from "./framework.js";
 import { project } from "./project.js";
 
 test("a module that only calls tasks is not rewritten", () => {
-  for (const source of ['import * as m from "mobula"; m.get(f.remote());', 'import { actorPool, get as remote, type Remote } from "mobula";']) {
+  for (const source of [
+    'import * as m from "mobula"; m.get(f.remote());',
+    'import { actorPool, get as remote, type Remote } from "mobula";',
+  ]) {
     assert.equal(rebindImports(source), source);
   }
 });
@@ -24,7 +27,8 @@ test(
   "one worker runs each version of a module that the driver evaluates several times",
   long("it starts a program with a node and workers"),
   async (t) => {
-    const source = 'import { remote as task } from "mobula";\nimport { n } from "./n.mjs";\nexport const read = task("read", () => n);';
+    const source =
+      'import { remote as task } from "mobula";\nimport { n } from "./n.mjs";\nexport const read = task("read", () => n);';
     const { directory, sh } = project(t, {
       "package.json": '{ "sideEffects": false }',
       "tasks.mjs": source,

@@ -15,7 +15,10 @@ let member: mobula.TestNode;
 before(async () => {
   process.chdir(TESTS);
   cluster = await mobula.startCluster([{ metricsPort: 0 }]);
-  [head, member] = [cluster.nodes[0] as mobula.TestNode, await cluster.addNode({ resources: { disk: 2 }, labels: { zone: "b" } })];
+  [head, member] = [
+    cluster.nodes[0] as mobula.TestNode,
+    await cluster.addNode({ resources: { disk: 2 }, labels: { zone: "b" } }),
+  ];
   await mobula.init({ address: cluster.address });
 });
 after(() => cluster.stop());
@@ -32,7 +35,10 @@ async function until<T>(read: () => Promise<T>, isSo: (value: T) => boolean): Pr
 }
 
 test("tasks run in the bundle that they name, until the group is removed", async () => {
-  const group = await mobula.placementGroup([{ numCpus: 1 }, { numCpus: 1, resources: { disk: 1 } }], { strategy: "strictSpread", name: "pair" });
+  const group = await mobula.placementGroup([{ numCpus: 1 }, { numCpus: 1, resources: { disk: 1 } }], {
+    strategy: "strictSpread",
+    name: "pair",
+  });
   assert.deepEqual(group.nodeIds, [head.id, member.id]);
   assert.deepEqual(await mobula.getPlacementGroup("pair"), group);
   assert.deepEqual(
@@ -67,7 +73,9 @@ test("bundles choose the head by its role, and a node by its address", async () 
 });
 
 test("a group that is not reserved in time is removed", async () => {
-  await assert.rejects(mobula.placementGroup([{ numCpus: 64 }], { name: "huge", timeoutMs: 20 }), { code: "GET_TIMEOUT" });
+  await assert.rejects(mobula.placementGroup([{ numCpus: 64 }], { name: "huge", timeoutMs: 20 }), {
+    code: "GET_TIMEOUT",
+  });
   await assert.rejects(mobula.getPlacementGroup("huge"), { code: "NOT_FOUND" });
 });
 
@@ -97,7 +105,9 @@ test("lists have the actors and tasks of every node", async () => {
 
 test("a list of several pages is complete, and a limit cuts it", async () => {
   const labels = Object.fromEntries(Array.from({ length: 40 }, (_, i) => [`label${i}`, "x".repeat(250)]));
-  const refs = Array.from({ length: 120 }, () => parentPid.options({ name: "paged", labels, scheduling: { nodeId: head.id } }).remote());
+  const refs = Array.from({ length: 120 }, () =>
+    parentPid.options({ name: "paged", labels, scheduling: { nodeId: head.id } }).remote(),
+  );
   await get(refs);
   const ids = (await mobula.listTasks()).filter(({ name }) => name === "paged").map(({ id }) => id);
   assert.deepEqual(ids.sort(), refs.map(({ id }) => id.slice(0, 32)).sort());
@@ -122,7 +132,12 @@ test("the node sums counters over processes, and drops the gauges of a process t
   metrics.counter("orders", { tags: ["shop"] }).add(1, { shop: "north" });
   const total = /^ray_orders_total\{.*shop="north".*\} 3$/m;
   const page = await until(scrape, (text) => total.test(text));
-  for (const line of [/^ray_stock\{.*\} 5$/m, /^ray_weight_bucket\{.*le="1(\.0)?".*\} 1$/m, /^ray_weight_count.* 3$/m, /^ray_weight_sum.* 11\.5$/m]) {
+  for (const line of [
+    /^ray_stock\{.*\} 5$/m,
+    /^ray_weight_bucket\{.*le="1(\.0)?".*\} 1$/m,
+    /^ray_weight_count.* 3$/m,
+    /^ray_weight_sum.* 11\.5$/m,
+  ]) {
     assert.match(page, line);
   }
   mobula.kill(meter);
@@ -135,7 +150,10 @@ test("options that cannot be honoured are refused", async () => {
     () => mobula.placementGroup([{}]),
     () => mobula.placementGroup([{ CPU: 1 } as never]),
     () => mobula.placementGroup([{ numCpus: 1 }], { strategy: "PACK" as never }),
-    () => parentPid.options({ scheduling: { placementGroup: { id: head.id, nodeIds: [] }, captureChildTasks: true } as never }),
+    () =>
+      parentPid.options({
+        scheduling: { placementGroup: { id: head.id, nodeIds: [] }, captureChildTasks: true } as never,
+      }),
     () => get(parentPid.options({ concurrencyGroup: "io" } as never).remote()),
     () => mobula.listTasks({ state: "RUNNING" as never }),
     () => mobula.listActors({ limit: 0 }),
@@ -160,7 +178,10 @@ test("spread tasks run on every node, although the first node is idle", async ()
 test("a result that is lost with its node is reconstructed if its task has retries", async () => {
   const resources = { spare: 1 };
   const lost = await cluster.addNode({ resources });
-  const [retried, once] = [ones.options({ resources }).remote(1 << 18), ones.options({ resources, maxRetries: 0 }).remote(1 << 18)];
+  const [retried, once] = [
+    ones.options({ resources }).remote(1 << 18),
+    ones.options({ resources, maxRetries: 0 }).remote(1 << 18),
+  ];
   await get([sum.options({ resources }).remote(retried), sum.options({ resources }).remote(once)]);
   await lost.kill();
   await cluster.addNode({ resources });

@@ -24,8 +24,12 @@ after(async () => {
 test("a task has the directory and the variables that it asks for", async () => {
   const { surroundings } = remote;
   assert.deepEqual(await mobula.get(surroundings.remote()), [process.cwd(), ""]);
-  assert.deepEqual(await mobula.get(surroundings.options({ env: { COLOUR: "blue" } }).remote()), [process.cwd(), "blue"]);
-  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula")); // Workers import the package from where they start.
+  assert.deepEqual(await mobula.get(surroundings.options({ env: { COLOUR: "blue" } }).remote()), [
+    process.cwd(),
+    "blue",
+  ]);
+  // Workers import the package from where they start.
+  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula"));
   const elsewhere = surroundings.options({ workingDir: directory, env: { COLOUR: "red" } });
   assert.deepEqual(await mobula.get(elsewhere.remote()), [directory, "red"]);
 });
@@ -41,7 +45,8 @@ test("a task with a higher priority starts first", async () => {
 });
 
 test("a priority is an integer from -9 to 9, and a job's default is MOBULA_PRIORITY", (t) => {
-  for (const priority of [10, -10, 0.5]) assert.throws(() => remote.square.options({ priority }), { code: "INVALID_ARGUMENT" });
+  for (const priority of [10, -10, 0.5])
+    assert.throws(() => remote.square.options({ priority }), { code: "INVALID_ARGUMENT" });
   t.after(() => Reflect.deleteProperty(process.env, "MOBULA_PRIORITY"));
   process.env.MOBULA_PRIORITY = "-4";
   assert.deepEqual([jobPriority(undefined), jobPriority(0)], [-4, 0]);
@@ -53,7 +58,9 @@ test("work goes to the node that it names", async () => {
   const { square } = remote;
   assert.equal(await mobula.get(square.options({ scheduling: { nodeId: cluster.nodeId } }).remote(3)), 9);
   assert.equal(await mobula.get(square.options({ scheduling: "spread" }).remote(3)), 9);
-  await assert.rejects(mobula.get(square.options({ scheduling: { nodeId: "0".repeat(32) } }).remote(3)), { execution: "not executed" });
+  await assert.rejects(mobula.get(square.options({ scheduling: { nodeId: "0".repeat(32) } }).remote(3)), {
+    execution: "not executed",
+  });
   assert.throws(() => square.options({ scheduling: { nodeId: "here" } }), { code: "INVALID_ARGUMENT" });
 });
 
@@ -62,7 +69,9 @@ test("a label selector that a node would misread gets one warning", (t) => {
   const select = (zone: unknown) => remote.square.options({ labelSelector: { zone: zone as string } });
   for (const valid of ["a", "!a", "", "in(a, b)", "!in(a)", "exists()", "!exists()"]) select(valid);
   for (const misread of ["notin(a)", "notin(a)", "in(a", ["a", "b"]]) select(misread);
-  const quoted = warn.mock.calls.map((call) => /takes "(.*)" as a plain value of zone/.exec(String(call.arguments[0]))?.[1]);
+  const quoted = warn.mock.calls.map(
+    (call) => /takes "(.*)" as a plain value of zone/.exec(String(call.arguments[0]))?.[1],
+  );
   assert.deepEqual(quoted, ["notin(a)", "in(a", "a,b"]);
   assert.throws(() => remote.square.options({ labelSelector: "zone=a" as never }), { code: "INVALID_ARGUMENT" });
 });

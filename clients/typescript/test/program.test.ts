@@ -15,12 +15,19 @@ const run = promisify(execFile);
 const index = new URL("../src/index.js", import.meta.url).href;
 
 /** Runs a program that has a node of its own; its temporary files are in a directory that must be empty in the end. */
-async function program(text: string, environment: Record<string, string> = {}): Promise<{ stdout: string; stderr: string; code: number }> {
+async function program(
+  text: string,
+  environment: Record<string, string> = {},
+): Promise<{ stdout: string; stderr: string; code: number }> {
   const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
   const whole = `import * as mobula from ${JSON.stringify(index)};\n${text}`;
   const env = { ...process.env, MOBULA_ADDRESS: "", TMPDIR: directory, ...environment };
   try {
-    const ended = await run(process.execPath, ["--input-type=module", "-e", whole], { cwd: TESTS, env, timeout: 120_000 }).then(
+    const ended = await run(process.execPath, ["--input-type=module", "-e", whole], {
+      cwd: TESTS,
+      env,
+      timeout: 120_000,
+    }).then(
       (output) => ({ ...output, code: 0 }),
       (error) => error as { stdout: string; stderr: string; code: number },
     );
@@ -123,7 +130,10 @@ test("the driver of a stopped job learns who stopped it", async () => {
 });
 
 test("what is missing is said", async () => {
-  await assert.rejects(mobula.init({ address: "/nowhere" }), { code: "UNAVAILABLE", message: "no node runs at /nowhere" });
+  await assert.rejects(mobula.init({ address: "/nowhere" }), {
+    code: "UNAVAILABLE",
+    message: "no node runs at /nowhere",
+  });
   const { stderr } = await program("await mobula.init();", { MOBULA_BINARY: "/nowhere/mobula" });
   assert.match(stderr, /MOBULA_BINARY=\/nowhere\/mobula is not a program/);
 });

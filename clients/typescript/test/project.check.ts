@@ -42,10 +42,17 @@ async function runMain(...nodes: readonly mobula.TestNode[]): Promise<unknown[]>
 }
 
 before(async () => {
-  Object.assign(process.env, { npm_config_offline: "true", npm_config_cache: join(home, "cache"), npm_config_update_notifier: "false" });
+  Object.assign(process.env, {
+    npm_config_offline: "true",
+    npm_config_cache: join(home, "cache"),
+    npm_config_update_notifier: "false",
+  });
   write("package/package.json", '{ "name": "greeting", "version": "1.0.0", "type": "module", "main": "index.js" }');
   write("package/index.js", 'export const word = "from the lock file";');
-  write("app/package.json", JSON.stringify({ type: "module", dependencies: { mobula: "file:vendor/mobula", greeting: "file:greeting.tgz" } }));
+  write(
+    "app/package.json",
+    JSON.stringify({ type: "module", dependencies: { mobula: "file:vendor/mobula", greeting: "file:greeting.tgz" } }),
+  );
   write("app/main.js", MAIN);
   write("app/secret.txt", "");
   installPackage(join(project, "vendor", "mobula"));
@@ -88,7 +95,16 @@ test("tasks fail with npm's error if the installation fails", async () => {
 
 test("a project that other machines could not install is refused", async () => {
   const directory = join(home, "package");
-  await assert.rejects(mobula.init({ project: { directory } }), { code: "RUNTIME_ENV", message: /has no package-lock.json/ });
-  write("package/package-lock.json", JSON.stringify({ packages: { "node_modules/near": { resolved: "../near", link: true } } }));
-  await assert.rejects(mobula.init({ project: { directory } }), { code: "RUNTIME_ENV", message: /from \.\.\/near, which is outside the project/ });
+  await assert.rejects(mobula.init({ project: { directory } }), {
+    code: "RUNTIME_ENV",
+    message: /has no package-lock.json/,
+  });
+  write(
+    "package/package-lock.json",
+    JSON.stringify({ packages: { "node_modules/near": { resolved: "../near", link: true } } }),
+  );
+  await assert.rejects(mobula.init({ project: { directory } }), {
+    code: "RUNTIME_ENV",
+    message: /from \.\.\/near, which is outside the project/,
+  });
 });

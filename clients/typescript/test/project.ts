@@ -24,10 +24,23 @@ export function emptyProject(t: TestContext, files: Record<string, string>): Pro
     mkdirSync(dirname(join(directory, name)), { recursive: true });
     writeFileSync(join(directory, name), text);
   }
-  const inherited = Object.entries(process.env).filter(([name]) => !/^(npm_(package|lifecycle|config_(local_)?prefix)|NODE_TEST_|OTEL_)/.test(name));
-  const env = { ...Object.fromEntries(inherited), MOBULA_ADDRESS: "", npm_config_audit: "false", npm_config_update_notifier: "false" };
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !/^(npm_(package|lifecycle|config_(local_)?prefix)|NODE_TEST_|OTEL_)/.test(name),
+  );
+  const env = {
+    ...Object.fromEntries(inherited),
+    MOBULA_ADDRESS: "",
+    npm_config_audit: "false",
+    npm_config_update_notifier: "false",
+  };
   const sh: Project["sh"] = async (commands, variables) =>
-    (await promisify(execFile)("sh", ["-ec", commands], { cwd: directory, env: { ...env, ...variables }, timeout: 800_000 })).stdout;
+    (
+      await promisify(execFile)("sh", ["-ec", commands], {
+        cwd: directory,
+        env: { ...env, ...variables },
+        timeout: 800_000,
+      })
+    ).stdout;
   return { directory, sh };
 }
 

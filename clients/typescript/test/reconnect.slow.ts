@@ -11,7 +11,18 @@ import { session } from "../src/calls.js";
 import * as mobula from "../src/index.js";
 import { installPackage } from "./cluster.js";
 import { eventually } from "./framework.js";
-import { add, durable, type Journal, Journals, type Node, reaches, recordStates, startNodes, TOKEN, underLoad } from "./service.js";
+import {
+  add,
+  durable,
+  type Journal,
+  Journals,
+  type Node,
+  reaches,
+  recordStates,
+  startNodes,
+  TOKEN,
+  underLoad,
+} from "./service.js";
 
 const ROLES = ["third", "old", "new"];
 

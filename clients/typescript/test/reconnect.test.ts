@@ -34,5 +34,6 @@ test("after a restart of its node, a driver has lost its refs and keeps its deta
 });
 
 test("a list of addresses has addresses of one kind", () => {
-  for (const list of ["/a,", "/a,local", "mobula://a,b", "/a,mobula://b"]) assert.throws(() => splitAddresses(list), { code: "INVALID_ARGUMENT" });
+  for (const list of ["/a,", "/a,local", "mobula://a,b", "/a,mobula://b"])
+    assert.throws(() => splitAddresses(list), { code: "INVALID_ARGUMENT" });
 });

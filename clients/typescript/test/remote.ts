@@ -10,12 +10,15 @@ export const square = mobula.remote("square", (x: number) => x * x);
 export const pid = mobula.remote("pid", () => process.pid);
 
 /** Appends its number to a file, and then crashes, never yields to the event loop again, or returns the number. */
-export const note = mobula.remote("note", (path: string, number: number, behaviour: "crashes" | "is stuck" | "returns") => {
-  appendFileSync(path, `${number}\n`);
-  if (behaviour === "crashes") process.kill(process.pid, "SIGKILL");
-  if (behaviour !== "returns") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
-  return number;
-});
+export const note = mobula.remote(
+  "note",
+  (path: string, number: number, behaviour: "crashes" | "is stuck" | "returns") => {
+    appendFileSync(path, `${number}\n`);
+    if (behaviour === "crashes") process.kill(process.pid, "SIGKILL");
+    if (behaviour !== "returns") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    return number;
+  },
+);
 
 export function twice(x: number): number {
   return 2 * x;
@@ -30,7 +33,10 @@ export const sumOfSquares = mobula.remote("sumOfSquares", async (n: number): Pro
 });
 
 /** Has a task for each level, of which each waits for the next. */
-export const depth = mobula.remote("depth", async (n: number): Promise<number> => (n === 0 ? 0 : 1 + (await mobula.get(depth.remote(n - 1)))));
+export const depth = mobula.remote(
+  "depth",
+  async (n: number): Promise<number> => (n === 0 ? 0 : 1 + (await mobula.get(depth.remote(n - 1)))),
+);
 
 export const fail = mobula.remote("fail", (): never => {
   throw new RangeError("too far", { cause: new Error("the map ends here") });
@@ -49,7 +55,10 @@ export const wait = mobula.remote("wait", async (file: string) => {
   writeFileSync(file, String(signal.reason));
 });
 
-export const options = mobula.remote("options", (first: number, rest?: Record<string, unknown>) => [first, rest ?? null]);
+export const options = mobula.remote("options", (first: number, rest?: Record<string, unknown>) => [
+  first,
+  rest ?? null,
+]);
 
 export class Account {
   readonly owner: string;
@@ -101,7 +110,10 @@ export const breaks = mobula.remote("breaks", function* () {
   throw new Error("no more");
 });
 
-export const divide = mobula.remote("divide", (a: number, b: number): [quotient: number, rest: number] => [Math.floor(a / b), a % b]);
+export const divide = mobula.remote("divide", (a: number, b: number): [quotient: number, rest: number] => [
+  Math.floor(a / b),
+  a % b,
+]);
 
 export class Teller {
   *tell(...words: string[]): Generator<string> {
@@ -178,7 +190,10 @@ export const Probe = mobula.actor(
   },
 );
 
-/** Sends requests to the thread pool until the library of lost-wakeup.test.ts has dropped three wakeups. Reports whether that happened. */
+/**
+ * Sends requests to the thread pool until the library of lost-wakeup.test.ts has dropped three wakeups. Reports whether
+ * that happened.
+ */
 export const readWithLostWakeup = mobula.remote("readWithLostWakeup", async () => {
   let lost = 0; // A thread that is still awake could hide a single loss.
   for (let i = 0; i < 1000 && lost < 3; i++) {

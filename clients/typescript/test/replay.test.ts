@@ -74,7 +74,9 @@ test(
   async (t) => {
     const { directory, sh } = project(t, { "driver.mjs": DRIVER, "replay.mjs": REPLAY });
     await sh("node driver.mjs > digests.json", { MOBULA_SAVE_FAILED_TASKS: "saved" });
-    const modes = readdirSync(join(directory, "saved")).map((name) => statSync(join(directory, "saved", name)).mode & 0o777);
+    const modes = readdirSync(join(directory, "saved")).map(
+      (name) => statSync(join(directory, "saved", name)).mode & 0o777,
+    );
     assert.deepEqual(modes, Array(13).fill(0o600));
     const stops = Array.from({ length: 11 }, (_, seed) => ["hashAndChange", seed]);
     assert.deepEqual(JSON.parse(await sh("node replay.mjs", { MOBULA_SAVE_FAILED_TASKS: "driver.mjs/below" })), stops);
@@ -100,7 +102,9 @@ const services = setup("services", (word: string, { defer, use }) => {
 
 test("a replay runs inside a set-up, which is torn down also after a failure", async () => {
   const fails = (_items: unknown, _divisor: unknown) => assert.fail(services.get());
-  await assert.rejects(replay(sample("typescript"), { function: fails, setup: services.with("configured") }), { message: "configured" });
+  await assert.rejects(replay(sample("typescript"), { function: fails, setup: services.with("configured") }), {
+    message: "configured",
+  });
   assert.deepEqual(events, ["middleware", "teardown"]);
   assert.throws(() => services.get(), /has not run in this process/);
 });
@@ -108,7 +112,10 @@ test("a replay runs inside a set-up, which is torn down also after a failure", a
 test("an unsuitable file is refused", async (t) => {
   const refusal = (message: RegExp) => ({ code: "INVALID_ARGUMENT", message });
   for (const other of [(items: unknown) => items, (divisor: unknown, items: unknown) => [divisor, items]]) {
-    await assert.rejects(replay(sample("typescript"), { function: other }), refusal(/signature .* was \(items, divisor\)/));
+    await assert.rejects(
+      replay(sample("typescript"), { function: other }),
+      refusal(/signature .* was \(items, divisor\)/),
+    );
   }
   await assert.rejects(replay(sample("typescript")), { code: "NOT_FOUND" });
   await assert.rejects(replay(sample("go")), refusal(/in a Go program/));

@@ -71,7 +71,10 @@ export function reaches(state: mobula.ConnectionState): Promise<boolean> {
   return eventually(`the connection is ${state}`, () => mobula.connectionState() === state);
 }
 
-/** Sends requests before, during and after an event, and fails if one fails. The actor always has calls, and refs always span the event. */
+/**
+ * Sends requests before, during and after an event, and fails if one fails. The actor always has calls, and refs always
+ * span the event.
+ */
 export async function underLoad(journal: mobula.Actor<Journal>, event: () => Promise<unknown>): Promise<void> {
   let [isOver, appended, served] = [false, 0, 0];
   const append = () => mobula.get(journal.append.remote(++appended));

@@ -12,7 +12,12 @@ import { eventually, long } from "./framework.js";
 import { project } from "./project.js";
 
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
-const config: app.Config = { log: join(directory, "log"), password: "secret", since: new Date(5), outage: join(directory, "outage") };
+const config: app.Config = {
+  log: join(directory, "log"),
+  password: "secret",
+  since: new Date(5),
+  outage: join(directory, "outage"),
+};
 const log = () => readFileSync(config.log, "utf8");
 
 before(() => testNode({ numCpus: 1, setup: app.services.with(config) }));
@@ -24,7 +29,10 @@ after(async () => {
 test("a failed set-up is torn down, fails calls with its error, and is tried again", async () => {
   writeFileSync(config.outage, "");
   await assert.rejects(app.double.call(1), (error: mobula.MobulaError) => {
-    assert.deepEqual([error.code, error.execution, error.cause instanceof app.TooLong], ["WORKER_START", "not executed", true]);
+    assert.deepEqual(
+      [error.code, error.execution, error.cause instanceof app.TooLong],
+      ["WORKER_START", "not executed", true],
+    );
     return /^the set-up .*application\.js#services has failed: TooLong: the limit is 9$/.test(error.message);
   });
   assert.equal(log(), "second first ");
@@ -36,7 +44,10 @@ test("a set-up runs once with its configuration, and its middleware surrounds ta
   await assert.rejects(app.double.call(-1), /negative/, "middleware cannot hide an error");
   const seen = await app.inspect.call();
   assert.deepEqual([seen.config, seen.setups], [config, 1]);
-  assert.equal(seen.calls.slice(-6).join(), "outer double,inner double,inner saw an error,outer saw an error,outer inspect,inner inspect");
+  assert.equal(
+    seen.calls.slice(-6).join(),
+    "outer double,inner double,inner saw an error,outer saw an error,outer inspect,inner inspect",
+  );
   assert.doesNotMatch(seen.variables, /SETUP/);
   await assert.rejects(app.pair.call(1), /middleware returned without calling next/);
 });
@@ -51,7 +62,8 @@ test("a set-up that is used wrongly says what to do", async () => {
 });
 
 test("at shutdown, an actor is disposed of before its worker's set-up is torn down", async () => {
-  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula")); // Workers import the package from where they start.
+  // Workers import the package from where they start.
+  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula"));
   const journal = app.Journal.options({ workingDir: directory }).remote(config.log);
   await journal.add.call("disposed");
   writeFileSync(config.log, "");
@@ -70,11 +82,15 @@ await mobula.init({ numCpus: 1, setup: services.with() });
 console.log(await pid.call());
 `;
 
-test("a teardown that hangs is reported, and its worker is killed", long("it waits for the limit of five seconds"), async (t) => {
-  const [pid, ...rest] = (await project(t, { "driver.mjs": HANGS }).sh("node driver.mjs 2>&1")).split("\n");
-  assert.match(rest.join(), /The teardown of the set-up function is still running/);
-  assert.ok(!lives(Number(pid)));
-});
+test(
+  "a teardown that hangs is reported, and its worker is killed",
+  long("it waits for the limit of five seconds"),
+  async (t) => {
+    const [pid, ...rest] = (await project(t, { "driver.mjs": HANGS }).sh("node driver.mjs 2>&1")).split("\n");
+    assert.match(rest.join(), /The teardown of the set-up function is still running/);
+    assert.ok(!lives(Number(pid)));
+  },
+);
 
 const FAILS = `
 import * as mobula from "mobula";

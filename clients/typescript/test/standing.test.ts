@@ -15,9 +15,24 @@ let head: NodeProcess;
 let address = "";
 
 before(async () => {
-  Object.assign(process.env, { XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, TMPDIR: home, MOBULA_ADDRESS: "", RAY_ADDRESS: "" });
-  const env = { ...process.env, CUDA_VISIBLE_DEVICES: "5,GPU-abc", AWS_REGION: "node", HF_TOKEN: "node", MOBULA_JOIN_TOKEN: "secret" };
-  head = await new NodeProcess(program, ["up", "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "2"], { env, parent: dirname(home) }).ready();
+  Object.assign(process.env, {
+    XDG_STATE_HOME: home,
+    XDG_RUNTIME_DIR: home,
+    TMPDIR: home,
+    MOBULA_ADDRESS: "",
+    RAY_ADDRESS: "",
+  });
+  const env = {
+    ...process.env,
+    CUDA_VISIBLE_DEVICES: "5,GPU-abc",
+    AWS_REGION: "node",
+    HF_TOKEN: "node",
+    MOBULA_JOIN_TOKEN: "secret",
+  };
+  head = await new NodeProcess(program, ["up", "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "2"], {
+    env,
+    parent: dirname(home),
+  }).ready();
   address = head.joinArguments()[1] ?? "";
 });
 afterEach(() => mobula.shutdown());
@@ -36,7 +51,10 @@ test("init finds this machine's node by host and port, by auto, and by RAY_ADDRE
   const node = await nodeOf({ address: head.directory });
   assert.equal(await nodeOf({ address }), node);
   assert.equal(await nodeOf({ address: "auto" }), node);
-  await assert.rejects(mobula.init({ address: "127.0.0.1:1" }), { code: "UNAVAILABLE", message: /mobula join 127\.0\.0\.1:1/ });
+  await assert.rejects(mobula.init({ address: "127.0.0.1:1" }), {
+    code: "UNAVAILABLE",
+    message: /mobula join 127\.0\.0\.1:1/,
+  });
   process.env.RAY_ADDRESS = address;
   t.after(() => delete process.env.RAY_ADDRESS);
   assert.equal(await nodeOf({}), node);
@@ -64,7 +82,11 @@ test("init warns of options that a running node cannot honour, and of unknown on
 
 test("workers inherit the environment of their node, and the job's values win", async () => {
   await mobula.init({ address, workerEnv: { HF_TOKEN: "job" } });
-  assert.deepEqual(await mobula.get(variables.remote(["AWS_REGION", "HF_TOKEN", "MOBULA_JOIN_TOKEN"])), ["node", "job", "unset"]);
+  assert.deepEqual(await mobula.get(variables.remote(["AWS_REGION", "HF_TOKEN", "MOBULA_JOIN_TOKEN"])), [
+    "node",
+    "job",
+    "unset",
+  ]);
 });
 
 test("a worker sees only its own GPUs, by CUDA's names", long("it starts six workers"), async () => {

@@ -33,7 +33,9 @@ test("what a function yields is read while it runs", async () => {
 test("streams of Python and of actors are read likewise", async () => {
   const letters = mobula.pythonFunction<(n: number) => Iterable<string>>("functions", "letters");
   assert.deepEqual(await all(letters.stream(3)), ["a", "b", "c"]);
-  const teller = mobula.typescriptClass<remote.Teller, []>(new URL("remote.js", import.meta.url).href, "Teller").remote();
+  const teller = mobula
+    .typescriptClass<remote.Teller, []>(new URL("remote.js", import.meta.url).href, "Teller")
+    .remote();
   assert.deepEqual(await all(teller.tell.stream("so", "it", "goes")), ["so", "it", "goes"]);
 });
 
@@ -61,6 +63,9 @@ test("items may be taken as refs, and passed on", async () => {
 test("each of several results has a ref of its own", async () => {
   const [quotient, rest] = remote.divide.options({ numReturns: 2 }).remote(17, 5);
   assert.deepEqual([await mobula.get(rest), await mobula.get(remote.square.remote(quotient))], [2, 9]);
-  await assert.rejects(mobula.get(remote.divide.options({ numReturns: 3 }).remote(17, 5)), /for 3 results.*a list of 2/);
+  await assert.rejects(
+    mobula.get(remote.divide.options({ numReturns: 3 }).remote(17, 5)),
+    /for 3 results.*a list of 2/,
+  );
   await assert.rejects(mobula.get(remote.count.remote(3)), /yields: call it as a stream/);
 });

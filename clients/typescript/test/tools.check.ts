@@ -7,7 +7,8 @@ import { emptyProject, PACKAGE } from "./project.js";
 
 const FILES = {
   "package.json": JSON.stringify({ type: "module", devDependencies: { esbuild: "0.28.2", vitest: "4.1.12" } }),
-  "vitest.config.ts": 'export default { resolve: { alias: { "@helper": new URL("helper.ts", import.meta.url).pathname } } };',
+  "vitest.config.ts":
+    'export default { resolve: { alias: { "@helper": new URL("helper.ts", import.meta.url).pathname } } };',
   "tsconfig.json": JSON.stringify({ compilerOptions: { paths: { "@helper": ["./helper.ts"] } } }),
   "helper.ts": `import * as mobula from "mobula";
     export function task<F extends mobula.AnyFunction>(name: string, code: F) {
@@ -47,7 +48,12 @@ test("programs work with the usual tools", async (t) => {
 
   await t.test("bundles of esbuild run in both formats, without node_modules", async () => {
     const bundle = "node_modules/.bin/esbuild main.ts --bundle --platform=node --log-level=warning";
-    assert.equal(await sh(`${bundle} --format=esm --outfile=out/app.mjs 2>&1; ${bundle} --format=cjs --minify --outfile=out/app.cjs 2>&1`), "");
+    assert.equal(
+      await sh(
+        `${bundle} --format=esm --outfile=out/app.mjs 2>&1; ${bundle} --format=cjs --minify --outfile=out/app.cjs 2>&1`,
+      ),
+      "",
+    );
     const MOBULA_BINARY = join(PACKAGE, "..", "..", "bin", "mobula");
     const printed = await sh("rm -r node_modules; node out/app.mjs esm; node out/app.cjs cjs", { MOBULA_BINARY });
     assert.equal(printed, "[ 9, 'esm' ]\n[ 9, 'cjs' ]\n");
@@ -56,8 +62,19 @@ test("programs work with the usual tools", async (t) => {
 
 test("the package.json for git URLs agrees with the package's own", () => {
   const own = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
-  const root = JSON.parse(readFileSync(join(PACKAGE, "..", "..", "package.json"), "utf8").replaceAll("clients/typescript/", ""));
-  for (const key of ["name", "version", "engines", "exports", "bin", "dependencies", "peerDependencies", "peerDependenciesMeta"]) {
+  const root = JSON.parse(
+    readFileSync(join(PACKAGE, "..", "..", "package.json"), "utf8").replaceAll("clients/typescript/", ""),
+  );
+  for (const key of [
+    "name",
+    "version",
+    "engines",
+    "exports",
+    "bin",
+    "dependencies",
+    "peerDependencies",
+    "peerDependenciesMeta",
+  ]) {
     assert.deepEqual(root[key], own[key], key);
   }
 });

@@ -10,8 +10,10 @@ const INSTALL = `node "${PACKAGE}/pack.js" .; npm install --silent --ignore-scri
 
 const JEST_FILES = {
   "tsconfig.json": JSON.stringify({ compilerOptions: { paths: { "@helper": ["./helper.ts"] } } }),
-  "jest.config.js": 'module.exports = { transform: { "\\\\.ts$": "./transform.js" }, moduleNameMapper: { "^@helper$": "<rootDir>/helper.ts" } };',
-  "transform.js": 'exports.process = (code) => require("esbuild").transformSync(code, { loader: "ts", format: "cjs" });',
+  "jest.config.js":
+    'module.exports = { transform: { "\\\\.ts$": "./transform.js" }, moduleNameMapper: { "^@helper$": "<rootDir>/helper.ts" } };',
+  "transform.js":
+    'exports.process = (code) => require("esbuild").transformSync(code, { loader: "ts", format: "cjs" });',
   "helper.ts": `import * as mobula from "mobula";
     export const task = (name: string, code: mobula.AnyFunction) => mobula.remote(name, code);`,
   "tools.ts": `import { task } from "@helper";
@@ -44,7 +46,10 @@ for (const jest of ["29.7.0", "30.2.0"]) {
   test(`Jest ${jest} runs tasks of JavaScript modules, of TypeScript modules and of the test file`, async (t) => {
     const { sh } = emptyProject(t, { ...JEST_FILES, "package.json": JSON.stringify({ devDependencies: { jest } }) });
     await sh(INSTALL);
-    assert.match(await sh("node_modules/.bin/jest --runInBand --no-color --testTimeout 120000 2>&1", { MOBULA_BINARY }), /Tests: +2 passed/);
+    assert.match(
+      await sh("node_modules/.bin/jest --runInBand --no-color --testTimeout 120000 2>&1", { MOBULA_BINARY }),
+      /Tests: +2 passed/,
+    );
   });
 }
 
@@ -64,7 +69,10 @@ test("bundles of webpack compile without warnings, and run without node_modules"
   await sh(INSTALL);
   assert.equal((await sh("node build.cjs")).trim(), "");
   assert.equal(
-    await sh("rm -r node_modules; node production/app.cjs; node development/app.cjs", { MOBULA_BINARY, FORCE_COLOR: "0" }),
+    await sh("rm -r node_modules; node production/app.cjs; node development/app.cjs", {
+      MOBULA_BINARY,
+      FORCE_COLOR: "0",
+    }),
     "49 1\n49 1\n",
   );
 });

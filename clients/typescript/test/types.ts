@@ -70,6 +70,9 @@ export async function pointers(stored: Board): Promise<[Board, number, [number, 
   return [board, ...results];
 }
 
-export function forward<F extends (...args: never[]) => unknown>(f: mobula.Remote<F, object>, args: mobula.Arguments<Parameters<F>>): unknown {
+export function forward<F extends (...args: never[]) => unknown>(
+  f: mobula.Remote<F, object>,
+  args: mobula.Arguments<Parameters<F>>,
+): unknown {
   return f.remote(...args);
 }

@@ -28,11 +28,19 @@ test("a value is read as structuredClone copies it, and its portable form is unc
     try {
       portable = packPortable(value);
     } catch (error) {
-      assert.throws(() => unpackPortable(both, noRefs), { code: "BAD_VALUE", message: (error as Error).message.toWellFormed() }, `seed ${seed}`);
+      assert.throws(
+        () => unpackPortable(both, noRefs),
+        { code: "BAD_VALUE", message: (error as Error).message.toWellFormed() },
+        `seed ${seed}`,
+      );
       continue;
     }
     portables++;
-    assert.deepEqual([both.meta, both.buffers.slice(0, portable.buffers.length)], [portable.meta, portable.buffers], `seed ${seed}`);
+    assert.deepEqual(
+      [both.meta, both.buffers.slice(0, portable.buffers.length)],
+      [portable.meta, portable.buffers],
+      `seed ${seed}`,
+    );
   }
   assert.ok(portables > SEEDS / 6 && portables < (SEEDS * 5) / 6, `${portables} values were portable`);
 });
@@ -62,10 +70,17 @@ test("a damaged JavaScript form is refused, or read as some value", () => {
 
 test("Buffers, refs and the classes of this package keep their types", async () => {
   const values = [
-    [Buffer.from("small"), Buffer.alloc(5000, 1), new mobula.Time(1, 2), new mobula.Duration(3n), new mobula.Complex(1, 2, 32)],
+    [
+      Buffer.from("small"),
+      Buffer.alloc(5000, 1),
+      new mobula.Time(1, 2),
+      new mobula.Duration(3n),
+      new mobula.Complex(1, 2, 32),
+    ],
     [new mobula.Tensor("float32", [1], new Uint8Array(4)), new mobula.ProtobufMessage("a.B", new Uint8Array(5000))],
   ].flat();
-  for (const value of values) assert.deepEqual([roundTrip(value), roundTrip(new Set([value]))], [value, new Set([value])]);
+  for (const value of values)
+    assert.deepEqual([roundTrip(value), roundTrip(new Set([value]))], [value, new Set([value])]);
   const [inner] = (await mobula.get(echo.remote(new Set([await mobula.put(7n)])))) as Set<mobula.Ref<bigint>>;
   assert.equal(await mobula.get(inner as mobula.Ref<bigint>), 7n);
 });
@@ -77,7 +92,10 @@ test("plain data has no second form, and large data is sent once", () => {
 });
 
 test("functions and instances of classes are refused with their place", () => {
-  assert.throws(() => pack({ set: new Set([{ f: () => 1 }]) }), { code: "BAD_VALUE", message: /^value\.set\[0\]\.f is a function/ });
+  assert.throws(() => pack({ set: new Set([{ f: () => 1 }]) }), {
+    code: "BAD_VALUE",
+    message: /^value\.set\[0\]\.f is a function/,
+  });
   assert.throws(() => pack([new URL("file:///")]), { code: "BAD_VALUE", message: /^value\[0\] is a URL/ });
 });
 

@@ -4,7 +4,16 @@ import { test } from "node:test";
 import { MobulaError, RemoteError } from "../src/errors.js";
 import { unpack } from "../src/values/read.js";
 import { ids, open } from "../src/values/stored.js";
-import { Complex, Duration, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "../src/values/types.js";
+import {
+  Complex,
+  Duration,
+  type ElementType,
+  Float,
+  ProtobufMessage,
+  Tensor,
+  Time,
+  TYPED_ARRAYS,
+} from "../src/values/types.js";
 import { type Named, packPortable as pack } from "../src/values/write.js";
 
 /** A value in the notation of tests/vectors/README.md. */
@@ -22,7 +31,9 @@ interface Vectors {
   stored_malformed: { name: string; stored: string }[];
 }
 
-const vectors = JSON.parse(readFileSync(new URL("../../../../tests/vectors/values.json", import.meta.url), "utf8")) as Vectors;
+const vectors = JSON.parse(
+  readFileSync(new URL("../../../../tests/vectors/values.json", import.meta.url), "utf8"),
+) as Vectors;
 
 class Name implements Named {
   constructor(
@@ -59,7 +70,9 @@ function value(noted: Noted, sent: boolean): unknown {
       return v.map((item: Noted) => value(item, sent));
     case "map": {
       const entries = v.map(([key, item]: Noted[]) => [value(key as Noted, sent), value(item as Noted, sent)]);
-      return entries.every(([key]: unknown[]) => typeof key === "string") ? Object.fromEntries(entries) : new Map(entries);
+      return entries.every(([key]: unknown[]) => typeof key === "string")
+        ? Object.fromEntries(entries)
+        : new Map(entries);
     }
     case "array": {
       const type = TYPED_ARRAYS[v.dtype as keyof typeof TYPED_ARRAYS];
@@ -92,7 +105,11 @@ test("values are written as the vectors say", () => {
   for (const v of vectors.values.filter((v) => !v.decode_only)) {
     const packed = pack(value(v.value, true), names);
     const got = [packed.meta, ...packed.buffers, ...packed.refs].map((b) => Buffer.from(b).toString("hex"));
-    assert.deepEqual(got, [v.meta, ...v.buffers, ...ids(hex(v.refs)).map((r) => Buffer.from(r).toString("hex"))], v.name);
+    assert.deepEqual(
+      got,
+      [v.meta, ...v.buffers, ...ids(hex(v.refs)).map((r) => Buffer.from(r).toString("hex"))],
+      v.name,
+    );
   }
 });
 
@@ -166,5 +183,9 @@ test("what cannot cross is refused with the path to it", () => {
       String(message),
     );
   const shared = [1];
-  assert.deepEqual(unpack(pack([shared, shared, deep(999)]), make), [[1], [1], deep(999)], "the same array twice is no cycle");
+  assert.deepEqual(
+    unpack(pack([shared, shared, deep(999)]), make),
+    [[1], [1], deep(999)],
+    "the same array twice is no cycle",
+  );
 });

@@ -10,6 +10,9 @@ test("the packed client and that of a git URL accept any TypeScript, and depend 
   for (const command of ["tar -xzOf mobula-[0-9]*.tgz package/package.json", `cat "${PACKAGE}/../../package.json"`]) {
     const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(await sh(command));
     assert.equal(peerDependencies.typescript, "*");
-    assert.doesNotMatch(Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).join(), /mobula/);
+    assert.doesNotMatch(
+      Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).join(),
+      /mobula/,
+    );
   }
 });

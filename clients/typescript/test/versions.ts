@@ -32,10 +32,26 @@ function stubs(): Record<string, string> {
   return Object.fromEntries(files);
 }
 
-/** Installs the packed packages into a project that has these packages. It then compiles programs and stubs, runs one program, and runs the generator. */
+/**
+ * Installs the packed packages into a project that has these packages. It then compiles programs and stubs, runs one
+ * program, and runs the generator.
+ */
 export async function useBeside(t: TestContext, packages: readonly string[]): Promise<void> {
-  const copied = ["test/types.ts", "test/traced.ts", "test/schemas/tools.ts", "test/schemas/refused.ts", "test/schemas/money.ts"];
-  const compilerOptions = { target: "es2022", module: "nodenext", types: ["node"], strict: true, rootDir: "test", outDir: "out" };
+  const copied = [
+    "test/types.ts",
+    "test/traced.ts",
+    "test/schemas/tools.ts",
+    "test/schemas/refused.ts",
+    "test/schemas/money.ts",
+  ];
+  const compilerOptions = {
+    target: "es2022",
+    module: "nodenext",
+    types: ["node"],
+    strict: true,
+    rootDir: "test",
+    outDir: "out",
+  };
   const { sh } = emptyProject(t, {
     "package.json": JSON.stringify({ type: "module" }),
     "tsconfig.json": JSON.stringify({ compilerOptions, include: ["test"] }),
@@ -44,9 +60,12 @@ export async function useBeside(t: TestContext, packages: readonly string[]): Pr
     ...Object.fromEntries(copied.map((name) => [name, read(name)])),
     ...stubs(),
   });
-  await sh(`node "${PACKAGE}/pack.js" .; npm install --save-dev --save-exact '${packages.join("' '")}'; npm install --prefer-offline mobula-*.tgz`);
+  await sh(
+    `node "${PACKAGE}/pack.js" .; npm install --save-dev --save-exact '${packages.join("' '")}'; npm install --prefer-offline mobula-*.tgz`,
+  );
 
-  // Before TypeScript 5.7, @bufbuild/protobuf needs skipLibCheck. That option is off here, because it would also hide errors in this package's types.
+  // Before TypeScript 5.7, @bufbuild/protobuf needs skipLibCheck. That option is off here, because it would also hide
+  // errors in this package's types.
   const errors = await sh("node_modules/.bin/tsc || true");
   assert.equal(errors.replace(/^node_modules\/@bufbuild\/.*'Uint8Array' is not generic\.\n/gm, ""), "");
   assert.equal(await sh("node out/main.js", { MOBULA_BINARY: "" }), "3 true\n");
@@ -55,5 +74,8 @@ export async function useBeside(t: TestContext, packages: readonly string[]): Pr
   const schema = read("test/schemas/tools.json");
   assert.equal(await generate("test/schemas/tools.ts"), schema.replace("./tools.js", "./out/schemas/tools.js"));
   assert.equal(await generate("--module ./tools.js loose.ts"), schema);
-  await assert.rejects(generate("test/schemas/refused.ts nowhere.ts"), { code: 2, stderr: read("test/schemas/refused.txt") });
+  await assert.rejects(generate("test/schemas/refused.ts nowhere.ts"), {
+    code: 2,
+    stderr: read("test/schemas/refused.txt"),
+  });
 }

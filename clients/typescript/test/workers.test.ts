@@ -40,23 +40,30 @@ test("tasks call each other, and release their CPUs while they wait", async () =
   assert.equal(await mobula.get(remote.depth.remote(depth), { timeoutMs: 60_000 }), depth);
 });
 
-test("tasks without retries fail only by their own fault", long("it runs 1,000 tasks, and replaces three workers"), async () => {
-  const path = join(directory, "runs");
-  const [stuck, crashing] = [900, [300, 600]];
-  const note = remote.note.options({ maxRetries: 0 });
-  const refs = Array.from({ length: 1000 }, (_, i) => note.remote(path, i, i === stuck ? "is stuck" : crashing.includes(i) ? "crashes" : "returns"));
-  const runs = () => (existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1).map(Number) : []);
-  await eventually("the stuck task has started", () => runs().includes(stuck));
-  for (const [i, ref] of refs.entries()) if (i === stuck) mobula.cancel(ref, { force: true });
-  for (const [i, ref] of refs.entries()) {
-    if (i === stuck || crashing.includes(i)) await assert.rejects(mobula.get(ref), { code: i === stuck ? "CANCELLED" : "WORKER_CRASHED" });
-    else assert.equal(await mobula.get(ref), i);
-  }
-  assert.deepEqual(
-    runs().sort((a, b) => a - b),
-    [...refs.keys()],
-  );
-});
+test(
+  "tasks without retries fail only by their own fault",
+  long("it runs 1,000 tasks, and replaces three workers"),
+  async () => {
+    const path = join(directory, "runs");
+    const [stuck, crashing] = [900, [300, 600]];
+    const note = remote.note.options({ maxRetries: 0 });
+    const refs = Array.from({ length: 1000 }, (_, i) =>
+      note.remote(path, i, i === stuck ? "is stuck" : crashing.includes(i) ? "crashes" : "returns"),
+    );
+    const runs = () => (existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1).map(Number) : []);
+    await eventually("the stuck task has started", () => runs().includes(stuck));
+    for (const [i, ref] of refs.entries()) if (i === stuck) mobula.cancel(ref, { force: true });
+    for (const [i, ref] of refs.entries()) {
+      if (i === stuck || crashing.includes(i))
+        await assert.rejects(mobula.get(ref), { code: i === stuck ? "CANCELLED" : "WORKER_CRASHED" });
+      else assert.equal(await mobula.get(ref), i);
+    }
+    assert.deepEqual(
+      runs().sort((a, b) => a - b),
+      [...refs.keys()],
+    );
+  },
+);
 
 test("an actor keeps its state in a process of its own", async () => {
   const [ann, bob] = [remote.RemoteAccount.remote("Ann"), remote.RemoteAccount.remote("Bob")];
@@ -132,7 +139,10 @@ test("by default an actor keeps no CPU, runs one call at a time, and dies with i
 });
 
 test("a restarted actor has a new state, and repeats an interrupted call on request", async () => {
-  const [probe, path] = [remote.Probe.options({ maxRestarts: 2, maxTaskRetries: 1 }).remote(), join(directory, "restarted actor")];
+  const [probe, path] = [
+    remote.Probe.options({ maxRestarts: 2, maxTaskRetries: 1 }).remote(),
+    join(directory, "restarted actor"),
+  ];
   await mobula.get(probe.pause.remote(0));
   await assert.rejects(mobula.get(probe.crash.remote(path)));
   assert.deepEqual([written(path), await mobula.get(probe.pause.remote(0))], ["xx", 1]);
@@ -178,10 +188,16 @@ test("what cannot be called says what to do", async () => {
     message: /neither exports nor registers sqare .* it has .*square/,
     hint: /^export the function/,
   });
-  await assert.rejects(call(here, "notCallable"), { code: "NOT_FOUND", message: /exports notCallable, which is not a function/ });
+  await assert.rejects(call(here, "notCallable"), {
+    code: "NOT_FOUND",
+    message: /exports notCallable, which is not a function/,
+  });
   await assert.rejects(call("./nowhere.js", "f"), { code: "NOT_FOUND", message: /\.\/nowhere\.js cannot be imported/ });
   const inside = mobula.remote("inside", () => 1);
-  assert.throws(() => new Function("mobula", "return mobula.remote('f', () => 1)")(mobula), { code: "INVALID_ARGUMENT", hint: /file/ });
+  assert.throws(() => new Function("mobula", "return mobula.remote('f', () => 1)")(mobula), {
+    code: "INVALID_ARGUMENT",
+    hint: /file/,
+  });
   assert.ok(inside);
 });
 

@@ -14,13 +14,14 @@ import (
 )
 
 // AddressHelp describes the flag whose value Find takes.
-const AddressHelp = "the dashboard's URL, or a cluster's host:port, or a node's directory (default: this machine's cluster)"
+const AddressHelp = "the dashboard's URL, or a cluster's host:port, or a node's directory (default: this " +
+	"machine's cluster)"
 
-// Find returns the access to the HTTP port that an address names. If the address is empty, Find uses the first of the variables that is set,
-// then MOBULA_ADDRESS and RAY_ADDRESS, and otherwise this machine's cluster.
+// Find returns the access to the HTTP port that an address names. If the address is empty, Find uses the first of the
+// variables that is set, then MOBULA_ADDRESS and RAY_ADDRESS, and otherwise this machine's cluster.
 //
-// A URL is used with Ray's token and MOBULA_CA_FILE. Any other address means a node on this machine, whose directory is returned too. If that node has no
-// HTTP port, the error is httproute.ErrNotServed.
+// A URL is used with Ray's token and MOBULA_CA_FILE. Any other address means a node on this machine, whose directory is
+// returned too. If that node has no HTTP port, the error is httproute.ErrNotServed.
 func Find(ctx context.Context, address string, variables ...string) (_ httproute.Access, nodeDir string, _ error) {
 	for _, name := range append(variables, "MOBULA_ADDRESS", "RAY_ADDRESS") {
 		address = cmp.Or(address, os.Getenv(name))

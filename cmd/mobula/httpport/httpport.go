@@ -1,4 +1,5 @@
-// Package httpport lists the services on the HTTP port of a node, and has the flags that "mobula up" and "ray start" share for it.
+// Package httpport lists the services on the HTTP port of a node, and has the flags that "mobula up" and "ray start"
+// share for it.
 package httpport
 
 import (
@@ -17,8 +18,9 @@ import (
 	"github.com/mobula-dev/mobula/services/rayapi"
 )
 
-// Opener returns the function that starts a node's dashboard, the services that share its port, and the health port. It reads cfg when
-// the node starts. Call it before the node changes its working directory, from which Serve imports applications, and in which entrypoints start.
+// Opener returns the function that starts a node's dashboard, the services that share its port, and the health port. It
+// reads cfg when the node starts. Call it before the node changes its working directory, from which Serve imports
+// applications, and in which entrypoints start.
 func Opener(cfg *httpapi.Config) dashboardconfig.Open {
 	workDir, _ := os.Getwd() // Without one, both use a scratch directory.
 	services := []httproute.Open{
@@ -32,11 +34,14 @@ func Opener(cfg *httpapi.Config) dashboardconfig.Open {
 
 // TLSFlags adds the flags that make the dashboard's port serve HTTPS.
 func TLSFlags(cmd *cobra.Command, cfg *httpapi.Config) {
-	cmd.Flags().StringVar(&cfg.CertFile, "dashboard-tls-cert", "", "PEM `file` with the certificate chain for HTTPS on the dashboard's port (default: plain HTTP)")
-	cmd.Flags().StringVar(&cfg.KeyFile, "dashboard-tls-key", "", "PEM `file` with the private key of --dashboard-tls-cert")
+	cmd.Flags().StringVar(&cfg.CertFile, "dashboard-tls-cert", "",
+		"PEM `file` with the certificate chain for HTTPS on the dashboard's port (default: plain HTTP)")
+	cmd.Flags().StringVar(&cfg.KeyFile, "dashboard-tls-key", "",
+		"PEM `file` with the private key of --dashboard-tls-cert")
 }
 
-// CheckTLS checks the flags of TLSFlags. It makes their paths absolute, because a detached node changes its working directory.
+// CheckTLS checks the flags of TLSFlags. It makes their paths absolute, because a detached node changes its working
+// directory.
 func CheckTLS(cfg *httpapi.Config, served bool) error {
 	switch {
 	case cfg.CertFile == "" && cfg.KeyFile == "":

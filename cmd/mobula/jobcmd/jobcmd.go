@@ -1,5 +1,5 @@
-// Package jobcmd has the commands for submissions: "mobula submit", "mobula submission", and "mobula ray job" with Ray's output. See
-// docs/clusters/jobs.md.
+// Package jobcmd has the commands for submissions: "mobula submit", "mobula submission", and "mobula ray job" with
+// Ray's output. See docs/clusters/jobs.md.
 package jobcmd
 
 import (
@@ -22,13 +22,16 @@ import (
 func usage(cmd *cobra.Command, err error) error { return cmd.FlagErrorFunc()(cmd, err) }
 
 // withClient completes a command that calls a Jobs API. It adds the flags that say how to reach the API.
-func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+func withClient(
+	cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error,
+) *cobra.Command {
 	var cfg client.Config
 	var address, headers, verify string
 	f := cmd.Flags()
 	f.StringVar(&address, "address", "", httpport.AddressHelp)
 	f.StringVar(&headers, "headers", "", "HTTP headers to send, as a `JSON` object")
-	f.StringVar(&verify, "verify", "true", "whether to check the server's certificate, or a PEM `file` with the certificates to trust")
+	f.StringVar(&verify, "verify", "true",
+		"whether to check the server's certificate, or a PEM `file` with the certificates to trust")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := decodeFlag("headers", headers, &cfg.Headers); err != nil {
 			return usage(cmd, err)
@@ -40,7 +43,9 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 		}
 		var err error
 		if cfg.Access, _, err = httpport.Find(cmd.Context(), address, "RAY_API_SERVER_ADDRESS"); err != nil {
-			return fmt.Errorf("%w\nFor a cluster on other machines, name its dashboard, as in --address http://HOST:8265", err)
+			return fmt.Errorf(
+				"%w\nFor a cluster on other machines, name its dashboard, as in --address http://HOST:8265", err,
+			)
 		}
 		c, err := client.New(cfg)
 		if err != nil {
@@ -48,7 +53,8 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 		}
 		err = run(cmd, c, args)
 		if client.IsUntrusted(err) {
-			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in MOBULA_CA_FILE", err)
+			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in MOBULA_CA_FILE",
+				err)
 		}
 		return err
 	}
@@ -78,32 +84,40 @@ type submitOptions struct {
 func (o *submitOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.request.SubmissionID, "submission-id", "", "`id` of the submission (default: a random id)")
-	f.StringVar(&o.workingDir, "working-dir", "", "`directory` or zip file to upload, or the URI of an archive; the command and its tasks start in a copy")
+	f.StringVar(&o.workingDir, "working-dir", "",
+		"`directory` or zip file to upload, or the URI of an archive; the command and its tasks start in a copy")
 	f.StringVar(&o.envFile, "runtime-env", "", "YAML `file` with the runtime environment")
 	f.StringVar(&o.envJSON, "runtime-env-json", "", "runtime environment, as a `JSON` object")
 	f.StringVar(&o.metadataJSON, "metadata-json", "", "strings to keep with the submission, as a `JSON` object")
 	f.Float64Var(&o.request.CPUs, "entrypoint-num-cpus", 0, "CPUs to reserve for the command itself")
 	f.Float64Var(&o.request.GPUs, "entrypoint-num-gpus", 0, "GPUs to reserve for the command itself")
 	f.Float64Var(&o.request.Memory, "entrypoint-memory", 0, "memory to reserve for the command itself, in `bytes`")
-	f.StringVar(&o.resourcesJSON, "entrypoint-resources", "", "custom resources to reserve for the command itself, as a `JSON` object")
-	f.StringVar(&o.labelsJSON, "entrypoint-label-selector", "", "conditions on the labels of the command's node, as a `JSON` object")
+	f.StringVar(&o.resourcesJSON, "entrypoint-resources", "",
+		"custom resources to reserve for the command itself, as a `JSON` object")
+	f.StringVar(&o.labelsJSON, "entrypoint-label-selector", "",
+		"conditions on the labels of the command's node, as a `JSON` object")
 	f.Int("priority", 0, "priority of the submission and of its job, from -9 to 9; higher goes first")
-	f.Int("max-retries", 0, "how often the command runs again if its node is lost or it is killed for lack of memory, at most 100")
+	f.Int("max-retries", 0,
+		"how often the command runs again if its node is lost or it is killed for lack of memory, at most 100")
 	f.Bool("retry-errors", false, "also use the retries if the command fails by itself")
 	f.BoolVar(&o.noWait, "no-wait", false, "return at once, instead of following the log")
 }
 
 // metadataFlags has the keys of the flags that travel in a submission's metadata.
 var metadataFlags = map[string]string{
-	"priority": submission.PriorityKey, "max-retries": submission.MaxRetriesKey, "retry-errors": submission.RetryErrorsKey,
+	"priority":     submission.PriorityKey,
+	"max-retries":  submission.MaxRetriesKey,
+	"retry-errors": submission.RetryErrorsKey,
 }
 
 // submit submits the command that words name, and returns the submission's id.
 func (o *submitOptions) submit(cmd *cobra.Command, c *client.Client, words []string) (string, error) {
 	r := o.request
 	err := errors.Join(
-		decodeFlag("runtime-env-json", o.envJSON, &r.RuntimeEnv), decodeFlag("metadata-json", o.metadataJSON, &r.Metadata),
-		decodeFlag("entrypoint-resources", o.resourcesJSON, &r.Resources), decodeFlag("entrypoint-label-selector", o.labelsJSON, &r.LabelSelector))
+		decodeFlag("runtime-env-json", o.envJSON, &r.RuntimeEnv),
+		decodeFlag("metadata-json", o.metadataJSON, &r.Metadata),
+		decodeFlag("entrypoint-resources", o.resourcesJSON, &r.Resources),
+		decodeFlag("entrypoint-label-selector", o.labelsJSON, &r.LabelSelector))
 	switch {
 	case err != nil:
 		return "", usage(cmd, err)
@@ -156,15 +170,17 @@ func addVariables(env submission.RuntimeEnv, pairs []string) (submission.Runtime
 // shellKeywords are the words that a shell takes for syntax at the start of a command.
 var shellKeywords = strings.Fields("case coproc do done elif else esac fi for function if in select then until while")
 
-// shellCommand returns the command with which a shell passes each word on unchanged. As in a shell, leading words of the form NAME=value set
-// variables if they need no quotes.
+// shellCommand returns the command with which a shell passes each word on unchanged. As in a shell, leading words of
+// the form NAME=value set variables if they need no quotes.
 func shellCommand(words []string) string {
 	special := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("/:._-+@%,=", r)
+		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') &&
+			!strings.ContainsRune("/:._-+@%,=", r)
 	}
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		if quoted[i] = word; word == "" || strings.ContainsFunc(word, special) || i == 0 && slices.Contains(shellKeywords, word) {
+		if quoted[i] = word; word == "" || strings.ContainsFunc(word, special) ||
+			i == 0 && slices.Contains(shellKeywords, word) {
 			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		}
 	}

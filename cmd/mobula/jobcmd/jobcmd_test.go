@@ -33,7 +33,8 @@ func startServer(t *testing.T) *httptest.Server {
 	t.Helper()
 	t.Setenv("RAY_AUTH_TOKEN", strings.Repeat("t", 32))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"submission_id": "one", "status": "SUCCEEDED", "done": true}`) // The command reports a lost answer.
+		// The command reports a lost answer.
+		_, _ = io.WriteString(w, `{"submission_id": "one", "status": "SUCCEEDED", "done": true}`)
 	}))
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 	server.StartTLS()
@@ -54,7 +55,8 @@ func TestCommandsTrustTheAuthorityInTheEnvironment(t *testing.T) {
 	if err := submit(); err == nil || !strings.Contains(err.Error(), "read the certificates in MOBULA_CA_FILE") {
 		t.Errorf("without the file: %v", err)
 	}
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := submit(); err != nil {
@@ -88,7 +90,8 @@ func TestSubmitSaysHowToTrustTheServerAndHowToStop(t *testing.T) {
 		cmd.SetErr(&out)
 		cmd.SetArgs([]string{"--address", server.URL, "--verify", verify, "--", "true"})
 		if err := cmd.ExecuteContext(t.Context()); !strings.Contains(out.String(), want) {
-			t.Errorf("with --verify %s, the command printed %q and returned %v; want %q", verify, out.String(), err, want)
+			t.Errorf("with --verify %s, the command printed %q and returned %v; want %q", verify,
+				out.String(), err, want)
 		}
 	}
 }

@@ -78,7 +78,11 @@ const nextSteps = `Next steps
 
 func newRaySubmit() *cobra.Command {
 	var o submitOptions
-	cmd := &cobra.Command{Use: "submit [flags] -- COMMAND [ARG...]", Short: "Submit a job and follow its log; exit with 1 if it fails", Args: cobra.MinimumNArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "submit [flags] -- COMMAND [ARG...]",
+		Short: "Submit a job and follow its log; exit with 1 if it fails",
+		Args:  cobra.MinimumNArgs(1),
+	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&o.request.JobID, "job-id", "", "same as --submission-id")
 	_ = cmd.Flags().MarkHidden("job-id") // The flag exists.
@@ -87,7 +91,8 @@ func newRaySubmit() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		err = printf(cmd, "Job submission server address: %s\n%s%s", c.URL(), framed("Job '%s' submitted successfully", id), fmt.Sprintf(nextSteps, id))
+		err = printf(cmd, "Job submission server address: %s\n%s%s", c.URL(),
+			framed("Job '%s' submitted successfully", id), fmt.Sprintf(nextSteps, id))
 		if err != nil || o.noWait {
 			return err
 		}
@@ -103,7 +108,11 @@ func newRaySubmit() *cobra.Command {
 }
 
 func newRayStatus() *cobra.Command {
-	cmd := &cobra.Command{Use: "status ID", Short: "Show the status of a job; exit with 1 only if it is unknown", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "status ID",
+		Short: "Show the status of a job; exit with 1 only if it is unknown",
+		Args:  cobra.ExactArgs(1),
+	}
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		d, err := c.Get(cmd.Context(), args[0])
 		if err != nil {
@@ -130,7 +139,8 @@ func newRayStop() *cobra.Command {
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once, instead of waiting for the job to exit")
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		id := args[0]
-		if err := errors.Join(printf(cmd, "Attempting to stop job '%s'\n", id), c.Stop(cmd.Context(), id)); err != nil || *noWait {
+		if err := errors.Join(printf(cmd, "Attempting to stop job '%s'\n", id),
+			c.Stop(cmd.Context(), id)); err != nil || *noWait {
 			return err
 		}
 		if err := printf(cmd, "Waiting for job '%s' to exit (disable with --no-wait):\n", id); err != nil {

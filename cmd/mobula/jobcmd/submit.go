@@ -31,9 +31,15 @@ The words after -- reach the command unchanged. To use a shell's operators, run 
 // NewSubmit returns "mobula submit".
 func NewSubmit() *cobra.Command {
 	var o submitOptions
-	cmd := &cobra.Command{Use: "submit [flags] -- COMMAND [ARG...]", Short: "Run a command on a cluster", Long: submitHelp, Args: cobra.MinimumNArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "submit [flags] -- COMMAND [ARG...]",
+		Short: "Run a command on a cluster",
+		Long:  submitHelp,
+		Args:  cobra.MinimumNArgs(1),
+	}
 	o.flags(cmd)
-	cmd.Flags().StringArrayVar(&o.variables, "env", nil, "environment variable of the command and its tasks, `name=value`; may be repeated")
+	cmd.Flags().StringArrayVar(&o.variables, "env", nil,
+		"environment variable of the command and its tasks, `name=value`; may be repeated")
 	cmd.Flags().SetInterspersed(false)
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, words []string) error {
 		id, err := o.submit(cmd, c, words)
@@ -126,7 +132,8 @@ func printTable(cmd *cobra.Command, all ...submission.Details) error {
 			}
 			return ' '
 		}, d.Entrypoint)
-		fmt.Fprintf(&rows, "%s\t%s\t%s\t%s\t%s\t%.*s\n", orDash(d.SubmissionID), d.Status, code, time.UnixMilli(d.StartMS).Format(time.DateTime), orDash(d.JobID), commandWidth, command)
+		fmt.Fprintf(&rows, "%s\t%s\t%s\t%s\t%s\t%.*s\n", orDash(d.SubmissionID), d.Status, code,
+			time.UnixMilli(d.StartMS).Format(time.DateTime), orDash(d.JobID), commandWidth, command)
 	}
 	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	_, err := w.Write([]byte(rows.String()))
@@ -141,7 +148,9 @@ func orDash(text *string) string {
 }
 
 func newStatus() *cobra.Command {
-	cmd := &cobra.Command{Use: "status ID", Short: "Show the status and the exit code of a submission", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use: "status ID", Short: "Show the status and the exit code of a submission", Args: cobra.ExactArgs(1),
+	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		d, err := c.Get(cmd.Context(), args[0])
@@ -158,7 +167,8 @@ func newStatus() *cobra.Command {
 
 func newLogs() *cobra.Command {
 	cmd := &cobra.Command{Use: "logs ID", Short: "Print the log of a submission", Args: cobra.ExactArgs(1)}
-	follow := cmd.Flags().BoolP("follow", "f", false, `follow the log until the submission finishes, and exit as "mobula submit" does`)
+	follow := cmd.Flags().BoolP("follow", "f", false,
+		`follow the log until the submission finishes, and exit as "mobula submit" does`)
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if *follow {
 			return followToExit(cmd, c, args[0])
@@ -168,7 +178,9 @@ func newLogs() *cobra.Command {
 }
 
 func newStop() *cobra.Command {
-	cmd := &cobra.Command{Use: "stop ID", Short: "Stop a submission, and wait until it has stopped", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use: "stop ID", Short: "Stop a submission, and wait until it has stopped", Args: cobra.ExactArgs(1),
+	}
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if err := c.Stop(cmd.Context(), args[0]); err != nil {
 			return err
@@ -182,7 +194,11 @@ func newStop() *cobra.Command {
 }
 
 func newDelete() *cobra.Command {
-	cmd := &cobra.Command{Use: "delete ID", Short: "Delete a finished submission, so that its id can be used again", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a finished submission, so that its id can be used again",
+		Args:  cobra.ExactArgs(1),
+	}
 	return withClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		return c.Delete(cmd.Context(), args[0])
 	})

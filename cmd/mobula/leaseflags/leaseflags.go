@@ -1,4 +1,5 @@
-// Package leaseflags has the flags that set a cluster's lease, and that say what a member does when it has lost its lease.
+// Package leaseflags has the flags that set a cluster's lease, and that say what a member does when it has lost its
+// lease.
 package leaseflags
 
 import (
@@ -15,14 +16,16 @@ import (
 
 const (
 	leaseFlag, rejoinFlag = "lease", "rejoin-timeout"
-	// slurmRejoinTimeout is the default in a Slurm job, where a member that waits would hold its allocation until the job's time limit.
+	// slurmRejoinTimeout is the default in a Slurm job, where a member that waits would hold its allocation until the
+	// job's time limit.
 	slurmRejoinTimeout = 10 * time.Minute
 )
 
 // AddLease adds --lease to a command.
 func AddLease(cmd *cobra.Command) {
 	cmd.Flags().Duration(leaseFlag, 0, fmt.Sprintf(
-		"on a server: how long nodes keep their work during an outage, from 5s to 1h (default: $%s, or else the current lease; %v for a new cluster)",
+		"on a server: how long nodes keep their work during an outage, from 5s to 1h (default: $%s, "+
+			"or else the current lease; %v for a new cluster)",
 		lease.Variable, lease.Default))
 }
 
@@ -45,7 +48,8 @@ func Lease(cmd *cobra.Command, isServer bool) (time.Duration, error) {
 // AddRejoinTimeout adds --rejoin-timeout to a command.
 func AddRejoinTimeout(cmd *cobra.Command) {
 	cmd.Flags().Duration(rejoinFlag, 0,
-		"how long a member that has lost its lease tries to join again; with 0 it exits (default: no limit, or 10m in a Slurm job)")
+		"how long a member that has lost its lease tries to join again; with 0 it exits (default: no limit, "+
+			"or 10m in a Slurm job)")
 }
 
 // RejoinTimeout returns the value of --rejoin-timeout, or its default.

@@ -22,12 +22,19 @@ cluster that has enableInTreeAutoscaling. It uses the pod's service account and 
 
 func newKubeRayAutoscaler() *cobra.Command {
 	var cfg autoscaler.KubeRayConfig
-	cmd := &cobra.Command{Use: "kuberay-autoscaler", Short: "Scale a RayCluster from its head pod", Long: kubeRayAutoscalerHelp, Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use:   "kuberay-autoscaler",
+		Short: "Scale a RayCluster from its head pod",
+		Long:  kubeRayAutoscalerHelp,
+		Args:  cobra.NoArgs,
+	}
 	f := cmd.Flags()
 	f.StringVar(&cfg.Name, "cluster-name", "", "`name` of the RayCluster")
 	f.StringVar(&cfg.Namespace, "cluster-namespace", "", "Kubernetes `namespace` of the RayCluster")
-	f.DurationVar(&cfg.StartTimeout, "start-timeout", 20*time.Minute, "how long a pod may take to join before it is deleted")
-	f.StringVar(&cfg.AccountDir, "service-account-dir", autoscaler.ServiceAccountDir, "`directory` with the files token and ca.crt")
+	f.DurationVar(&cfg.StartTimeout, "start-timeout", 20*time.Minute,
+		"how long a pod may take to join before it is deleted")
+	f.StringVar(&cfg.AccountDir, "service-account-dir", autoscaler.ServiceAccountDir,
+		"`directory` with the files token and ca.crt")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg.Host, cfg.Port = os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 		switch {
@@ -36,7 +43,9 @@ func newKubeRayAutoscaler() *cobra.Command {
 		case cfg.StartTimeout < time.Second:
 			return usage(cmd, fmt.Errorf("--start-timeout %v: want at least 1s", cfg.StartTimeout))
 		case cfg.Host == "" || cfg.Port == "":
-			return errors.New(`KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set, so this is not a pod. Outside Kubernetes, use "mobula autoscale"`)
+			return errors.New(
+				`KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set, so this is not a pod. Outside Kubernetes, use "mobula autoscale"`,
+			)
 		}
 		provider, err := autoscaler.NewKubeRay(cfg)
 		if err != nil {
@@ -53,7 +62,9 @@ func newKubeRayAutoscaler() *cobra.Command {
 			}
 			return raynode.Dial(ctx, head, "")
 		}
-		return autoscaler.Run(ctx, autoscaler.Config{Dial: dial, Provider: provider, Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
+		return autoscaler.Run(ctx, autoscaler.Config{
+			Dial: dial, Provider: provider, Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+		})
 	}
 	return cmd
 }

@@ -1,5 +1,5 @@
-// Package raycmd is the command group "mobula ray". It has Ray's commands, with the flags, output and exit statuses that scripts rely on.
-// See docs/reference/ray-commands.md.
+// Package raycmd is the command group "mobula ray". It has Ray's commands, with the flags, output and exit statuses
+// that scripts rely on. See docs/reference/ray-commands.md.
 //
 // Like Ray, these commands print their messages to standard output. Errors go to standard error.
 package raycmd
@@ -33,11 +33,11 @@ const addressLabel = "mobula.dev/address"
 type Program struct {
 	// Version is the version of Mobula.
 	Version string
-	// Detach runs the program again in the background, with the same arguments and with its log in dir. When that process has reported
-	// that it is ready, Detach prints its banner and returns.
+	// Detach runs the program again in the background, with the same arguments and with its log in dir. When that
+	// process has reported that it is ready, Detach prints its banner and returns.
 	Detach func(cmd *cobra.Command, dir string) error
-	// Detached returns the function with which a process that Detach has started reports that it is ready. In other processes it
-	// returns nil.
+	// Detached returns the function with which a process that Detach has started reports that it is ready. In other
+	// processes it returns nil.
 	Detached func() (report func(banner string) error)
 }
 
@@ -50,7 +50,8 @@ func New(program Program) *cobra.Command {
 	// Scripts take the third word of the output, so Mobula's own version cannot be in it.
 	cmd.SetVersionTemplate("ray, version {{.Version}}\n")
 	cmd.Flags().Bool("version", false, "print the version of Ray whose commands these are")
-	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program), newGetAuthToken(), newKubeRayAutoscaler())
+	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program),
+		newGetAuthToken(), newKubeRayAutoscaler())
 	cmd.AddCommand(newList(), newGet(), newSummary(), newLogs(), newServe())
 	cmd.AddCommand(refusals()...)
 	return cmd

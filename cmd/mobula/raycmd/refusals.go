@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// refusals returns the commands of Ray that Mobula does not have. Each fails with a sentence that says what to do instead.
+// refusals returns the commands of Ray that Mobula does not have. Each fails with a sentence that says what to do
+// instead.
 func refusals() []*cobra.Command {
 	const launcher = `Mobula has no cluster launcher. Create the machines with your own tools, and run "ray start" on each. "mobula autoscale" can run those tools when work waits`
 	var commands []*cobra.Command
@@ -14,7 +15,12 @@ func refusals() []*cobra.Command {
 		names  []string
 		advice string
 	}{
-		{[]string{"up", "down", "attach", "exec", "submit", "rsync-up", "rsync-down", "get-head-ip", "get-worker-ips", "monitor", "dashboard"}, launcher},
+		{
+			[]string{
+				"up", "down", "attach", "exec", "submit", "rsync-up", "rsync-down", "get-head-ip", "get-worker-ips",
+				"monitor", "dashboard",
+			}, launcher,
+		},
 		{[]string{"drain-node"}, `Use "mobula drain --address auto"`},
 		{[]string{"memory"}, `Use "mobula memory --address auto"`},
 		{[]string{"stack"}, `Use "mobula stack --address auto"`},

@@ -68,11 +68,14 @@ type deployFlags struct {
 func newServeDeploy() *cobra.Command {
 	var flags deployFlags
 	cmd := &cobra.Command{
-		Use: "deploy FILE | deploy MODULE:NAME [key=value ...]", Short: "Send a configuration to the cluster, and return before it runs", Args: cobra.MinimumNArgs(1),
+		Use:   "deploy FILE | deploy MODULE:NAME [key=value ...]",
+		Short: "Send a configuration to the cluster, and return before it runs",
+		Args:  cobra.MinimumNArgs(1),
 	}
 	f := cmd.Flags()
 	f.StringVar(&flags.name, "name", "", "`name` of the application (default: default)")
-	f.StringVar(&flags.workingDir, "working-dir", "", "`URI` of a zip file, or a directory on the head, in which the application is imported")
+	f.StringVar(&flags.workingDir, "working-dir", "",
+		"`URI` of a zip file, or a directory on the head, in which the application is imported")
 	f.StringVar(&flags.envFile, "runtime-env", "", "YAML `file` with the application's runtime environment")
 	f.StringVar(&flags.envJSON, "runtime-env-json", "", "the runtime environment as `JSON`")
 	return overHTTP(cmd, func(api *rayapi.Client, args []string) error {
@@ -83,14 +86,16 @@ func newServeDeploy() *cobra.Command {
 		if err := api.Deploy(cmd.Context(), config); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), `Sent deploy request successfully. "serve status" shows when the applications run.`)
+		_, err = fmt.Fprintln(cmd.OutOrStdout(),
+			`Sent deploy request successfully. "serve status" shows when the applications run.`)
 		return err
 	})
 }
 
 // config returns the content of the file that target names, or of a file with the one application that target names.
 func (f deployFlags) config(target string, arguments []string) (rayapi.Row, error) {
-	if info, err := os.Stat(target); err == nil && !info.IsDir() || strings.HasSuffix(target, ".yaml") || strings.HasSuffix(target, ".yml") {
+	if info, err := os.Stat(target); err == nil && !info.IsDir() || strings.HasSuffix(target, ".yaml") ||
+		strings.HasSuffix(target, ".yml") {
 		if f != (deployFlags{}) || len(arguments) > 0 {
 			return nil, errors.New("with a file, the names, arguments and runtime environments must be in the file")
 		}
@@ -176,7 +181,9 @@ func newServeConfig() *cobra.Command {
 }
 
 func newServeShutdown() *cobra.Command {
-	cmd := &cobra.Command{Use: "shutdown", Short: "Delete all applications of a cluster, and stop Serve", Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "shutdown", Short: "Delete all applications of a cluster, and stop Serve", Args: cobra.NoArgs,
+	}
 	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	return overHTTP(cmd, func(api *rayapi.Client, _ []string) error {
 		if !*yes {

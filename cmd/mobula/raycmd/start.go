@@ -55,9 +55,12 @@ func newStart(program Program) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.head, "head", false, "start the head of a new cluster")
-	f.Uint16Var(&c.port, "port", raynode.DefaultPort, "`port` on which the head listens for other nodes; 0 picks a free port")
-	f.StringVar(&c.address, "address", "", "`host:port` of the head to join, or auto for the cluster of this machine's node")
-	f.BoolVar(&c.block, "block", false, "run the node in the foreground; the exit status is 0 after a stop, and 1 after a failure")
+	f.Uint16Var(&c.port, "port", raynode.DefaultPort,
+		"`port` on which the head listens for other nodes; 0 picks a free port")
+	f.StringVar(&c.address, "address", "",
+		"`host:port` of the head to join, or auto for the cluster of this machine's node")
+	f.BoolVar(&c.block, "block", false,
+		"run the node in the foreground; the exit status is 0 after a stop, and 1 after a failure")
 	leaseflags.AddRejoinTimeout(cmd)
 	c.register(cmd)
 	return cmd
@@ -130,7 +133,8 @@ func newLaunch(cmd *cobra.Command, program Program, flags *nodeFlags, ip string)
 	if l.cfg.DrainTimeout, err = termination.DrainTimeout(cmd); err != nil {
 		return nil, usage(cmd, err)
 	}
-	if l.cfg.Node.Lease, err = leaseflags.Lease(cmd, true); err != nil { // All nodes of symmetric-run have the flags of the head.
+	// All nodes of symmetric-run have the flags of the head.
+	if l.cfg.Node.Lease, err = leaseflags.Lease(cmd, true); err != nil {
 		return nil, usage(cmd, err)
 	}
 	l.cfg.Node.Build, l.cfg.Password, l.cfg.JoinTimeout = program.Version, flags.usablePassword(), flags.joinTimeout
@@ -204,7 +208,8 @@ func (l *launch) prepareDir() (err error) {
 	return err
 }
 
-// removeDir removes the directory of a node that did not start. Scripts repeat a start until it succeeds, so nothing may pile up.
+// removeDir removes the directory of a node that did not start. Scripts repeat a start until it succeeds, so nothing
+// may pile up.
 func (l *launch) removeDir() error {
 	if l.storage != "" {
 		return nil
@@ -214,8 +219,11 @@ func (l *launch) removeDir() error {
 
 // detach starts the node in the background, and returns when it is ready.
 func (l *launch) detach() (err error) {
-	if join := l.cfg.Node.Join; join != nil { // The wait happens here, because a process in the background must be ready within a minute.
-		waiting := func() { l.note(fmt.Sprintf("Waiting up to %v for the head at %s.", l.cfg.JoinTimeout, join.Address)) }
+	// The wait happens here, because a process in the background must be ready within a minute.
+	if join := l.cfg.Node.Join; join != nil {
+		waiting := func() {
+			l.note(fmt.Sprintf("Waiting up to %v for the head at %s.", l.cfg.JoinTimeout, join.Address))
+		}
 		if err := raynode.AwaitHead(l.cmd.Context(), join.Address, l.cfg.JoinTimeout, waiting); err != nil {
 			return err
 		}
@@ -259,8 +267,8 @@ func (l *launch) run(ctx context.Context) (err error) {
 	return err
 }
 
-// banner tells the user how to use the node. Scripts search it for Ray's lines "Local node IP", "Ray runtime started" and "ray start
-// --address".
+// banner tells the user how to use the node. Scripts search it for Ray's lines "Local node IP", "Ray runtime started"
+// and "ray start --address".
 func (l *launch) banner(ctx context.Context, node *agent.Agent) (string, error) {
 	c, err := agent.Dial(ctx, node.Address())
 	if err != nil {
@@ -270,7 +278,8 @@ func (l *launch) banner(ctx context.Context, node *agent.Agent) (string, error) 
 	if err := errors.Join(err, c.Close()); err != nil {
 		return "", err
 	}
-	text := fmt.Sprintf("Local node IP: %s\n\nRay runtime started. It is Mobula %s, in process %d, with its files in %s\n\n",
+	text := fmt.Sprintf("Local node IP: %s\n\nRay runtime started. It is Mobula %s, in process %d, "+
+		"with its files in %s\n\n",
 		raynode.Label(status.GetNode(), addressLabel), l.program.Version, os.Getpid(), l.cfg.Node.Dir)
 	if head := node.JoinInfo(); head != nil {
 		text += fmt.Sprintf("To add another node to this cluster, run\n  ray start --address='%s'\n", head.Address)
@@ -283,7 +292,8 @@ func (l *launch) banner(ctx context.Context, node *agent.Agent) (string, error) 
 		text += strings.Join(append(lines, access.Notes...), "\n") + "\n"
 	}
 	if access, err := httproute.ReadAccess(l.cfg.Node.Dir); err == nil {
-		text += "To connect a program to this cluster through its HTTP port, use the address\n  mobula" + strings.TrimPrefix(access.URL, "http") + "\n"
+		text += "To connect a program to this cluster through its HTTP port, use the address\n  mobula" +
+			strings.TrimPrefix(access.URL, "http") + "\n"
 		if access.DriverPort != 0 {
 			text += fmt.Sprintf("Port %d serves such programs too.\n", access.DriverPort)
 		} else {

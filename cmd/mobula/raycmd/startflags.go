@@ -43,15 +43,15 @@ type ignoredFlag struct {
 	name string
 	// isSwitch says that the flag takes no value.
 	isSwitch bool
-	// why is told to a user who gives the flag. It is empty if the user has no reason to care, because the flag configures a process that
-	// Mobula does not have.
+	// why is told to a user who gives the flag. It is empty if the user has no reason to care, because the flag
+	// configures a process that Mobula does not have.
 	why string
 }
 
 func ignoredFlags() []ignoredFlag {
 	flags := []ignoredFlag{
-		{name: "disable-usage-stats", isSwitch: true}, {name: "no-monitor", isSwitch: true}, {name: "no-redirect-output", isSwitch: true},
-		{name: "ray-debugger-external", isSwitch: true},
+		{name: "disable-usage-stats", isSwitch: true}, {name: "no-monitor", isSwitch: true},
+		{name: "no-redirect-output", isSwitch: true}, {name: "ray-debugger-external", isSwitch: true},
 		{name: "enable-resource-isolation", isSwitch: true, why: "Mobula creates no cgroups"},
 	}
 	add := func(why string, names ...string) {
@@ -59,7 +59,8 @@ func ignoredFlags() []ignoredFlag {
 			flags = append(flags, ignoredFlag{name: name, why: why})
 		}
 	}
-	add("", "object-manager-port", "min-worker-port", "max-worker-port", "worker-port-list", "dashboard-agent-grpc-port", "dashboard-grpc-port",
+	add("", "object-manager-port", "min-worker-port", "max-worker-port", "worker-port-list",
+		"dashboard-agent-grpc-port", "dashboard-grpc-port",
 		"runtime-env-agent-port", "plasma-directory", "include-log-monitor")
 	add("Mobula creates no cgroups", "system-reserved-cpu", "system-reserved-memory", "cgroup-path")
 	add("Mobula uses no Redis", "redis-username", "redis-port", "redis-shard-ports", "redis-max-memory")
@@ -70,19 +71,28 @@ func ignoredFlags() []ignoredFlag {
 
 func (n *nodeFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&n.ip, "node-ip-address", "", "`address` at which others reach this node; with 127.0.0.1 no other machine can (default: the address of the route to the head, or of the default route)")
+	f.StringVar(&n.ip, "node-ip-address", "",
+		"`address` at which others reach this node; with 127.0.0.1 no other machine can (default: the address of "+
+			"the route to the head, or of the default route)")
 	f.StringVar(&n.name, "node-name", "", "`name` that ray.nodes() shows (default: the host name)")
 	f.Float64Var(&n.cpus, "num-cpus", 0, "CPUs that tasks may use (default: all CPUs of the machine or container)")
-	f.IntVar(&n.gpus, "num-gpus", 0, "GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
-	f.Uint64Var(&n.memory, "memory", 0, "`bytes` of memory that tasks may request (default: 70 % of the memory of the machine or container)")
-	f.Uint64Var(&n.storeBytes, "object-store-memory", 0, "capacity of the object store in `bytes` (default: 30 % of the memory of the machine or container)")
+	f.IntVar(&n.gpus, "num-gpus", 0,
+		"GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
+	f.Uint64Var(&n.memory, "memory", 0,
+		"`bytes` of memory that tasks may request (default: 70 % of the memory of the machine or container)")
+	f.Uint64Var(&n.storeBytes, "object-store-memory", 0,
+		"capacity of the object store in `bytes` (default: 30 % of the memory of the machine or container)")
 	f.StringVar(&n.resources, "resources", "", "custom resources as a `JSON` object, such as '{\"disk\": 2}'")
 	f.StringVar(&n.labels, "labels", "", "node labels, as comma-separated `name=value` pairs")
 	f.StringVar(&n.labelsFile, "labels-file", "", "YAML `file` with node labels; --labels takes precedence")
-	f.StringVar(&n.tempDir, "temp-dir", "", "`directory` in which the node creates its own (default: $RAY_TMPDIR, or the temporary directory)")
-	f.StringVar(&n.spillDir, "object-spilling-directory", "", "`directory` to spill objects to (default: the node's directory, or a temporary directory on a disk)")
-	f.Uint16Var(&n.memberPort, "node-manager-port", 0, "`port` on which a member listens for other nodes (default: a free port)")
-	f.Uint16Var(&n.metricsPort, "metrics-export-port", 0, "`port` for Prometheus metrics, which need no token (default: no metrics)")
+	f.StringVar(&n.tempDir, "temp-dir", "",
+		"`directory` in which the node creates its own (default: $RAY_TMPDIR, or the temporary directory)")
+	f.StringVar(&n.spillDir, "object-spilling-directory", "",
+		"`directory` to spill objects to (default: the node's directory, or a temporary directory on a disk)")
+	f.Uint16Var(&n.memberPort, "node-manager-port", 0,
+		"`port` on which a member listens for other nodes (default: a free port)")
+	f.Uint16Var(&n.metricsPort, "metrics-export-port", 0,
+		"`port` for Prometheus metrics, which need no token (default: no metrics)")
 	f.StringVar(&n.password, "redis-password", "", "the cluster's `secret`, if there is no token")
 	f.DurationVar(&n.joinTimeout, "join-timeout", time.Minute, "how long to wait for the other nodes at the start")
 	leaseflags.AddLease(cmd)
@@ -118,13 +128,14 @@ func (n *nodeFlags) notes(cmd *cobra.Command) (notes []string) {
 		}
 	}
 	if n.password != n.usablePassword() {
-		notes = append(notes, fmt.Sprintf("--redis-password does nothing: a secret needs at least %d characters.", raytoken.MinLength))
+		notes = append(notes, fmt.Sprintf("--redis-password does nothing: a secret needs at least %d characters.",
+			raytoken.MinLength))
 	}
 	return notes
 }
 
-// usablePassword returns the password if it can stand in for a token. Old scripts pass a UUID, which can, or Ray's former default, which
-// cannot.
+// usablePassword returns the password if it can stand in for a token. Old scripts pass a UUID, which can, or Ray's
+// former default, which cannot.
 func (n *nodeFlags) usablePassword() string {
 	if len(n.password) < raytoken.MinLength {
 		return ""
@@ -146,8 +157,15 @@ func (n *nodeFlags) config(cmd *cobra.Command, at raynode.Binding) (cfg agent.Co
 		return cfg, fmt.Errorf("--join-timeout %v is negative", n.joinTimeout)
 	}
 	cfg = agent.Config{
-		Discoverable: true, CPUs: n.cpus, NoCPUs: n.cpus == 0 && given("num-cpus"), StoreBytes: n.storeBytes,
-		Cluster: cluster.Open, Listen: at.Host, AnyPort: true, Advertise: at.Advertise, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Discoverable: true,
+		CPUs:         n.cpus,
+		NoCPUs:       n.cpus == 0 && given("num-cpus"),
+		StoreBytes:   n.storeBytes,
+		Cluster:      cluster.Open,
+		Listen:       at.Host,
+		AnyPort:      true,
+		Advertise:    at.Advertise,
+		Logger:       slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	if given("memory") {
 		cfg.Memory = int64(max(n.memory, 1)) // In a Config, 0 means the default.

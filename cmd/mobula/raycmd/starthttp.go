@@ -18,7 +18,8 @@ import (
 
 const driverPortFlag = "ray-client-server-port"
 
-// httpFlags are the flags for a node's HTTP ports. Only a head serves the dashboard's port, and every node serves the health port.
+// httpFlags are the flags for a node's HTTP ports. Only a head serves the dashboard's port, and every node serves the
+// health port.
 type httpFlags struct {
 	dashboard    boolValue
 	host         string
@@ -33,11 +34,17 @@ func (h *httpFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	h.dashboard = true
 	f.Var(&h.dashboard, "include-dashboard", "whether the head serves the dashboard and the HTTP API")
-	f.StringVar(&h.host, "dashboard-host", "127.0.0.1", "`address` of the dashboard and the HTTP API; with 0.0.0.0, other machines can use them")
-	f.Uint16Var(&h.port, "dashboard-port", dashboardconfig.DefaultPort, "`port` of the dashboard and the HTTP API; 0 picks a free port")
-	f.StringArrayVar(&h.allowedHosts, "dashboard-allow-host", nil, "further host `name` by which browsers reach the dashboard; may be repeated")
-	f.Uint16Var(&h.healthPort, "dashboard-agent-listen-port", httpapi.DefaultHealthPort, "`port` for health probes; if it is taken, the node runs without it")
-	f.Uint16Var(&h.driverPort, driverPortFlag, httpapi.DefaultDriverPort, "`port` for ray:// addresses, at --dashboard-host; 0 picks a free port, which is the default with --dashboard-port 0")
+	f.StringVar(&h.host, "dashboard-host", "127.0.0.1",
+		"`address` of the dashboard and the HTTP API; with 0.0.0.0, other machines can use them")
+	f.Uint16Var(&h.port, "dashboard-port", dashboardconfig.DefaultPort,
+		"`port` of the dashboard and the HTTP API; 0 picks a free port")
+	f.StringArrayVar(&h.allowedHosts, "dashboard-allow-host", nil,
+		"further host `name` by which browsers reach the dashboard; may be repeated")
+	f.Uint16Var(&h.healthPort, "dashboard-agent-listen-port", httpapi.DefaultHealthPort,
+		"`port` for health probes; if it is taken, the node runs without it")
+	f.Uint16Var(&h.driverPort, driverPortFlag, httpapi.DefaultDriverPort,
+		"`port` for ray:// addresses, at --dashboard-host; 0 picks a free port, "+
+			"which is the default with --dashboard-port 0")
 	httpport.TLSFlags(cmd, &h.api)
 }
 
@@ -48,17 +55,21 @@ func (h *httpFlags) apply(l *launch) error {
 	if l.cfg.Node.Join == nil {
 		api = h.api
 		api.ClusterToken, api.Disabled = l.secret.Value, l.secret.Disabled
-		// Slurm jobs share machines, and scripts for Ray choose only --port, because Ray starts although the dashboard's port is taken.
+		// Slurm jobs share machines, and scripts for Ray choose only --port, because Ray starts although the
+		// dashboard's port is taken.
 		api.FixedPort = l.cmd.Flags().Changed("dashboard-port") || registry.SlurmJob() == ""
-		settings.Serve, settings.Host, settings.Port, settings.AllowedHosts = bool(h.dashboard), h.host, int(h.port), h.allowedHosts
+		settings.Serve, settings.Host, settings.Port, settings.AllowedHosts = bool(h.dashboard), h.host,
+			int(h.port), h.allowedHosts
 		h.applyDriverPort(l, &api)
-		if service := os.Getenv("FQ_RAY_IP"); service != "" { // KubeRay's clients call the head by the name of its service.
+		// KubeRay's clients call the head by the name of its service.
+		if service := os.Getenv("FQ_RAY_IP"); service != "" {
 			settings.AllowedHosts = append(settings.AllowedHosts, service)
 		}
 	}
 	for _, name := range h.allowedHosts {
 		if name == "" || strings.ContainsAny(name, "/*, ") {
-			return usage(l.cmd, fmt.Errorf("--dashboard-allow-host %q: want one host name, such as ray.example.com", name))
+			return usage(l.cmd, fmt.Errorf("--dashboard-allow-host %q: want one host name, such as ray.example.com",
+				name))
 		}
 	}
 	if err := httpport.CheckTLS(&api, settings.Serve); err != nil {
@@ -87,7 +98,8 @@ func (h *httpFlags) applyDriverPort(l *launch, api *httpapi.Config) {
 	api.DriverAddress, api.FixedDriverPort = host+":"+strconv.Itoa(int(port)), given
 }
 
-// boolValue is a boolean flag that needs a value, so that "--flag False" works as it does in Ray. It implements pflag.Value.
+// boolValue is a boolean flag that needs a value, so that "--flag False" works as it does in Ray. It implements
+// pflag.Value.
 type boolValue bool
 
 // Set reads the words that Ray accepts.

@@ -104,7 +104,10 @@ type listCommand struct {
 func newList() *cobra.Command {
 	var c listCommand
 	cmd := &cobra.Command{
-		Use: "list RESOURCE", Short: "List the actors, tasks, nodes or other state of a cluster", Args: cobra.ExactArgs(1), RunE: c.run,
+		Use:   "list RESOURCE",
+		Short: "List the actors, tasks, nodes or other state of a cluster",
+		Args:  cobra.ExactArgs(1),
+		RunE:  c.run,
 		Long: "List one of these resources:\n" + resourceNames(rayapi.Resources()) + ".\n\n" +
 			"  ray list nodes --format json\n  ray list tasks --filter state=FAILED --detail",
 	}
@@ -112,7 +115,8 @@ func newList() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&c.format, "format", "default", "table, json or yaml; the default is a table, or yaml with --detail")
 	f.StringArrayVarP(&c.filters, "filter", "f", nil, "keep the rows with `key=value` or key!=value; may be repeated")
-	f.IntVar(&c.options.Limit, "limit", rayapi.DefaultLimit, "maximum number of rows, up to 10000 or $RAY_MAX_LIMIT_FROM_API_SERVER")
+	f.IntVar(&c.options.Limit, "limit", rayapi.DefaultLimit,
+		"maximum number of rows, up to 10000 or $RAY_MAX_LIMIT_FROM_API_SERVER")
 	f.BoolVar(&c.options.Detail, "detail", false, "show all columns")
 	return cmd
 }
@@ -157,7 +161,12 @@ func newGet() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			options := rayapi.ListOptions{Filters: []rayapi.Filter{{Column: resource.IDColumn, Value: args[1]}}, Limit: 1, Detail: true, Timeout: flags.timeout()}
+			options := rayapi.ListOptions{
+				Filters: []rayapi.Filter{{Column: resource.IDColumn, Value: args[1]}},
+				Limit:   1,
+				Detail:  true,
+				Timeout: flags.timeout(),
+			}
 			return flags.ask(cmd, func(api *rayapi.Client) error {
 				answer, err := api.List(cmd.Context(), resource, options)
 				if err != nil {
@@ -184,7 +193,9 @@ func newSummary() *cobra.Command {
 	}
 	flags.add(cmd)
 	for title, short := range map[string]string{
-		"Tasks": "Count the tasks by function and state", "Actors": "Count the actors by class and state", "Objects": "Sum up the objects by call site",
+		"Tasks":   "Count the tasks by function and state",
+		"Actors":  "Count the actors by class and state",
+		"Objects": "Sum up the objects by call site",
 	} {
 		cmd.AddCommand(&cobra.Command{
 			Use: strings.ToLower(title), Short: short, Args: cobra.NoArgs,

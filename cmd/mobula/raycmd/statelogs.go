@@ -25,10 +25,17 @@ type logsCommand struct {
 
 func newLogs() *cobra.Command {
 	var c logsCommand
-	cmd := &cobra.Command{Use: "logs [PATTERN]", Short: "List or print the logs of a cluster", Long: logsHelp, Args: cobra.MaximumNArgs(1), RunE: c.files}
+	cmd := &cobra.Command{
+		Use:   "logs [PATTERN]",
+		Short: "List or print the logs of a cluster",
+		Long:  logsHelp,
+		Args:  cobra.MaximumNArgs(1),
+		RunE:  c.files,
+	}
 	c.add(cmd)
 	o, f := &c.options, cmd.PersistentFlags()
-	f.StringVar(&o.NodeID, "node-id", "", "`id` of the node (default: the node that answers, or else the node that has the log)")
+	f.StringVar(&o.NodeID, "node-id", "",
+		"`id` of the node (default: the node that answers, or else the node that has the log)")
 	f.StringVar(&o.NodeIP, "node-ip", "", "IP `address` of the node")
 	f.BoolVarP(&o.Follow, "follow", "f", false, "also print what the process prints later")
 	f.IntVar(&o.Lines, "tail", rayapi.DefaultLines, "number of lines from the end; -1 prints all")
@@ -38,7 +45,8 @@ func newLogs() *cobra.Command {
 		cmd.AddCommand(sub)
 		return sub
 	}
-	actor, task, worker := of("actor", "Print the output of an actor"), of("task", "Print the output of a task"), of("worker", "Print the output of a worker")
+	actor, task, worker := of("actor", "Print the output of an actor"), of("task", "Print the output of a task"),
+		of("worker", "Print the output of a worker")
 	actor.Flags().StringVarP(&o.ActorID, "id", "a", "", "`id` of the actor")
 	task.Flags().StringVar(&o.TaskID, "id", "", "`id` of the task")
 	task.Flags().IntVarP(&o.Attempt, "attempt-number", "a", 0, "attempt of the task, from 0; only the latest is known")
@@ -48,8 +56,11 @@ func newLogs() *cobra.Command {
 	for _, sub := range []*cobra.Command{actor, task, worker} {
 		sub.Flags().BoolVar(&o.Errors, "err", false, "print standard error instead of standard output")
 	}
-	of("job", "Print the output of a submitted job").Flags().StringVar(&o.SubmissionID, "id", "", "`id` of the submission")
-	cmd.AddCommand(&cobra.Command{Use: "cluster [PATTERN]", Short: `The same as "ray logs"`, Args: cobra.MaximumNArgs(1), RunE: c.files})
+	of("job", "Print the output of a submitted job").Flags().StringVar(&o.SubmissionID, "id", "",
+		"`id` of the submission")
+	cmd.AddCommand(&cobra.Command{
+		Use: "cluster [PATTERN]", Short: `The same as "ray logs"`, Args: cobra.MaximumNArgs(1), RunE: c.files,
+	})
 	return cmd
 }
 
@@ -74,5 +85,7 @@ func (c *logsCommand) process(cmd *cobra.Command, _ []string) error {
 		return usage(cmd, errors.New("no flag says whose output to print"))
 	}
 	c.options.Timeout = c.timeout()
-	return c.ask(cmd, func(api *rayapi.Client) error { return api.CopyLog(cmd.Context(), cmd.OutOrStdout(), c.options) })
+	return c.ask(cmd, func(api *rayapi.Client) error {
+		return api.CopyLog(cmd.Context(), cmd.OutOrStdout(), c.options)
+	})
 }

@@ -71,14 +71,19 @@ func formatStatus(now time.Time, nodes []*mobulav1.NodeInfo, waiting *mobulav1.G
 		case raynode.IsLive(n):
 			active = append(active, fmt.Sprintf("1 node_%x", r.GetRef().GetNodeId()))
 		case recent && r.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_EXITED && len(failures) < failuresMax:
-			failures = append(failures, fmt.Sprintf("%x: NodeTerminated (ip: %s)", r.GetRef().GetNodeId(), plain(raynode.Label(n, addressLabel))))
+			failures = append(failures, fmt.Sprintf("%x: NodeTerminated (ip: %s)", r.GetRef().GetNodeId(),
+				plain(raynode.Label(n, addressLabel))))
 		}
 	}
 	rule := strings.Repeat("-", 63) + "\n"
-	return "======== Autoscaler status: " + now.Format("2006-01-02 15:04:05.000000") + " ========\nNode status\n" + rule +
-		section("Active", active, "no active nodes") + section("Pending", pendingLines(waiting.GetAutoscaler()), "no pending nodes") + section("Recent failures", failures, "no failures") +
+	return "======== Autoscaler status: " + now.Format("2006-01-02 15:04:05.000000") +
+		" ========\nNode status\n" + rule +
+		section("Active", active, "no active nodes") +
+		section("Pending", pendingLines(waiting.GetAutoscaler()), "no pending nodes") +
+		section("Recent failures", failures, "no failures") +
 		"\nResources\n" + rule + section("Total Usage", usageLines(nodes), "no resources") +
-		"\n" + section("Pending Demands", demandLines(waiting.GetDemands()), "no resource demands") + autoscalerSection(now, waiting.GetAutoscaler(), rule)
+		"\n" + section("Pending Demands", demandLines(waiting.GetDemands()), "no resource demands") +
+		autoscalerSection(now, waiting.GetAutoscaler(), rule)
 }
 
 // pendingLines returns a line such as "workers, 2 launching" for each group with nodes that are starting.
@@ -129,11 +134,13 @@ func usageLines(nodes []*mobulav1.NodeInfo) (lines []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(total)) {
 		switch {
-		case total[name] == 0 || strings.HasPrefix(name, "node:") || strings.HasPrefix(name, "accelerator_type:"): // Ray hides these too.
+		case total[name] == 0 || strings.HasPrefix(name, "node:") || strings.HasPrefix(name, "accelerator_type:"):
+			// Ray hides these too.
 		case name == memoryResource || name == storeResource:
 			lines = append(lines, fmt.Sprintf("%s/%s %s", formatBytes(used[name]), formatBytes(total[name]), name))
 		default:
-			lines = append(lines, fmt.Sprintf("%s/%s %s", formatUnits(used[name]), formatUnits(total[name]), plain(name)))
+			lines = append(lines, fmt.Sprintf("%s/%s %s", formatUnits(used[name]),
+				formatUnits(total[name]), plain(name)))
 		}
 	}
 	return lines

@@ -12,7 +12,8 @@ import (
 const (
 	// gracePeriod is how long a node may take to stop before it is killed, as in Ray.
 	gracePeriod = 16 * time.Second
-	// forcedGracePeriod is that time with --force. It lets a healthy node leave its cluster and remove its spilled objects.
+	// forcedGracePeriod is that time with --force. It lets a healthy node leave its cluster and remove its spilled
+	// objects.
 	forcedGracePeriod = time.Second
 )
 
@@ -28,7 +29,8 @@ also if no node runs.
 		Args: cobra.NoArgs,
 	}
 	force := cmd.Flags().BoolP("force", "f", false, "kill a node that has not stopped after one second")
-	seconds := cmd.Flags().Uint16P("grace-period", "g", uint16(gracePeriod/time.Second), "`seconds` after which a node that has not stopped is killed")
+	seconds := cmd.Flags().Uint16P("grace-period", "g", uint16(gracePeriod/time.Second),
+		"`seconds` after which a node that has not stopped is killed")
 	acceptLogFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		grace := time.Duration(*seconds) * time.Second

@@ -31,7 +31,8 @@ words after "--".
 const (
 	// parentPoll is how often the head checks that the process that runs the command is still there.
 	parentPoll = 500 * time.Millisecond
-	// signalStatus plus the number of a signal is the exit status of a process that the signal has killed, as in a shell.
+	// signalStatus plus the number of a signal is the exit status of a process that the signal has killed, as in a
+	// shell.
 	signalStatus = 128
 )
 
@@ -45,7 +46,9 @@ type symmetricCommand struct {
 func newSymmetricRun(program Program) *cobra.Command {
 	var c symmetricCommand
 	cmd := &cobra.Command{
-		Use: "symmetric-run --address HOST:PORT [flags] -- COMMAND", Short: "Form a cluster, run a command on its head, and stop it", Long: symmetricHelp,
+		Use:   "symmetric-run --address HOST:PORT [flags] -- COMMAND",
+		Short: "Form a cluster, run a command on its head, and stop it",
+		Long:  symmetricHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case cmd.ArgsLenAtDash() != 0 || len(args) == 0:
@@ -58,7 +61,8 @@ func newSymmetricRun(program Program) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, program, args) },
 	}
 	cmd.Flags().StringVar(&c.address, "address", "", "`host:port` of the head, the same on all machines")
-	cmd.Flags().IntVar(&c.minNodes, "min-nodes", 1, "number of nodes, with the head, that must have joined before the command runs")
+	cmd.Flags().IntVar(&c.minNodes, "min-nodes", 1,
+		"number of nodes, with the head, that must have joined before the command runs")
 	c.register(cmd)
 	return cmd
 }
@@ -85,14 +89,16 @@ func (c *symmetricCommand) run(cmd *cobra.Command, program Program, command []st
 	if l.inBackground() {
 		return runWhileParentLives(cmd.Context(), l)
 	}
-	// A node kills the children of its process that are not its workers. So the head gets a process of its own, beside the command.
+	// A node kills the children of its process that are not its workers. So the head gets a process of its own, beside
+	// the command.
 	if err := l.detach(); err != nil {
 		return err
 	}
 	return c.runOnHead(cmd, l.cfg.Node.Dir, command)
 }
 
-// runMember runs a member until the head stops it or is gone. Both count as success, because the head's process reports the result.
+// runMember runs a member until the head stops it or is gone. Both count as success, because the head's process reports
+// the result.
 func (c *symmetricCommand) runMember(cmd *cobra.Command, program Program, head raynode.HeadAddress) error {
 	l, err := newLaunch(cmd, program, &c.nodeFlags, c.ip)
 	if err == nil {
@@ -145,8 +151,9 @@ func (c *symmetricCommand) runOnHead(cmd *cobra.Command, dir string, command []s
 	defer func() {
 		ctx, cancel := context.WithTimeout(ctx, gracePeriod)
 		defer cancel()
-		_ = cluster.StopOthers(ctx, "ray symmetric-run has finished") // A member that is not told stops when it loses its head.
-		_ = cluster.Close()                                           // Nothing is pending.
+		// A member that is not told stops when it loses its head.
+		_ = cluster.StopOthers(ctx, "ray symmetric-run has finished")
+		_ = cluster.Close() // Nothing is pending.
 	}()
 	waiting, cancel := context.WithTimeout(ctx, c.joinTimeout+callTimeout)
 	defer cancel()
@@ -163,7 +170,8 @@ func (c *symmetricCommand) runOnHead(cmd *cobra.Command, dir string, command []s
 	return runChild(child)
 }
 
-// runChild runs a process to its end, and passes signals on to it. If it fails, the error is an *ExitError with its status.
+// runChild runs a process to its end, and passes signals on to it. If it fails, the error is an *ExitError with its
+// status.
 func runChild(child *exec.Cmd) error {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)

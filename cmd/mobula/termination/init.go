@@ -13,11 +13,11 @@ import (
 // signalStatus plus the number of a signal is the exit status of a process that the signal has killed, as in a shell.
 const signalStatus = 128
 
-// RunInit does the work of process 1 of a container. It runs this program again as its child, passes signals on to the child, and reaps the
-// orphans of the container. When the child has exited, RunInit returns its exit status.
+// RunInit does the work of process 1 of a container. It runs this program again as its child, passes signals on to the
+// child, and reaps the orphans of the container. When the child has exited, RunInit returns its exit status.
 //
-// A node cannot be process 1 itself. It would inherit orphans that are not its own, such as the background processes of "kubectl exec", and
-// kill them as if a worker had left them behind. Between two epochs it would reap nothing.
+// A node cannot be process 1 itself. It would inherit orphans that are not its own, such as the background processes of
+// "kubectl exec", and kill them as if a worker had left them behind. Between two epochs it would reap nothing.
 func RunInit() (status int, err error) {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
@@ -43,8 +43,8 @@ func RunInit() (status int, err error) {
 	return status, err
 }
 
-// startChild starts this program in a process group of its own. Otherwise a terminal's Ctrl-C would reach it twice, and the second signal
-// would cut its shutdown short.
+// startChild starts this program in a process group of its own. Otherwise a terminal's Ctrl-C would reach it twice, and
+// the second signal would cut its shutdown short.
 func startChild() (*os.Process, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -57,7 +57,9 @@ func startChild() (*os.Process, error) {
 	group, notTerminal := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
 	return os.StartProcess(self, os.Args, &os.ProcAttr{
 		Env: env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
-		Sys: &syscall.SysProcAttr{Setpgid: true, Foreground: notTerminal == nil && group == syscall.Getpgrp(), Ctty: syscall.Stdin},
+		Sys: &syscall.SysProcAttr{
+			Setpgid: true, Foreground: notTerminal == nil && group == syscall.Getpgrp(), Ctty: syscall.Stdin,
+		},
 	})
 }
 

@@ -1,5 +1,5 @@
-// Package termination has what the commands that run a node share about SIGTERM: the flag that makes the signal drain the node, and the init
-// process that passes signals on in a container.
+// Package termination has what the commands that run a node share about SIGTERM: the flag that makes the signal drain
+// the node, and the init process that passes signals on in a container.
 package termination
 
 import (
@@ -14,17 +14,21 @@ const (
 	drainFlag = "drain-timeout"
 	// drainVariable has the default of the flag.
 	drainVariable = "MOBULA_DRAIN_TIMEOUT"
-	// containerDrainTimeout is the default in a container. Kubernetes kills a pod 30 seconds after SIGTERM, and a node needs a few to stop.
+	// containerDrainTimeout is the default in a container. Kubernetes kills a pod 30 seconds after SIGTERM, and a node
+	// needs a few to stop.
 	containerDrainTimeout = 25 * time.Second
 )
 
 // AddDrainFlag adds --drain-timeout to a command.
 func AddDrainFlag(cmd *cobra.Command) {
-	cmd.Flags().Duration(drainFlag, 0, fmt.Sprintf("on SIGTERM, drain the node for at most this long before it stops (default: $%s, or else %v as process 1, and otherwise no drain)",
-		drainVariable, containerDrainTimeout))
+	cmd.Flags().Duration(drainFlag,
+		0, fmt.Sprintf("on SIGTERM, drain the node for at most this long before it stops (default: $%s, "+
+			"or else %v as process 1, and otherwise no drain)",
+			drainVariable, containerDrainTimeout))
 }
 
-// DrainTimeout returns how long SIGTERM drains the node of a command that has the flag. 0 means that the node stops without a drain.
+// DrainTimeout returns how long SIGTERM drains the node of a command that has the flag. 0 means that the node stops
+// without a drain.
 func DrainTimeout(cmd *cobra.Command) (time.Duration, error) {
 	source, text := drainVariable, os.Getenv(drainVariable)
 	if flag := cmd.Flag(drainFlag); flag.Changed {

@@ -71,4 +71,6 @@ func noSchema(path string, err error) parse.Problem {
 }
 
 // errNoOld is returned if the breaking command is given no old schema.
-var errNoOld = fmt.Errorf("breaking needs a schema to compare with: write one with -schema old.json at the version that is in use")
+var errNoOld = fmt.Errorf(
+	"breaking needs a schema to compare with: write one with -schema old.json at the version that is in use",
+)

@@ -24,8 +24,10 @@ const describeTypeScript = "node_modules/mobula/dist/gen-schema/main.js"
 func newProject(t *testing.T) *project {
 	t.Helper()
 	p := &project{
-		dir: newModule(t, "example.com/changes"), python: tool(t, ".venv/bin/python", "make python"), node: tool(t, "bin/mobula", "make build"),
-		tsc: tool(t, "clients/typescript/node_modules/.bin/tsc", "make typescript"),
+		dir:    newModule(t, "example.com/changes"),
+		python: tool(t, ".venv/bin/python", "make python"),
+		node:   tool(t, "bin/mobula", "make build"),
+		tsc:    tool(t, "clients/typescript/node_modules/.bin/tsc", "make typescript"),
 	}
 	p.restore(t, "prices.py", "words.ts")
 	compile(t, p.dir, `"outDir": "js", "rootDir": "."`)
@@ -74,7 +76,8 @@ func (p *project) run(t *testing.T, command ...string) string {
 	cmd := exec.CommandContext(ctx, "env", command...)
 	var errs strings.Builder
 	cmd.Dir, cmd.Stderr = p.dir, &errs
-	cmd.Env = append(os.Environ(), "MOBULA_BINARY="+p.node, "MOBULA_PYTHON="+p.python, "MOBULA_ADDRESS=", "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(os.Environ(), "MOBULA_BINARY="+p.node, "MOBULA_PYTHON="+p.python, "MOBULA_ADDRESS=",
+		"PYTHONDONTWRITEBYTECODE=1")
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s%s", strings.Join(command, " "), err, out, errs.String())
@@ -95,7 +98,8 @@ func (p *project) drive(t *testing.T, lazy string, want ...string) {
 	}
 }
 
-func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparallel // the subtests modify a shared directory
+//nolint:tparallel // the subtests modify a shared directory
+func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) {
 	t.Parallel()
 	p := newProject(t)
 	p.run(t, p.tsc)
@@ -103,14 +107,24 @@ func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparal
 		t.Errorf("mobula call says %s", out)
 	}
 	t.Run("additions are compatible", func(t *testing.T) {
-		p.deploy(t, "    cents: int\n", "    cents: int\n    note: str = ''\n", "*, times", "tax: float = 0, *, times", "text: string", "text: string, _n?: number",
+		p.deploy(t, "    cents: int\n", "    cents: int\n    note: str = ''\n", "*, times", "tax: float = 0, *, times",
+			"text: string", "text: string, _n?: number",
 			"import mobula\n", "import mobula\n@mobula.remote\ndef untyped(x, y: 'Unknown', **more): ...\n")
 		p.drive(t, "", "9 13 hi!")
 	})
 	for name, c := range map[string]struct{ old, now, file, want string }{
-		"a field that must be given": {"    cents: int\n", "    cents: int\n    note: str | None\n", "prices.py", "total: parameter items[].note was added, and has to be given"},
-		"the result of a method":     {"amounts: int) -> int", "amounts: int) -> str", "prices.py", "stubs:  Till.add(...amounts int?) int\n  served: Till.add(...amounts int?) text"},
-		"a parameter in TypeScript":  {"text: string", "text: number", "words.js", "stubs:  shout(text text) text\n  served: shout(text float) text"},
+		"a field that must be given": {
+			"    cents: int\n", "    cents: int\n    note: str | None\n", "prices.py",
+			"total: parameter items[].note was added, and has to be given",
+		},
+		"the result of a method": {
+			"amounts: int) -> int", "amounts: int) -> str", "prices.py",
+			"stubs:  Till.add(...amounts int?) int\n  served: Till.add(...amounts int?) text",
+		},
+		"a parameter in TypeScript": {
+			"text: string", "text: number", "words.js",
+			"stubs:  shout(text text) text\n  served: shout(text float) text",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "a field that must be given" {
@@ -135,7 +149,8 @@ func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparal
 		if err := os.Remove(filepath.Join(p.dir, "prices.py")); err != nil {
 			t.Fatal(err)
 		}
-		const program = "import mobula; from generated import prices, words; mobula.init(); print(mobula.get(words.shout.remote('hi')))"
+		const program = "import mobula; from generated import prices, words; mobula.init(); " +
+			"print(mobula.get(words.shout.remote('hi')))"
 		if out := p.run(t, p.python, "-c", program); out != "hi!\n" {
 			t.Errorf("it says %q", out)
 		}
@@ -148,9 +163,11 @@ func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparal
 			t.Fatalf("%v\n%s", err, text)
 		}
 		for i, want := range []struct{ doc, option, value string }{
-			{"Says it loudly.", "", ""}, {"Half is of the driver's own `package`.", "cpu", "0.5"}, {"Adds the `cents` up.", "max_retries", "7"},
+			{"Says it loudly.", "", ""}, {"Half is of the driver's own `package`.", "cpu", "0.5"},
+			{"Adds the `cents` up.", "max_retries", "7"},
 		} {
-			if f := stored[i].GetFunctions()[0]; f.GetDoc() != want.doc || f.GetOptions()[want.option] != want.value || len(stored[i].GetFingerprint()) != 16 {
+			if f := stored[i].GetFunctions()[0]; f.GetDoc() != want.doc || f.GetOptions()[want.option] != want.value ||
+				len(stored[i].GetFingerprint()) != 16 {
 				t.Errorf("want %v and a fingerprint in %v", want, stored[i])
 			}
 		}
@@ -183,7 +200,8 @@ func (p *project) storedSchemas(t *testing.T) string {
 			ID string `json:"job_id"`
 		}
 	}
-	if out := p.run(t, at, p.node, "list", "jobs", "--json"); json.Unmarshal([]byte(out), &listed) != nil || len(listed.Jobs) != 1 {
+	if out := p.run(t, at, p.node, "list", "jobs", "--json"); json.Unmarshal([]byte(out), &listed) != nil ||
+		len(listed.Jobs) != 1 {
 		t.Fatalf("the jobs are %s", out)
 	}
 	return p.run(t, at, p.node, "describe", "--json", "--job", listed.Jobs[0].ID)

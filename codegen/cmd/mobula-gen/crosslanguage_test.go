@@ -10,8 +10,8 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// TestGoStubsOfOtherLanguagesAreGoldenAndPassVet writes a Go package for each schema in testdata/crosslanguage and compares it with the golden package. It
-// then compiles and vets all of them.
+// TestGoStubsOfOtherLanguagesAreGoldenAndPassVet writes a Go package for each schema in testdata/crosslanguage and
+// compares it with the golden package. It then compiles and vets all of them.
 func TestGoStubsOfOtherLanguagesAreGoldenAndPassVet(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/crosslanguage")
@@ -49,7 +49,8 @@ func TestInvalidGoNamesAreRefused(t *testing.T) {
 		"not an identifier":    `{"name": "größe!", "id": "x"}`,
 		"unknown option":       `{"name": "f", "id": "f", "options": {"cpus": "2"}}`,
 	} {
-		writeFile(t, filepath.Join(dir, "s.json"), `{"language": "LANGUAGE_PYTHON", "module": "m", "name": "m", "functions": [`+functions+`]}`)
+		writeFile(t, filepath.Join(dir, "s.json"),
+			`{"language": "LANGUAGE_PYTHON", "module": "m", "name": "m", "functions": [`+functions+`]}`)
 		code, _, errs := gen(t, dir, "-go", "out", "s.json")
 		if code != exitSource || !strings.Contains(errs, what) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("exit %d, want one line that says %q:\n%s", code, what, errs)

@@ -49,7 +49,8 @@ func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]
 	all, problems := describe(root, packages, files)
 	var out []generated
 	for _, d := range all {
-		if t.golang != "" && d.GetLanguage() != schemav1.Language_LANGUAGE_GO { // the stubs of Go code are next to its source
+		// The stubs of Go code are next to its source.
+		if t.golang != "" && d.GetLanguage() != schemav1.Language_LANGUAGE_GO {
 			file, err := goStubs(d.Schema)
 			if err != nil {
 				problems = append(problems, d.problem(root, err))
@@ -64,7 +65,8 @@ func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]
 				problems = append(problems, d.problem(root, err))
 				continue
 			}
-			out = append(out, generated{filepath.Join(folder, "__init__.py"), content}, generated{filepath.Join(folder, "py.typed"), []byte{}})
+			out = append(out, generated{filepath.Join(folder, "__init__.py"), content},
+				generated{filepath.Join(folder, "py.typed"), []byte{}})
 		}
 		if t.typescript != "" {
 			content, err := tsgen.Module(d.Schema, strings.TrimPrefix(parse.Header, "// "))
@@ -90,8 +92,8 @@ func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]
 	return changes, append(problems, more...)
 }
 
-// goStubs returns the Go package for a module of another language. The file is named after its package, because the name mobula_gen.go is reserved for
-// annotated code.
+// goStubs returns the Go package for a module of another language. The file is named after its package, because the
+// name mobula_gen.go is reserved for annotated code.
 func goStubs(s *schemav1.Schema) (generated, error) {
 	m, err := schema.Model(s)
 	if err != nil {
@@ -101,7 +103,9 @@ func goStubs(s *schemav1.Schema) (generated, error) {
 	if s.GetLanguage() == schemav1.Language_LANGUAGE_TYPESCRIPT {
 		language = "TypeScript"
 	}
-	content, err := gogen.CrossLanguage(m, language, s.GetModule(), gogen.Config{Header: parse.Header, Contract: contract.Of(schema.Lift(s))})
+	content, err := gogen.CrossLanguage(m, language, s.GetModule(), gogen.Config{
+		Header: parse.Header, Contract: contract.Of(schema.Lift(s)),
+	})
 	return generated{filepath.Join(m.Name, m.Name+".go"), content}, err
 }
 
@@ -140,8 +144,14 @@ func describe(root string, packages []*parse.Package, files []string) ([]describ
 		name := moduleName(d.GetName())
 		if had, taken := seen[name]; taken {
 			problems = append(problems, parse.Problem{
-				Path: parse.Relative(root, d.file), Code: parse.NoCrossLanguageName, What: fmt.Sprintf("%s and %s are both called %s", had, d.GetModule(), name),
-				Why: "their generated code would have the same name", Fix: "rename one of them, or generate them into two directories",
+				Path: parse.Relative(root, d.file),
+
+				Code: parse.NoCrossLanguageName,
+
+				What: fmt.Sprintf("%s and %s are both called %s", had, d.GetModule(), name),
+				Why:  "their generated code would have the same name",
+
+				Fix: "rename one of them, or generate them into two directories",
 			})
 		}
 		seen[name] = d.GetModule()
@@ -151,7 +161,13 @@ func describe(root string, packages []*parse.Package, files []string) ([]describ
 
 // problem converts an error of a generator to a problem.
 func (d described) problem(root string, err error) parse.Problem {
-	p := parse.Problem{Path: parse.Relative(root, d.file), Code: parse.GeneratorBroken, What: "a package cannot be written", Why: err.Error(), Fix: "report it"}
+	p := parse.Problem{
+		Path: parse.Relative(root, d.file),
+		Code: parse.GeneratorBroken,
+		What: "a package cannot be written",
+		Why:  err.Error(),
+		Fix:  "report it",
+	}
 	if name, ok := errors.AsType[*schema.NameError](err); ok {
 		p.Code, p.What, p.Why, p.Fix = parse.NoCrossLanguageName, name.What, name.Why, name.Fix
 		if at, ok := d.places[name.ID]; ok {

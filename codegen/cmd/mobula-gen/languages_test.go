@@ -34,9 +34,13 @@ func TestOtherLanguagesAreGoldenAndPassTheirCheckers(t *testing.T) {
 			{Name: "python", Data: []byte(readFile(t, filepath.Join(dir, "python", module, "__init__.py")))},
 			{Name: "typescript", Data: []byte(readFile(t, filepath.Join(dir, "typescript", module+".ts")))},
 		}
-		want := slices.DeleteFunc(slices.Clone(a.Files), func(f txtar.File) bool { return strings.HasSuffix(f.Name, ".go") })
+		want := slices.DeleteFunc(slices.Clone(a.Files), func(f txtar.File) bool {
+			return strings.HasSuffix(f.Name, ".go")
+		})
 		if *update {
-			a.Files = append(slices.DeleteFunc(a.Files, func(f txtar.File) bool { return !strings.HasSuffix(f.Name, ".go") }), got...)
+			a.Files = append(slices.DeleteFunc(a.Files, func(f txtar.File) bool {
+				return !strings.HasSuffix(f.Name, ".go")
+			}), got...)
 			writeFile(t, filepath.Join(goldenDir, "languages", name+".txtar"), string(txtar.Format(a)))
 		} else if d := cmp.Diff(asMap(want), asMap(got)); d != "" {
 			t.Errorf("%s: generated files differ (-golden +now); run with -update if that is right:\n%s", name, d)
@@ -95,10 +99,13 @@ func checkPython(t *testing.T, dir string) {
 	t.Helper()
 	bin := filepath.Dir(tool(t, ".venv/bin/mypy", "make python"))
 	accept(t, dir, filepath.Join(bin, "ruff"), "format", "--isolated", "--diff", ".")
-	accept(t, dir, filepath.Join(bin, "ruff"), "check", "--isolated", "--select=E4,E7,E9,F,I,UP,B", "--target-version=py311", ".")
-	accept(t, dir, filepath.Join(bin, "mypy"), "--strict", "--python-executable="+filepath.Join(bin, "python"), "--cache-dir="+t.TempDir(), ".")
+	accept(t, dir, filepath.Join(bin, "ruff"), "check", "--isolated", "--select=E4,E7,E9,F,I,UP,B",
+		"--target-version=py311", ".")
+	accept(t, dir, filepath.Join(bin, "mypy"), "--strict", "--python-executable="+filepath.Join(bin, "python"),
+		"--cache-dir="+t.TempDir(), ".")
 	accept(t, dir, filepath.Join(bin, "python"), "-B", "-c", readAnnotations)
-	writeFile(t, filepath.Join(dir, "pyrightconfig.json"), `{"typeCheckingMode": "strict", "reportMissingModuleSource": false}`)
+	writeFile(t, filepath.Join(dir, "pyrightconfig.json"),
+		`{"typeCheckingMode": "strict", "reportMissingModuleSource": false}`)
 	accept(t, dir, filepath.Join(bin, "basedpyright"), "--pythonpath="+filepath.Join(bin, "python"), ".")
 }
 
@@ -148,8 +155,10 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 	if out, err := goTool(t, dir, "build", "-o", "program", "./shop"); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	rewrite(t, dir, filepath.Join("shop", "main.go"), "Sum(xs []float64)", "Sum(xs []string)", "total += x", "total += float64(len(x))",
-		"Doubled(xs []int32)", "Doubled(xs []int32, more ...int)", "Cents int64", "Price int64", "item.Cents", "item.Price")
+	rewrite(t, dir, filepath.Join("shop", "main.go"), "Sum(xs []float64)", "Sum(xs []string)", "total += x",
+		"total += float64(len(x))",
+		"Doubled(xs []int32)", "Doubled(xs []int32, more ...int)", "Cents int64", "Price int64",
+		"item.Cents", "item.Price")
 	if code, out, errs := gen(t, dir); code != exitFresh {
 		t.Fatalf("exit %d\n%s%s", code, out, errs)
 	}
@@ -164,7 +173,8 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "MOBULA_BINARY="+node, "MOBULA_GO_PROGRAM="+filepath.Join(dir, program), "PYTHONPATH="+dir, "MOBULA_ADDRESS=")
+		cmd.Env = append(os.Environ(), "MOBULA_BINARY="+node, "MOBULA_GO_PROGRAM="+filepath.Join(dir, program),
+			"PYTHONPATH="+dir, "MOBULA_ADDRESS=")
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "served") {
 			t.Errorf("%s: %v\n%s", strings.Join(args, " "), err, out)
 		}
@@ -172,7 +182,8 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		python := filepath.Join(filepath.Dir(tool(t, ".venv/bin/mypy", "make python")), "python")
-		accept(t, dir, filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python, "--cache-dir="+t.TempDir(), "client.py")
+		accept(t, dir, filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python,
+			"--cache-dir="+t.TempDir(), "client.py")
 		client(t, "program", python, "client.py")
 		client(t, "changed", python, "changed.py")
 	})

@@ -55,7 +55,9 @@ exit codes:
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	code := run(ctx, os.Args[1:], session{dir: ".", out: os.Stdout, err: os.Stderr, generate: os.Getenv("GOFILE") != "" && os.Getenv("GOLINE") != ""})
+	code := run(ctx, os.Args[1:], session{
+		dir: ".", out: os.Stdout, err: os.Stderr, generate: os.Getenv("GOFILE") != "" && os.Getenv("GOLINE") != "",
+	})
 	stop()
 	os.Exit(code)
 }
@@ -173,7 +175,9 @@ func run(ctx context.Context, args []string, s session) int {
 		changes, problems := c.targets.plan(s.dir, result.Packages, c.schemas)
 		r.Changes, r.Problems = append(r.Changes, changes...), append(r.Problems, problems...)
 		r.Changes = retire(r.Changes, s.generate, c.check)
-		result.Steps = append(result.Steps, parse.Step{Name: "generate", Took: time.Since(planned), Note: fmt.Sprintf("%d files change", len(r.Changes))})
+		result.Steps = append(result.Steps, parse.Step{
+			Name: "generate", Took: time.Since(planned), Note: fmt.Sprintf("%d files change", len(r.Changes)),
+		})
 	}
 	if len(r.Problems) == 0 && !c.check {
 		written := time.Now()

@@ -234,7 +234,8 @@ func TestOutputDependsOnlyOnTheSource(t *testing.T) {
 		dir  string
 		args []string
 	}{
-		{"types", []string{"./shapes", "."}}, {"mains", []string{"./..."}}, {"hostile", []string{"example.com/golden/hostile"}},
+		{"types", []string{"./shapes", "."}}, {"mains", []string{"./..."}},
+		{"hostile", []string{"example.com/golden/hostile"}},
 	} {
 		if code, out, errs := gen(t, filepath.Join(second, run.dir), run.args...); code != exitFresh {
 			t.Fatalf("in %s: exit %d\n%s%s", run.dir, code, out, errs)

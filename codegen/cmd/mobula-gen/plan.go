@@ -40,8 +40,11 @@ func plan(dir string, packages []*parse.Package) ([]change, []parse.Problem) {
 		files, err := generate(p)
 		if err != nil {
 			problems = append(problems, parse.Problem{
-				Path: parse.Relative(root, p.Dir), Code: parse.GeneratorBroken, What: "the generated code is not valid Go", Why: err.Error(),
-				Fix: "please report this with the declarations of the package",
+				Path: parse.Relative(root, p.Dir),
+				Code: parse.GeneratorBroken,
+				What: "the generated code is not valid Go",
+				Why:  err.Error(),
+				Fix:  "please report this with the declarations of the package",
 			})
 			continue
 		}
@@ -74,14 +77,17 @@ func generate(p *parse.Package) ([]generated, error) {
 		if err != nil {
 			return nil, err
 		}
-		stubs, err := gogen.File(p.Model, gogen.Config{Header: parse.Header, Build: p.Build, Scope: p.Scope, Schema: described})
+		stubs, err := gogen.File(p.Model, gogen.Config{
+			Header: parse.Header, Build: p.Build, Scope: p.Scope, Schema: described,
+		})
 		if err != nil {
 			return nil, fmt.Errorf("write stubs: %w", err)
 		}
 		out = append(out, generated{at(parse.StubFile), stubs})
 	}
 	for _, t := range p.Takeovers {
-		content, err := gogen.Takeover(t.Package, t.Tested, t.Cgo, gogen.Config{Header: parse.Header, Build: t.Build, Scope: t.Scope})
+		content, err := gogen.Takeover(t.Package, t.Tested, t.Cgo,
+			gogen.Config{Header: parse.Header, Build: t.Build, Scope: t.Scope})
 		if err != nil {
 			return nil, fmt.Errorf("write takeover: %w", err)
 		}
@@ -108,7 +114,8 @@ func compare(root string, g generated) (*change, *parse.Problem) {
 	}
 	usersFile := !missing && !wasGenerated(g.file, old)
 	switch {
-	case missing && g.content == nil, usersFile && g.content == nil, !missing && g.content != nil && bytes.Equal(old, g.content):
+	case missing && g.content == nil, usersFile && g.content == nil,
+		!missing && g.content != nil && bytes.Equal(old, g.content):
 		return nil, nil
 	case usersFile:
 		return nil, &parse.Problem{
@@ -116,7 +123,9 @@ func compare(root string, g generated) (*change, *parse.Problem) {
 			Why: "it does not begin with the header of mobula-gen, which never touches such files", Fix: "rename it",
 		}
 	}
-	c := &change{Path: path, Kind: "update", Diff: unified(path, old, g.content), file: g.file, old: old, content: g.content}
+	c := &change{
+		Path: path, Kind: "update", Diff: unified(path, old, g.content), file: g.file, old: old, content: g.content,
+	}
 	if missing {
 		c.Kind = "create"
 	} else if g.content == nil {
@@ -190,5 +199,7 @@ func write(path string, content []byte) (err error) {
 
 // fileFailed is the problem of a failed file operation.
 func fileFailed(path, what string, err error) *parse.Problem {
-	return &parse.Problem{Path: path, Code: parse.FileFailed, What: what, Why: err.Error(), Fix: "correct that and run mobula-gen again"}
+	return &parse.Problem{
+		Path: path, Code: parse.FileFailed, What: what, Why: err.Error(), Fix: "correct that and run mobula-gen again",
+	}
 }

@@ -38,7 +38,8 @@ func retire(changes []change, generate, check bool) []change {
 // old file was written.
 func placeholder(c change) []byte {
 	name := c.pkg
-	if f, err := parser.ParseFile(token.NewFileSet(), "", c.old, parser.PackageClauseOnly); err == nil && strings.HasSuffix(f.Name.Name, "_test") {
+	if f, err := parser.ParseFile(token.NewFileSet(), "", c.old, parser.PackageClauseOnly); err == nil &&
+		strings.HasSuffix(f.Name.Name, "_test") {
 		name += "_test"
 	}
 	return []byte(parse.Header + "\n\n//go:build !generate\n\n" + retired + "\npackage " + name + "\n")

@@ -104,7 +104,9 @@ func TestEveryCodeHasAGoldenFileAndIsExplained(t *testing.T) {
 func TestBrokenOutputIsReportedAndNotWritten(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	changes, problems := plan(dir, []*parse.Package{{Dir: dir, Name: "not a name", Model: &model.Package{Path: "p", Name: "not a name"}}})
+	changes, problems := plan(dir, []*parse.Package{
+		{Dir: dir, Name: "not a name", Model: &model.Package{Path: "p", Name: "not a name"}},
+	})
 	if len(changes) != 0 || len(problems) != 1 || problems[0].Code != parse.GeneratorBroken {
 		t.Errorf("plan = %v, %v; want one %s", changes, problems, parse.GeneratorBroken)
 	}
@@ -134,7 +136,9 @@ func TestWritingReplacesTheFileAndLeavesNothingBehind(t *testing.T) {
 	if err != nil || info.Mode().Perm() != sourceMode {
 		t.Errorf("mode %v (%v), want %v", info.Mode(), err, fs.FileMode(sourceMode))
 	}
-	if problems := apply([]change{{Path: "x", file: filepath.Join(path, "f"), content: []byte("new")}}); len(problems) != 1 {
+	if problems := apply([]change{
+		{Path: "x", file: filepath.Join(path, "f"), content: []byte("new")},
+	}); len(problems) != 1 {
 		t.Errorf("writing below a file: problems %v, want one", problems)
 	}
 }
@@ -158,7 +162,9 @@ func TestStubsForOtherBuildTagsAreKept(t *testing.T) {
 func TestStubsReachTheirFunctionsThroughARealNode(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/golden")
-	for _, pattern := range []string{"wiring.txtar", "golden/functions.txtar", "golden/generics.txtar", "golden/types.txtar"} {
+	for _, pattern := range []string{
+		"wiring.txtar", "golden/functions.txtar", "golden/generics.txtar", "golden/types.txtar",
+	} {
 		for name, a := range archives(t, pattern) {
 			for _, f := range a.Files {
 				if !isGenerated(f.Name) {

@@ -15,7 +15,13 @@ const PIECES = 16; // A picture has enough pieces that no CPU is idle for long w
 function viewOf(request: IncomingMessage): View {
   const query = new URL(request.url ?? "/", "http://localhost").searchParams;
   const number = (name: string, fallback: number) => Number(query.get(name) ?? fallback);
-  return { x: number("x", -0.5), y: number("y", 0), width: number("width", 3), columns: number("columns", 800), rows: number("rows", 600) };
+  return {
+    x: number("x", -0.5),
+    y: number("y", 0),
+    width: number("width", 3),
+    columns: number("columns", 800),
+    rows: number("rows", 600),
+  };
 }
 
 /** Draws a picture with Go tasks. Aborting the signal cancels the tasks. */
@@ -53,7 +59,9 @@ async function answer(request: IncomingMessage, response: ServerResponse): Promi
   } catch (error) {
     if (cancel.signal.aborted) return;
     const badRequest = error instanceof mobula.TaskError; // the Go task has rejected the view
-    response.writeHead(badRequest ? 400 : 500, { "content-type": "text/plain" }).end(`${error instanceof Error ? error.message : error}\n`);
+    response
+      .writeHead(badRequest ? 400 : 500, { "content-type": "text/plain" })
+      .end(`${error instanceof Error ? error.message : error}\n`);
   }
 }
 

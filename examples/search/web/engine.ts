@@ -1,4 +1,5 @@
-// The index stays in this process as plain values. Refs would be lost with the connection, but the handle of a detached actor keeps working.
+// The index stays in this process as plain values. Refs would be lost with the connection, but the handle of a detached
+// actor keeps working.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as mobula from "mobula";
@@ -16,11 +17,19 @@ export type Search = (query: string, signal: AbortSignal) => Promise<Match[]>;
 /** Indexes the Markdown files below a directory, and returns a function that searches them. */
 export async function indexDirectory(directory: string): Promise<Search> {
   // A repeated call of the model does no harm, so calls are retried after a restart.
-  const embedder = Embedder.options({ name: "embedder", lifetime: "detached", getIfExists: true, maxRestarts: -1, maxTaskRetries: 3 }).remote();
+  const embedder = Embedder.options({
+    name: "embedder",
+    lifetime: "detached",
+    getIfExists: true,
+    maxRestarts: -1,
+    maxTaskRetries: 3,
+  }).remote();
 
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".md"));
   if (files.length === 0) throw new Error(`${directory} has no Markdown files`);
-  const passages = (await mobula.get(files.map((file) => split.remote(file, readFileSync(join(directory, file), "utf8"))))).flat();
+  const passages = (
+    await mobula.get(files.map((file) => split.remote(file, readFileSync(join(directory, file), "utf8"))))
+  ).flat();
 
   const vectors: Vector[] = [];
   for (let start = 0; start < passages.length; start += BATCH) {
@@ -30,7 +39,9 @@ export async function indexDirectory(directory: string): Promise<Search> {
 
   return async (query, signal) => {
     const [vector = []] = await mobula.get(embedder.embed.options({ signal }).remote([query]), { signal });
-    const ranked = await mobula.get(rerank.options({ signal }).remote(query, nearest(vector, passages, vectors)), { signal });
+    const ranked = await mobula.get(rerank.options({ signal }).remote(query, nearest(vector, passages, vectors)), {
+      signal,
+    });
     return ranked.slice(0, RESULTS);
   };
 }

@@ -42,7 +42,10 @@ const passageShape: stubs.Shape = stubs.structure<Passage>({
 	text: "Text",
 });
 
-/** Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst. */
+/**
+ * Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to
+ * worst.
+ */
 export const rerank = source.function<
 	(query: string, matches: readonly Match[]) => readonly Match[]
 >({

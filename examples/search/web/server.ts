@@ -29,8 +29,10 @@ async function answer(url: URL, signal: AbortSignal): Promise<[number, unknown]>
 }
 
 async function handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
-  if (request.url === "/") return void response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(page);
-  const send = (status: number, body: unknown) => response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
+  if (request.url === "/")
+    return void response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(page);
+  const send = (status: number, body: unknown) =>
+    response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
   // The work is cancelled if the client leaves, or if it takes too long.
   const cancel = new AbortController();
   response.once("close", () => cancel.abort());

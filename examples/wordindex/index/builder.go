@@ -11,8 +11,9 @@ import (
 // keywords are not identifiers. Every builder gives them the lowest numbers, so that no extra lookup is needed to
 // recognize them.
 var keywords = [...]string{
-	"break", "case", "chan", "const", "continue", "default", "defer", "else", "fallthrough", "for", "func", "go", "goto", "if", "import",
-	"interface", "map", "package", "range", "return", "select", "struct", "switch", "type", "var",
+	"break", "case", "chan", "const", "continue", "default", "defer", "else", "fallthrough", "for", "func", "go",
+	"goto", "if", "import", "interface", "map", "package", "range", "return", "select", "struct",
+	"switch", "type", "var",
 }
 
 // Builder builds an index from files that are added one at a time. It is not safe for concurrent use.

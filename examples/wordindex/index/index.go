@@ -117,7 +117,8 @@ func (x *Index) Compare(whole *Index, p Part) error {
 		case x.Counts[i] != whole.Counts[start+i]:
 			return fmt.Errorf("%q occurs %d times, want %d", name, x.Counts[i], whole.Counts[start+i])
 		case !slices.Equal(x.FilesOf(i), whole.FilesOf(start+i)):
-			return fmt.Errorf("%q occurs in %d files, want %d or others", name, len(x.FilesOf(i)), len(whole.FilesOf(start+i)))
+			return fmt.Errorf("%q occurs in %d files, want %d or others", name, len(x.FilesOf(i)),
+				len(whole.FilesOf(start+i)))
 		}
 	}
 	if x.Len() != end-start {

@@ -74,10 +74,14 @@ func build(first int, files []string) *index.Index {
 // texts generates the texts of files. It uses few different names, so that the files have names in common.
 func texts(least, most int) *rapid.Generator[[]string] {
 	name := rapid.OneOf(
-		rapid.SampledFrom([]string{"a", "b", "err", "Error", "New", "é", "Ünder", "func", "return", "x1", "aVeryLongNameIndeedOfThirtyCharacters"}),
+		rapid.SampledFrom([]string{
+			"a", "b", "err", "Error", "New", "é", "Ünder", "func", "return", "x1",
+			"aVeryLongNameIndeedOfThirtyCharacters",
+		}),
 		rapid.StringMatching(`[a-cA-C]{1,3}`),
 	)
-	return rapid.SliceOfN(rapid.Map(rapid.SliceOfN(name, 0, 30), func(s []string) string { return strings.Join(s, " ") }), least, most)
+	return rapid.SliceOfN(rapid.Map(rapid.SliceOfN(name, 0, 30),
+		func(s []string) string { return strings.Join(s, " ") }), least, most)
 }
 
 func TestIndexSaysWhereAndHowOftenEachNameOccurs(t *testing.T) {
@@ -230,7 +234,9 @@ func summaryOracle(x *index.Index, packageOf []uint32, top int) index.Summary {
 		if len(u.files) == 1 {
 			s.Single++
 		}
-		entries = append(entries, index.Entry{Name: name, Count: u.count, Files: len(u.files), Packages: len(packages), FirstFile: int(u.files[0])})
+		entries = append(entries, index.Entry{
+			Name: name, Count: u.count, Files: len(u.files), Packages: len(packages), FirstFile: int(u.files[0]),
+		})
 	}
 	pick := func(n int, keep func(index.Entry) bool, keys func(index.Entry) []int) []index.Entry {
 		list := slices.DeleteFunc(slices.Clone(entries), func(e index.Entry) bool { return !keep(e) })

@@ -35,8 +35,8 @@ type Entry struct {
 	FirstFile int `json:"-" mobula:"FirstFile"`
 }
 
-// Summarise returns the summary of an index, with the top entries in each list. packageOf has the number of each file's package; the
-// files of a package have consecutive numbers.
+// Summarise returns the summary of an index, with the top entries in each list. packageOf has the number of each file's
+// package; the files of a package have consecutive numbers.
 func Summarise(x *Index, packageOf []uint32, top int) Summary {
 	s := Summary{Totals: x.Totals, Names: x.Len()}
 	for i := range x.Len() {
@@ -45,7 +45,11 @@ func Summarise(x *Index, packageOf []uint32, top int) Summary {
 			s.Single++
 		}
 		s.rank(top, &Entry{
-			Name: string(x.Name(i)), Count: int(x.Counts[i]), Files: len(files), Packages: packages(files, packageOf), FirstFile: int(files[0]),
+			Name:      string(x.Name(i)),
+			Count:     int(x.Counts[i]),
+			Files:     len(files),
+			Packages:  packages(files, packageOf),
+			FirstFile: int(files[0]),
 		})
 	}
 	return s
@@ -105,7 +109,8 @@ func byPackages(a, b *Entry) int {
 }
 
 func byLength(a, b *Entry) int {
-	return cmp.Or(cmp.Compare(utf8.RuneCountInString(b.Name), utf8.RuneCountInString(a.Name)), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(cmp.Compare(utf8.RuneCountInString(b.Name), utf8.RuneCountInString(a.Name)),
+		cmp.Compare(a.Name, b.Name))
 }
 
 // packages counts the packages of files.

@@ -61,7 +61,8 @@ func TestLexerFindsIdentifiersAndNothingElse(t *testing.T) {
 				t.Errorf("identifiers of %q = %q, want %q", tt.text, got, tt.want)
 			}
 			if l.CommentBytes != tt.comments || l.StringBytes != tt.strings {
-				t.Errorf("%q has %d bytes of comments and %d of strings, want %d and %d", tt.text, l.CommentBytes, l.StringBytes, tt.comments, tt.strings)
+				t.Errorf("%q has %d bytes of comments and %d of strings, want %d and %d", tt.text, l.CommentBytes,
+					l.StringBytes, tt.comments, tt.strings)
 			}
 		})
 	}
@@ -125,7 +126,8 @@ func TestLexerAgreesWithTheStandardScanner(t *testing.T) {
 
 func FuzzLexer(f *testing.F) {
 	for _, seed := range []string{
-		"package p\nfunc f() { return 0x1p-2 + .5i }", "a \"\\\"\" `\n` '\\'' // c\n/* d */ e", "größe\xff\u0663", "/", "/*", "\"\\", "0x", "1e+", "é٣",
+		"package p\nfunc f() { return 0x1p-2 + .5i }", "a \"\\\"\" `\n` '\\'' // c\n/* d */ e", "größe\xff\u0663", "/",
+		"/*", "\"\\", "0x", "1e+", "é٣",
 	} {
 		f.Add([]byte(seed))
 	}

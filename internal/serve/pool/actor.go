@@ -19,7 +19,8 @@ func OutcomeOf(err error) Outcome {
 		return Alive
 	}
 	switch v := e.MobulaErrorValue(); {
-	case v.GetKind() != mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && v.GetKind() != mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE:
+	case v.GetKind() != mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED &&
+		v.GetKind() != mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE:
 		return Alive
 	case v.GetExecution() == mobulav1.Execution_EXECUTION_NOT_EXECUTED:
 		return Missed

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// An assigned pool only routes requests. Its owner starts and stops the replicas, and lists them in Config.Assigned. Spec.Start then only
-// connects to the replica that Place.ID names. If a request finds a replica dead while it is still assigned, the pool connects to it again.
+// An assigned pool only routes requests. Its owner starts and stops the replicas, and lists them in Config.Assigned.
+// Spec.Start then only connects to the replica that Place.ID names. If a request finds a replica dead while it is still
+// assigned, the pool connects to it again.
 
 // followAssigned makes the members match the assigned replicas. The caller holds mu.
 func (p *Pool[R]) followAssigned() {
@@ -28,7 +29,8 @@ func (p *Pool[R]) followAssigned() {
 		}
 	}
 	p.running = nil
-	for _, id := range p.spec.Assigned { // All pools and Python's handles must see the replicas in one order, or their affinities differ.
+	// All pools and Python's handles must see the replicas in one order, or their affinities differ.
+	for _, id := range p.spec.Assigned {
 		switch m := active[id]; {
 		case m != nil && m.phase == running:
 			p.running = append(p.running, m)

@@ -19,8 +19,16 @@ func TestAssignedPoolHoldsAReplicaUntilItsRequestsFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		spec := func(failure string, ids ...string) Spec[assignedReplica] {
 			return Spec[assignedReplica]{
-				Config: Config{Assigned: append([]string{}, ids...), Failure: failure, MaxOngoing: 1, MaxQueued: 1, Drain: time.Hour},
-				Start:  func(_ context.Context, at Place) (assignedReplica, error) { return assignedReplica(at.ID), nil },
+				Config: Config{
+					Assigned:   append([]string{}, ids...),
+					Failure:    failure,
+					MaxOngoing: 1,
+					MaxQueued:  1,
+					Drain:      time.Hour,
+				},
+				Start: func(_ context.Context, at Place) (assignedReplica, error) {
+					return assignedReplica(at.ID), nil
+				},
 			}
 		}
 		p := Open(t.Context(), spec("", "a"))

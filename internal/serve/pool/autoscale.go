@@ -22,8 +22,8 @@ type Autoscale struct {
 	UpFactor, DownFactor float64
 }
 
-// scaler averages the load over time and chooses the number of replicas. It integrates the load, because samples would miss requests that
-// are shorter than a tick.
+// scaler averages the load over time and chooses the number of replicas. It integrates the load, because samples would
+// miss requests that are shorter than a tick.
 type scaler struct {
 	load   float64   // since at
 	at     time.Time // of the last observation

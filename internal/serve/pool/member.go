@@ -81,7 +81,8 @@ func (p *Pool[R]) followTarget() {
 	}
 	for rank := 0; len(current) < wanted && p.retryAt.IsZero() && !p.closed && p.ctx.Err() == nil; rank++ {
 		if rank == len(current) || current[rank].rank != rank {
-			current = slices.Insert(current, rank, p.launch(Place{Rank: rank, Retry: p.failures > 0, Crowded: p.makeRoom}))
+			current = slices.Insert(current, rank,
+				p.launch(Place{Rank: rank, Retry: p.failures > 0, Crowded: p.makeRoom}))
 		}
 	}
 	p.running = slices.DeleteFunc(slices.Clone(p.members), func(m *member[R]) bool { return m.phase != running })

@@ -1,7 +1,8 @@
 // Package pool manages the replicas of one deployment and assigns requests to them.
 //
-// A pool starts as many replicas as its Spec or its load asks for, replaces those that fail, and moves from one version to the next a few replicas
-// at a time. Requests wait in one queue and go to the least busy replica. The pool does not know what a replica is or how it is called.
+// A pool starts as many replicas as its Spec or its load asks for, replaces those that fail, and moves from one version
+// to the next a few replicas at a time. Requests wait in one queue and go to the least busy replica. The pool does not
+// know what a replica is or how it is called.
 package pool
 
 import (
@@ -28,14 +29,16 @@ type Place struct {
 	Rank int
 	// Retry says that the previous start failed.
 	Retry bool
-	// Crowded says that the replica waits for resources. The pool then stops a replica of an older version, if it has one.
+	// Crowded says that the replica waits for resources. The pool then stops a replica of an older version, if it has
+	// one.
 	Crowded func()
 }
 
 // Spec says what a pool runs.
 type Spec[R Replica] struct {
 	Config
-	// Start creates a replica and returns when it can take requests. If it fails or ctx is done first, it leaves nothing behind.
+	// Start creates a replica and returns when it can take requests. If it fails or ctx is done first, it leaves
+	// nothing behind.
 	Start func(ctx context.Context, at Place) (R, error)
 }
 
@@ -53,13 +56,15 @@ type Config struct {
 	MaxQueued int
 	// Drain is how long a stopping replica may take to finish its requests.
 	Drain time.Duration
-	// StartAttempts is how many consecutive starts must fail before the pool counts as failed, at least 1. The pool keeps trying, with
-	// backoff.
+	// StartAttempts is how many consecutive starts must fail before the pool counts as failed, at least 1. The pool
+	// keeps trying, with backoff.
 	StartAttempts int
 
-	// Assigned lists the replicas of an assigned pool, which only routes requests; see assigned.go. It is nil for a pool that starts its own.
+	// Assigned lists the replicas of an assigned pool, which only routes requests; see assigned.go. It is nil for a
+	// pool that starts its own.
 	Assigned []string
-	// Failure says why the owner of an assigned pool cannot start any replica. Requests are then refused instead of queued.
+	// Failure says why the owner of an assigned pool cannot start any replica. Requests are then refused instead of
+	// queued.
 	Failure string
 	// Metered says that an assigned pool measures its load for TakeLoad.
 	Metered bool
@@ -101,7 +106,8 @@ type Pool[R Replica] struct {
 	changed  chan struct{} // closed and replaced when the Status changes, except for its request counts
 }
 
-// Open creates a pool and begins to start its replicas. Canceling ctx stops them without draining. Close must be called in any case.
+// Open creates a pool and begins to start its replicas. Canceling ctx stops them without draining. Close must be called
+// in any case.
 func Open[R Replica](ctx context.Context, spec Spec[R]) *Pool[R] {
 	p := &Pool[R]{changed: make(chan struct{}), scaler: scaler{at: time.Now()}}
 	p.ctx, p.cancel = context.WithCancel(ctx)

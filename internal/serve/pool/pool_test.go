@@ -38,7 +38,9 @@ func (f *fake) Stop(_ context.Context, grace time.Duration) {
 }
 
 func (m *machine) spec(version string, replicas int) Spec[*fake] {
-	c := Config{Version: version, Replicas: replicas, MaxOngoing: 2, MaxQueued: 100, Drain: time.Minute, StartAttempts: 3}
+	c := Config{
+		Version: version, Replicas: replicas, MaxOngoing: 2, MaxQueued: 100, Drain: time.Minute, StartAttempts: 3,
+	}
 	return Spec[*fake]{Config: c, Start: func(ctx context.Context, at Place) (*fake, error) {
 		for placed := false; !placed; {
 			select {
@@ -217,7 +219,14 @@ func TestReplicasFollowTheLoadAfterTheirDelays(t *testing.T) {
 	t.Parallel()
 	play(t, 10, 0, func(m *machine, p *Pool[*fake]) {
 		spec := m.spec("1", 0)
-		spec.Autoscale = &Autoscale{Max: 5, Target: 2, LookBack: time.Second, UpDelay: 10 * time.Second, DownDelay: time.Minute, ZeroDelay: 5 * time.Second}
+		spec.Autoscale = &Autoscale{
+			Max:       5,
+			Target:    2,
+			LookBack:  time.Second,
+			UpDelay:   10 * time.Second,
+			DownDelay: time.Minute,
+			ZeroDelay: 5 * time.Second,
+		}
 		p.Update(spec)
 		after := func(length time.Duration, want int) {
 			m.t.Helper()

@@ -21,7 +21,8 @@ const (
 	Missed
 )
 
-// missesMax bounds how many dead replicas one request finds. All replicas of a machine die together, so it is not small.
+// missesMax bounds how many dead replicas one request finds. All replicas of a machine die together, so it is not
+// small.
 const missesMax = 100
 
 // failureGrace is how long requests still wait at a failed pool, so that its owner can roll back to a working version.
@@ -35,8 +36,8 @@ type waiter[R Replica] struct {
 	err      error
 }
 
-// Do waits for a replica with a free slot, holds the slot while call runs, and returns the error of call. Requests with the same non-empty
-// affinity go to the same replica whenever it has a free slot.
+// Do waits for a replica with a free slot, holds the slot while call runs, and returns the error of call. Requests with
+// the same non-empty affinity go to the same replica whenever it has a free slot.
 func (p *Pool[R]) Do(ctx context.Context, affinity string, call func(R) (Outcome, error)) error {
 	for misses := 0; ; misses++ {
 		m, err := p.acquire(ctx, affinity, misses > 0)
@@ -105,7 +106,8 @@ func (p *Pool[R]) release(m *member[R]) {
 	p.loadChanged()
 }
 
-// take assigns a request to the best member with a free slot, if there is one. The caller of this and all later methods holds mu.
+// take assigns a request to the best member with a free slot, if there is one. The caller of this and all later methods
+// holds mu.
 func (p *Pool[R]) take(affinity string) *member[R] {
 	n := len(p.running)
 	if n == 0 {
@@ -148,7 +150,8 @@ func (p *Pool[R]) refusal() error {
 	switch {
 	case p.closed:
 		return ErrClosed
-	case p.failure != nil && len(p.running) == 0 && (p.target > 0 || p.spec.Assigned != nil) && time.Since(p.failedAt) >= failureGrace:
+	case p.failure != nil && len(p.running) == 0 && (p.target > 0 || p.spec.Assigned != nil) &&
+		time.Since(p.failedAt) >= failureGrace:
 		return fmt.Errorf("%w: %w", ErrUnavailable, p.failure)
 	default:
 		return nil

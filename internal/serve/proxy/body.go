@@ -29,13 +29,16 @@ func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) 
 	for paced := 0; ; {
 		if len(body) >= paced {
 			paced = len(body) + stride
-			_ = w.control.SetReadDeadline(time.Now().Add(p.config.ClientTimeout)) // it fails on a closed connection, as the read does
+			// It fails on a closed connection, as the read does.
+			_ = w.control.SetReadDeadline(time.Now().Add(p.config.ClientTimeout))
 		}
 		switch {
 		case max(r.ContentLength, int64(len(body))) > p.config.MaxBody:
-			return refuse(http.StatusRequestEntityTooLarge, fmt.Sprintf("The body is longer than the limit of %d bytes.", p.config.MaxBody))
+			return refuse(http.StatusRequestEntityTooLarge,
+				fmt.Sprintf("The body is longer than the limit of %d bytes.", p.config.MaxBody))
 		case p.buffered.Load() > p.config.MaxBuffered:
-			return refuse(http.StatusServiceUnavailable, "The request was not run: the server holds too many bytes of requests.")
+			return refuse(http.StatusServiceUnavailable,
+				"The request was not run: the server holds too many bytes of requests.")
 		case errors.Is(err, io.EOF):
 			_ = w.control.SetReadDeadline(time.Time{}) // from here on a failed read means that the client has gone
 			return body, nil
@@ -94,7 +97,8 @@ func (w *Response) Write(b []byte) (int, error) {
 func (w *Response) Flush() error { return w.control.Flush() }
 
 func (w *Response) pace() {
-	_ = w.control.SetWriteDeadline(time.Now().Add(w.config.ClientTimeout)) // it fails on a closed connection, as the write does
+	// It fails on a closed connection, as the write does.
+	_ = w.control.SetWriteDeadline(time.Now().Add(w.config.ClientTimeout))
 }
 
 // text answers with words that no browser takes for markup.

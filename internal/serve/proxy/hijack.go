@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Hijack takes over the connection, as for a WebSocket. Writes still give up on a client that does not read. The proxy closes the underlying
-// connection after the handler has returned.
+// Hijack takes over the connection, as for a WebSocket. Writes still give up on a client that does not read. The proxy
+// closes the underlying connection after the handler has returned.
 func (w *Response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffers, err := w.control.Hijack()
 	if err != nil {
@@ -37,7 +37,8 @@ type hijackedConn struct {
 func (c *hijackedConn) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		_ = c.SetWriteDeadline(time.Now().Add(c.timeout)) // It fails on a closed connection, as the write does.
-		if c.closed.Load() {                              // This comes second, so that the deadline of Close is never replaced unnoticed.
+		// This comes second, so that the deadline of Close is never replaced unnoticed.
+		if c.closed.Load() {
 			return written, net.ErrClosed
 		}
 		var n int
@@ -59,8 +60,8 @@ func (c *hijackedConn) Close() error {
 	return err
 }
 
-// linger closes the connection once the client has closed its side, or after the timeout. If data arrived at a closed socket, the kernel
-// would reset the connection and drop what the client has not read yet.
+// linger closes the connection once the client has closed its side, or after the timeout. If data arrived at a closed
+// socket, the kernel would reset the connection and drop what the client has not read yet.
 func (c *hijackedConn) linger() {
 	// After any error there is nothing left to do but to close.
 	_ = c.Close()

@@ -43,7 +43,8 @@ func (m *meter) addTo(page *exposition.Page, path string) {
 		page.Counter("mobula_serve_requests_total", "Finished requests.", float64(byStatus[status]),
 			route, exposition.Label{Name: "status", Value: strconv.Itoa(status)})
 	}
-	page.Histogram("mobula_serve_request_seconds", "Time from the headers of a request to the end of its answer.", durations, route)
+	page.Histogram("mobula_serve_request_seconds",
+		"Time from the headers of a request to the end of its answer.", durations, route)
 }
 
 // metrics returns all metrics in the text format of Prometheus.
@@ -59,7 +60,8 @@ func (p *Proxy) metrics(t *table) string {
 		page.Gauge("mobula_serve_ongoing_requests", "Requests that are at a replica.", float64(c.Ongoing), deployment)
 		page.Gauge("mobula_serve_replicas", "Replicas that take requests.", float64(c.Running), deployment)
 		page.Gauge("mobula_serve_target_replicas", "The target number of replicas.", float64(c.Target), deployment)
-		page.Counter("mobula_serve_lost_replicas_total", "Replicas that died or were unhealthy.", float64(c.Lost), deployment)
+		page.Counter("mobula_serve_lost_replicas_total", "Replicas that died or were unhealthy.",
+			float64(c.Lost), deployment)
 	}
 	return string(page.Bytes())
 }

@@ -23,15 +23,18 @@ import (
 
 // Config holds the limits of a proxy. Its zero value is usable.
 type Config struct {
-	// RequestTimeout bounds a request from when it is read until it is answered; 0 for no bound. Beyond it the status is 408.
+	// RequestTimeout bounds a request from when it is read until it is answered; 0 for no bound. Beyond it the status
+	// is 408.
 	RequestTimeout time.Duration
-	// ClientTimeout is how long a client may take to send its headers, and to send or take each 64 KiB of a body; 0 for 30 s.
+	// ClientTimeout is how long a client may take to send its headers, and to send or take each 64 KiB of a body; 0 for
+	// 30 s.
 	ClientTimeout time.Duration
 	// KeepAlive is how long an idle connection stays open; 0 for 90 s.
 	KeepAlive time.Duration
 	// MaxBody is the longest body or WebSocket message in bytes; 0 for 100 MiB. Beyond it the status is 413.
 	MaxBody int64
-	// MaxBuffered is how many bytes the bodies of all requests may take together; 0 for 1 GiB, or twice MaxBody. Beyond it the status is 503.
+	// MaxBuffered is how many bytes the bodies of all requests may take together; 0 for 1 GiB, or twice MaxBody. Beyond
+	// it the status is 503.
 	MaxBuffered int64
 	// CertFile and KeyFile name PEM files for HTTPS; empty for plain HTTP.
 	CertFile, KeyFile string
@@ -43,7 +46,8 @@ const (
 	headerMax = 64 << 10
 	// shutdownGrace is how long Serve waits for open requests when it stops.
 	shutdownGrace = 5 * time.Second
-	// statusClientGone is the status that the metrics show for a request whose client disconnected. nginx uses the same number.
+	// statusClientGone is the status that the metrics show for a request whose client disconnected. nginx uses the same
+	// number.
 	statusClientGone = 499
 )
 
@@ -104,15 +108,18 @@ func (p *Proxy) currentTracer() *telemetry.Tracer {
 	return p.tracer()
 }
 
-// Serve serves the connections of l until ctx is done, and then gives open requests a few seconds to finish. Handlers see the values of
-// ctx.
+// Serve serves the connections of l until ctx is done, and then gives open requests a few seconds to finish. Handlers
+// see the values of ctx.
 func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	server := &http.Server{
-		Handler: p, ReadHeaderTimeout: p.config.ClientTimeout, IdleTimeout: p.config.KeepAlive, MaxHeaderBytes: headerMax,
-		BaseContext: func(net.Listener) context.Context { return base },
-		ErrorLog:    slog.NewLogLogger(p.config.Logger.Handler(), slog.LevelWarn),
+		Handler:           p,
+		ReadHeaderTimeout: p.config.ClientTimeout,
+		IdleTimeout:       p.config.KeepAlive,
+		MaxHeaderBytes:    headerMax,
+		BaseContext:       func(net.Listener) context.Context { return base },
+		ErrorLog:          slog.NewLogLogger(p.config.Logger.Handler(), slog.LevelWarn),
 	}
 	if p.tls != nil {
 		l = tls.NewListener(l, p.tls)
@@ -144,7 +151,8 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if limit := p.config.RequestTimeout; limit > 0 {
-		// Set no deadline: calls would inherit it, and it would cancel work that a replica continues after its response.
+		// Set no deadline: calls would inherit it, and it would cancel work that a replica continues after its
+		// response.
 		ctx, cancel := context.WithCancelCause(r.Context())
 		defer cancel(nil)
 		defer time.AfterFunc(limit, func() {
@@ -177,14 +185,17 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	if w.hijacked != nil {
 		w.hijacked.linger()
 	} else if err != nil && begun {
-		panic(http.ErrAbortHandler) // net/http closes the connection, so that a partial response does not look complete.
+		// net/http closes the connection, so that a partial response does not look complete.
+		panic(http.ErrAbortHandler)
 	}
 }
 
 func handle(found *route, w *Response, r *http.Request, body []byte) error {
 	switch {
 	case found == nil:
-		return &StatusError{http.StatusNotFound, fmt.Sprintf("Path '%s' not found. /-/routes lists the routes.", r.URL.EscapedPath())}
+		return &StatusError{
+			http.StatusNotFound, fmt.Sprintf("Path '%s' not found. /-/routes lists the routes.", r.URL.EscapedPath()),
+		}
 	case len(found.Methods) > 0 && !slices.Contains(found.Methods, r.Method):
 		allowed := strings.Join(found.Methods, ", ")
 		w.Header().Set("Allow", allowed)

@@ -94,19 +94,26 @@ func fails(err error) Route {
 func TestEachRequestGetsItsAnswer(t *testing.T) {
 	t.Parallel()
 	address := start(t, Config{MaxBody: 4}, map[string]Route{
-		"/a": {Name: "first", Handler: says("a")}, "/a/b": {Handler: says("b")},
-		"/a/put": {Exact: true, Methods: []string{"PUT"}}, "/full": fails(pool.ErrFull), "/secret": fails(errors.New("secret")),
+		"/a":      {Name: "first", Handler: says("a")},
+		"/a/b":    {Handler: says("b")},
+		"/a/put":  {Exact: true, Methods: []string{"PUT"}},
+		"/full":   fails(pool.ErrFull),
+		"/secret": fails(errors.New("secret")),
 		"/half": {Handler: func(w *Response, r *http.Request, _ []byte) error {
 			return errors.Join(says("half")(w, r, nil), w.Flush(), io.EOF)
 		}},
 	})
 	const chunked = "POST /a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 	for _, c := range [][2]string{
-		{get("/a/"), "200 a."}, {get("/a/bc"), "200 a."}, {get("/a/b/c"), "200 b."}, {get("/a/put/c"), "200 a."}, {get("/a/put"), "405"},
-		{get("/<b>"), "404 Path '/%3Cb%3E' not found"}, {get("/full"), "503"}, {get("/secret"), "500 Internal Server Error"}, {get("/half"), "cut off"},
-		{post(4, "1234"), "200 a1234."}, {post(5, "12345"), "413"}, {chunked + "5\r\n12345\r\n0\r\n\r\n", "413"}, {chunked + "zz\r\n", "400"},
-		{"nonsense\r\n\r\n", "400"}, {get("/-/healthz"), "200 success"}, {get("/-/routes"), `"/a":"first"`},
-		{get("/-/metrics"), `mobula_serve_requests_total{route="/a",status="200"} 4`},
+		{get("/a/"), "200 a."}, {get("/a/bc"), "200 a."}, {get("/a/b/c"), "200 b."}, {get("/a/put/c"), "200 a."},
+		{get("/a/put"), "405"},
+		{get("/<b>"), "404 Path '/%3Cb%3E' not found"}, {get("/full"), "503"},
+		{get("/secret"), "500 Internal Server Error"}, {get("/half"), "cut off"},
+		{post(4, "1234"), "200 a1234."}, {post(5, "12345"), "413"}, {chunked + "5\r\n12345\r\n0\r\n\r\n", "413"},
+		{chunked + "zz\r\n", "400"}, {"nonsense\r\n\r\n", "400"}, {get("/-/healthz"), "200 success"},
+		{get("/-/routes"), `"/a":"first"`}, {
+			get("/-/metrics"), `mobula_serve_requests_total{route="/a",status="200"} 4`,
+		},
 		{get("/-/metrics"), `mobula_serve_request_seconds_count{route="/a/b"} 1`},
 		{get("/-/metrics"), `mobula_serve_queued_requests{deployment="a\"\n"} 7`},
 	} {
@@ -127,7 +134,8 @@ func TestHalfARequestAndTooManyBytesReachNoHandler(t *testing.T) {
 	if err := half.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	if got := answer(half)[:4] + answer(send(t, address, post(4, "1234")))[:4] + answer(send(t, address, post(3, "123"))); got != "400 503 200 a123." {
+	if got := answer(half)[:4] + answer(send(t, address, post(4, "1234")))[:4] +
+		answer(send(t, address, post(3, "123"))); got != "400 503 200 a123." {
 		t.Error(got)
 	}
 }
@@ -165,7 +173,12 @@ func TestSlowClientsAndSlowHandlersAreGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		givenUp, l := make(chan struct{}), newPipeListener()
 		serveOn(t, l, Config{ClientTimeout: 3 * time.Second, RequestTimeout: 4 * time.Second}, map[string]Route{
-			"/a": {Handler: func(_ *Response, r *http.Request, _ []byte) error { <-r.Context().Done(); return context.Canceled }},
+			"/a": {
+				Handler: func(_ *Response, r *http.Request, _ []byte) error {
+					<-r.Context().Done()
+					return context.Canceled
+				},
+			},
 			"/endless": {Handler: func(w *Response, _ *http.Request, _ []byte) (err error) {
 				for err == nil {
 					_, err = w.Write(make([]byte, 1<<20))
@@ -217,7 +230,8 @@ func TestHealthFollowsTheRoutesAndSetUnhealthy(t *testing.T) {
 	check(http.StatusServiceUnavailable)
 	p.SetRoutes(nil, nil)
 	early := httptest.NewRecorder()
-	if p.ServeHTTP(early, httptest.NewRequest(http.MethodGet, "/-/healthz", nil)); early.Code != http.StatusServiceUnavailable {
+	if p.ServeHTTP(early, httptest.NewRequest(http.MethodGet, "/-/healthz",
+		nil)); early.Code != http.StatusServiceUnavailable {
 		t.Errorf("before the first route: got %d, want 503", early.Code)
 	}
 	p.SetRoutes(map[string]Route{"/": {Name: "first"}}, nil)
@@ -234,15 +248,18 @@ func TestAClientThatStillWritesGetsAllThatAHijackedConnectionSent(t *testing.T) 
 	t.Parallel()
 	const size = 32 << 10
 	closed := make(chan struct{})
-	address := start(t, Config{ClientTimeout: time.Hour}, map[string]Route{"/": {Handler: func(w *Response, _ *http.Request, _ []byte) error {
-		defer close(closed)
-		conn, _, err := w.Hijack()
-		if err != nil {
-			return err
-		}
-		_, err = conn.Write(make([]byte, size))
-		return errors.Join(err, conn.Close())
-	}}})
+	address := start(t,
+		Config{
+			ClientTimeout: time.Hour,
+		}, map[string]Route{"/": {Handler: func(w *Response, _ *http.Request, _ []byte) error {
+			defer close(closed)
+			conn, _, err := w.Hijack()
+			if err != nil {
+				return err
+			}
+			_, err = conn.Write(make([]byte, size))
+			return errors.Join(err, conn.Close())
+		}}})
 	client := send(t, address, get("/"))
 	<-closed
 	// The write is larger than the buffers of the kernel, so it fails unless the proxy keeps reading.
@@ -271,7 +288,8 @@ func TestOnlyThisMachineReadsTheMetrics(t *testing.T) {
 		{"127.0.0.1:5", "X-Forwarded-For", http.StatusNotFound},
 		{"127.0.0.1:5", "Forwarded", http.StatusNotFound},
 	} {
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/-/metrics", http.NoBody)
+		w, r := httptest.NewRecorder(),
+			httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/-/metrics", http.NoBody)
 		r.RemoteAddr = c.peer
 		r.Header.Set(c.header, "value")
 		if p.ServeHTTP(w, r); w.Code != c.status {

@@ -8,7 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/serve/pool"
 )
 
-// Handler answers a request whose body has been read. An error becomes the response, or aborts a response that has started.
+// Handler answers a request whose body has been read. An error becomes the response, or aborts a response that has
+// started.
 type Handler func(w *Response, r *http.Request, body []byte) error
 
 // Route assigns a handler to a path and to the paths below it.
@@ -34,12 +35,13 @@ type table struct {
 	routes  map[string]*route
 	longest int // of the paths
 	pools   map[string]func() pool.Counts
-	// routed is whether this table or an earlier one has a route. The proxy stays ready after its last route is deleted, as Ray's does.
+	// routed is whether this table or an earlier one has a route. The proxy stays ready after its last route is
+	// deleted, as Ray's does.
 	routed bool
 }
 
-// SetRoutes replaces all routes, by their paths, and the deployments that the metrics show, by their names. A path is "/", or begins with a
-// slash and does not end with one. Calls must not overlap.
+// SetRoutes replaces all routes, by their paths, and the deployments that the metrics show, by their names. A path is
+// "/", or begins with a slash and does not end with one. Calls must not overlap.
 func (p *Proxy) SetRoutes(routes map[string]Route, pools map[string]func() pool.Counts) {
 	before := p.table.Load()
 	t := &table{routes: make(map[string]*route, len(routes)), pools: pools, routed: before.routed || len(routes) > 0}
@@ -69,8 +71,8 @@ func (t *table) find(path string) *route {
 	return nil
 }
 
-// SetUnhealthy makes /-/healthz and /-/routes answer with the status 503 and a reason, so that a load balancer stops sending requests. The
-// proxy still serves the requests that it gets. An empty reason makes the proxy healthy again.
+// SetUnhealthy makes /-/healthz and /-/routes answer with the status 503 and a reason, so that a load balancer stops
+// sending requests. The proxy still serves the requests that it gets. An empty reason makes the proxy healthy again.
 func (p *Proxy) SetUnhealthy(reason string) { p.unhealthy.Store(&reason) }
 
 func (p *Proxy) whyUnhealthy(t *table) string {

@@ -41,7 +41,8 @@ const (
 	// BoundSweep limits how long one sweep keeps finding and killing processes.
 	BoundSweep = 1500 * time.Millisecond
 
-	// EnvMark is the variable that marks a worker and its subprocesses; its value is the pool's name, a slash, and the worker's id.
+	// EnvMark is the variable that marks a worker and its subprocesses; its value is the pool's name, a slash, and the
+	// worker's id.
 	EnvMark = "MOBULA_PROCESS"
 
 	// groupsMax bounds the guard's memory; pools stay far below it.
@@ -93,9 +94,11 @@ func Serve(records Source, pool string) {
 // expires, it calls lapsed with the current groups. It calls lapsed again if a group is added before the lease is
 // renewed.
 //
-// The lease lapses only if arrives reports that no record has arrived by the given moment. A guard that has fallen behind therefore reads all
-// renewals before it judges the lease.
-func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(groups map[int]bool)) (groups map[int]bool, notice string) {
+// The lease lapses only if arrives reports that no record has arrived by the given moment. A guard that has fallen
+// behind therefore reads all renewals before it judges the lease.
+func follow(
+	records io.Reader, arrives func(until Moment) bool, lapsed func(groups map[int]bool),
+) (groups map[int]bool, notice string) {
 	groups = make(map[int]bool)
 	leased, watching, until := false, false, Moment(0)
 	for {
@@ -123,7 +126,8 @@ func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(grou
 	}
 }
 
-// awaitRecord waits until a read would not block, or until the moment has passed. It reports whether a read would not block.
+// awaitRecord waits until a read would not block, or until the moment has passed. It reports whether a read would not
+// block.
 func awaitRecord(records syscall.Conn, until Moment) bool {
 	raw, err := records.SyscallConn()
 	if err != nil {

@@ -18,8 +18,8 @@ const (
 	noticeMax = 16 << 10
 )
 
-// NoticeRecord returns the record that asks the guard to send a token to some servers if the node's process dies. It replaces the previous
-// request. Neither the token nor an address may contain a space.
+// NoticeRecord returns the record that asks the guard to send a token to some servers if the node's process dies. It
+// replaces the previous request. Neither the token nor an address may contain a space.
 func NoticeRecord(token string, servers []string) []byte {
 	text := token
 	for _, address := range servers {
@@ -47,7 +47,8 @@ func deliver(notice string) {
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{NoticeProtocol},
-		InsecureSkipVerify: true, //nolint:gosec // The token only proves that the node has exited, which is no secret once it is true.
+		//nolint:gosec // The token only proves that the node has exited, which is no secret once it is true.
+		InsecureSkipVerify: true,
 	}}
 	var sending sync.WaitGroup
 	for address := range strings.FieldsSeq(servers) {

@@ -30,7 +30,8 @@ func Scan() ([]Process, error) { return scan(func(int) bool { return true }) }
 func Children() ([]Process, error) {
 	var info unix.Siginfo
 	return scan(func(pid int) bool {
-		return !errors.Is(unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil), unix.ECHILD)
+		return !errors.Is(unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil),
+			unix.ECHILD)
 	})
 }
 

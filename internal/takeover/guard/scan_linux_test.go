@@ -64,8 +64,10 @@ func TestLeftoversIncludeGroupsMarkedProcessesAndDescendants(t *testing.T) {
 		marks := make(map[int]bool)
 		for pid := self + 1; pid < self+2+rapid.IntRange(0, 12).Draw(t, "n"); pid++ {
 			procs[pid] = Process{
-				PID: pid, Parent: rapid.IntRange(self, pid-1).Draw(t, "parent"), Group: rapid.IntRange(2, 6).Draw(t, "group"),
-				State: rapid.SampledFrom([]byte("SZ")).Draw(t, "state"),
+				PID:    pid,
+				Parent: rapid.IntRange(self, pid-1).Draw(t, "parent"),
+				Group:  rapid.IntRange(2, 6).Draw(t, "group"),
+				State:  rapid.SampledFrom([]byte("SZ")).Draw(t, "state"),
 			}
 			marks[pid] = rapid.IntRange(0, 4).Draw(t, "marked") == 0
 		}

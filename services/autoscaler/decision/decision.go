@@ -1,19 +1,21 @@
 // Package decision decides which nodes an autoscaler adds and removes. It is pure: the time is a field of the input.
 //
-// An instance is what a provider creates: a process, a batch job or a pod. It becomes a node when it joins the cluster. The Planner keeps
-// only timers and counts of failures. It learns the instances from each Observation, so a new Planner neither leaks nor duplicates them.
+// An instance is what a provider creates: a process, a batch job or a pod. It becomes a node when it joins the cluster.
+// The Planner keeps only timers and counts of failures. It learns the instances from each Observation, so a new Planner
+// neither leaks nor duplicates them.
 //
-// Each decision packs the demand, in simulation, onto the free resources of the nodes, then onto the instances that are starting, and then
-// onto new nodes. These rules keep the cluster from oscillating:
+// Each decision packs the demand, in simulation, onto the free resources of the nodes, then onto the instances that are
+// starting, and then onto new nodes. These rules keep the cluster from oscillating:
 //
-//   - The packing is repeated with the new nodes in the place that they will have as starting instances. So the next decision for the same
-//     demand adds nothing.
+//   - The packing is repeated with the new nodes in the place that they will have as starting instances. So the next
+//     decision for the same demand adds nothing.
 //   - A node is removed only if it has been idle, and has been given no demand, for its group's idle timeout.
 //   - A placement group gets nodes for all of its bundles, or for none.
 //   - If a node has other resources than its group declares, later decisions use those of the node.
 package decision
 
-// Resources maps the names of resources to units. One CPU, GPU or custom resource has 10,000 units, and memory is in bytes.
+// Resources maps the names of resources to units. One CPU, GPU or custom resource has 10,000 units, and memory is in
+// bytes.
 type Resources map[string]int64
 
 // Group is a kind of node that a provider can launch.
@@ -26,7 +28,8 @@ type Group struct {
 	Min, Max int
 	// Priority orders the groups that can meet a demand. The highest is chosen.
 	Priority int
-	// IdleTimeout is how long an unneeded instance is kept, and StartTimeout how long an instance may take to join, in nanoseconds.
+	// IdleTimeout is how long an unneeded instance is kept, and StartTimeout how long an instance may take to join, in
+	// nanoseconds.
 	IdleTimeout, StartTimeout int64
 }
 
@@ -159,12 +162,12 @@ type Decision struct {
 	Launch []Launch
 	// Drain lists nodes to drain. After each attempt, the caller calls Planner.Draining.
 	Drain []Removal
-	// Terminate lists instances that have no node, or whose drain is complete. After each success, the caller calls Planner.Terminated.
-	// Otherwise a later decision lists the instance again.
+	// Terminate lists instances that have no node, or whose drain is complete. After each success, the caller calls
+	// Planner.Terminated. Otherwise a later decision lists the instance again.
 	Terminate []Removal
 	// Demands and Requests have an outlook for each of the observation's, in the same order.
 	Demands, Requests []Outlook
-	// Groups has the observation's groups with the resources that their nodes really have. It also has each unknown group that still has
-	// instances, with a maximum of 0.
+	// Groups has the observation's groups with the resources that their nodes really have. It also has each unknown
+	// group that still has instances, with a maximum of 0.
 	Groups []GroupState
 }

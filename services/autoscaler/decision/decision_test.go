@@ -46,7 +46,10 @@ func TestEachKindOfDemandGetsTheNodesThatItNeeds(t *testing.T) {
 	t.Parallel()
 	zoned := group("zoned", cpus(2), 10)
 	zoned.Labels = map[string]string{"zone": "b"}
-	groups := []Group{group("small", cpus(4), 10), group("large", cpus(16), 1), group("gpu", Resources{"CPU": 64 * Unit, gpu: 4 * Unit}, 2), zoned}
+	groups := []Group{
+		group("small", cpus(4), 10), group("large", cpus(16), 1),
+		group("gpu", Resources{"CPU": 64 * Unit, gpu: 4 * Unit}, 2), zoned,
+	}
 	bundles := func(count int, r Resources) []Bundle { return []Bundle{{r, count, nil}} }
 	for name, c := range map[string]struct {
 		demand   Demand
@@ -54,30 +57,81 @@ func TestEachKindOfDemandGetsTheNodesThatItNeeds(t *testing.T) {
 		verdict  Verdict
 		text     string
 	}{
-		"room on the head":     {Demand{Count: 1, Resources: cpus(1)}, "", Room, "the present nodes have room"},
-		"large nodes first":    {Demand{Count: 21, Resources: cpus(1)}, "+1 small, +1 large", Starting, "nodes are starting in group large and group small"},
-		"GPUs":                 {Demand{Count: 5, Resources: Resources{gpu: Unit}}, "+2 gpu", Starting, "group gpu"},
-		"more than the limit":  {Demand{Count: 9, Resources: Resources{gpu: Unit}}, "+2 gpu", Limit, "group gpu may have at most 2 nodes"},
-		"a label":              {Demand{Count: 3, Resources: cpus(1), Selector: map[string]string{"zone": "in(b,c)"}}, "+2 zoned", Starting, ""},
-		"only a label":         {Demand{Count: 300, Selector: map[string]string{"zone": "b"}}, "+1 zoned", Starting, ""},
-		"a fallback":           {Demand{Count: 1, Resources: cpus(1), Selector: map[string]string{"zone": "x"}, Fallbacks: []string{"zone=b"}}, "+1 zoned", Starting, ""},
-		"an unknown label":     {Demand{Count: 1, Selector: map[string]string{"zone": "x"}}, "", Unmeetable, "group large does not match zone=x"},
-		"an unknown resource":  {Demand{Count: 1, Resources: Resources{"TPU": Unit}}, "", Unmeetable, "a node of group large has TPU 0"},
-		"one node":             {Demand{Count: 2, Resources: cpus(1), Node: "head"}, "", Occupied, "waits for room on the present nodes"},
-		"PACK":                 {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(2, cpus(2))}, "+1 small", Starting, ""},
-		"a bundle's label":     {Demand{Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(1), 1, nil}, {cpus(1), 3, zoned.Labels}}}, "+2 zoned", Starting, ""},
-		"packed with a label":  {Demand{Count: 1, Strategy: StrictPack, Bundles: []Bundle{{cpus(2), 1, nil}, {cpus(1), 1, zoned.Labels}}}, "", Unmeetable, "match zone=b"},
-		"halves of GPUs":       {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(8, Resources{gpu: Unit / 2})}, "+1 gpu", Starting, ""},
-		"larger fractions":     {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(5, Resources{gpu: 6000})}, "+2 gpu", Starting, ""},
-		"STRICT_PACK":          {Demand{Count: 1, Strategy: StrictPack, Bundles: bundles(3, cpus(2))}, "+1 large", Starting, ""},
-		"STRICT_SPREAD":        {Demand{Count: 2, Strategy: StrictSpread, Bundles: bundles(3, cpus(1))}, "+3 zoned", Starting, ""},
-		"all bundles or none":  {Demand{Count: 1, Strategy: StrictSpread, Bundles: bundles(3, Resources{gpu: Unit})}, "", Limit, "at most 2 nodes"},
-		"an impossible bundle": {Demand{Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(4), 1, nil}, {Resources{"TPU": Unit}, 1, nil}}}, "", Unmeetable, "TPU 0"},
+		"room on the head": {Demand{Count: 1, Resources: cpus(1)}, "", Room, "the present nodes have room"},
+		"large nodes first": {
+			Demand{Count: 21, Resources: cpus(1)}, "+1 small, +1 large", Starting,
+			"nodes are starting in group large and group small",
+		},
+		"GPUs": {Demand{Count: 5, Resources: Resources{gpu: Unit}}, "+2 gpu", Starting, "group gpu"},
+		"more than the limit": {
+			Demand{Count: 9, Resources: Resources{gpu: Unit}}, "+2 gpu", Limit, "group gpu may have at most 2 nodes",
+		},
+		"a label": {
+			Demand{Count: 3, Resources: cpus(1), Selector: map[string]string{"zone": "in(b,c)"}},
+			"+2 zoned", Starting, "",
+		},
+		"only a label": {
+			Demand{Count: 300, Selector: map[string]string{"zone": "b"}}, "+1 zoned", Starting, "",
+		},
+		"a fallback": {
+			Demand{
+				Count: 1, Resources: cpus(1), Selector: map[string]string{"zone": "x"}, Fallbacks: []string{"zone=b"},
+			}, "+1 zoned", Starting, "",
+		},
+		"an unknown label": {
+			Demand{Count: 1, Selector: map[string]string{"zone": "x"}}, "", Unmeetable,
+			"group large does not match zone=x",
+		},
+		"an unknown resource": {
+			Demand{Count: 1, Resources: Resources{"TPU": Unit}}, "", Unmeetable, "a node of group large has TPU 0",
+		},
+		"one node": {
+			Demand{Count: 2, Resources: cpus(1), Node: "head"}, "", Occupied, "waits for room on the present nodes",
+		},
+		"PACK": {
+			Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(2, cpus(2))}, "+1 small", Starting, "",
+		},
+		"a bundle's label": {
+			Demand{
+				Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(1), 1, nil}, {cpus(1), 3, zoned.Labels}},
+			}, "+2 zoned", Starting, "",
+		},
+		"packed with a label": {
+			Demand{
+				Count: 1, Strategy: StrictPack, Bundles: []Bundle{{cpus(2), 1, nil}, {cpus(1), 1, zoned.Labels}},
+			}, "", Unmeetable, "match zone=b",
+		},
+		"halves of GPUs": {
+			Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(8, Resources{gpu: Unit / 2})}, "+1 gpu", Starting, "",
+		},
+		"larger fractions": {
+			Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(5, Resources{gpu: 6000})}, "+2 gpu", Starting, "",
+		},
+		"STRICT_PACK": {
+			Demand{Count: 1, Strategy: StrictPack, Bundles: bundles(3, cpus(2))}, "+1 large", Starting, "",
+		},
+		"STRICT_SPREAD": {
+			Demand{Count: 2, Strategy: StrictSpread, Bundles: bundles(3, cpus(1))}, "+3 zoned", Starting, "",
+		},
+		"all bundles or none": {
+			Demand{Count: 1, Strategy: StrictSpread, Bundles: bundles(3, Resources{gpu: Unit})}, "",
+			Limit, "at most 2 nodes",
+		},
+		"an impossible bundle": {
+			Demand{
+				Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(4), 1, nil}, {Resources{"TPU": Unit}, 1, nil}},
+			}, "", Unmeetable, "TPU 0",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := Observation{Groups: groups, Nodes: []Node{{ID: "head", Total: cpus(1), Free: cpus(1), Protected: true}}, Demands: []Demand{c.demand}}
-			if got := expect(t, NewPlanner(), o, 0, c.launches).Demands[0]; got.Verdict != c.verdict || !strings.Contains(got.Text, c.text) {
+			o := Observation{
+				Groups:  groups,
+				Nodes:   []Node{{ID: "head", Total: cpus(1), Free: cpus(1), Protected: true}},
+				Demands: []Demand{c.demand},
+			}
+			if got := expect(t, NewPlanner(), o, 0, c.launches).Demands[0]; got.Verdict != c.verdict ||
+				!strings.Contains(got.Text, c.text) {
 				t.Errorf("the outlook is %v, want verdict %d and %q", got, c.verdict, c.text)
 			}
 		})
@@ -88,7 +142,9 @@ func TestPriorityChoosesAmongGroups(t *testing.T) {
 	t.Parallel()
 	spot := group("spot", cpus(8), 1)
 	spot.Priority = 1
-	o := Observation{Groups: []Group{group("regular", cpus(1), 9), spot}, Demands: []Demand{{Count: 1, Resources: cpus(1)}}}
+	o := Observation{
+		Groups: []Group{group("regular", cpus(1), 9), spot}, Demands: []Demand{{Count: 1, Resources: cpus(1)}},
+	}
 	if got := expect(t, NewPlanner(), o, 0, "+1 spot").Launch[0].Reason; got != "work waits: 1 x {CPU 1}" {
 		t.Errorf("the reason is %q", got)
 	}
@@ -96,13 +152,22 @@ func TestPriorityChoosesAmongGroups(t *testing.T) {
 
 func TestStartingMaxPacesLaunches(t *testing.T) {
 	t.Parallel()
-	o := Observation{Groups: []Group{group("g", cpus(1), 9)}, Instances: []Instance{{Name: "a", Group: "g"}}, Demands: []Demand{{Count: 9, Resources: cpus(1)}}, StartingMax: 3}
+	o := Observation{
+		Groups:      []Group{group("g", cpus(1), 9)},
+		Instances:   []Instance{{Name: "a", Group: "g"}},
+		Demands:     []Demand{{Count: 9, Resources: cpus(1)}},
+		StartingMax: 3,
+	}
 	expect(t, NewPlanner(), o, 0, "+2 g")
 }
 
 func TestAnInstanceThatNeverJoinsIsGivenUpAndItsGroupPauses(t *testing.T) {
 	t.Parallel()
-	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(1), 5)}, Instances: []Instance{{Name: "a", Group: "g"}}, Demands: []Demand{{Count: 1, Resources: cpus(1)}}}
+	p, o := NewPlanner(), Observation{
+		Groups:    []Group{group("g", cpus(1), 5)},
+		Instances: []Instance{{Name: "a", Group: "g"}},
+		Demands:   []Demand{{Count: 1, Resources: cpus(1)}},
+	}
 	expect(t, p, o, 0, "")
 	expect(t, p, o, 299, "")
 	d := expect(t, p, o, 300, "terminate a")
@@ -124,7 +189,8 @@ func TestOnlyIdleNodesOfOwnInstancesAreDrained(t *testing.T) {
 	t.Parallel()
 	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(2), 9)}}
 	for _, name := range []string{"busy", "driver", "bundle", "short tasks", "twice", "idle"} {
-		o.Instances, o.Nodes = append(o.Instances, Instance{Name: name, Group: "g"}), append(o.Nodes, idleNode(name, cpus(2)))
+		o.Instances, o.Nodes = append(o.Instances, Instance{Name: name, Group: "g"}),
+			append(o.Nodes, idleNode(name, cpus(2)))
 	}
 	o.Nodes[0].Busy, o.Nodes[1].Protected, o.Nodes[2].Free = true, true, cpus(1)
 	o.Nodes = append(o.Nodes, idleNode("foreign", cpus(2)), Node{ID: "second", Instance: "twice"})
@@ -144,7 +210,9 @@ func TestOnlyIdleNodesOfOwnInstancesAreDrained(t *testing.T) {
 
 func TestANodeIsNotDrainedWhileItsDemandMayBeStarting(t *testing.T) {
 	t.Parallel()
-	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(1), 9)}, Demands: []Demand{{Count: 1, Resources: cpus(1)}}}
+	p, o := NewPlanner(), Observation{
+		Groups: []Group{group("g", cpus(1), 9)}, Demands: []Demand{{Count: 1, Resources: cpus(1)}},
+	}
 	o.Instances, o.Nodes = []Instance{{Name: "a", Group: "g"}}, []Node{idleNode("a", cpus(1))}
 	expect(t, p, o, 0, "")
 	o.Demands = nil
@@ -155,8 +223,12 @@ func TestANodeIsNotDrainedWhileItsDemandMayBeStarting(t *testing.T) {
 
 func TestARequestHoldsTheClustersSizeUntilItIsWithdrawn(t *testing.T) {
 	t.Parallel()
-	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(2), 9)}, Requests: []Demand{{Count: 4, Resources: cpus(1)}}}
-	o.Instances, o.Nodes = []Instance{{Name: "a", Group: "g"}}, []Node{{ID: "1", Instance: "a", Total: cpus(2), Free: cpus(0)}}
+	p, o := NewPlanner(), Observation{
+		Groups: []Group{group("g", cpus(2), 9)}, Requests: []Demand{{Count: 4, Resources: cpus(1)}},
+	}
+	o.Instances, o.Nodes = []Instance{{Name: "a", Group: "g"}}, []Node{
+		{ID: "1", Instance: "a", Total: cpus(2), Free: cpus(0)},
+	}
 	expect(t, p, o, 0, "+1 g")
 	o.Instances, o.Nodes = append(o.Instances, Instance{Name: "b", Group: "g"}), append(o.Nodes, idleNode("b", cpus(2)))
 	expect(t, p, o, 1, "")
@@ -167,7 +239,10 @@ func TestARequestHoldsTheClustersSizeUntilItIsWithdrawn(t *testing.T) {
 
 func TestANodeThatLacksADeclaredResourceStopsFurtherLaunches(t *testing.T) {
 	t.Parallel()
-	p, o := NewPlanner(), Observation{Groups: []Group{group("g", Resources{gpu: Unit}, 9)}, Demands: []Demand{{Count: 1, Resources: Resources{gpu: Unit}}}}
+	p, o := NewPlanner(), Observation{
+		Groups:  []Group{group("g", Resources{gpu: Unit}, 9)},
+		Demands: []Demand{{Count: 1, Resources: Resources{gpu: Unit}}},
+	}
 	o.Instances = []Instance{{Name: "a", Group: "g"}}
 	expect(t, p, o, 0, "")
 	o.Nodes = []Node{idleNode("a", cpus(1))}
@@ -180,7 +255,9 @@ func TestANodeThatLacksADeclaredResourceStopsFurtherLaunches(t *testing.T) {
 
 func TestFractionsOfSeveralGPUsDoNotHideDemand(t *testing.T) {
 	t.Parallel()
-	p, o := NewPlanner(), Observation{Groups: []Group{group("g", Resources{gpu: 2 * Unit}, 9)}, Instances: []Instance{{Name: "a", Group: "g"}}}
+	p, o := NewPlanner(), Observation{
+		Groups: []Group{group("g", Resources{gpu: 2 * Unit}, 9)}, Instances: []Instance{{Name: "a", Group: "g"}},
+	}
 	o.Nodes = []Node{{ID: "1", Instance: "a", Total: Resources{gpu: 2 * Unit}, Free: Resources{gpu: 8000}}}
 	o.Demands = []Demand{{Count: 1, Resources: Resources{gpu: 6000}, Waited: 100 * second}}
 	expect(t, p, o, 0, "")
@@ -191,7 +268,9 @@ func TestADrainingNodeIsReplacedAtOnceAndALostNodeAfterAGracePeriod(t *testing.T
 	t.Parallel()
 	g := group("g", cpus(1), 4)
 	g.Min = 2
-	p, o := NewPlanner(), Observation{Groups: []Group{g}, Instances: []Instance{{Name: "a", Group: "g"}, {Name: "b", Group: "g"}}}
+	p, o := NewPlanner(), Observation{
+		Groups: []Group{g}, Instances: []Instance{{Name: "a", Group: "g"}, {Name: "b", Group: "g"}},
+	}
 	o.Nodes = []Node{idleNode("a", cpus(1)), idleNode("b", cpus(1))}
 	expect(t, p, o, 0, "")
 	o.Nodes = o.Nodes[:1]
@@ -200,14 +279,16 @@ func TestADrainingNodeIsReplacedAtOnceAndALostNodeAfterAGracePeriod(t *testing.T
 	expect(t, p, o, 130, "+2 g, drain a, terminate b")
 }
 
-// BenchmarkDecide decides over 1,000 nodes and 100,000 pending tasks, which need about as many nodes again. The nodes report their waiting
-// work in at most 1,000 rows.
+// BenchmarkDecide decides over 1,000 nodes and 100,000 pending tasks, which need about as many nodes again. The nodes
+// report their waiting work in at most 1,000 rows.
 func BenchmarkDecide(b *testing.B) {
 	for _, shapes := range []int{10, 1000} {
 		b.Run(fmt.Sprintf("shapes=%d", shapes), func(b *testing.B) {
 			var o Observation
 			for i := range 4 {
-				g := group(fmt.Sprint("g", i), Resources{"CPU": 32 << i * Unit, "memory": 256 << 30, gpu: int64(i / 3 * 8 * Unit)}, 1000)
+				g := group(fmt.Sprint("g", i), Resources{
+					"CPU": 32 << i * Unit, "memory": 256 << 30, gpu: int64(i / 3 * 8 * Unit),
+				}, 1000)
 				g.Labels = map[string]string{"zone": fmt.Sprint(i % 2)}
 				o.Groups = append(o.Groups, g)
 			}
@@ -218,7 +299,10 @@ func BenchmarkDecide(b *testing.B) {
 				o.Instances, o.Nodes = append(o.Instances, Instance{Name: name, Group: g.Name}), append(o.Nodes, n)
 			}
 			for i := range shapes {
-				d := Demand{Count: 100_000 / shapes, Resources: Resources{"CPU": int64(1+i%2) * Unit, "memory": int64(1+i) << 20}}
+				d := Demand{
+					Count:     100_000 / shapes,
+					Resources: Resources{"CPU": int64(1+i%2) * Unit, "memory": int64(1+i) << 20},
+				}
 				if i%3 == 0 {
 					d.Selector = map[string]string{"zone": fmt.Sprintf("in(%d,x%d)", i%2, i)}
 				}

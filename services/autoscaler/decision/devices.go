@@ -7,11 +7,13 @@ import (
 	"github.com/mobula-dev/mobula/internal/accelerator"
 )
 
-// packedMax is the most bundles whose fractions are packed onto devices. The fractions of a larger group are always rounded up.
+// packedMax is the most bundles whose fractions are packed onto devices. The fractions of a larger group are always
+// rounded up.
 const packedMax = 512
 
-// roundToDevices returns the bundles with the amounts that they use up. A fraction of a GPU cannot be split between devices, so three bundles of
-// 0.6 need three GPUs. If the bundles do not fit on as many devices as their sum suggests, each fraction is rounded up to an equal part of a device.
+// roundToDevices returns the bundles with the amounts that they use up. A fraction of a GPU cannot be split between
+// devices, so three bundles of 0.6 need three GPUs. If the bundles do not fit on as many devices as their sum suggests,
+// each fraction is rounded up to an equal part of a device.
 func roundToDevices(bundles []Bundle) []Bundle {
 	wasteful := make(map[string]bool)
 	rounded := slices.Clone(bundles)
@@ -41,7 +43,8 @@ func fitTheirSum(bundles []Bundle, name string) bool {
 			if len(fractions)+b.Count > packedMax {
 				return false
 			}
-			fractions, sum = append(fractions, slices.Repeat([]int64{fraction}, b.Count)...), sum+fraction*int64(b.Count)
+			fractions, sum = append(fractions, slices.Repeat([]int64{fraction}, b.Count)...),
+				sum+fraction*int64(b.Count)
 		}
 	}
 	_, fits := accelerator.DemandOf(fractions...).Pack(accelerator.Split((sum + Unit - 1) / Unit * Unit))

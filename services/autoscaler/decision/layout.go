@@ -17,7 +17,8 @@ const (
 	settledAfter = 10 * second
 )
 
-// layout is the input of the packing in a compact form: resources are columns of vectors, and conditions on labels are evaluated once.
+// layout is the input of the packing in a compact form: resources are columns of vectors, and conditions on labels are
+// evaluated once.
 type layout struct {
 	now      int64
 	pools    []*pool // in the order in which their nodes are filled
@@ -28,7 +29,8 @@ type layout struct {
 	requests []*item
 }
 
-// host is a node, or an instance that will become one. The hosts of a pool that have no node share its vectors and labels.
+// host is a node, or an instance that will become one. The hosts of a pool that have no node share its vectors and
+// labels.
 type host struct {
 	id          string // empty if it has no node
 	total, free []int64
@@ -36,7 +38,8 @@ type host struct {
 	labelSet    int // equal for hosts that share their labels
 	pool        *pool
 	member      *instanceRecord // nil for a node that is not managed, and for a new node
-	// fragmented says that its GPUs are partly used, and have been for a while. Fractions of several GPUs do not add up.
+	// fragmented says that its GPUs are partly used, and have been for a while. Fractions of several GPUs do not add
+	// up.
 	fragmented bool
 }
 
@@ -74,7 +77,8 @@ func newLayout(o Observation, pools []*pool) *layout {
 	l := &layout{now: o.Now, pools: slices.Clone(pools), columns: make(map[string]int)}
 	// Nodes with GPUs come last, so that work without GPUs leaves them to work that needs them.
 	slices.SortFunc(l.pools, func(a, b *pool) int {
-		return cmp.Or(cmp.Compare(a.Resources[gpu], b.Resources[gpu]), cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(a.Resources[gpu], b.Resources[gpu]), cmp.Compare(b.Priority, a.Priority),
+			cmp.Compare(a.Name, b.Name))
 	})
 	selectors := make(map[string]*selector)
 	l.demands, l.requests = l.items(o.Demands, selectors), l.items(o.Requests, selectors)
@@ -85,7 +89,8 @@ func newLayout(o Observation, pools []*pool) *layout {
 	return l
 }
 
-// items converts demands, and puts those that are hardest to place first. The order does not depend on their counts or on the input's order.
+// items converts demands, and puts those that are hardest to place first. The order does not depend on their counts or
+// on the input's order.
 func (l *layout) items(demands []Demand, selectors map[string]*selector) []*item {
 	items := make([]*item, len(demands))
 	for i, d := range demands {
@@ -103,7 +108,8 @@ func (l *layout) items(demands []Demand, selectors map[string]*selector) []*item
 		items[i] = it
 	}
 	slices.SortStableFunc(items, func(a, b *item) int {
-		if c := cmp.Or(cmp.Compare(len(b.Node), len(a.Node)), cmp.Compare(b.Strategy, a.Strategy), cmp.Compare(len(b.Selector), len(a.Selector))); c != 0 {
+		if c := cmp.Or(cmp.Compare(len(b.Node), len(a.Node)), cmp.Compare(b.Strategy, a.Strategy),
+			cmp.Compare(len(b.Selector), len(a.Selector))); c != 0 {
 			return c
 		}
 		return cmp.Or(harderFirst(a.parts[0], b.parts[0]), cmp.Compare(a.key, b.key))
@@ -130,12 +136,15 @@ func (l *layout) parts(d Demand) []part {
 		parts = []part{{resources: sum, count: 1, conditions: conditions}}
 	default:
 		for _, b := range d.Bundles {
-			parts = append(parts, part{resources: b.Resources, count: b.Count, conditions: appendConditions(nil, b.Selector)})
+			parts = append(parts, part{
+				resources: b.Resources, count: b.Count, conditions: appendConditions(nil, b.Selector),
+			})
 		}
 		slices.SortStableFunc(parts, harderFirst)
 	}
 	for i, p := range parts {
-		for name, units := range p.resources { // No result depends on the numbers of the columns, or on the order of the needs.
+		// No result depends on the numbers of the columns, or on the order of the needs.
+		for name, units := range p.resources {
 			if _, known := l.columns[name]; !known {
 				l.columns[name] = len(l.columns)
 			}
@@ -166,7 +175,8 @@ func harderFirst(a, b part) int {
 		return c
 	}
 	x, y := a.resources, b.resources
-	return cmp.Or(cmp.Compare(y[gpu], x[gpu]), cmp.Compare(len(y), len(x)), cmp.Compare(y["CPU"], x["CPU"]), cmp.Compare(y["memory"], x["memory"]))
+	return cmp.Or(cmp.Compare(y[gpu], x[gpu]), cmp.Compare(len(y), len(x)), cmp.Compare(y["CPU"], x["CPU"]),
+		cmp.Compare(y["memory"], x["memory"]))
 }
 
 // addHosts lists the nodes that are never removed, and then the members of each pool.
@@ -174,7 +184,9 @@ func (l *layout) addHosts(nodes []Node) {
 	labelSets := len(l.pools)
 	hostOf := func(n *Node) *host {
 		labelSets++
-		return &host{id: n.ID, total: l.vector(n.Total), free: l.vector(n.Free), labels: n.Labels, labelSet: labelSets - 1}
+		return &host{
+			id: n.ID, total: l.vector(n.Total), free: l.vector(n.Free), labels: n.Labels, labelSet: labelSets - 1,
+		}
 	}
 	managed := make(map[string]bool, len(nodes))
 	var members []*host
@@ -213,13 +225,15 @@ func (l *layout) vector(r Resources) []int64 {
 	return v
 }
 
-// pack finds the new nodes that each pool needs and the members that it must keep. It returns the outlooks of the demands and the requests.
+// pack finds the new nodes that each pool needs and the members that it must keep. It returns the outlooks of the
+// demands and the requests.
 func (l *layout) pack() (demands, requests []Outlook) {
 	var forDemands, forRequests *packing
 	for range passesMax {
 		forDemands = l.packAll(l.demands, false)
 		forRequests = l.packAll(l.requests, true)
-		if !forDemands.grew && !forRequests.grew || len(l.pools) == 1 { // With one pool, the new nodes are in their final order.
+		// With one pool, the new nodes are in their final order.
+		if !forDemands.grew && !forRequests.grew || len(l.pools) == 1 {
 			break
 		}
 	}
@@ -265,7 +279,9 @@ func (it *item) allows(h *host) bool {
 
 // prefers reports whether a host meets the conditions without a fallback. A nil selector prefers every host.
 func (s *selector) prefers(h *host) bool {
-	return s == nil || !slices.ContainsFunc(s.conditions, func(c [2]string) bool { return !labels.Meets(h.labels, c[0], c[1]) })
+	return s == nil || !slices.ContainsFunc(s.conditions, func(c [2]string) bool {
+		return !labels.Meets(h.labels, c[0], c[1])
+	})
 }
 
 // canHold reports whether a host could take one bundle of a part if it were idle.

@@ -13,7 +13,8 @@ type packing struct {
 	*layout
 	// totals says that the items are requests, which are packed into the total resources of the nodes.
 	totals bool
-	// bins has the hosts and the new nodes that can be launched. deferred has the new nodes of paused pools, which are the last resort.
+	// bins has the hosts and the new nodes that can be launched. deferred has the new nodes of paused pools, which are
+	// the last resort.
 	bins, deferred []*bin
 	full           []*bin // those that were pruned from bins
 	grew           bool   // a pool has got more new nodes
@@ -81,7 +82,9 @@ func leastNeeds(items []*item) []need {
 	for _, it := range items {
 		for _, part := range it.parts {
 			for i, n := range least {
-				if at := slices.IndexFunc(part.needs, func(other need) bool { return other.column == n.column }); at >= 0 {
+				if at := slices.IndexFunc(part.needs, func(other need) bool {
+					return other.column == n.column
+				}); at >= 0 {
 					least[i].units = min(n.units, part.needs[at].units)
 				} else {
 					least[i].units = 0
@@ -174,7 +177,8 @@ func (p *packing) place(it *item, part part, count int) (unplaced int) {
 				return 0
 			}
 			room := fitting(part.needs, b.left)
-			if room == 0 || settled && b.fragmented || it.Strategy == StrictSpread && b.attempt == p.attempt || !it.allows(b.host) || part.unmet(b.labels) >= 0 {
+			if room == 0 || settled && b.fragmented || it.Strategy == StrictSpread && b.attempt == p.attempt ||
+				!it.allows(b.host) || part.unmet(b.labels) >= 0 {
 				continue
 			}
 			count -= p.put(it, placement{bin: b, needs: part.needs, count: min(count, room)})
@@ -185,7 +189,9 @@ func (p *packing) place(it *item, part part, count int) (unplaced int) {
 				break
 			}
 			h.pool.planned++
-			count -= p.put(it, placement{bin: p.addBin(h), needs: part.needs, count: min(count, fitting(part.needs, h.total)), created: true})
+			count -= p.put(it, placement{
+				bin: p.addBin(h), needs: part.needs, count: min(count, fitting(part.needs, h.total)), created: true,
+			})
 		}
 	}
 	return count
@@ -224,8 +230,8 @@ func (p *packing) undo() {
 	p.journal = p.journal[:0]
 }
 
-// choose returns the best new node for some bundles, among the pools that are paused or among those that are not. It returns nil if no such
-// pool can hold a bundle and may grow.
+// choose returns the best new node for some bundles, among the pools that are paused or among those that are not. It
+// returns nil if no such pool can hold a bundle and may grow.
 func (p *packing) choose(it *item, part part, count int, paused bool) (best *host) {
 	if it.Strategy == StrictSpread {
 		count = 1
@@ -266,7 +272,8 @@ func scoreOf(it *item, part part, count int, h *host) score {
 }
 
 func (s score) compare(other score) int {
-	return cmp.Or(cmp.Compare(s.preferred, other.preferred), cmp.Compare(s.sparesGPUs, other.sparesGPUs), cmp.Compare(s.priority, other.priority),
+	return cmp.Or(cmp.Compare(s.preferred, other.preferred), cmp.Compare(s.sparesGPUs, other.sparesGPUs),
+		cmp.Compare(s.priority, other.priority),
 		cmp.Compare(s.utilization, other.utilization), cmp.Compare(s.bundles, other.bundles))
 }
 

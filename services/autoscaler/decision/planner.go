@@ -10,8 +10,8 @@ import (
 
 const (
 	second = int64(1e9)
-	// A group's launches pause for retryFirst after a failure. The pause doubles with each further failure, up to retryMax. The attempts
-	// to terminate an instance are paced in the same way.
+	// A group's launches pause for retryFirst after a failure. The pause doubles with each further failure, up to
+	// retryMax. The attempts to terminate an instance are paced in the same way.
 	retryFirst, retryMax = 10 * second, 600 * second
 	// rejoinGrace is how long an instance whose node was lost is kept, because its node may be restarted.
 	rejoinGrace = 30 * second
@@ -42,7 +42,8 @@ type instanceRecord struct {
 	wanted    bool  // the last decision gave it demand
 	changedAt int64 // when the free resources of its node last changed
 	retry     pause // of its termination
-	// declaration is the group's declaration under which the instance started. It is 0 if the Planner has not seen it start.
+	// declaration is the group's declaration under which the instance started. It is 0 if the Planner has not seen it
+	// start.
 	declaration int
 }
 
@@ -91,8 +92,8 @@ func (p *Planner) LaunchFailed(now int64, group, why string) {
 	}
 }
 
-// Draining records that the node of a Removal was asked to drain. If the drain is complete, the caller terminates the instance at once. If a
-// later observation shows that the node is not draining, it counts as running again.
+// Draining records that the node of a Removal was asked to drain. If the drain is complete, the caller terminates the
+// instance at once. If a later observation shows that the node is not draining, it counts as running again.
 func (p *Planner) Draining(now int64, r Removal, complete bool) {
 	in := p.instances[r.Instance.Name]
 	if in == nil {
@@ -144,7 +145,9 @@ func (p *Planner) track(o Observation) []*pool {
 		add(g)
 	}
 	nodes, records := nodesByInstance(o.Nodes), make(map[string]*instanceRecord, len(o.Instances))
-	for _, instance := range slices.SortedFunc(slices.Values(o.Instances), func(a, b Instance) int { return cmp.Compare(a.Name, b.Name) }) {
+	for _, instance := range slices.SortedFunc(slices.Values(o.Instances), func(a, b Instance) int {
+		return cmp.Compare(a.Name, b.Name)
+	}) {
 		if byName[instance.Group] == nil {
 			add(Group{Name: instance.Group, StartTimeout: rejoinGrace})
 		}
@@ -168,7 +171,8 @@ func (p *Planner) track(o Observation) []*pool {
 	return pools
 }
 
-// declare returns the record of a group. If the group's declaration has changed, what its nodes have shown no longer applies.
+// declare returns the record of a group. If the group's declaration has changed, what its nodes have shown no longer
+// applies.
 func (p *Planner) declare(g Group) *groupRecord {
 	r := p.groups[g.Name]
 	if r == nil || !maps.Equal(r.declared.Resources, g.Resources) || !maps.Equal(r.declared.Labels, g.Labels) {
@@ -179,7 +183,8 @@ func (p *Planner) declare(g Group) *groupRecord {
 	return r
 }
 
-// nodesByInstance returns a copy of the node of each instance. An instance with several nodes is protected, since one drain would not empty it.
+// nodesByInstance returns a copy of the node of each instance. An instance with several nodes is protected, since one
+// drain would not empty it.
 func nodesByInstance(nodes []Node) map[string]*Node {
 	byInstance := make(map[string]*Node, len(nodes))
 	for _, n := range nodes {
@@ -224,12 +229,14 @@ func (in *instanceRecord) trackNode(now int64, n *Node, g *groupRecord) {
 	in.wanted = false
 }
 
-// trackAbsence updates the record of an instance that has no live node. If a launch turns out to have failed, it says why.
+// trackAbsence updates the record of an instance that has no live node. If a launch turns out to have failed, it says
+// why.
 func (in *instanceRecord) trackAbsence(now int64, g *pool) (failure string) {
 	in.node = nil
 	if in.phase == running {
 		if now-in.since < shortLife && in.declaration != 0 {
-			failure = fmt.Sprintf("the node of %s was lost %s after it had joined", in.Name, formatDuration(now-in.since))
+			failure = fmt.Sprintf("the node of %s was lost %s after it had joined", in.Name,
+				formatDuration(now-in.since))
 		}
 		in.enter(lost, now, "")
 	}

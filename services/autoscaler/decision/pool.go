@@ -17,7 +17,8 @@ type pool struct {
 	members []*instanceRecord // those that are most worth keeping come first
 	paused  bool
 
-	planned          int                      // the new nodes that the group needs; they are not launched while it is paused
+	// The new nodes that the group needs; they are not launched while it is paused.
+	planned          int
 	launchFor        *item                    // the first item that needs them; nil if only the minimum does
 	launchForRequest bool                     // launchFor is a request
 	kept             map[*instanceRecord]bool // the members that were given demand or requests
@@ -28,12 +29,16 @@ type pool struct {
 func (g *pool) prepare(now int64) {
 	if n := g.record.learned; n != nil {
 		g.Resources, g.Labels = n.Total, maps.Clone(n.Labels)
-		for _, own := range []string{"mobula.dev/node-id", "ray.io/node-id", "mobula.dev/address", "mobula.dev/instance", "mobula.dev/node-name"} {
+		for _, own := range []string{
+			"mobula.dev/node-id", "ray.io/node-id", "mobula.dev/address", "mobula.dev/instance", "mobula.dev/node-name",
+		} {
 			delete(g.Labels, own)
 		}
 	}
 	g.paused, g.kept = g.record.retry.lasts(now), make(map[*instanceRecord]bool)
-	slices.SortStableFunc(g.members, func(a, b *instanceRecord) int { return cmp.Compare(a.dispensability(), b.dispensability()) })
+	slices.SortStableFunc(g.members, func(a, b *instanceRecord) int {
+		return cmp.Compare(a.dispensability(), b.dispensability())
+	})
 	g.planned = g.belowMin()
 }
 
@@ -72,7 +77,12 @@ func (g *pool) room() int { return min(max(0, g.Max-len(g.members)), plannedMax)
 func (g *pool) belowMin() int { return min(max(0, g.Min-g.staying()), g.room()) }
 
 func (g *pool) state(now int64) GroupState {
-	s := GroupState{Group: g.Group, Running: g.count(running), Starting: g.count(starting, lost), Leaving: g.count(draining, terminating)}
+	s := GroupState{
+		Group:    g.Group,
+		Running:  g.count(running),
+		Starting: g.count(starting, lost),
+		Leaving:  g.count(draining, terminating),
+	}
 	for _, in := range g.members {
 		if in.phase == running && !in.node.occupied() {
 			s.Idle++

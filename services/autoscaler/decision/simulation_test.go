@@ -12,8 +12,9 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
-// The simulation has a cluster with a first-fit scheduler, and a provider. A step is five seconds. Work arrives in bursts during the first
-// phase, in which launches fail, instances hang, nodes are lost or preempted, and the autoscaler restarts. Then the faults stop.
+// The simulation has a cluster with a first-fit scheduler, and a provider. A step is five seconds. Work arrives in
+// bursts during the first phase, in which launches fail, instances hang, nodes are lost or preempted, and the
+// autoscaler restarts. Then the faults stop.
 const (
 	step                    = 5 * second
 	faultySteps, stepsLimit = 100, 5000
@@ -58,11 +59,16 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	t.Helper()
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), planner: NewPlanner(), now: second, failedAt: make(map[string]int64)}
+	w := &world{
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), planner: NewPlanner(), now: second, failedAt: make(map[string]int64),
+	}
 	w.head = &Node{ID: "head", Total: cpus(1), Free: cpus(1), Protected: true}
 	for i := range 1 + w.rng.IntN(4) {
-		g := group(fmt.Sprint("g", i), Resources{"CPU": 2 << w.rng.IntN(4) * Unit, gpu: int64(w.rng.IntN(3)) * Unit}, 1+w.rng.IntN(12))
-		g.Labels, g.Min, g.Priority, g.StartTimeout = map[string]string{"zone": fmt.Sprint(w.rng.IntN(2))}, w.rng.IntN(4)/3, w.rng.IntN(2), 100*second
+		g := group(fmt.Sprint("g", i), Resources{
+			"CPU": 2 << w.rng.IntN(4) * Unit, gpu: int64(w.rng.IntN(3)) * Unit,
+		}, 1+w.rng.IntN(12))
+		g.Labels, g.Min, g.Priority, g.StartTimeout = map[string]string{"zone": fmt.Sprint(w.rng.IntN(2))},
+			w.rng.IntN(4)/3, w.rng.IntN(2), 100*second
 		w.groups = append(w.groups, g)
 	}
 	return w
@@ -72,14 +78,20 @@ func (w *world) chance(percent int) bool { return w.faulty && w.rng.IntN(100) < 
 
 func (w *world) randomDemand() Demand {
 	resources := func() Resources {
-		return Resources{"CPU": 1 << w.rng.IntN(4) * Unit, gpu: int64(w.rng.IntN(5)/4) * Unit, "TPU": int64(w.rng.IntN(20)/19) * Unit}
+		return Resources{
+			"CPU": 1 << w.rng.IntN(4) * Unit,
+			gpu:   int64(w.rng.IntN(5)/4) * Unit,
+			"TPU": int64(w.rng.IntN(20)/19) * Unit,
+		}
 	}
 	d := Demand{Count: 1, Resources: resources()}
 	switch w.rng.IntN(5) {
 	case 0:
 		d.Selector = map[string]string{"zone": fmt.Sprint(w.rng.IntN(3))}
 	case 1:
-		d = Demand{Count: 1, Strategy: Strategy(1 + w.rng.IntN(3)), Bundles: []Bundle{{resources(), 1 + w.rng.IntN(4), nil}}}
+		d = Demand{
+			Count: 1, Strategy: Strategy(1 + w.rng.IntN(3)), Bundles: []Bundle{{resources(), 1 + w.rng.IntN(4), nil}},
+		}
 	}
 	return d
 }
@@ -188,7 +200,10 @@ func (w *world) observe() Observation {
 	for _, j := range w.jobs {
 		switch last := len(o.Demands) - 1; {
 		case len(j.held) > 0:
-		case last >= 0 && reflect.ValueOf(o.Demands[last].Resources).UnsafePointer() == reflect.ValueOf(j.Resources).UnsafePointer() && j.Strategy == Single:
+		case last >= 0 &&
+			reflect.ValueOf(
+				o.Demands[last].Resources,
+			).UnsafePointer() == reflect.ValueOf(j.Resources).UnsafePointer() && j.Strategy == Single:
 			o.Demands[last].Count++
 		default:
 			o.Demands = append(o.Demands, j.Demand)
@@ -236,7 +251,11 @@ func (w *world) launch(l Launch) {
 	g := w.groups[slices.IndexFunc(w.groups, func(g Group) bool { return g.Name == l.Group })]
 	for range l.Count {
 		w.launched++
-		m := &machine{Instance: Instance{Name: fmt.Sprintf("i%03d", w.launched), Group: g.Name}, group: g, joinsAt: w.now + w.rng.Int64N(40*second)}
+		m := &machine{
+			Instance: Instance{Name: fmt.Sprintf("i%03d", w.launched), Group: g.Name},
+			group:    g,
+			joinsAt:  w.now + w.rng.Int64N(40*second),
+		}
 		if w.chance(15) {
 			m.joinsAt = -1
 		}
@@ -266,7 +285,8 @@ func (w *world) terminate(m *machine) {
 	}
 }
 
-// settle runs until nothing has been launched or removed for longer than all timeouts, and no job will finish. It returns the last decision.
+// settle runs until nothing has been launched or removed for longer than all timeouts, and no job will finish. It
+// returns the last decision.
 func (w *world) settle() (d Decision) {
 	for quiet, steps := int64(0), 0; quiet <= 200*second; steps++ {
 		if steps == stepsLimit {
@@ -275,7 +295,9 @@ func (w *world) settle() (d Decision) {
 		w.advance()
 		d, quiet = w.scale(), quiet+step
 		waits := slices.ContainsFunc(d.Groups, func(g GroupState) bool { return g.Failure != "" || g.Leaving > 0 })
-		if summary(d) != "" || waits || slices.ContainsFunc(w.jobs, func(j *job) bool { return len(j.held) > 0 && j.runs >= 0 }) {
+		if summary(d) != "" || waits || slices.ContainsFunc(w.jobs, func(j *job) bool {
+			return len(j.held) > 0 && j.runs >= 0
+		}) {
 			quiet = 0
 		}
 	}
@@ -357,7 +379,8 @@ func TestConstantDemandLeadsToAConstantCluster(t *testing.T) {
 		launched, size := w.launched, len(w.machines)
 		w.planner = NewPlanner()
 		if w.settle(); w.launched != launched || len(w.machines) != size {
-			w.t.Fatalf("a restart has launched %d instances, and left %d of %d", w.launched-launched, len(w.machines), size)
+			w.t.Fatalf("a restart has launched %d instances, and left %d of %d", w.launched-launched,
+				len(w.machines), size)
 		}
 	})
 }

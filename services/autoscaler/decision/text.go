@@ -42,7 +42,8 @@ func (d Demand) shape() string {
 				bundles[i] += " where " + labels.Format(b.Selector)
 			}
 		}
-		text = "placement group of " + list(bundles, ", ") + map[Strategy]string{StrictPack: " on one node", StrictSpread: " on different nodes"}[d.Strategy]
+		text = "placement group of " + list(bundles, ", ") +
+			map[Strategy]string{StrictPack: " on one node", StrictSpread: " on different nodes"}[d.Strategy]
 	}
 	if len(d.Selector) > 0 {
 		text += " where " + d.conditions()
@@ -79,7 +80,8 @@ func (p *packing) outlooks() []Outlook {
 			o.Verdict, words = Starting, append(words, "nodes are starting in "+groupNames(r.starting))
 		}
 		if len(r.deferred) > 0 {
-			o.Verdict, words = Retry, append(words, "launches have failed in "+groupNames(r.deferred)+", and will be tried again")
+			o.Verdict, words = Retry,
+				append(words, "launches have failed in "+groupNames(r.deferred)+", and will be tried again")
 		}
 		if r.unplaced != nil {
 			obstacle := p.obstacle(r.item, *r.unplaced)
@@ -96,20 +98,25 @@ func (p *packing) outlooks() []Outlook {
 // obstacle says why a part of an item has found no room.
 func (l *layout) obstacle(it *item, unplaced part) Outlook {
 	for _, p := range it.parts {
-		if holds := func(h *host) bool { return it.canHold(h, p) }; !slices.ContainsFunc(l.fresh, holds) && !slices.ContainsFunc(l.hosts, holds) {
+		if holds := func(h *host) bool { return it.canHold(h, p) }; !slices.ContainsFunc(l.fresh, holds) &&
+			!slices.ContainsFunc(l.hosts, holds) {
 			return Outlook{Unmeetable, "no node group can meet it" + l.shortfalls(it, p)}
 		}
 	}
 	var limits []string
 	for _, h := range l.fresh {
 		if it.canHold(h, unplaced) {
-			limits = append(limits, fmt.Sprintf("group %s may have at most %s", h.pool.Name, plural(h.pool.Max, "node")))
+			limits = append(limits,
+				fmt.Sprintf("group %s may have at most %s", h.pool.Name, plural(h.pool.Max, "node")))
 		}
 	}
 	if len(limits) > 0 {
 		return Outlook{Limit, "it needs more nodes, but " + list(limits, "; ")}
 	}
-	return Outlook{Occupied, "it waits for room on the present nodes, because no node group can meet it" + l.shortfalls(it, unplaced)}
+	return Outlook{
+		Occupied, "it waits for room on the present nodes, because no node group can meet it" +
+			l.shortfalls(it, unplaced),
+	}
 }
 
 // shortfalls says what each group lacks for a part, after a colon.

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
 
-// The WebSocket library masks a client's message in a buffer of 4 KiB, and writes that buffer each time it is full. The types in this file
-// collect those writes, so that a message takes one system call instead of 64.
+// The WebSocket library masks a client's message in a buffer of 4 KiB, and writes that buffer each time it is full. The
+// types in this file collect those writes, so that a message takes one system call instead of 64.
 
 // batchingTransport puts a batch beneath the connection that a request upgrades to.
 type batchingTransport struct {
@@ -37,7 +37,8 @@ func (t *batchingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 type batch struct {
 	io.ReadWriteCloser
 
-	mu      sync.Mutex // guards the fields below, and orders the writes: the library answers pings on the goroutine that reads
+	// guards the fields below, and orders the writes: the library answers pings on the goroutine that reads
+	mu      sync.Mutex
 	holding bool
 	held    []byte
 }

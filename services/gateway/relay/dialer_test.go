@@ -23,7 +23,8 @@ func TestAddresses(t *testing.T) {
 		"mobula://head?token=hidden":     "",
 	} {
 		got, err := parseAddress(address)
-		if (err == nil) != (want != "") || err == nil && got.String() != want || err != nil && strings.Contains(err.Error(), "hidden") {
+		if (err == nil) != (want != "") || err == nil && got.String() != want ||
+			err != nil && strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s: got %v and %v, want %q", address, got, err, want)
 		}
 	}

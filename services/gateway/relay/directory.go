@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 )
 
-// parentBytesMax is the longest temporary directory that leaves room for the sockets' names. A socket's path has at most 103 bytes on macOS.
+// parentBytesMax is the longest temporary directory that leaves room for the sockets' names. A socket's path has at
+// most 103 bytes on macOS.
 const parentBytesMax = 64
 
 // directory is what a client takes for the directory of a node. Only its user can enter it.
@@ -36,7 +37,8 @@ func createDirectory(ctx context.Context, parent string) (*directory, error) {
 	var sessionsErr, valuesErr error
 	d.sessions, sessionsErr = new(net.ListenConfig).Listen(ctx, "unix", filepath.Join(path, "node.sock"))
 	d.values, valuesErr = new(net.ListenConfig).Listen(ctx, "unix", filepath.Join(path, "values.sock"))
-	if err := errors.Join(sessionsErr, valuesErr, os.WriteFile(filepath.Join(path, "token"), []byte(hex.EncodeToString(d.secret)+"\n"), 0o600)); err != nil {
+	if err := errors.Join(sessionsErr, valuesErr,
+		os.WriteFile(filepath.Join(path, "token"), []byte(hex.EncodeToString(d.secret)+"\n"), 0o600)); err != nil {
 		return nil, errors.Join(err, d.remove())
 	}
 	return d, nil

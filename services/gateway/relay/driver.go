@@ -17,11 +17,12 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
 
-// drainTimeout is how long the frames of a program that is gone are still read. Only a child process can keep its socket open that long.
+// drainTimeout is how long the frames of a program that is gone are still read. Only a child process can keep its
+// socket open that long.
 const drainTimeout = 5 * time.Second
 
-// driver is the relay's end of the driver's session. Like a node, it never waits for the driver to read, and closes the session if too
-// much is waiting.
+// driver is the relay's end of the driver's session. Like a node, it never waits for the driver to read, and closes the
+// session if too much is waiting.
 type driver struct {
 	link      *link.Link
 	dir       *directory
@@ -32,8 +33,8 @@ type driver struct {
 	told     atomic.Bool // whether the driver has got a Refused or a Goodbye
 }
 
-// serve waits for a driver, and passes its frames on until it closes its connection. program is done when the driver's program is gone,
-// and work also when the link has closed.
+// serve waits for a driver, and passes its frames on until it closes its connection. program is done when the driver's
+// program is gone, and work also when the link has closed.
 func (d *driver) serve(program, work context.Context) {
 	conn, hello := d.accept(program)
 	if conn == nil {
@@ -41,7 +42,8 @@ func (d *driver) serve(program, work context.Context) {
 	}
 	conn.ExplainOverflow()
 	d.conn.Store(conn)
-	defer context.AfterFunc(program, func() { _ = conn.NetConn().SetDeadline(time.Now().Add(drainTimeout)) })() // It may be closed already.
+	// It may be closed already.
+	defer context.AfterFunc(program, func() { _ = conn.NetConn().SetDeadline(time.Now().Add(drainTimeout)) })()
 	left := make(chan struct{})
 	var finishing sync.WaitGroup
 	finishing.Go(func() {
@@ -56,7 +58,8 @@ func (d *driver) serve(program, work context.Context) {
 	}
 	err := d.forward(work, conn)
 	if errors.Is(err, wire.ErrSlowPeer) {
-		d.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, "", "the driver does not read its session"))
+		d.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, "",
+			"the driver does not read its session"))
 	}
 	close(left)
 	conn.DropFiles()
@@ -182,8 +185,8 @@ func (d *driver) warn(format string, args ...any) {
 	}
 }
 
-// finish tells the driver why the link has closed. It leaves the connection open for the driver's writes, because a driver that fails to
-// write would not read the reason. Its errors mean that the driver has left.
+// finish tells the driver why the link has closed. It leaves the connection open for the driver's writes, because a
+// driver that fails to write would not read the reason. Its errors mean that the driver has left.
 func (d *driver) finish(conn *wire.Conn, reason *link.ClosedError) {
 	switch {
 	case d.told.Swap(true):

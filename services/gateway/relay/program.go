@@ -20,8 +20,9 @@ const envCAFile = "MOBULA_CA_FILE"
 // envFailover sets Config.Failover. It is a variable and not a flag, so that an older relay ignores it.
 const envFailover = "MOBULA_RELAY_FAILOVER"
 
-// Main is the program that a client starts. It takes its settings from the environment, and writes one line of JSON to stdout: its Info,
-// or why it has failed. It then serves the driver, until the session closes, stdin ends or ctx is done.
+// Main is the program that a client starts. It takes its settings from the environment, and writes one line of JSON to
+// stdout: its Info, or why it has failed. It then serves the driver, until the session closes, stdin ends or ctx is
+// done.
 func Main(ctx context.Context, address string, stdin io.Reader, stdout io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -33,7 +34,9 @@ func Main(ctx context.Context, address string, stdin io.Reader, stdout io.Writer
 	if err != nil {
 		failure := asClosed(err)
 		return errors.Join(err, json.NewEncoder(stdout).Encode(map[string]map[string]string{"error": {
-			"kind": strings.TrimPrefix(failure.Kind.String(), "ERROR_KIND_"), "message": failure.Message, "hint": failure.Hint,
+			"kind":    strings.TrimPrefix(failure.Kind.String(), "ERROR_KIND_"),
+			"message": failure.Message,
+			"hint":    failure.Hint,
 		}}))
 	}
 	if err = json.NewEncoder(stdout).Encode(r.Info()); err != nil {
@@ -47,7 +50,13 @@ func openFromEnvironment(ctx context.Context, address string) (*Relay, error) {
 	if err != nil {
 		return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, tokenHint, "%v", err)
 	}
-	return Open(ctx, Config{Address: address, Token: token, CAFile: os.Getenv(envCAFile), Proxy: http.ProxyFromEnvironment, Failover: os.Getenv(envFailover) == "1"})
+	return Open(ctx, Config{
+		Address:  address,
+		Token:    token,
+		CAFile:   os.Getenv(envCAFile),
+		Proxy:    http.ProxyFromEnvironment,
+		Failover: os.Getenv(envFailover) == "1",
+	})
 }
 
 // asClosed returns an error with a kind.

@@ -1,8 +1,10 @@
-// Package relay connects a driver to the gateway of a cluster on other machines. It runs on the driver's machine, as "mobula relay".
+// Package relay connects a driver to the gateway of a cluster on other machines. It runs on the driver's machine, as
+// "mobula relay".
 //
-// To the driver, the relay looks like a node: it has a directory with a socket and a token. It passes the driver's session on, uploads the
-// snapshots that the driver takes in that directory, carries large values, and reconnects. So the clients of all three languages need no
-// code for HTTP, TLS or tokens. docs/internals/protocol/remote-drivers.md describes both sides.
+// To the driver, the relay looks like a node: it has a directory with a socket and a token. It passes the driver's
+// session on, uploads the snapshots that the driver takes in that directory, carries large values, and reconnects. So
+// the clients of all three languages need no code for HTTP, TLS or tokens. docs/internals/protocol/remote-drivers.md
+// describes both sides.
 package relay
 
 import (
@@ -43,8 +45,8 @@ type Config struct {
 	Proxy func(*http.Request) (*url.URL, error)
 	// TempDir is where the relay creates its directory. The default is the system's temporary directory.
 	TempDir string
-	// Failover says that the driver prefers a new session to a wait. The relay then gives its session up as soon as the port refuses a
-	// connection, or after failoverGrace.
+	// Failover says that the driver prefers a new session to a wait. The relay then gives its session up as soon as the
+	// port refuses a connection, or after failoverGrace.
 	Failover bool
 }
 
@@ -86,7 +88,12 @@ func Open(ctx context.Context, cfg Config) (*Relay, error) {
 	if err != nil {
 		return nil, errors.Join(err, dir.remove())
 	}
-	r := &Relay{dir: dir, dialer: d, link: link.New(), info: Info{Dir: dir.path, URL: d.url.String(), Version: d.greeting.Get(link.HeaderBuild)}}
+	r := &Relay{
+		dir:    dir,
+		dialer: d,
+		link:   link.New(),
+		info:   Info{Dir: dir.path, URL: d.url.String(), Version: d.greeting.Get(link.HeaderBuild)},
+	}
 	r.info.OS, r.info.Arch, _ = strings.Cut(d.greeting.Get(link.HeaderSystem), "/")
 	r.snapshots = newSnapshots(r.link, dir.path)
 	r.driver = &driver{link: r.link, dir: dir, snapshots: r.snapshots}
@@ -98,8 +105,8 @@ func Open(ctx context.Context, cfg Config) (*Relay, error) {
 // Info describes the relay and its node.
 func (r *Relay) Info() Info { return r.info }
 
-// Serve waits for a driver, and serves it until its session has closed. The caller cancels ctx when the driver's program is gone. The
-// driver learns why a session has failed, so Serve returns only errors of its own clean-up.
+// Serve waits for a driver, and serves it until its session has closed. The caller cancels ctx when the driver's
+// program is gone. The driver learns why a session has failed, so Serve returns only errors of its own clean-up.
 func (r *Relay) Serve(ctx context.Context) error {
 	work, stopWork := context.WithCancelCause(ctx)
 	defer stopWork(nil)
@@ -125,8 +132,9 @@ type outage struct {
 	warned bool
 }
 
-// stayConnected runs the link on one connection after another, until the link closes. A connection on which the gateway has said nothing
-// does not end an outage, so a proxy that accepts WebSockets and drops them cannot keep the relay trying forever.
+// stayConnected runs the link on one connection after another, until the link closes. A connection on which the gateway
+// has said nothing does not end an outage, so a proxy that accepts WebSockets and drops them cannot keep the relay
+// trying forever.
 func (r *Relay) stayConnected(ws link.Socket) {
 	var o *outage
 	for ; ws != nil; ws = r.reconnect(o) {
@@ -147,15 +155,19 @@ func (r *Relay) reconnect(o *outage) link.Socket {
 		case final:
 			r.link.Close(closed)
 		case r.dialer.failover && (errors.Is(err, syscall.ECONNREFUSED) || down > failoverGrace):
-			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "", "the connection to %s is down, so this job is lost: %v", r.info.URL, cmp.Or(err, o.cause)))
+			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "",
+				"the connection to %s is down, so this job is lost: %v", r.info.URL, cmp.Or(err, o.cause)))
 		case down > grace:
-			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "start the program again, or submit it as a job, which needs no connection",
-				"the connection to %s was down for more than %v, so this job is lost: %v", r.info.URL, grace, cmp.Or(err, o.cause)))
+			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+				"start the program again, or submit it as a job, which needs no connection",
+				"the connection to %s was down for more than %v, so this job is lost: %v", r.info.URL, grace,
+				cmp.Or(err, o.cause)))
 		case err == nil && o.warned:
 			r.driver.warn("the connection to %s is back after %v", r.info.URL, down.Round(time.Second))
 		case err != nil && down > warnAfter && !o.warned:
 			o.warned = true
-			r.driver.warn("the connection to %s is down (%v); the job continues if it is back within %v", r.info.URL, err, grace)
+			r.driver.warn("the connection to %s is down (%v); the job continues if it is back within %v",
+				r.info.URL, err, grace)
 		}
 		if err == nil {
 			return ws // If the link has closed, Run tells the gateway.

@@ -23,21 +23,25 @@ import (
 
 var snapshotNamePattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// snapshots uploads the snapshots that a driver has taken in the relay's directory, and replaces their URIs by those on the node.
+// snapshots uploads the snapshots that a driver has taken in the relay's directory, and replaces their URIs by those on
+// the node.
 type snapshots struct {
 	link *link.Link
 	dir  string
-	// uri matches the beginning of a JSON string that names a snapshot. It does not match the directory's parent, which clients may escape
-	// or resolve in their own ways.
-	uri     *regexp.Regexp
-	ofJob   map[string]string // the paths on the node of the snapshots that the node keeps for the job, by name; only translate uses it
-	turn    sync.Mutex        // is held during an upload
+	// uri matches the beginning of a JSON string that names a snapshot. It does not match the directory's parent, which
+	// clients may escape or resolve in their own ways.
+	uri *regexp.Regexp
+	// The paths on the node of the snapshots that the node keeps for the job, by name; only translate uses it.
+	ofJob   map[string]string
+	turn    sync.Mutex // is held during an upload
 	answers chan *mobulav1.Reply
 }
 
 func newSnapshots(l *link.Link, dir string) *snapshots {
 	uri := regexp.MustCompile(`"file://[^"]*/` + regexp.QuoteMeta(filepath.Base(dir)) + `/runtime/[0-9a-f]{32}`)
-	return &snapshots{link: l, dir: dir, uri: uri, ofJob: make(map[string]string), answers: make(chan *mobulav1.Reply, 1)}
+	return &snapshots{
+		link: l, dir: dir, uri: uri, ofJob: make(map[string]string), answers: make(chan *mobulav1.Reply, 1),
+	}
 }
 
 // translate returns a runtime environment that names the node's copies of its snapshots. Calls must not overlap.
@@ -73,9 +77,12 @@ func (s *snapshots) translateTemplate(ctx context.Context, payload []byte) (_ []
 // uploadDir returns the path on the node of a snapshot in the relay's directory.
 func (s *snapshots) uploadDir(ctx context.Context, name string) (string, error) {
 	if !snapshotNamePattern.MatchString(name) {
-		return "", link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%q is not the name of a snapshot", name)
+		return "", link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
+			"%q is not the name of a snapshot", name)
 	}
-	return s.upload(ctx, name, func(w io.Writer) error { return files.PackDir(w, filepath.Join(s.dir, "runtime", name)) })
+	return s.upload(ctx, name, func(w io.Writer) error {
+		return files.PackDir(w, filepath.Join(s.dir, "runtime", name))
+	})
 }
 
 // uploadProgram uploads an executable as a snapshot that is named after its hash, and returns the hash.
@@ -95,15 +102,17 @@ func (s *snapshots) uploadProgram(ctx context.Context, program *os.File) ([]byte
 	return hash, err
 }
 
-// upload offers a snapshot, sends its archive if the node lacks it, and returns its path on the node. Once ctx is done, it must stay done
-// for all later calls, because an answer may still be on its way.
+// upload offers a snapshot, sends its archive if the node lacks it, and returns its path on the node. Once ctx is done,
+// it must stay done for all later calls, because an answer may still be on its way.
 func (s *snapshots) upload(ctx context.Context, name string, pack func(io.Writer) error) (string, error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	if path, err := s.ask(ctx, link.KindOffer, []byte(name)); err != nil || path != "" {
 		return path, err
 	}
-	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) { return len(p), s.sendPieces(ctx, p) }), link.PieceBytes)
+	w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
+		return len(p), s.sendPieces(ctx, p)
+	}), link.PieceBytes)
 	packErr := pack(w)
 	if packErr == nil {
 		packErr = w.Flush()

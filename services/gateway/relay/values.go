@@ -47,11 +47,11 @@ type request struct {
 	Offset, Size, TimeoutNS uint64
 }
 
-// values carries large values between the driver and the node's object store. Each value has a connection of its own to the relay, so a
-// driver needs no framing and no credit for it.
+// values carries large values between the driver and the node's object store. Each value has a connection of its own to
+// the relay, so a driver needs no framing and no credit for it.
 //
-// An upload begins when the node has granted room, and its pieces wait for the link's window. A download requests a few pieces ahead of
-// what the driver has read. So neither end has to wait when it receives a piece.
+// An upload begins when the node has granted room, and its pieces wait for the link's window. A download requests a few
+// pieces ahead of what the driver has read. So neither end has to wait when it receives a piece.
 type values struct {
 	link      *link.Link
 	snapshots *snapshots
@@ -161,12 +161,14 @@ func (v *values) onData(payload []byte) error {
 	return deliver(v, v.downloads, id, bytes.Clone(data))
 }
 
-// write uploads a value. It answers when the last piece is in the link, because the frame that names the value will follow it there.
+// write uploads a value. It answers when the last piece is in the link, because the frame that names the value will
+// follow it there.
 func (v *values) write(ctx context.Context, conn net.Conn, q request) error {
 	answer := make(chan *mobulav1.Grant, 1)
 	id, remove := register(v, v.grants, answer)
 	defer remove()
-	v.link.SendNow(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, link.Encode(&mobulav1.GrantRequest{Id: id, Bytes: q.Size, TimeoutNs: int64(q.TimeoutNS), ByNode: true}))
+	v.link.SendNow(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST,
+		link.Encode(&mobulav1.GrantRequest{Id: id, Bytes: q.Size, TimeoutNs: int64(q.TimeoutNS), ByNode: true}))
 	var grant *mobulav1.Grant
 	select {
 	case grant = <-answer:
@@ -177,13 +179,17 @@ func (v *values) write(ctx context.Context, conn net.Conn, q request) error {
 	if grant.GetError() == nil {
 		err = v.sendPieces(ctx, conn, grant.GetSegment(), q.Size)
 	} else {
-		_, err = io.CopyN(io.Discard, conn, int64(q.Size)) // The driver reads the answer only after it has written the value.
+		// The driver reads the answer only after it has written the value.
+		_, err = io.CopyN(io.Discard, conn, int64(q.Size))
 	}
 	if err == nil {
-		_, err = conn.Write(link.Encode(&mobulav1.Grant{Segment: grant.GetSegment(), Bytes: grant.GetBytes(), Error: grant.GetError()}))
+		_, err = conn.Write(link.Encode(&mobulav1.Grant{
+			Segment: grant.GetSegment(), Bytes: grant.GetBytes(), Error: grant.GetError(),
+		}))
 	}
 	if err != nil && grant.GetError() == nil {
-		v.link.SendNow(mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, link.Encode(&mobulav1.SegmentGone{Segment: grant.GetSegment()}))
+		v.link.SendNow(mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE,
+			link.Encode(&mobulav1.SegmentGone{Segment: grant.GetSegment()}))
 	}
 	return err
 }
@@ -203,7 +209,8 @@ func (v *values) sendPieces(ctx context.Context, from io.Reader, segment uint32,
 // read downloads a value.
 func (v *values) read(ctx context.Context, conn net.Conn, q request) error {
 	if q.Size > largeBytes {
-		v.warn("a value of %d MB is being downloaded from the cluster; pass its ref to a task to leave it there", q.Size/1_000_000)
+		v.warn("a value of %d MB is being downloaded from the cluster; pass its ref to a task to leave it there",
+			q.Size/1_000_000)
 	}
 	window := min(q.Size, piecesAhead*link.PieceBytes)
 	if err := v.room.Acquire(ctx, int64(window)); err != nil {
@@ -215,7 +222,9 @@ func (v *values) read(ctx context.Context, conn net.Conn, q request) error {
 	defer remove()
 	for asked, done := uint64(0), uint64(0); done < q.Size; {
 		for asked < q.Size && asked-done < window {
-			block := &mobulav1.Block{Segment: q.Segment, Offset: q.Offset + asked, Size: min(q.Size-asked, link.PieceBytes)}
+			block := &mobulav1.Block{
+				Segment: q.Segment, Offset: q.Offset + asked, Size: min(q.Size-asked, link.PieceBytes),
+			}
 			v.link.Send(link.KindRead, append(link.ID(id), link.Encode(block)...))
 			asked += block.GetSize()
 		}

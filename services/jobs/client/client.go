@@ -35,7 +35,8 @@ type Config struct {
 	Access httproute.Access
 	// Headers are added to each request.
 	Headers map[string]string
-	// Authorities is a PEM file with the certificates to trust instead of those of Access. SkipVerify trusts any certificate.
+	// Authorities is a PEM file with the certificates to trust instead of those of Access. SkipVerify trusts any
+	// certificate.
 	Authorities string
 	SkipVerify  bool
 }
@@ -74,7 +75,8 @@ func httpClient(cfg Config) (*http.Client, error) {
 	if cfg.Access.Certificate != nil {
 		return cfg.Access.Client(), nil
 	}
-	config := &tls.Config{RootCAs: cfg.Access.Authorities, InsecureSkipVerify: cfg.SkipVerify} //nolint:gosec // only if the user asks for it
+	//nolint:gosec // only if the user asks for it
+	config := &tls.Config{RootCAs: cfg.Access.Authorities, InsecureSkipVerify: cfg.SkipVerify}
 	if cfg.Authorities != "" {
 		var err error
 		if config.RootCAs, err = httproute.ReadAuthorities(cfg.Authorities); err != nil {
@@ -129,7 +131,8 @@ func (c *Client) callJob(ctx context.Context, method, id, path string, result an
 	return c.call(ctx, method, "/api/jobs/"+url.PathEscape(id)+path, nil, result)
 }
 
-// Submit uploads the local files that the runtime environment names, submits a request, and returns the submission's id.
+// Submit uploads the local files that the runtime environment names, submits a request, and returns the submission's
+// id.
 func (c *Client) Submit(ctx context.Context, request submission.Request) (string, error) {
 	var err error
 	if request.RuntimeEnv, err = c.uploadLocalFiles(ctx, request.RuntimeEnv); err != nil {
@@ -177,8 +180,8 @@ func (c *Client) Log(ctx context.Context, id string) (string, error) {
 	return answer.Logs, err
 }
 
-// Follow writes a submission's log from its start until the status is final, and returns the final details. If the connection breaks after the
-// first answer, it continues where it was.
+// Follow writes a submission's log from its start until the status is final, and returns the final details. If the
+// connection breaks after the first answer, it continues where it was.
 func (c *Client) Follow(ctx context.Context, id string, w io.Writer) (submission.Details, error) {
 	d, err := c.Get(ctx, id)
 	if err != nil {
@@ -213,7 +216,8 @@ func persist(ctx context.Context, call func() error) error {
 	var since time.Time
 	for pause := backoff.New(100*time.Millisecond, 2*time.Second); ; {
 		err := call()
-		if refusal, refused := errors.AsType[*StatusError](err); err == nil || refused && refusal.Status < http.StatusBadGateway {
+		if refusal, refused := errors.AsType[*StatusError](err); err == nil ||
+			refused && refusal.Status < http.StatusBadGateway {
 			return err
 		}
 		if since.IsZero() {

@@ -21,10 +21,12 @@ func TestPatternsHaveTheMeaningOfGitignore(t *testing.T) {
 		patterns, name string
 		want           bool
 	}{
-		{"*.log", "a/b.log", true}, {"*.log\n!keep.log", "a/keep.log", false}, {"# a", "# a", false}, {`\#a`, "#a", true},
-		{"/top", "top", true}, {"/top", "a/top", false}, {"a/b", "a/b", true}, {"a/b", "x/a/b", false},
-		{"build/", "x/build/", true}, {"build/", "x/build", false}, {"a/**/z", "a/z", true}, {"a/**/z", "a/b/c/z", true},
-		{"a/**", "a/", false}, {"a/**", "a/b/c", true}, {"[!a]x", "bx", true}, {"[!a]x", "ax", false}, {"[", "a", false}, {"a\r", "a", true},
+		{"*.log", "a/b.log", true}, {"*.log\n!keep.log", "a/keep.log", false}, {"# a", "# a", false},
+		{`\#a`, "#a", true}, {"/top", "top", true}, {"/top", "a/top", false}, {"a/b", "a/b", true},
+		{"a/b", "x/a/b", false}, {"build/", "x/build/", true}, {"build/", "x/build", false}, {"a/**/z", "a/z", true},
+		{"a/**/z", "a/b/c/z", true},
+		{"a/**", "a/", false}, {"a/**", "a/b/c", true}, {"[!a]x", "bx", true}, {"[!a]x", "ax", false},
+		{"[", "a", false}, {"a\r", "a", true},
 	} {
 		name, isDir := strings.CutSuffix(c.name, "/")
 		if got := parseIgnore("", strings.Split(c.patterns, "\n")).ignores(name, isDir); got != c.want {
@@ -36,7 +38,14 @@ func TestPatternsHaveTheMeaningOfGitignore(t *testing.T) {
 func TestAPackageHasTheFilesThatAreNotIgnored(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "module")
-	for name, text := range map[string]string{"a.py": "", "a.bin": "", "secret": "", "sub/.rayignore": "/secret\n.rayignore", "sub/secret": "", "sub/b.py": ""} {
+	for name, text := range map[string]string{
+		"a.py":           "",
+		"a.bin":          "",
+		"secret":         "",
+		"sub/.rayignore": "/secret\n.rayignore",
+		"sub/secret":     "",
+		"sub/b.py":       "",
+	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil || os.WriteFile(path, []byte(text), 0o600) != nil {
 			t.Fatalf("cannot write %s", path)
@@ -48,7 +57,8 @@ func TestAPackageHasTheFilesThatAreNotIgnored(t *testing.T) {
 		}
 	}
 	for isModule, want := range map[bool]string{
-		false: "a.py linked.py secret sub/ sub/b.py", true: "module/a.py module/linked.py module/secret module/sub/ module/sub/b.py",
+		false: "a.py linked.py secret sub/ sub/b.py",
+		true:  "module/a.py module/linked.py module/secret module/sub/ module/sub/b.py",
 	} {
 		var content bytes.Buffer
 		if _, err := pack(&content, dir, isModule, []string{"*.bin"}); err != nil {
@@ -105,7 +115,8 @@ func TestFollowContinuesWhereTheConnectionBroke(t *testing.T) {
 	defer server.Close()
 	var log strings.Builder
 	c := &Client{url: server.URL, headers: http.Header{}, http: server.Client()}
-	if d, err := c.Follow(t.Context(), "id", &log); err != nil || d.Status != submission.Succeeded || log.String() != "one two" {
+	if d, err := c.Follow(t.Context(), "id", &log); err != nil || d.Status != submission.Succeeded ||
+		log.String() != "one two" {
 		t.Errorf("%q, %v, %v", log.String(), d.Status, err)
 	}
 }

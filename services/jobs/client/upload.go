@@ -22,7 +22,10 @@ import (
 // defaultExcludes are never uploaded, unless RAY_OVERRIDE_RUNTIME_ENV_DEFAULT_EXCLUDES lists others.
 const defaultExcludes = ".git,.venv,venv,__pycache__"
 
-var errTooLarge = fmt.Errorf("its archive is larger than %d MiB: leave files out with .gitignore, .rayignore or excludes", submission.PackageBytesMax>>20)
+var errTooLarge = fmt.Errorf(
+	"its archive is larger than %d MiB: leave files out with .gitignore, .rayignore or excludes",
+	submission.PackageBytesMax>>20,
+)
 
 // ReadRuntimeEnv reads a runtime environment from a YAML file.
 func ReadRuntimeEnv(path string) (submission.RuntimeEnv, error) {
@@ -39,7 +42,8 @@ func ReadRuntimeEnv(path string) (submission.RuntimeEnv, error) {
 	return env, nil
 }
 
-// uploadLocalFiles returns a runtime environment that names no file of this machine. Fields of a wrong type are left for the server to refuse.
+// uploadLocalFiles returns a runtime environment that names no file of this machine. Fields of a wrong type are left
+// for the server to refuse.
 func (c *Client) uploadLocalFiles(ctx context.Context, env submission.RuntimeEnv) (_ submission.RuntimeEnv, err error) {
 	var excludes, modules []string
 	var dir string
@@ -111,7 +115,8 @@ func inlineRequirements(env submission.RuntimeEnv) (submission.RuntimeEnv, error
 	return env, nil
 }
 
-// upload uploads a directory, a module, a zip file or a wheel, unless the server has it, and returns its URI. A URI is returned as it is.
+// upload uploads a directory, a module, a zip file or a wheel, unless the server has it, and returns its URI. A URI is
+// returned as it is.
 func (c *Client) upload(ctx context.Context, source string, isModule bool, excludes []string) (uri string, err error) {
 	if strings.Contains(source, "://") {
 		return source, nil
@@ -123,7 +128,9 @@ func (c *Client) upload(ctx context.Context, source string, isModule bool, exclu
 	return submission.PackageScheme + name, nil
 }
 
-func (c *Client) uploadPath(ctx context.Context, source string, isModule bool, excludes []string) (name string, err error) {
+func (c *Client) uploadPath(
+	ctx context.Context, source string, isModule bool, excludes []string,
+) (name string, err error) {
 	f, err := os.CreateTemp("", "mobula-package-")
 	if err != nil {
 		return "", err
@@ -147,8 +154,8 @@ func (c *Client) uploadPath(ctx context.Context, source string, isModule bool, e
 	return name, err
 }
 
-// pack writes the package of a local path, and returns the extension of its name. The same files give the same bytes. The package of a module
-// contains the module's own directory, and that of a working directory does not.
+// pack writes the package of a local path, and returns the extension of its name. The same files give the same bytes.
+// The package of a module contains the module's own directory, and that of a working directory does not.
 func pack(out io.Writer, source string, isModule bool, excludes []string) (extension string, err error) {
 	if source, err = filepath.Abs(source); err != nil {
 		return "", err
@@ -172,7 +179,9 @@ func pack(out io.Writer, source string, isModule bool, excludes []string) (exten
 	case extension == ".py" && isModule:
 		err = add(archive, filepath.Base(source), source, info)
 	default:
-		err = errors.New("a working directory must be a directory or a .zip file, and a module may also be a .py or .whl file")
+		err = errors.New(
+			"a working directory must be a directory or a .zip file, and a module may also be a .py or .whl file",
+		)
 	}
 	if err != nil {
 		return "", err

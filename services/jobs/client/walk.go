@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// walk calls visit for the directories and regular files below root that are not ignored, in the order of their names. It follows links. A
-// path is ignored if the excludes say so, or any .gitignore or .rayignore above it.
+// walk calls visit for the directories and regular files below root that are not ignored, in the order of their names.
+// It follows links. A path is ignored if the excludes say so, or any .gitignore or .rayignore above it.
 func walk(root string, excludes []string, visit func(name string, info os.FileInfo) error) error {
 	w := walker{root: root, visit: visit, ignoreFiles: []string{".gitignore", ".rayignore"}}
 	if os.Getenv("RAY_RUNTIME_ENV_IGNORE_GITIGNORE") == "1" {
@@ -28,7 +28,8 @@ type walker struct {
 	visit       func(name string, info os.FileInfo) error
 }
 
-// below visits the content of a directory. prefix is empty or ends with a slash. above has the directory and those that contain it.
+// below visits the content of a directory. prefix is empty or ends with a slash. above has the directory and those that
+// contain it.
 func (w walker) below(prefix string, lists []ignoreList, above []os.FileInfo) error {
 	dir := filepath.Join(w.root, prefix)
 	for _, name := range w.ignoreFiles {
@@ -49,7 +50,9 @@ func (w walker) below(prefix string, lists []ignoreList, above []os.FileInfo) er
 		case slices.ContainsFunc(lists, func(l ignoreList) bool { return l.ignores(name, info.IsDir()) }):
 		case info.Mode().IsRegular():
 			err = w.visit(name, info)
-		case info.IsDir() && !slices.ContainsFunc(above, func(outer os.FileInfo) bool { return os.SameFile(outer, info) }):
+		case info.IsDir() && !slices.ContainsFunc(above, func(outer os.FileInfo) bool {
+			return os.SameFile(outer, info)
+		}):
 			if err = w.visit(name, info); err == nil {
 				err = w.below(name+"/", lists, append(slices.Clip(above), info))
 			}
@@ -103,7 +106,8 @@ func (l ignoreList) ignores(name string, isDir bool) bool {
 	return false
 }
 
-// matches reports whether the segments of a path match those of a pattern. A final "**" needs at least one segment, and any other needs none.
+// matches reports whether the segments of a path match those of a pattern. A final "**" needs at least one segment, and
+// any other needs none.
 func matches(pattern, name []string) bool {
 	switch {
 	case len(pattern) == 0 || len(name) == 0:

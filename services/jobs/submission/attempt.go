@@ -12,7 +12,8 @@ const (
 	MaxRetriesKey = "mobula.dev/max-retries"
 	// RetryErrorsKey is the key that says whether a failure of the entrypoint is retried too.
 	RetryErrorsKey = "mobula.dev/retry-errors"
-	// retriesMax and summaryMax, in characters, keep the earlier attempts within the room that a record has beside its request.
+	// retriesMax and summaryMax, in characters, keep the earlier attempts within the room that a record has beside its
+	// request.
 	retriesMax, summaryMax = 100, 200
 )
 
@@ -64,7 +65,8 @@ func (r Request) RetryErrors() bool { return r.Metadata[RetryErrorsKey] == "true
 func (r Request) checkRetries() error {
 	if text, given := r.Metadata[MaxRetriesKey]; given {
 		if n, err := strconv.Atoi(text); err != nil || n < 0 || n > retriesMax {
-			return fmt.Errorf("the number of retries (%s) is %.40q, but must be an integer from 0 to %d", MaxRetriesKey, text, retriesMax)
+			return fmt.Errorf("the number of retries (%s) is %.40q, but must be an integer from 0 to %d",
+				MaxRetriesKey, text, retriesMax)
 		}
 	}
 	if text, given := r.Metadata[RetryErrorsKey]; given && text != "true" && text != "false" {
@@ -126,7 +128,9 @@ func (r Record) Needs(name string) bool {
 // retry begins the next attempt. The status stays, because Ray's clients know no status for a retry.
 func retry(r *Record, atMS int64, errorType ErrorType, message string) {
 	line, _, _ := strings.Cut(message, "\n")
-	failed := Attempt{Node: r.Node, EndMS: atMS, ErrorType: errorType, Message: fmt.Sprintf("%.*s", summaryMax, line), Log: r.Log}
+	failed := Attempt{
+		Node: r.Node, EndMS: atMS, ErrorType: errorType, Message: fmt.Sprintf("%.*s", summaryMax, line), Log: r.Log,
+	}
 	if r.Driver != nil {
 		failed.JobID = r.Driver.ID
 	}

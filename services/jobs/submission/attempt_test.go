@@ -19,7 +19,8 @@ func TestARecordOfFormat2KeepsEveryField(t *testing.T) {
 	if err := errors.Join(err, errDecode, errEncode); err != nil || string(encoded)+"\n" != string(sample) {
 		t.Fatalf("%s, %v", encoded, err)
 	}
-	if !r.MayRetry() || !r.Needs("UID-2-0/1") || r.Needs(r.SupervisorName(1)) || r.LogOf(1).Node != "0d" || r.LogOf(2).Name != r.NewLog().Name {
+	if !r.MayRetry() || !r.Needs("UID-2-0/1") || r.Needs(r.SupervisorName(1)) || r.LogOf(1).Node != "0d" ||
+		r.LogOf(2).Name != r.NewLog().Name {
 		t.Errorf("got %+v", r)
 	}
 }
@@ -29,15 +30,32 @@ func TestRetriesAndTakeoversFollowTheModel(t *testing.T) {
 	names := []string{"place", "start", "take over", "lose", "kill", "fail", "time out", "succeed", "stop"}
 	rapid.Check(t, func(t *rapid.T) {
 		retries, onErrors := rapid.IntRange(0, 3).Draw(t, "retries"), rapid.Bool().Draw(t, "errors")
-		r := New(Request{CPUs: 1, Metadata: map[string]string{MaxRetriesKey: strconv.Itoa(retries), RetryErrorsKey: strconv.FormatBool(onErrors)}}, "UID", Owner{}, 1)
+		r := New(Request{
+			CPUs: 1,
+			Metadata: map[string]string{
+				MaxRetriesKey: strconv.Itoa(retries), RetryErrorsKey: strconv.FormatBool(onErrors),
+			},
+		}, "UID", Owner{}, 1)
 		want, attempt, placed, stopping := Pending, 1, "", false
 		var earlierTerms []Record
 		for step := 0; step < 30 && !want.Final(); step++ {
 			name := rapid.SampledFrom(names).Draw(t, "event")
 			e := map[string]Event{
-				"place": Placed{Supervisor{Name: r.SupervisorName(step)}}, "start": Started{Node: "0b"}, "take over": TakenOver{Placed: placed != ""},
-				"lose": Aborted{Type: SupervisorDied}, "kill": Exited{Code: 137}, "fail": Exited{Code: 1}, "time out": Aborted{Permanent: true},
-				"succeed": Exited{}, "stop": StopRequested{},
+				"place": Placed{Supervisor{Name: r.SupervisorName(step)}},
+
+				"start": Started{Node: "0b"},
+
+				"take over": TakenOver{Placed: placed != ""},
+				"lose":      Aborted{Type: SupervisorDied},
+
+				"kill": Exited{Code: 137},
+
+				"fail": Exited{Code: 1},
+
+				"time out": Aborted{Permanent: true},
+				"succeed":  Exited{},
+
+				"stop": StopRequested{},
 			}[name]
 			for _, old := range earlierTerms {
 				if _, changed := r.Apply(old.InTerm(e)); changed || r.Needs(old.SupervisorName(step)) {
@@ -64,7 +82,8 @@ func TestRetriesAndTakeoversFollowTheModel(t *testing.T) {
 			default:
 				want = Failed
 			}
-			if r, _ = r.Apply(r.InTerm(e)); r.Status != want || r.Attempt() != attempt || r.Needs(placed) != (placed != "" && !want.Final()) {
+			if r, _ = r.Apply(r.InTerm(e)); r.Status != want || r.Attempt() != attempt ||
+				r.Needs(placed) != (placed != "" && !want.Final()) {
 				t.Fatalf("got %+v, want %s in attempt %d with the supervisor %q", r, want, attempt, placed)
 			}
 		}
@@ -74,9 +93,16 @@ func TestRetriesAndTakeoversFollowTheModel(t *testing.T) {
 func TestTheLargestRecordFitsIntoAKey(t *testing.T) {
 	t.Parallel()
 	id := strings.Repeat("a", 32)
-	r := New(Request{Entrypoint: strings.Repeat("a", RequestBytesMax), Metadata: map[string]string{MaxRetriesKey: strconv.Itoa(retriesMax)}}, id, Owner{Node: id}, 1)
+	r := New(Request{
+		Entrypoint: strings.Repeat("a", RequestBytesMax),
+		Metadata:   map[string]string{MaxRetriesKey: strconv.Itoa(retriesMax)},
+	}, id, Owner{Node: id}, 1)
 	for !r.Status.Final() {
-		for _, e := range []Event{Placed{}, Started{Node: id}, DriverConnected{DriverInfo{ID: id}}, Aborted{Type: SupervisorDied, Message: strings.Repeat("<", 8<<10)}} {
+		for _, e := range []Event{
+			Placed{}, Started{Node: id}, DriverConnected{DriverInfo{ID: id}}, Aborted{
+				Type: SupervisorDied, Message: strings.Repeat("<", 8<<10),
+			},
+		} {
 			r, _ = r.Apply(e)
 		}
 	}

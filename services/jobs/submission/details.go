@@ -56,9 +56,29 @@ type DriverInfo struct {
 // Details returns the record as clients see it.
 func (r Record) Details() Details {
 	d := Details{
-		Type: TypeSubmission, SubmissionID: unlessZero(r.ID()), Driver: r.Driver, Status: r.Status, Entrypoint: r.Request.Entrypoint, Message: r.Message,
-		ErrorType: unlessZero(r.ErrorType), StartMS: r.StartMS, EndMS: unlessZero(r.EndMS), Metadata: r.Request.Metadata, RuntimeEnv: r.Request.RuntimeEnv,
-		Node: unlessZero(r.Node), ExitCode: r.ExitCode,
+		Type: TypeSubmission,
+
+		SubmissionID: unlessZero(r.ID()),
+
+		Driver: r.Driver,
+
+		Status: r.Status,
+
+		Entrypoint: r.Request.Entrypoint,
+
+		Message:   r.Message,
+		ErrorType: unlessZero(r.ErrorType),
+
+		StartMS: r.StartMS,
+
+		EndMS: unlessZero(r.EndMS),
+
+		Metadata: r.Request.Metadata,
+
+		RuntimeEnv: r.Request.RuntimeEnv,
+		Node:       unlessZero(r.Node),
+
+		ExitCode: r.ExitCode,
 	}
 	if r.UID != "" {
 		d.Owner, d.Attempt = r.Owner.Node, r.Attempt()
@@ -84,7 +104,8 @@ func (r Record) Details() Details {
 
 // WithoutLogins returns the details without the secrets in their URLs.
 func (d Details) WithoutLogins() Details {
-	d.Entrypoint, d.Message, d.RuntimeEnv = redact.URLs(d.Entrypoint), redact.URLs(d.Message), d.RuntimeEnv.WithoutLogins()
+	d.Entrypoint, d.Message, d.RuntimeEnv = redact.URLs(d.Entrypoint), redact.URLs(d.Message),
+		d.RuntimeEnv.WithoutLogins()
 	d.Metadata, d.Earlier = maps.Clone(d.Metadata), slices.Clone(d.Earlier)
 	for key, value := range d.Metadata {
 		d.Metadata[key] = redact.URLs(value)
@@ -97,7 +118,8 @@ func (d Details) WithoutLogins() Details {
 
 // HasJob reports whether a job belongs to the last driver of some attempt.
 func (d Details) HasJob(id string) bool {
-	return d.JobID != nil && *d.JobID == id || slices.ContainsFunc(d.Earlier, func(a Attempt) bool { return a.JobID == id })
+	return d.JobID != nil && *d.JobID == id ||
+		slices.ContainsFunc(d.Earlier, func(a Attempt) bool { return a.JobID == id })
 }
 
 func unlessZero[T comparable](value T) *T {

@@ -8,11 +8,11 @@ import "fmt"
 //	   │                    ├──Exited otherwise, Aborted──► FAILED
 //	   └──Aborted──► FAILED
 //
-// After StopRequested, Exited and Aborted lead to STOPPED instead. The request itself changes no status, so a final status means that the
-// entrypoint no longer runs, unless its node was lost. A final record ignores all events.
+// After StopRequested, Exited and Aborted lead to STOPPED instead. The request itself changes no status, so a final
+// status means that the entrypoint no longer runs, unless its node was lost. A final record ignores all events.
 //
-// If a failure is retried, Exited and Aborted keep the status, and begin the next attempt. All events but StopRequested are applied through
-// InTerm. They may therefore be repeated, and those of an earlier attempt or owner have no effect.
+// If a failure is retried, Exited and Aborted keep the status, and begin the next attempt. All events but StopRequested
+// are applied through InTerm. They may therefore be repeated, and those of an earlier attempt or owner have no effect.
 
 // Event is something that happens to a submission.
 type Event interface {
@@ -22,7 +22,15 @@ type Event interface {
 
 // New returns the record of a submission that an owner has accepted at a time, in Unix milliseconds.
 func New(request Request, uid string, owner Owner, nowMS int64) Record {
-	r := Record{Version: 1, Request: request, UID: uid, Owner: owner, Status: Pending, Message: "Job has not started yet.", StartMS: nowMS}
+	r := Record{
+		Version: 1,
+		Request: request,
+		UID:     uid,
+		Owner:   owner,
+		Status:  Pending,
+		Message: "Job has not started yet.",
+		StartMS: nowMS,
+	}
 	if request.HasDemand() || request.MaxRetries() > 0 {
 		r.Version = FormatVersion
 	}
@@ -53,7 +61,8 @@ type TakenOver struct {
 	// Owner and Arrival are as in Record.
 	Owner   Owner
 	Arrival uint64
-	// Placed says whether the record had a supervisor when the new owner decided. If that has changed, the event is ignored.
+	// Placed says whether the record had a supervisor when the new owner decided. If that has changed, the event is
+	// ignored.
 	Placed bool
 }
 
@@ -87,7 +96,8 @@ func (e Placed) apply(r *Record) bool {
 	if r.Supervisor != nil || r.StopRequested {
 		return false
 	}
-	r.Supervisor, r.Log, r.Message = &e.Supervisor, r.NewLog(), r.subject()+" has not started yet. Its runtime environment is being set up."
+	r.Supervisor, r.Log, r.Message = &e.Supervisor, r.NewLog(),
+		r.subject()+" has not started yet. Its runtime environment is being set up."
 	return true
 }
 
@@ -139,7 +149,8 @@ type Exited struct {
 }
 
 func (e Exited) apply(r *Record) bool {
-	killed := e.Code == -9 || e.Code == 128+9 // The kernel sends SIGKILL when memory is short. A shell adds 128 to the signal of its child.
+	// The kernel sends SIGKILL when memory is short. A shell adds 128 to the signal of its child.
+	killed := e.Code == -9 || e.Code == 128+9
 	if e.Code != 0 && r.MayRetry() && (killed || r.Request.RetryErrors()) {
 		retry(r, e.AtMS, CommandError, fmt.Sprintf("The entrypoint has exited with code %d.", e.Code))
 		return true
@@ -148,7 +159,9 @@ func (e Exited) apply(r *Record) bool {
 	if e.Code == 0 {
 		finish(r, e.AtMS, Succeeded, "", "Job finished successfully.")
 	} else {
-		finish(r, e.AtMS, Failed, CommandError, fmt.Sprintf("Job entrypoint command failed with exit code %d, last available logs:\n%s", e.Code, e.LastLines))
+		finish(r, e.AtMS, Failed,
+			CommandError, fmt.Sprintf("Job entrypoint command failed with exit code %d, last available logs:\n%s",
+				e.Code, e.LastLines))
 	}
 	return true
 }
@@ -173,7 +186,8 @@ func (e Aborted) apply(r *Record) bool {
 	return true
 }
 
-// finish makes the status final. The clock of another node may be behind the owner's, so the end is never set before the start.
+// finish makes the status final. The clock of another node may be behind the owner's, so the end is never set before
+// the start.
 func finish(r *Record, atMS int64, status Status, errorType ErrorType, message string) {
 	if r.StopRequested {
 		status, errorType, message = Stopped, "", "Job was intentionally stopped."

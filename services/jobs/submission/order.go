@@ -31,7 +31,8 @@ func (r Request) parsePriority() (int, error) {
 	}
 	priority, err := strconv.Atoi(text)
 	if err != nil || priority < -priorityMax || priority > priorityMax {
-		return 0, fmt.Errorf("the priority (%s) is %.40q, but must be an integer from %d to %d", PriorityKey, text, -priorityMax, priorityMax)
+		return 0, fmt.Errorf("the priority (%s) is %.40q, but must be an integer from %d to %d", PriorityKey, text,
+			-priorityMax, priorityMax)
 	}
 	return priority, nil
 }
@@ -51,7 +52,8 @@ type Place struct {
 	// Priority and Arrival give the order.
 	Priority int
 	Arrival  uint64
-	// Demand is equal for submissions that ask for the same resources and labels. It is empty if the submission asks for none.
+	// Demand is equal for submissions that ask for the same resources and labels. It is empty if the submission asks
+	// for none.
 	Demand string
 }
 
@@ -59,7 +61,8 @@ type Place struct {
 func (r Request) Place(nth uint64) Place {
 	p := Place{ID: r.SubmissionID, Priority: r.Priority(), Arrival: nth}
 	if r.HasDemand() {
-		p.Demand = fmt.Sprintf("%#v %q", r.Quantities(), r.LabelSelector) // Maps are printed in the order of their keys.
+		// Maps are printed in the order of their keys.
+		p.Demand = fmt.Sprintf("%#v %q", r.Quantities(), r.LabelSelector)
 	}
 	return p
 }
@@ -69,8 +72,8 @@ func (p Place) Compare(other Place) int {
 	return cmp.Or(cmp.Compare(other.Priority, p.Priority), cmp.Compare(p.Arrival, other.Arrival))
 }
 
-// Turns reports for each place of a sorted queue whether it may have a supervisor. At most room of them may. Among equal demands, only the
-// first may, because the nodes would start several waiting supervisors in any order.
+// Turns reports for each place of a sorted queue whether it may have a supervisor. At most room of them may. Among
+// equal demands, only the first may, because the nodes would start several waiting supervisors in any order.
 func Turns(queue []Place, room int) []bool {
 	turns, taken := make([]bool, len(queue)), make(map[string]bool)
 	for i, p := range queue {

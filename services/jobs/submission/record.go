@@ -1,5 +1,6 @@
-// Package submission has the record of a submission, and its life cycle as a pure state machine. A submission is a shell command, the
-// entrypoint, that the cluster runs for a client. The package also has the JSON bodies of the Jobs API.
+// Package submission has the record of a submission, and its life cycle as a pure state machine. A submission is a
+// shell command, the entrypoint, that the cluster runs for a client. The package also has the JSON bodies of the Jobs
+// API.
 package submission
 
 import (
@@ -11,8 +12,9 @@ import (
 
 // FormatVersion is the newest version of the stored form of a Record. Fields may be added within a version.
 //
-// A submission of version 1 fails with its owner, and one of version 2 is taken over. A node that knows only version 1 would fail both.
-// A submission that starts at once on its owner and has no retries still gets version 1, so that such a node can read it.
+// A submission of version 1 fails with its owner, and one of version 2 is taken over. A node that knows only version 1
+// would fail both. A submission that starts at once on its owner and has no retries still gets version 1, so that such
+// a node can read it.
 const FormatVersion = 2
 
 // Status is where a submission stands. Ray's clients fail on any other value.
@@ -57,7 +59,8 @@ type Record struct {
 	Request Request `json:"request"`
 	// UID is random. It distinguishes the submission from earlier ones with the same id, and names its log.
 	UID string `json:"uid"`
-	// Owner is the node that has accepted the submission or taken it over. It writes the log, and records the submission's progress.
+	// Owner is the node that has accepted the submission or taken it over. It writes the log, and records the
+	// submission's progress.
 	Owner Owner `json:"owner"`
 	// Takeovers counts the changes of the owner.
 	Takeovers int `json:"takeovers,omitempty"`
@@ -76,15 +79,18 @@ type Record struct {
 	Node string `json:"node,omitempty"`
 	// Driver is the last program of the entrypoint that has called init, if any has.
 	Driver *DriverInfo `json:"driver,omitempty"`
-	// ExitCode is set if the entrypoint has exited. It is the negative number of a signal that has killed the entrypoint.
+	// ExitCode is set if the entrypoint has exited. It is the negative number of a signal that has killed the
+	// entrypoint.
 	ExitCode *int `json:"exit_code,omitempty"`
-	// Supervisor is recorded before it may start the entrypoint. It is nil while the current attempt waits, and in version 1.
+	// Supervisor is recorded before it may start the entrypoint. It is nil while the current attempt waits, and in
+	// version 1.
 	Supervisor *Supervisor `json:"supervisor,omitempty"`
 	// Log is the log of the current attempt. LogOf reads it.
 	Log Log `json:"log,omitzero"`
 	// Earlier has the attempts that were retried, the oldest first.
 	Earlier []Attempt `json:"earlier_attempts,omitempty"`
-	// Packages has the SHA-256 of each uploaded package that is small enough for the control plane, by the package's name.
+	// Packages has the SHA-256 of each uploaded package that is small enough for the control plane, by the package's
+	// name.
 	Packages map[string]string `json:"packages,omitempty"`
 }
 
@@ -111,11 +117,15 @@ func Decode(data []byte) (Record, error) {
 	err := json.Unmarshal(data, &r)
 	switch {
 	case r.Version > FormatVersion:
-		return Record{}, fmt.Errorf("the record has format %d, and this node reads formats up to %d: ask a node with a newer version", r.Version, FormatVersion)
+		return Record{}, fmt.Errorf(
+			"the record has format %d, and this node reads formats up to %d: ask a node with a newer version",
+			r.Version, FormatVersion,
+		)
 	case err != nil:
 		return Record{}, fmt.Errorf("the record is corrupt: %w", err)
 	case r.Version < 1 || !slices.Contains([]Status{Pending, Running, Succeeded, Failed, Stopped}, r.Status):
-		return Record{}, fmt.Errorf("the record is corrupt: it has the format %d and the status %.20q", r.Version, r.Status)
+		return Record{}, fmt.Errorf("the record is corrupt: it has the format %d and the status %.20q",
+			r.Version, r.Status)
 	}
 	return r, nil
 }
@@ -129,11 +139,12 @@ type Stored struct {
 	Bytes int
 }
 
-// Excess returns the finished records that must be deleted, so that at most countMax of them remain, with at most bytesMax together. Those
-// that have finished last remain.
+// Excess returns the finished records that must be deleted, so that at most countMax of them remain, with at most
+// bytesMax together. Those that have finished last remain.
 func Excess(all []Stored, countMax, bytesMax int) []Stored {
 	finished := slices.DeleteFunc(slices.Clone(all), func(s Stored) bool { return !s.Status.Final() })
-	slices.SortFunc(finished, func(a, b Stored) int { return cmp.Compare(b.Revision, a.Revision) }) // The last write made the status final.
+	// The last write made the status final.
+	slices.SortFunc(finished, func(a, b Stored) int { return cmp.Compare(b.Revision, a.Revision) })
 	for i, s := range finished {
 		if bytesMax -= s.Bytes; i == countMax || bytesMax < 0 {
 			return finished[i:]

@@ -16,7 +16,8 @@ import (
 const (
 	// idBytesMax leaves room for a prefix within the 256 bytes of a namespace.
 	idBytesMax = 200
-	// quantityMin is the smallest quantity of a resource that the scheduler can count, and quantityMax keeps its units within an int64.
+	// quantityMin is the smallest quantity of a resource that the scheduler can count, and quantityMax keeps its units
+	// within an int64.
 	quantityMin, quantityMax = 0.0001, 1e14
 )
 
@@ -51,10 +52,13 @@ func (r Request) Check() error {
 	if strings.TrimSpace(r.Entrypoint) == "" || strings.ContainsRune(r.Entrypoint, 0) {
 		return errors.New("entrypoint must be a shell command, without NUL characters")
 	}
-	quantities := map[string]float64{"entrypoint_num_cpus": r.CPUs, "entrypoint_num_gpus": r.GPUs, "entrypoint_memory": r.Memory}
+	quantities := map[string]float64{
+		"entrypoint_num_cpus": r.CPUs, "entrypoint_num_gpus": r.GPUs, "entrypoint_memory": r.Memory,
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Resources)) {
 		if slices.Contains([]string{"", "CPU", "GPU", "memory"}, name) {
-			return fmt.Errorf("entrypoint_resources cannot have the name %q: use entrypoint_num_cpus, entrypoint_num_gpus or entrypoint_memory", name)
+			return fmt.Errorf("entrypoint_resources cannot have the name %q: use entrypoint_num_cpus, "+
+				"entrypoint_num_gpus or entrypoint_memory", name)
 		}
 		quantities[fmt.Sprintf("entrypoint_resources[%.100q]", name)] = r.Resources[name]
 	}
@@ -85,7 +89,8 @@ func (r Request) Check() error {
 func CheckID(id string) error {
 	switch {
 	case id == "" || id == "." || id == ".." || len(id) > idBytesMax:
-		return fmt.Errorf(`the submission id %.100q must have from 1 to %d bytes, and cannot be "." or ".."`, id, idBytesMax)
+		return fmt.Errorf(`the submission id %.100q must have from 1 to %d bytes, and cannot be "." or ".."`, id,
+			idBytesMax)
 	case strings.ContainsAny(id, `/\?#%`) || strings.ContainsFunc(id, unicode.IsControl) || !utf8.ValidString(id):
 		return fmt.Errorf(`the submission id %q must be text without control characters, and without / \ ? # %%`, id)
 	}

@@ -19,7 +19,8 @@ const PackageScheme = "gcs://"
 // PackageBytesMax limits an uploaded package.
 const PackageBytesMax = 100 << 20
 
-// RuntimeEnv is a runtime environment as the client has sent it. The Python client interprets the fields that Environment lacks.
+// RuntimeEnv is a runtime environment as the client has sent it. The Python client interprets the fields that
+// Environment lacks.
 type RuntimeEnv map[string]json.RawMessage
 
 // Environment has the fields of a runtime environment that the service reads.
@@ -35,13 +36,18 @@ type Environment struct {
 	SetupSeconds float64
 }
 
-// knownFields are the fields that Mobula honours. Ray's own client may add those of rayFields, which say which Ray to install.
+// knownFields are the fields that Mobula honours. Ray's own client may add those of rayFields, which say which Ray to
+// install.
 var (
-	knownFields = []string{"conda", "config", "env_vars", "excludes", "pip", "py_executable", "py_modules", "uv", "worker_process_setup_hook", "working_dir"}
-	rayFields   = []string{"_inject_current_ray", "_ray_commit", "_ray_release"}
+	knownFields = []string{
+		"conda", "config", "env_vars", "excludes", "pip", "py_executable", "py_modules", "uv",
+		"worker_process_setup_hook", "working_dir",
+	}
+	rayFields = []string{"_inject_current_ray", "_ray_commit", "_ray_release"}
 )
 
-// Check is Parse for a new submission, which must not have an unknown field. Ray passes such a field to its plugins, but Mobula has none.
+// Check is Parse for a new submission, which must not have an unknown field. Ray passes such a field to its plugins,
+// but Mobula has none.
 func (e RuntimeEnv) Check() error {
 	if _, err := e.Parse(); err != nil {
 		return err
@@ -50,7 +56,8 @@ func (e RuntimeEnv) Check() error {
 	_ = json.Unmarshal(e["env_vars"], &values) // Parse has checked the type, but takes null for an empty string.
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if values[name] == nil {
-			return fmt.Errorf(`the variable %.100q in runtime_env.env_vars has no value: write "" for an empty one`, name)
+			return fmt.Errorf(`the variable %.100q in runtime_env.env_vars has no value: write "" for an empty one`,
+				name)
 		}
 	}
 	for _, field := range slices.Sorted(maps.Keys(e)) {
@@ -60,7 +67,8 @@ func (e RuntimeEnv) Check() error {
 		if near := spelling.Nearest(field[:min(len(field), 100)], knownFields); near != "" {
 			return fmt.Errorf("runtime_env has the unknown field %.100q: did you mean %s?", field, near)
 		}
-		return fmt.Errorf("runtime_env has the unknown field %.100q: its fields are %s", field, strings.Join(knownFields, ", "))
+		return fmt.Errorf("runtime_env has the unknown field %.100q: its fields are %s", field,
+			strings.Join(knownFields, ", "))
 	}
 	return nil
 }
@@ -70,9 +78,12 @@ func (e RuntimeEnv) Has(field string) bool { return len(e[field]) > 0 && string(
 
 // Parse checks a runtime environment, and returns the fields that the service reads.
 func (e RuntimeEnv) Parse() (Environment, error) {
-	for _, field := range []string{"container", "image_uri", "java_jars", "mpi", "nsight", "_nsight", "rocprof_sys", "_rocprof_sys"} {
+	for _, field := range []string{
+		"container", "image_uri", "java_jars", "mpi", "nsight", "_nsight", "rocprof_sys", "_rocprof_sys",
+	} {
 		if e.Has(field) {
-			return Environment{}, fmt.Errorf("runtime_env.%s is not supported: use pip, uv or conda, or start the nodes in the environment that you need", field)
+			return Environment{}, fmt.Errorf("runtime_env.%s is not supported: use pip, uv or conda, "+
+				"or start the nodes in the environment that you need", field)
 		}
 	}
 	env := Environment{Installs: e.Has("pip") || e.Has("uv") || e.Has("conda")}
@@ -80,8 +91,10 @@ func (e RuntimeEnv) Parse() (Environment, error) {
 		SetupSeconds float64 `json:"setup_timeout_seconds"`
 	}
 	err := errors.Join(
-		e.decode("env_vars", "an object of strings", &env.EnvVars), e.decode("working_dir", "a string", &env.WorkingDir),
-		e.decode("py_modules", "an array of strings", &env.PyModules), e.decode("config", "an object with a number for setup_timeout_seconds", &config))
+		e.decode("env_vars", "an object of strings", &env.EnvVars),
+		e.decode("working_dir", "a string", &env.WorkingDir),
+		e.decode("py_modules", "an array of strings", &env.PyModules),
+		e.decode("config", "an object with a number for setup_timeout_seconds", &config))
 	if err != nil {
 		return Environment{}, err
 	}
@@ -154,7 +167,9 @@ const urisMax = 64
 func (e Environment) check() error {
 	for _, name := range slices.Sorted(maps.Keys(e.EnvVars)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(e.EnvVars[name], 0) {
-			return fmt.Errorf("runtime_env.env_vars has the variable %.100q, which is empty or has an = or a NUL character", name)
+			return fmt.Errorf(
+				"runtime_env.env_vars has the variable %.100q, which is empty or has an = or a NUL character", name,
+			)
 		}
 		if name == "MOBULA_PROCESS" || strings.HasPrefix(name, "MOBULA_ROLE") {
 			return fmt.Errorf("runtime_env.env_vars cannot set %.100s, which belongs to Mobula", name)
@@ -170,7 +185,8 @@ func (e Environment) check() error {
 				return err
 			}
 		case rest == "" || !slices.Contains(fetchedSchemes, scheme):
-			return fmt.Errorf("%.200q in runtime_env is not a gcs:// URI, or one with the scheme %s: upload a local directory as a package first",
+			return fmt.Errorf("%.200q in runtime_env is not a gcs:// URI, "+
+				"or one with the scheme %s: upload a local directory as a package first",
 				redact.URLs(uri), strings.Join(fetchedSchemes, ", "))
 		}
 	}
@@ -182,7 +198,8 @@ var packageName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.+!-]{0,199}\.(zip
 // CheckPackageName says what is wrong with the name of a package. A valid name is safe as the name of a file.
 func CheckPackageName(name string) error {
 	if !packageName.MatchString(name) {
-		return fmt.Errorf("the package name %.100q must consist of at most 200 letters, digits and _.+!- characters, followed by .zip or .whl", name)
+		return fmt.Errorf("the package name %.100q must consist of at most 200 letters, "+
+			"digits and _.+!- characters, followed by .zip or .whl", name)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ func TestARecordOfCommit70f1692KeepsEveryField(t *testing.T) {
 	}
 	encoded, err := r.Encode()
 	var got, want any
-	if err := errors.Join(err, r.Request.Check(), json.Unmarshal(encoded, &got), json.Unmarshal(sample, &want)); err != nil {
+	if err := errors.Join(err, r.Request.Check(), json.Unmarshal(encoded, &got),
+		json.Unmarshal(sample, &want)); err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {

@@ -22,12 +22,39 @@ func TestARecordOfFormat1StillOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Record{
-		Version: 1, UID: "UID", Owner: Owner{Node: "0a", Epoch: 3}, Status: Failed, Message: "It has failed.", ErrorType: CommandError, StopRequested: true,
-		StartMS: 1000, EndMS: 2000, Node: "0b", Driver: &DriverInfo{ID: "0c", IP: "10.0.0.2", PID: "42"}, ExitCode: new(-9),
+		Version: 1,
+
+		UID: "UID",
+
+		Owner: Owner{Node: "0a", Epoch: 3},
+
+		Status: Failed,
+
+		Message: "It has failed.",
+
+		ErrorType: CommandError,
+
+		StopRequested: true,
+		StartMS:       1000,
+
+		EndMS: 2000,
+
+		Node: "0b",
+
+		Driver: &DriverInfo{ID: "0c", IP: "10.0.0.2", PID: "42"},
+
+		ExitCode: new(-9),
 		Request: Request{
-			Entrypoint: "python train.py", SubmissionID: "nightly", Metadata: map[string]string{"owner": "me"}, CPUs: 0.5, GPUs: 1, Memory: 1024,
-			Resources: map[string]float64{"disk": 2}, LabelSelector: map[string]string{"zone": "a"},
-			RuntimeEnv: RuntimeEnv{}.With("env_vars", map[string]string{"STAGE": "test"}).With("pip", []string{"numpy"}).With("working_dir", "gcs://_ray_pkg_0123.zip"),
+			Entrypoint:    "python train.py",
+			SubmissionID:  "nightly",
+			Metadata:      map[string]string{"owner": "me"},
+			CPUs:          0.5,
+			GPUs:          1,
+			Memory:        1024,
+			Resources:     map[string]float64{"disk": 2},
+			LabelSelector: map[string]string{"zone": "a"},
+			RuntimeEnv: RuntimeEnv{}.With("env_vars", map[string]string{"STAGE": "test"}).With("pip",
+				[]string{"numpy"}).With("working_dir", "gcs://_ray_pkg_0123.zip"),
 		},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -38,7 +65,10 @@ func TestARecordOfFormat1StillOpens(t *testing.T) {
 func TestARecordOfAnotherFormatIsRefused(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`{"version":3,"status":["a new shape"]}`: "newer version", `{"version":1,"status":"PAUSED"}`: "corrupt", `{}`: "corrupt", `{`: "corrupt",
+		`{"version":3,"status":["a new shape"]}`: "newer version",
+		`{"version":1,"status":"PAUSED"}`:        "corrupt",
+		`{}`:                                     "corrupt",
+		`{`:                                      "corrupt",
 	} {
 		if _, err := Decode([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error with %q", text, err, want)
@@ -76,7 +106,8 @@ func TestAnyOrderOfEventsLeadsToTheStatusOfTheModel(t *testing.T) {
 			if _, again := after.Apply(e); again || changed == cmp.Equal(r, after) || wasFinal && changed {
 				t.Fatalf("%#v: changed is %v, and %v when it is repeated: %s", e, changed, again, cmp.Diff(r, after))
 			}
-			if r = after; r.Status != want || (r.EndMS >= r.StartMS) != want.Final() || (r.ErrorType != "") != (want == Failed) {
+			if r = after; r.Status != want || (r.EndMS >= r.StartMS) != want.Final() ||
+				(r.ErrorType != "") != (want == Failed) {
 				t.Fatalf("after %#v: %+v, want %s", e, r, want)
 			}
 		}
@@ -88,7 +119,9 @@ func TestTheOldestFinishedRecordsAreInExcess(t *testing.T) {
 	stored := func(id string, status Status, revision uint64) Stored {
 		return Stored{Record: Record{Request: Request{SubmissionID: id}, Status: status}, Revision: revision, Bytes: 10}
 	}
-	all := []Stored{stored("b", Failed, 3), stored("running", Running, 1), stored("c", Stopped, 4), stored("a", Succeeded, 2)}
+	all := []Stored{
+		stored("b", Failed, 3), stored("running", Running, 1), stored("c", Stopped, 4), stored("a", Succeeded, 2),
+	}
 	for _, c := range []struct {
 		count, bytes int
 		want         string
@@ -103,7 +136,8 @@ func TestTheOldestFinishedRecordsAreInExcess(t *testing.T) {
 	}
 }
 
-// requests has the fields that are added to a valid request, with words of the error. The words are empty if the request stays valid.
+// requests has the fields that are added to a valid request, with words of the error. The words are empty if the
+// request stays valid.
 var requests = map[string]string{
 	`"runtime_env":null,"metadata":null,"entrypoint_num_cpus":null`:                                     "",
 	`"submission_id":"a b:é","runtime_env":{"conda":null,"pip":["a"],"unknown":null,"_ray_commit":"a"}`: "",
@@ -152,7 +186,8 @@ func checkRequest(text string) error {
 func TestRequestsAreChecked(t *testing.T) {
 	t.Parallel()
 	for fields, want := range requests {
-		if err := checkRequest("{" + fields + "}"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := checkRequest("{" + fields + "}"); (err == nil) != (want == "") ||
+			err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", fields, err, want)
 		}
 	}
@@ -188,7 +223,12 @@ func TestAnArchiveMayBeInABucketAndItsLoginIsNotShown(t *testing.T) {
 func TestDetailsShowNoLogin(t *testing.T) {
 	t.Parallel()
 	const uri = "s3://key:s3cret@bucket/a"
-	stored := Details{Entrypoint: "python a.py " + uri, Message: uri, Metadata: map[string]string{"input": uri}, Earlier: []Attempt{{Message: uri}}}
+	stored := Details{
+		Entrypoint: "python a.py " + uri,
+		Message:    uri,
+		Metadata:   map[string]string{"input": uri},
+		Earlier:    []Attempt{{Message: uri}},
+	}
 	if shown, _ := json.Marshal(stored.WithoutLogins()); strings.Count(string(shown), "s3://***@bucket/a") != 4 {
 		t.Errorf("the details are shown as %s", shown)
 	}

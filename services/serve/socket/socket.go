@@ -1,5 +1,5 @@
-// Package socket is the server's side of a WebSocket. It adds pings and the validation of text to github.com/coder/websocket, and presents a
-// close as the last message.
+// Package socket is the server's side of a WebSocket. It adds pings and the validation of text to
+// github.com/coder/websocket, and presents a close as the last message.
 package socket
 
 import (
@@ -27,8 +27,8 @@ const (
 	Close  Opcode = 8
 )
 
-// pingInterval is how long a socket may be idle before the server pings it, and how long the client has for its reply. Load balancers close
-// idle connections, typically after a minute. uvicorn has the same default.
+// pingInterval is how long a socket may be idle before the server pings it, and how long the client has for its reply.
+// Load balancers close idle connections, typically after a minute. uvicorn has the same default.
 const pingInterval = 20 * time.Second
 
 // Wanted reports whether a request asks for a WebSocket.
@@ -47,8 +47,8 @@ type Socket struct {
 	idle   atomic.Bool // Receive is waiting for the start of a message
 }
 
-// Accept completes the handshake, with the headers that were set on w. Messages of the client may have up to sizeMax bytes. If Accept fails,
-// it has answered the request. Otherwise the caller must call Close.
+// Accept completes the handshake, with the headers that were set on w. Messages of the client may have up to sizeMax
+// bytes. If Accept fails, it has answered the request. Otherwise the caller must call Close.
 func Accept(w http.ResponseWriter, r *http.Request, sizeMax int64) (*Socket, error) {
 	// The application has seen the Origin header and has accepted the request.
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
@@ -74,7 +74,8 @@ func (s *Socket) Send(ctx context.Context, op Opcode, payload []byte) error {
 	return s.conn.Close(websocket.StatusCode(binary.BigEndian.Uint16(payload)), string(payload[2:]))
 }
 
-// Receive returns the next message, and answers pings while it waits. The last message is a Close, also if the connection broke.
+// Receive returns the next message, and answers pings while it waits. The last message is a Close, also if the
+// connection broke.
 func (s *Socket) Receive(ctx context.Context) (Opcode, []byte) {
 	s.idle.Store(true)
 	kind, reader, err := s.conn.Reader(ctx)
@@ -113,8 +114,8 @@ func closePayload(code websocket.StatusCode) []byte {
 	return binary.BigEndian.AppendUint16(nil, uint16(code))
 }
 
-// keepAlive pings an idle client, and closes the connection if the client does not reply. Only Receive reads the reply, so a missing reply
-// counts only if Receive was waiting all the time.
+// keepAlive pings an idle client, and closes the connection if the client does not reply. Only Receive reads the reply,
+// so a missing reply counts only if Receive was waiting all the time.
 func (s *Socket) keepAlive(ctx context.Context) {
 	for {
 		select {

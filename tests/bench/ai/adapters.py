@@ -32,7 +32,10 @@ class RayApi:
 
 
 class Frisky:
-    """Frisky's futures. Tasks in one worker share a value, so a task must copy a tensor before it changes the tensor."""
+    """Frisky's futures.
+
+    Tasks in one worker share a value, so a task must copy a tensor before it changes the tensor.
+    """
 
     read_only = True
 

@@ -1,6 +1,7 @@
 """Measures workloads that pass large values between the processes of one node, on Mobula or on Ray.
 
-Each workload gets a new node, and runs twice on it. Only the first run pays for new memory and for the workers' imports.
+Each workload gets a new node, and runs twice on it. Only the first run pays for new memory and for the workers'
+imports.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ ray: Any = importlib.import_module("ray" if SYSTEM == "Ray" else "mobula")
 @contextlib.contextmanager
 def node() -> Iterator[None]:
     """Starts a node and its workers."""
-    # A virtual machine gets a page from its host on first use. Otherwise the system that runs first would pay for that, and the next would not.
+    # A virtual machine gets a page from its host on first use. Otherwise the system that runs first would pay for that,
+    # and the next would not.
     np.ones(1 if QUICK else TOUCHED_BYTES, np.uint8)
     ray.init(num_cpus=WORKERS, object_store_memory=STORE_BYTES, include_dashboard=False)
     try:
@@ -133,7 +135,13 @@ def score(frame: Any) -> Any:
 def frames() -> None:
     import pandas as pd  # The other workloads must not make a system load it.
 
-    frame = pd.DataFrame({"id": np.arange(ROWS), "price": np.random.default_rng(0).random(ROWS), "name": [f"user {i}" for i in range(ROWS)]})
+    frame = pd.DataFrame(
+        {
+            "id": np.arange(ROWS),
+            "price": np.random.default_rng(0).random(ROWS),
+            "name": [f"user {i}" for i in range(ROWS)],
+        }
+    )
     inputs = [frame.assign(id=frame["id"] + i) for i in range(FRAMES)]
     with node():
         scorer = ray.remote(score)

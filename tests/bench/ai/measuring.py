@@ -47,12 +47,23 @@ def read_all(name: str) -> list[str]:
 
 def cpu_seconds() -> float:
     """Returns the CPU time of the `processes`. It includes an exited process only if its parent has waited for it."""
-    return sum(int(ticks) for text in read_all("stat") for ticks in text.rpartition(")")[2].split()[11:15]) / os.sysconf("SC_CLK_TCK")
+    return sum(
+        int(ticks) for text in read_all("stat") for ticks in text.rpartition(")")[2].split()[11:15]
+    ) / os.sysconf("SC_CLK_TCK")
 
 
 def pss_gigabytes() -> float:
     """Returns the memory of the `processes`. A page that they share counts once."""
-    return sum(int(line.split()[1]) for text in read_all("smaps_rollup") for line in text.splitlines() if line.startswith("Pss:")) * 1024 / 1e9
+    return (
+        sum(
+            int(line.split()[1])
+            for text in read_all("smaps_rollup")
+            for line in text.splitlines()
+            if line.startswith("Pss:")
+        )
+        * 1024
+        / 1e9
+    )
 
 
 def timed(work: Callable[[], Any], is_right: Callable[[Any], bool]) -> Figures:

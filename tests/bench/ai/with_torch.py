@@ -27,16 +27,22 @@ def read_ends(state: State) -> list[float]:
 
 
 def write_pages(state: State, copy: bool) -> list[float]:
-    """Adds one to an element of every page, and returns the sums of those elements. A write that another task can see changes that task's sums."""
+    """Adds one to an element of every page, and returns the sums of those elements.
+
+    A write that another task can see changes that task's sums.
+    """
     if copy:
         state = {name: tensor.clone() for name, tensor in state.items()}
     return [tensor.view(-1)[::PAGE_ELEMENTS].add_(1).sum().item() for tensor in state.values()]
 
 
-def broadcast(system: Any, oracle: Callable[[State], list[float]], function: Callable[..., list[float]], *arguments: object) -> Figures:
+def broadcast(
+    system: Any, oracle: Callable[[State], list[float]], function: Callable[..., list[float]], *arguments: object
+) -> Figures:
     """Puts each version of a state dict, and waits for the tasks that get that version."""
     torch.manual_seed(0)
-    state = {f"layers.{i}.weight": torch.randint(100, (WIDTH, WIDTH), dtype=torch.float32) for i in range(LAYERS)}  # their sums are exact
+    # their sums are exact
+    state = {f"layers.{i}.weight": torch.randint(100, (WIDTH, WIDTH), dtype=torch.float32) for i in range(LAYERS)}
     submit = system.task(function)
 
     def version(number: int) -> State:
@@ -50,7 +56,9 @@ def broadcast(system: Any, oracle: Callable[[State], list[float]], function: Cal
 
     start_workers(system, torch.ones(1))
     numbers = range(VERSIONS)
-    return timed(lambda: [publish(n) for n in numbers], lambda got: got == [[oracle(version(n))] * READERS for n in numbers])
+    return timed(
+        lambda: [publish(n) for n in numbers], lambda got: got == [[oracle(version(n))] * READERS for n in numbers]
+    )
 
 
 def weights(system: Any) -> Figures:
@@ -102,7 +110,9 @@ def tensors(system: Any) -> Figures:
     expected = torch.stack([add(*pair) for pair in pairs])
     submit = system.task(add)
     start_workers(system, torch.ones(1))
-    return timed(lambda: system.get([submit(*pair) for pair in pairs]), lambda got: torch.equal(torch.stack(got), expected))
+    return timed(
+        lambda: system.get([submit(*pair) for pair in pairs]), lambda got: torch.equal(torch.stack(got), expected)
+    )
 
 
 def measure(*names: str) -> None:

@@ -22,7 +22,9 @@ def instances(system: Any) -> Figures:
     configs = [Config(f"trial {i}", 0.5, i) for i in range(20 if QUICK else 2_000)]
     submit = system.task(distance)
     start_workers(system, None)
-    return timed(lambda: system.get([submit(config) for config in configs]), lambda got: got == list(map(distance, configs)))
+    return timed(
+        lambda: system.get([submit(config) for config in configs]), lambda got: got == list(map(distance, configs))
+    )
 
 
 def double(number: int) -> int:
@@ -33,7 +35,10 @@ def options(system: Any) -> Figures:
     remote = system.ray.remote(double)
     numbers = range(20 if QUICK else 4_000)
     start_workers(system, None)
-    return timed(lambda: system.get([remote.options(name=f"call {i}").remote(i) for i in numbers]), lambda got: got == list(map(double, numbers)))
+    return timed(
+        lambda: system.get([remote.options(name=f"call {i}").remote(i) for i in numbers]),
+        lambda got: got == list(map(double, numbers)),
+    )
 
 
 class Simulator:

@@ -1,6 +1,7 @@
 """Measures the time from new demand to a running task on a new node, with the autoscaler's local provider.
 
-The head has no CPU. Each round submits one task to a cluster without other nodes, and then waits until the new node has been removed.
+The head has no CPU. Each round submits one task to a cluster without other nodes, and then waits until the new node has
+been removed.
 """
 
 from __future__ import annotations
@@ -60,7 +61,13 @@ def new_node() -> None:
 
 def decisions() -> None:
     """Runs BenchmarkDecide of services/autoscaler/decision."""
-    command = [str(BUILT / "decision.test"), "-test.run=^$", "-test.bench=Decide", "-test.benchtime=5x", f"-test.count={ROUNDS}"]
+    command = [
+        str(BUILT / "decision.test"),
+        "-test.run=^$",
+        "-test.bench=Decide",
+        "-test.benchtime=5x",
+        f"-test.count={ROUNDS}",
+    ]
     for shapes, nanoseconds in re.findall(r"shapes=(\d+).*?(\d+) ns/op", subprocess.check_output(command, text=True)):
         record("times", f"A decision with {int(shapes):,} different demands", "ms", int(nanoseconds) / 1e6)
 

@@ -29,7 +29,8 @@ func serveCounter(dir, role string) net.Listener {
 	if dir == "" {
 		return nil
 	}
-	l, err := new(net.ListenConfig).Listen(context.Background(), "unix", filepath.Join(dir, role+"-"+strconv.Itoa(os.Getpid())))
+	l, err := new(net.ListenConfig).Listen(context.Background(), "unix",
+		filepath.Join(dir, role+"-"+strconv.Itoa(os.Getpid())))
 	if err != nil {
 		panic(err)
 	}
@@ -79,7 +80,9 @@ func TestAllocations(t *testing.T) {
 	}
 	defer stop()
 	const calls = 50 * batchSize
-	for name, echo := range map[string]func(context.Context, int, ...mobula.Option) mobula.Ref[int]{"task": EchoRemote, "actor call": NewMirrorRemote(ctx).EchoRemote} {
+	for name, echo := range map[string]func(context.Context, int, ...mobula.Option) mobula.Ref[int]{
+		"task": EchoRemote, "actor call": NewMirrorRemote(ctx).EchoRemote,
+	} {
 		refs, before := make([]mobula.Ref[int], batchSize), make(map[string]allocations)
 		run := func() {
 			for range calls / batchSize {

@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// The limit is three processes that only pass frames over Unix sockets. This process stands for the driver, the relay for the node, and the
-// echo for the worker. They sleep while they wait.
+// The limit is three processes that only pass frames over Unix sockets. This process stands for the driver, the relay
+// for the node, and the echo for the worker. They sleep while they wait.
 const (
 	relayRole, echoRole = "relay", "echo"
 	frameSize           = 100

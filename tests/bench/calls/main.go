@@ -1,5 +1,6 @@
-// Command calls measures the path of a call in Go. Its arguments name the cases, and "limit" measures processes that only pass frames.
-// build-baseline.sh builds the same program with an earlier commit of Mobula, so it must not use a newer API.
+// Command calls measures the path of a call in Go. Its arguments name the cases, and "limit" measures processes that
+// only pass frames. build-baseline.sh builds the same program with an earlier commit of Mobula, so it must not use a
+// newer API.
 package main
 
 import (
@@ -89,7 +90,8 @@ func (c emptyCase) measure(ctx context.Context) error {
 	})
 }
 
-// record repeats a batch to warm up, and then records the mean time of a call. That includes releasing the refs of earlier batches.
+// record repeats a batch to warm up, and then records the mean time of a call. That includes releasing the refs of
+// earlier batches.
 func (c emptyCase) record(batch func() error) error {
 	length := time.Second
 	if sample.Quick() {
@@ -105,10 +107,13 @@ func (c emptyCase) record(batch func() error) error {
 		}
 		each = time.Since(start).Seconds() * 1e6 / float64(calls)
 	}
-	return sample.Record(sample.Cell{Table: "path", Case: c.title, Column: sample.System(), Unit: "µs", Values: []float64{each}})
+	return sample.Record(sample.Cell{
+		Table: "path", Case: c.title, Column: sample.System(), Unit: "µs", Values: []float64{each},
+	})
 }
 
-// measureShortTasks records the speed of short tasks, as a share of the speed of one CPU without Mobula times the number of CPUs.
+// measureShortTasks records the speed of short tasks, as a share of the speed of one CPU without Mobula times the
+// number of CPUs.
 func measureShortTasks(ctx context.Context) error {
 	steps := stepsFor(shortLength)
 	want := Compute(steps)
@@ -124,7 +129,9 @@ func measureShortTasks(ctx context.Context) error {
 		took = time.Since(start)
 	}
 	share := 100 * float64(shortTasks*shortLength/cpus) / float64(took)
-	return sample.Record(sample.Cell{Table: "short", Case: "50,000 tasks of 20 µs", Column: sample.System(), Unit: "%", Values: []float64{share}})
+	return sample.Record(sample.Cell{
+		Table: "short", Case: "50,000 tasks of 20 µs", Column: sample.System(), Unit: "%", Values: []float64{share},
+	})
 }
 
 // stepsFor returns how many steps Compute takes in a time, in the fastest of several trials.

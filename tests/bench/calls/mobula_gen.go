@@ -178,7 +178,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/calls", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/calls","name":"calls","doc":"Command calls measures the path of a call in Go. Its arguments name the cases, and \"limit\" measures processes that only pass frames.\nbuild-baseline.sh builds the same program with an earlier commit of Mobula, so it must not use a newer API.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/calls","name":"calls","doc":"Command calls measures the path of a call in Go. Its arguments name the cases, and \"limit\" measures processes that\nonly pass frames. build-baseline.sh builds the same program with an earlier commit of Mobula, so it must not use a\nnewer API.","functions":[
 {"name":"Compute","id":"github.com/mobula-dev/mobula/tests/bench/calls.Compute","doc":"Compute takes a number of steps of a random number generator, and returns its state.","parameters":[{"name":"steps","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Echo","id":"github.com/mobula-dev/mobula/tests/bench/calls.Echo","doc":"Echo returns its argument.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}],"actors":[
 {"name":"Mirror","id":"github.com/mobula-dev/mobula/tests/bench/calls.Mirror","doc":"Mirror is an actor without state.","constructors":[

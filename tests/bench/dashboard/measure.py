@@ -1,4 +1,7 @@
-"""Measures the CPU time and the memory that the dashboard costs its node. Four nodes run the same empty tasks in turn."""
+"""Measures the CPU time and the memory that the dashboard costs its node.
+
+Four nodes run the same empty tasks in turn.
+"""
 
 from __future__ import annotations
 

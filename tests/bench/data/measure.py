@@ -1,6 +1,9 @@
-"""Datasets compared with Ray Data: the same program with default settings. Times begin after ``init``, with workers that have run nothing yet.
+"""Datasets compared with Ray Data: the same program with default settings.
 
-Memory is the peak of the summed proportional set sizes of the driver and all processes that it started, so a shared page counts once.
+Times begin after ``init``, with workers that have run nothing yet.
+
+Memory is the peak of the summed proportional set sizes of the driver and all processes that it started, so a shared
+page counts once.
 """
 
 from __future__ import annotations
@@ -69,7 +72,8 @@ def pipelines() -> None:
     """Measures a scan of 512 MB, and then other pipelines on a quarter of it."""
     folder = Path("numbers").absolute()
     count = 4 if QUICK else 8
-    writer = multiprocessing.get_context("fork").Process(target=write_files, args=(folder, count))  # whose memory is not the driver's
+    # whose memory is not the driver's
+    writer = multiprocessing.get_context("fork").Process(target=write_files, args=(folder, count))
     writer.start()
     writer.join()
     some = [str(folder / f"{n}.parquet") for n in range(count // 4)]
@@ -92,13 +96,21 @@ def pipelines() -> None:
         total = ray.data.read_parquet(str(folder)).map_batches(add_total).sum("total")
     assert abs(total / (count * FILE_ROWS * COLUMNS) - 0.5) < 0.001
     with timed(f"{size} through an actor into Parquet"):
-        ray.data.read_parquet(some).map_batches(Model, concurrency=1, batch_size=4096).write_parquet(str(folder.with_name("scored")))
+        ray.data.read_parquet(some).map_batches(Model, concurrency=1, batch_size=4096).write_parquet(
+            str(folder.with_name("scored"))
+        )
     with timed(f"{size}, groupby and mean"):
         assert len(ray.data.read_parquet(some).groupby("key").mean("x0").take_all()) == 1000
     with timed(f"{size}, sort"):
         assert ray.data.read_parquet(some).sort("x0").materialize().count() == rows
     with timed(f"{size}, random_shuffle, iter_batches"):
-        assert sum(len(batch["key"]) for batch in ray.data.read_parquet(some).random_shuffle().iter_batches(batch_size=1024)) == rows
+        assert (
+            sum(
+                len(batch["key"])
+                for batch in ray.data.read_parquet(some).random_shuffle().iter_batches(batch_size=1024)
+            )
+            == rows
+        )
     with timed("map over 100,000 rows"):
         assert len(ray.data.range(100_000).map(lambda row: {"square": row["id"] ** 2}).to_pandas()) == 100_000
     ray.shutdown()

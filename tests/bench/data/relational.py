@@ -1,8 +1,9 @@
 """A groupby and a join of Data compared with DuckDB, in CPU time.
 
-Each query runs in a new process with default settings, reads Parquet files, and keeps its whole result as Arrow tables. The CPU time is that of
-the process and all its descendants, so it includes the imports and the start of the node and its workers. Data sorts its results by key, and
-DuckDB is not asked to. After the time is taken, the two results are compared by a checksum of all rows.
+Each query runs in a new process with default settings, reads Parquet files, and keeps its whole result as Arrow tables.
+The CPU time is that of the process and all its descendants, so it includes the imports and the start of the node and
+its workers. Data sorts its results by key, and DuckDB is not asked to. After the time is taken, the two results are
+compared by a checksum of all rows.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ QUERIES = {
 
 
 def write_files(rows: int, as_text: bool) -> None:
-    """Writes rows with random keys, and a table with one row for each key. The amounts have the same sums in any order."""
+    """Writes rows with random keys, and a table with one row for each key.
+
+    The amounts have the same sums in any order.
+    """
     import numpy as np
     import pyarrow as pa
     import pyarrow.compute as pc
@@ -38,7 +42,10 @@ def write_files(rows: int, as_text: bool) -> None:
     pq.write_table(pa.table({"key": keys, "weight": random.random(count)}), "keys.parquet")
     Path("facts").mkdir(exist_ok=True)
     for n in range(FILES):
-        facts = {"key": keys.take(random.integers(count, size=rows // FILES)), "amount": random.integers(1 << 40, size=rows // FILES) / (1 << 30)}
+        facts = {
+            "key": keys.take(random.integers(count, size=rows // FILES)),
+            "amount": random.integers(1 << 40, size=rows // FILES) / (1 << 30),
+        }
         pq.write_table(pa.table(facts), f"facts/{n}.parquet")
 
 
@@ -59,7 +66,9 @@ def checksum(table) -> tuple[int, int]:
     """Returns the number of rows, and a hash of them that does not depend on their order."""
     import duckdb
 
-    return duckdb.from_arrow(table.rename_columns(["a", "b", "c"])).aggregate("count(*), sum(hash(a, b, c))").fetchall()[0]
+    return (
+        duckdb.from_arrow(table.rename_columns(["a", "b", "c"])).aggregate("count(*), sum(hash(a, b, c))").fetchall()[0]
+    )
 
 
 def on_mobula(query: str) -> tuple[float, tuple[int, int]]:
@@ -70,7 +79,11 @@ def on_mobula(query: str) -> tuple[float, tuple[int, int]]:
     from mobula.data.aggregate import Count, Sum
 
     facts = data.read_parquet("facts")
-    plan = facts.groupby("key").aggregate(Sum("amount"), Count()) if query == "groupby" else facts.join(data.read_parquet("keys.parquet"), on="key")
+    plan = (
+        facts.groupby("key").aggregate(Sum("amount"), Count())
+        if query == "groupby"
+        else facts.join(data.read_parquet("keys.parquet"), on="key")
+    )
     result = plan.materialize()
     return cpu_seconds(), checksum(pa.concat_tables(result.iter_batches(batch_size=None, batch_format="pyarrow")))
 
@@ -88,7 +101,9 @@ SYSTEMS = {"Mobula": on_mobula, "DuckDB": on_duckdb}
 
 def measure(query: str) -> tuple[float, float]:
     """Returns the CPU times of one run on Mobula and one on DuckDB."""
-    outputs = [subprocess.check_output([sys.executable, __file__, "run_query", system, query], text=True) for system in SYSTEMS]
+    outputs = [
+        subprocess.check_output([sys.executable, __file__, "run_query", system, query], text=True) for system in SYSTEMS
+    ]
     (ours, our_rows), (theirs, their_rows) = (json.loads(output.splitlines()[-1]) for output in outputs)
     assert our_rows == their_rows, f"the results of the {query} differ: {our_rows} and {their_rows}"
     return ours, theirs

@@ -1,7 +1,8 @@
 """The programs that ``measure.py`` measures.
 
-Each reads a folder of Parquet files, adds the column ``embedding`` for the column ``text``, and writes a folder of Parquet files. Each gives
-the model the same number of texts at a time, and imports the model's library only in the processes that need it.
+Each reads a folder of Parquet files, adds the column ``embedding`` for the column ``text``, and writes a folder of
+Parquet files. Each gives the model the same number of texts at a time, and imports the model's library only in the
+processes that need it.
 """
 
 from __future__ import annotations
@@ -30,10 +31,16 @@ class Embed:
 
 
 def with_dataset(data, model: str, source: str, target: str) -> None:
-    """Runs a pool with one actor for each CPU. The actors reserve half of the CPUs, because Ray Data's reads and writes need a free one."""
+    """Runs a pool with one actor for each CPU.
+
+    The actors reserve half of the CPUs, because Ray Data's reads and writes need a free one.
+    """
     pool = data.ActorPoolStrategy(size=CPUS)
-    texts = data.read_parquet(source).repartition(4 * CPUS)  # Ray Data reads small files into one block, which only one actor would get
-    texts.map_batches(Embed, fn_constructor_args=(model,), compute=pool, num_cpus=0.5, batch_size=BATCH_ROWS).write_parquet(target)
+    # Ray Data reads small files into one block, which only one actor would get
+    texts = data.read_parquet(source).repartition(4 * CPUS)
+    texts.map_batches(
+        Embed, fn_constructor_args=(model,), compute=pool, num_cpus=0.5, batch_size=BATCH_ROWS
+    ).write_parquet(target)
 
 
 def on_mobula(model: str, source: str, target: str) -> None:
@@ -68,7 +75,9 @@ def in_a_loop(model: str, source: str, target: str) -> None:
     batches = []
     for batch in pq.read_table(source).to_batches(BATCH_ROWS):
         vectors = encoder.encode(batch["text"].to_pylist())
-        batches.append(batch.append_column("embedding", pa.FixedSizeListArray.from_arrays(vectors.reshape(-1), vectors.shape[1])))
+        batches.append(
+            batch.append_column("embedding", pa.FixedSizeListArray.from_arrays(vectors.reshape(-1), vectors.shape[1]))
+        )
     Path(target).mkdir()
     pq.write_table(pa.Table.from_batches(batches), Path(target, "0.parquet"))
 

@@ -15,8 +15,10 @@ TEXTS = 16 if QUICK else 1000
 DIMENSIONS = 384
 FILES = 8
 WORDS = """
-    the a of and in to with for on after before under city river market garden school engine letter window doctor farmer teacher child
-    builds opens carries finds sells repairs watches writes old new small heavy quiet bright early often rarely winter morning price
+    the a of and in to with for on after before under city river market garden school engine
+    letter window doctor farmer teacher child
+    builds opens carries finds sells repairs watches writes old new small heavy quiet bright early
+    often rarely winter morning price
 """
 TOLERANCE = 1e-5
 """An embedding has length 1, and its last digits depend on the other texts in its batch."""
@@ -29,7 +31,9 @@ def write_texts(folder: Path, count: int) -> list[str]:
     import pyarrow.parquet as pq
 
     random = np.random.default_rng(0)
-    texts = [" ".join(random.choice(WORDS.split(), length)).capitalize() + "." for length in random.integers(8, 25, count)]
+    texts = [
+        " ".join(random.choice(WORDS.split(), length)).capitalize() + "." for length in random.integers(8, 25, count)
+    ]
     folder.mkdir()
     for n, ids in enumerate(np.array_split(np.arange(count), min(count, FILES))):
         pq.write_table(pa.table({"id": ids, "text": [texts[at] for at in ids]}), folder / f"{n}.parquet")
@@ -42,7 +46,9 @@ def read_embeddings(folder: Path, texts: list[str]):
     import pyarrow.parquet as pq
 
     rows = sorted(pq.read_table(folder).to_pylist(), key=lambda row: row["id"])
-    assert [(row["id"], row["text"]) for row in rows] == list(enumerate(texts)), f"{folder.name} has other rows than the input"
+    assert [(row["id"], row["text"]) for row in rows] == list(enumerate(texts)), (
+        f"{folder.name} has other rows than the input"
+    )
     return np.array([row["embedding"] for row in rows]).reshape(len(texts), DIMENSIONS)
 
 
@@ -52,7 +58,9 @@ def measure(system: str, source: Path, target: Path) -> tuple[float, float]:
 
     began = time.perf_counter()
     peak = 0
-    program = subprocess.Popen([sys.executable, jobs.__file__, jobs.JOBS[system].__name__, BUILT / "model", source, target])
+    program = subprocess.Popen(
+        [sys.executable, jobs.__file__, jobs.JOBS[system].__name__, BUILT / "model", source, target]
+    )
     root = psutil.Process(program.pid)
     processes = {root}
     while program.poll() is None:
@@ -83,8 +91,13 @@ def with_peers() -> None:
     """Runs the programs in turn. Each output must have the same embeddings as the first."""
     import numpy as np
 
-    # This fills the page cache. If this process loaded torch, a share of torch's pages would not count for the programs.
-    subprocess.run([sys.executable, "-c", f"import jobs; jobs.load({str(BUILT / 'model')!r})"], cwd=Path(__file__).parent, check=True)
+    # This fills the page cache. If this process loaded torch, a share of torch's pages would not count for the
+    # programs.
+    subprocess.run(
+        [sys.executable, "-c", f"import jobs; jobs.load({str(BUILT / 'model')!r})"],
+        cwd=Path(__file__).parent,
+        check=True,
+    )
     source = Path("texts").absolute()
     expected = None
     texts = write_texts(source, TEXTS)

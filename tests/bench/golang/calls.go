@@ -15,7 +15,8 @@ type setup func(s *scene) (call func() error, err error)
 
 // scene is where a line takes place.
 type scene struct {
-	// ctx carries the session. It has no deadline and is never cancelled: following either would be part of the cost of a call.
+	// ctx carries the session. It has no deadline and is never cancelled: following either would be part of the cost of
+	// a call.
 	ctx context.Context
 	// isolated gives clients and actors processes of their own; otherwise they share one with all tasks.
 	isolated bool
@@ -107,7 +108,9 @@ func putCalls(s *scene) (func() error, error) {
 
 func multiPutCalls(s *scene) (func() error, error) {
 	return func() error {
-		return repeat(s.ctx, 10, func() mobula.Ref[struct{}] { return workload.PutSmallRemote(s.ctx, 100, s.placed()...) })
+		return repeat(s.ctx, 10, func() mobula.Ref[struct{}] {
+			return workload.PutSmallRemote(s.ctx, 100, s.placed()...)
+		})
 	}, nil
 }
 
@@ -118,8 +121,8 @@ const (
 	gigabytes = 0.8
 )
 
-// array makes Ray's array. Like numpy's zeros it is memory that was never written, which the system backs by one page of zeros, so that
-// reading it costs next to nothing; written memory is what a real program has.
+// array makes Ray's array. Like numpy's zeros it is memory that was never written, which the system backs by one page
+// of zeros, so that reading it costs next to nothing; written memory is what a real program has.
 func array(written bool) []int64 {
 	a := make([]int64, elements)
 	if written {
@@ -170,7 +173,9 @@ func copying(threads int, written bool) setup {
 
 func multiPutGigabytes(s *scene) (func() error, error) {
 	return func() error {
-		return repeat(s.ctx, 10, func() mobula.Ref[struct{}] { return workload.PutLargeRemote(s.ctx, 10, 10<<20, s.placed()...) })
+		return repeat(s.ctx, 10, func() mobula.Ref[struct{}] {
+			return workload.PutLargeRemote(s.ctx, 10, 10<<20, s.placed()...)
+		})
 	}, nil
 }
 

@@ -23,8 +23,8 @@ const (
 	travelling = 1 << 30
 )
 
-// severalNodes measures what it costs that work and values are at other nodes. All are on this machine and share its cores, so that more of them cannot
-// make anything faster: what is wanted is that they do not make it slower.
+// severalNodes measures what it costs that work and values are at other nodes. All are on this machine and share its
+// cores, so that more of them cannot make anything faster: what is wanted is that they do not make it slower.
 func severalNodes(ctx context.Context, r *runner) (rows []row, err error) {
 	r.drop() // this process has one session at a time
 	c, err := r.cluster(ctx)
@@ -32,7 +32,9 @@ func severalNodes(ctx context.Context, r *runner) (rows []row, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, measure := range []func(context.Context, *runner, *cluster) ([]row, error){refsBetweenNodes, driversOfNodes, callsBetweenNodes, valuesBetweenNodes} {
+	for _, measure := range []func(context.Context, *runner, *cluster) ([]row, error){
+		refsBetweenNodes, driversOfNodes, callsBetweenNodes, valuesBetweenNodes,
+	} {
 		more, err := measure(ctx, r, c)
 		rows = append(rows, more...)
 		if err != nil {
@@ -115,7 +117,8 @@ func driversOfNodes(ctx context.Context, r *runner, c *cluster) ([]row, error) {
 		for spread := range rates {
 			handles := make([]workload.ClientHandle, clients)
 			for i := range handles {
-				handles[i] = workload.NewClientRemote(c.first.ctx, nil, mobula.IsolateProcess(), at(i%(1+spread*members)))
+				handles[i] = workload.NewClientRemote(c.first.ctx, nil, mobula.IsolateProcess(),
+					at(i%(1+spread*members)))
 				if err := handles[i].WaitReady(ctx); err != nil {
 					return nil, err
 				}
@@ -174,8 +177,8 @@ func callsBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error
 	}, nil
 }
 
-// valuesBetweenNodes gives a value to a task at another node, and to one at each other node at once. Beside it stands a plain copy over TCP. All memory has been
-// written before: what fresh pages cost, the lines of cold puts say.
+// valuesBetweenNodes gives a value to a task at another node, and to one at each other node at once. Beside it stands a
+// plain copy over TCP. All memory has been written before: what fresh pages cost, the lines of cold puts say.
 func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error) {
 	if err := c.grow(ctx, r); err != nil { // four beside the one that has the value
 		return nil, err
@@ -279,8 +282,8 @@ func (c *tcpCopy) run(connections int) (time.Duration, error) {
 	return time.Since(start), err
 }
 
-// refsBetweenNodes holds refs to objects that another node has, and lets go of them. What the nodes write is all that they tell each other, the driver and the
-// worker that puts the objects.
+// refsBetweenNodes holds refs to objects that another node has, and lets go of them. What the nodes write is all that
+// they tell each other, the driver and the worker that puts the objects.
 func refsBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error) {
 	const lists, each = 10, 10_000
 	if err := linux(); err != nil {
@@ -322,7 +325,8 @@ func refsBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error)
 	for _, ref := range refs {
 		ref.Release()
 	}
-	if _, err := workload.SmallValueRemote(c.first.ctx, at(1)).Get(ctx); err != nil { // all that was said before has come
+	// All that was said before has come.
+	if _, err := workload.SmallValueRemote(c.first.ctx, at(1)).Get(ctx); err != nil {
 		return nil, err
 	}
 	var bytes, calls float64

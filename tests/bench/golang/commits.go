@@ -24,9 +24,10 @@ import (
 // leadersSpread is how long servers take to spread the leaders of their shards.
 const leadersSpread = 4 * time.Second
 
-// commits measures how many commands a control plane makes durable: actors are created and marked dead, by clients that call all servers over
-// gRPC. The servers are in this process, with logs on the disk and TCP without TLS between them. They share the machine's cores and its disk, so
-// the rows show what servers and shards cost, not what they gain with machines of their own.
+// commits measures how many commands a control plane makes durable: actors are created and marked dead, by clients that
+// call all servers over gRPC. The servers are in this process, with logs on the disk and TCP without TLS between them.
+// They share the machine's cores and its disk, so the rows show what servers and shards cost, not what they gain with
+// machines of their own.
 func commits(ctx context.Context, r *runner) (rows []row, err error) {
 	r.drop()
 	for _, servers := range []int{1, 3} {
@@ -50,7 +51,11 @@ func commitsOf(ctx context.Context, r *runner, servers, shards int) (rows []row,
 	}
 	err = applyBatch(ctx, p.clients[0], &mobulav1.Batch{ClientId: randomID(), Commands: []*mobulav1.Command{
 		{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: p.node}}},
-		{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: p.job, Namespace: "bench", Node: p.node}}},
+		{
+			Kind: &mobulav1.Command_StartJob{
+				StartJob: &mobulav1.StartJob{JobId: p.job, Namespace: "bench", Node: p.node},
+			},
+		},
 	}})
 	if err != nil {
 		return nil, err
@@ -68,7 +73,8 @@ func commitsOf(ctx context.Context, r *runner, servers, shards int) (rows []row,
 				return rows, err
 			}
 		}
-		rows = append(rows, rowOf(fmt.Sprintf("control plane commits, servers %d, shards %d, %s", servers, shards, load.name), "/s", rates...))
+		rows = append(rows, rowOf(fmt.Sprintf("control plane commits, servers %d, shards %d, %s", servers, shards,
+			load.name), "/s", rates...))
 	}
 	return rows, nil
 }
@@ -95,12 +101,14 @@ func (p *plane) grow(ctx context.Context, parent string, shards int) error {
 		return err
 	}
 	p.closers = append(p.closers, peers.Close)
-	s, err := replica.Open(ctx, replica.Config{Config: controlplane.Config{Dir: dir}, Shards: shards, Network: &replica.Network{
-		Address: peers.Addr().String(), Join: p.addresses,
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		},
-	}})
+	s, err := replica.Open(ctx, replica.Config{Config: controlplane.Config{Dir: dir},
+		Shards: shards,
+		Network: &replica.Network{
+			Address: peers.Addr().String(), Join: p.addresses,
+			Dial: func(ctx context.Context, address string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", address)
+			},
+		}})
 	if err != nil {
 		return err
 	}
@@ -126,7 +134,8 @@ func (p *plane) connect(s *replica.Server) error {
 		server.Stop()
 		return nil
 	})
-	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
@@ -142,7 +151,8 @@ func (p *plane) close() (err error) {
 	return err
 }
 
-// rate has clients send batches for a while, each to one server after the other, and returns the commands that were answered in a second.
+// rate has clients send batches for a while, each to one server after the other, and returns the commands that were
+// answered in a second.
 func (p *plane) rate(ctx context.Context, clients, size int, d time.Duration) (float64, error) {
 	var done atomic.Int64
 	var g errgroup.Group
@@ -172,7 +182,11 @@ func (p *plane) rate(ctx context.Context, clients, size int, d time.Duration) (f
 
 func (p *plane) command(actor []byte, create bool) *mobulav1.Command {
 	if create {
-		return &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: &mobulav1.CreateActor{ActorId: actor, JobId: p.job, Class: "bench.Actor", Node: p.node}}}
+		return &mobulav1.Command{
+			Kind: &mobulav1.Command_CreateActor{
+				CreateActor: &mobulav1.CreateActor{ActorId: actor, JobId: p.job, Class: "bench.Actor", Node: p.node},
+			},
+		}
 	}
 	return &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
 		ActorId: actor, Incarnation: 1, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED},

@@ -201,7 +201,8 @@ const (
 	manyTasks = 1_000_000
 )
 
-// queuedTasks submits tasks that all wait for one argument, lets them go and gets all results: a few, several times, and a million.
+// queuedTasks submits tasks that all wait for one argument, lets them go and gets all results: a few, several times,
+// and a million.
 func queuedTasks(ctx context.Context, r *runner) (rows []row, err error) {
 	if err := linux(); err != nil {
 		return nil, err
@@ -273,7 +274,8 @@ func queued(ctx context.Context, n int, atGate func()) (time.Duration, error) {
 	return time.Since(start), mobula.Kill(gate)
 }
 
-// executable measures a user's smallest program: the size of its executable, and how long that takes to build again after a change.
+// executable measures a user's smallest program: the size of its executable, and how long that takes to build again
+// after a change.
 func executable(ctx context.Context, r *runner) ([]row, error) {
 	output := filepath.Join(r.dir, "hello-built")
 	if err := build(ctx, r.root, helloPackage, output); err != nil {
@@ -308,7 +310,8 @@ func (r *runner) changed(i int) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("change hello: %w", err)
 	}
-	b = append(b, fmt.Sprintf("\n// Change is exported so that it counts.\nconst Change = \"%d %d\"\n", time.Now().UnixNano(), i)...)
+	b = append(b, fmt.Sprintf("\n// Change is exported so that it counts.\nconst Change = \"%d %d\"\n",
+		time.Now().UnixNano(), i)...)
 	replaced := filepath.Join(r.dir, fmt.Sprintf("main-%d.go", i))
 	if err := os.WriteFile(replaced, b, 0o600); err != nil {
 		return "", fmt.Errorf("change hello: %w", err)

@@ -26,8 +26,8 @@ const (
 	writtenTwice = "memcpy of written memory, 2 threads"
 )
 
-// lines are the lines of `ray microbenchmark` in its order, and among them those of this benchmark's own that must be measured next to
-// one of Ray's.
+// lines are the lines of `ray microbenchmark` in its order, and among them those of this benchmark's own that must be
+// measured next to one of Ray's.
 func lines() []line {
 	return []line{
 		{name: "single client get calls (Plasma Store)", times: 1, setup: getCalls},

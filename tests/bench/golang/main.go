@@ -38,9 +38,11 @@ func parse(args []string) (config, error) {
 	c := config{quick: sample.Quick(), timing: fullTiming}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	filter := f.String("filter", "", "measure only lines whose names contain one of these `words`, separated by commas")
-	f.BoolVar(&c.embedded, "embedded", false, "let the node be this executable, as in a user's program, in place of mobula up")
+	f.BoolVar(&c.embedded, "embedded", false,
+		"let the node be this executable, as in a user's program, in place of mobula up")
 	f.StringVar(&c.binary, "mobula", "", "use this mobula `binary` in place of building one")
-	f.StringVar(&c.profiles, "cpuprofile", "", "write CPU profiles of the driver, the workers and, with -embedded, the node to this `directory`")
+	f.StringVar(&c.profiles, "cpuprofile", "",
+		"write CPU profiles of the driver, the workers and, with -embedded, the node to this `directory`")
 	if err := f.Parse(args); err != nil {
 		return c, err
 	}
@@ -100,8 +102,8 @@ func run(ctx context.Context, args []string) (err error) {
 	return errors.Join(broken, r.failures)
 }
 
-// prepareProfiles makes the directory of profiles, and has this process and all that it starts listen for the signals. This process
-// listens only if it was started with the variable, so it runs itself again with it.
+// prepareProfiles makes the directory of profiles, and has this process and all that it starts listen for the signals.
+// This process listens only if it was started with the variable, so it runs itself again with it.
 func (r *runner) prepareProfiles() error {
 	if r.cfg.profiles == "" {
 		return nil

@@ -62,7 +62,10 @@ func launch(binary, dir string, command ...string) (*node, error) {
 		return nil, fmt.Errorf("make the node's directory: %w", err)
 	}
 	n := &node{
-		address: "unix:" + filepath.Join(dir, "node.sock"), cmd: exec.Command(binary, append(command, "--dir", dir)...), ended: make(chan error, 1), dir: dir,
+		address: "unix:" + filepath.Join(dir, "node.sock"),
+		cmd:     exec.Command(binary, append(command, "--dir", dir)...),
+		ended:   make(chan error, 1),
+		dir:     dir,
 	}
 	log, err := os.Create(n.output())
 	if err != nil {
@@ -98,7 +101,8 @@ func (n *node) await(ctx context.Context) error {
 // open opens a session; it replaces one that was closed.
 func (n *node) open(ctx context.Context) error {
 	var err error
-	n.ctx, n.closeSession, err = mobula.Init(context.WithoutCancel(ctx), append([]mobula.InitOption{mobula.WithAddress(n.address)}, n.options...)...)
+	n.ctx, n.closeSession, err = mobula.Init(context.WithoutCancel(ctx),
+		append([]mobula.InitOption{mobula.WithAddress(n.address)}, n.options...)...)
 	if err != nil {
 		n.closeSession = nil
 		return err

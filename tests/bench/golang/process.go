@@ -69,7 +69,8 @@ func resetPeak(pid int) error {
 func kilobytes(b []byte, label string) uint64 {
 	for line := range bytes.Lines(b) {
 		if rest, ok := bytes.CutPrefix(line, []byte(label)); ok {
-			n, _ := strconv.ParseUint(strings.TrimSuffix(string(bytes.TrimSpace(rest)), " kB"), 10, 64) // 0 if it is no number
+			// 0 if it is no number
+			n, _ := strconv.ParseUint(strings.TrimSuffix(string(bytes.TrimSpace(rest)), " kB"), 10, 64)
 			return n << 10
 		}
 	}

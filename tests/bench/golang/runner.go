@@ -180,7 +180,8 @@ func (r *runner) start(ctx context.Context) error {
 	return err
 }
 
-// options are those of every session: workers inherit little of the environment, so the directory of profiles is handed to them.
+// options are those of every session: workers inherit little of the environment, so the directory of profiles is handed
+// to them.
 func (r *runner) options() []mobula.InitOption {
 	if r.cfg.profiles == "" {
 		return nil
@@ -220,8 +221,8 @@ func (r *runner) drop() {
 	r.node = nil
 }
 
-// guard runs f, which measures some lines. When it takes too long, every goroutine is written to a file, and its session is closed, which ends whatever waits
-// for it.
+// guard runs f, which measures some lines. When it takes too long, every goroutine is written to a file, and its
+// session is closed, which ends whatever waits for it.
 func (r *runner) guard(t timing, lines int, f func() error) error {
 	limit := time.Duration(lines) * (t.WarmUp + time.Duration(t.Rounds)*t.Round + lineLimit)
 	var late atomic.Bool
@@ -259,13 +260,16 @@ func (r *runner) dump() {
 
 // say writes a line of progress, after the time since the run began.
 func (r *runner) say(format string, args ...any) {
-	_, _ = fmt.Fprintf(r.progress, "%4.0fs  "+format+"\n", append([]any{time.Since(r.began).Seconds()}, args...)...) // nothing depends on it
+	// Nothing depends on it.
+	_, _ = fmt.Fprintf(r.progress, "%4.0fs  "+format+"\n", append([]any{time.Since(r.began).Seconds()}, args...)...)
 }
 
 // record reports the samples of some cases.
 func (r *runner) record(table string, rows ...row) {
 	for _, w := range rows {
-		err := sample.Record(sample.Cell{Table: table, Case: w.name, Column: "Measured", Unit: w.unit, Values: w.values})
+		err := sample.Record(sample.Cell{
+			Table: table, Case: w.name, Column: "Measured", Unit: w.unit, Values: w.values,
+		})
 		r.failures = errors.Join(r.failures, err)
 	}
 }

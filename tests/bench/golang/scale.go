@@ -25,7 +25,8 @@ const (
 	firstKill, killEvery = 2 * time.Second, 10 * time.Second
 )
 
-// manyActors makes actors that share their processes, calls each once and ends them. The time is over when the control plane has it all on its disk.
+// manyActors makes actors that share their processes, calls each once and ends them. The time is over when the control
+// plane has it all on its disk.
 func manyActors(ctx context.Context, r *runner) (rows []row, err error) {
 	r.drop() // this process has one session at a time
 	n, err := r.fresh(ctx)
@@ -134,7 +135,8 @@ func runFlood(ctx context.Context, r *runner, killing bool) (rows []row, err err
 		name += fmt.Sprintf(", one killed every %v", killEvery)
 		rows = append(rows, rowOf(name+", kills", "", float64(kills)))
 	}
-	return append(rows, rowOf(name, "s", took.Seconds()), rowOf(name+", re-executions", "", float64(runs.Size()-flood))), nil
+	return append(rows, rowOf(name, "s", took.Seconds()),
+		rowOf(name+", re-executions", "", float64(runs.Size()-flood))), nil
 }
 
 // replace kills one of the other nodes, if there is one in that place, and has a new one join.

@@ -19,9 +19,9 @@ const (
 	spillValue = 10e6
 )
 
-// spilling puts ten times what the store has room for. Beside it stands what the disk does with as many bytes that are written one after another and
-// flushed; the two take turns, since others may use the disk. A put does not wait for the disk as long as the kernel's cache of files has room, so it can be
-// faster.
+// spilling puts ten times what the store has room for. Beside it stands what the disk does with as many bytes that are
+// written one after another and flushed; the two take turns, since others may use the disk. A put does not wait for the
+// disk as long as the kernel's cache of files has room, so it can be faster.
 func spilling(ctx context.Context, r *runner) (rows []row, err error) {
 	value := make([]byte, spillValue)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // never fails

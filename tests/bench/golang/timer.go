@@ -2,13 +2,13 @@ package main
 
 import "time"
 
-// timing is the timer of `ray microbenchmark`: warm up, counting calls; take a tenth of that count, plus one, as a step; then run rounds
-// of whole steps. The rate of a round is the number of things that its calls did over its time.
+// timing is the timer of `ray microbenchmark`: warm up, counting calls; take a tenth of that count, plus one, as a
+// step; then run rounds of whole steps. The rate of a round is the number of things that its calls did over its time.
 type timing struct {
 	// WarmUp is the least time of the warm-up; Ray's is one second.
 	WarmUp time.Duration
-	// Least is the least number of calls of the warm-up; Ray's is none. A round too short to be one of Ray's needs it: the first calls of some lines
-	// start processes or touch memory for the first time.
+	// Least is the least number of calls of the warm-up; Ray's is none. A round too short to be one of Ray's needs it:
+	// the first calls of some lines start processes or touch memory for the first time.
 	Least int
 	// Round is the least time of a round, which has one step at least; Ray's is two seconds.
 	Round time.Duration

@@ -19,15 +19,18 @@ func TestTimerCountsThingsPerSecondAsRaysDoes(t *testing.T) {
 			return nil
 		}
 		start := time.Now()
-		f, err := timing{WarmUp: time.Second, Round: 2 * time.Second, Rounds: 4}.measure(1000, call, func() { warmAt = calls })
+		f, err := timing{WarmUp: time.Second, Round: 2 * time.Second, Rounds: 4}.measure(1000, call,
+			func() { warmAt = calls })
 		if err != nil {
 			t.Fatal(err)
 		}
-		// 34 calls warm up for 1.02 s; a step is 34/10+1 = 4 calls, 0.12 s; 17 steps of them make the 2.04 s of a round.
+		// 34 calls warm up for 1.02 s; a step is 34/10+1 = 4 calls, 0.12 s; 17 steps of them make the 2.04 s of a
+		// round.
 		if warmAt != 34 || calls != 34+4*17*4 {
 			t.Errorf("%d calls warmed up and %d were made in all, want 34 and %d", warmAt, calls, 34+4*17*4)
 		}
-		if want := 1000 / 0.030; len(f) != 4 || math.Abs(slices.Min(f)-want) > 1e-6 || math.Abs(slices.Max(f)-want) > 1e-6 {
+		if want := 1000 / 0.030; len(f) != 4 || math.Abs(slices.Min(f)-want) > 1e-6 ||
+			math.Abs(slices.Max(f)-want) > 1e-6 {
 			t.Errorf("%+v, want %v per second without deviation", f, want)
 		}
 		if took := time.Since(start); took != time.Duration(calls)*30*time.Millisecond {

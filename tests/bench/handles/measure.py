@@ -1,6 +1,9 @@
-"""The time of a call to an actor on another node, by the number of nodes through which its handle has travelled, on Mobula and on Ray.
+"""The time of a call to an actor on another node, on Mobula and on Ray.
 
-The driver is on the head, and three equal actors are on one member. Two more members, the middle nodes, create and pass on the handles.
+It is measured by the number of nodes through which the actor's handle has travelled.
+
+The driver is on the head, and three equal actors are on one member. Two more members, the middle nodes, create and pass
+on the handles.
 """
 
 from __future__ import annotations
@@ -72,13 +75,17 @@ def paused(nodes: list[Any]) -> Generator[None]:
 
 
 def one_round(ray: Any, table: str, handles: dict[str, Any]) -> None:
-    """Calls the actors in turn, so that a change of the machine's speed affects all of them, and records the median time of each."""
+    """Calls the actors in turn, and records the median time of each.
+
+    A change of the machine's speed then affects all of them.
+    """
     times: dict[str, list[float]] = {case: [] for case in handles}
     end = time.monotonic() + ROUND_SECONDS
     number = 0
     while not number or time.monotonic() < end:
         number += 1
-        for case, handle in random.sample(list(handles.items()), len(handles)):  # A fixed order could follow the time slices of the kernel.
+        # A fixed order could follow the time slices of the kernel.
+        for case, handle in random.sample(list(handles.items()), len(handles)):
             start = time.perf_counter()
             answer = ray.get(handle.echo.remote(number), timeout=CALL_TIMEOUT_SECONDS)
             times[case].append(time.perf_counter() - start)
@@ -89,13 +96,19 @@ def one_round(ray: Any, table: str, handles: dict[str, Any]) -> None:
 
 
 def measure() -> None:
-    """Measures each handle while the middle nodes are idle, while the first of them is busy, and while both are paused."""
+    """Measures each handle three times.
+
+    The middle nodes are idle, then the first of them is busy, and then both are paused.
+    """
     ray = importlib.import_module("ray")
     cluster = importlib.import_module("ray.cluster_utils").Cluster(
         initialize_head=True, head_node_args={"num_cpus": 0, "object_store_memory": STORE_BYTES}
     )
     try:
-        _, *middle = (cluster.add_node(num_cpus=1, resources={name: 3}, object_store_memory=STORE_BYTES) for name in ("host", "first", "second"))
+        _, *middle = (
+            cluster.add_node(num_cpus=1, resources={name: 3}, object_store_memory=STORE_BYTES)
+            for name in ("host", "first", "second")
+        )
         ray.init(address=cluster.address)
         first, second = (ray.remote(num_cpus=0, resources={name: 1})(Relay).remote() for name in ("first", "second"))
         handles = {
@@ -103,7 +116,12 @@ def measure() -> None:
             "through one other node": ray.get(first.create.remote()),
             "through two other nodes": ray.get(second.fetch.remote(first)),
         }
-        ray.get([first.run_tasks.remote("first", ROUND_SECONDS), *(handle.echo.remote(0) for handle in handles.values() for _ in range(200))])
+        ray.get(
+            [
+                first.run_tasks.remote("first", ROUND_SECONDS),
+                *(handle.echo.remote(0) for handle in handles.values() for _ in range(200)),
+            ]
+        )
         for _ in range(ROUNDS):
             one_round(ray, "idle", handles)
             busy = first.run_tasks.remote("first", ROUND_SECONDS)

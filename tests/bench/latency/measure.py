@@ -1,6 +1,7 @@
 """How busy a node stays when its tasks come over a slow network.
 
-The driver's host has no CPUs, and a second host runs the tasks. The tasks sleep, so that a few cores can stand for many.
+The driver's host has no CPUs, and a second host runs the tasks. The tasks sleep, so that a few cores can stand for
+many.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Measures what busy polling gains on an idle machine, and what it costs on a busy machine.
 
-Two drivers have a node each, and only one of them polls. They take turns in short rounds, so both meet the same changes of the machine's speed.
+Two drivers have a node each, and only one of them polls. They take turns in short rounds, so both meet the same changes
+of the machine's speed.
 """
 
 from __future__ import annotations
@@ -105,7 +106,13 @@ def serve() -> None:
 
 
 def start_driver(variables: dict[str, str]) -> subprocess.Popen[str]:
-    return subprocess.Popen([sys.executable, __file__, "serve"], env=os.environ | variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    return subprocess.Popen(
+        [sys.executable, __file__, "serve"],
+        env=os.environ | variables,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
 
 
 def speed(driver: subprocess.Popen[str], workload: str) -> float:
@@ -118,7 +125,10 @@ def measure() -> None:
     """Records the ratio of the two speeds in each round."""
     for workload, (title, _) in WORKLOADS.items():
         with start_driver({"MOBULA_BUSY_POLL": ""}) as on, start_driver({"MOBULA_BUSY_POLL": "0"}) as off:
-            speeds = [{driver: speed(driver, workload) for driver in ((on, off) if number % 2 else (off, on))} for number in range(ROUNDS + 1)]
+            speeds = [
+                {driver: speed(driver, workload) for driver in ((on, off) if number % 2 else (off, on))}
+                for number in range(ROUNDS + 1)
+            ]
         ratios = [found[on] / found[off] for found in speeds[1:]]  # The first round starts the workers.
         record("speeds", title, "", *ratios, column="Relative speed")
 

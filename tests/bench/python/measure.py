@@ -20,7 +20,10 @@ SKIPPED = ("actors started", "start of 100 actors (s)") if SYSTEM == "Ray" else 
 
 
 def rates(call: Callable[[], object], operations: float) -> list[float]:
-    """Returns the operations per second of each round. Like Ray's timer, it reads the clock about ten times in a round."""
+    """Returns the operations per second of each round.
+
+    Like Ray's timer, it reads the clock about ten times in a round.
+    """
     found: list[float] = []
     step = 1
     deadline = time.perf_counter() + CASE_SECONDS
@@ -46,7 +49,8 @@ def measure(table: str, start: Callable[[Any], Callable[[], None]], cases: Seque
                 continue
             call = prepare(kit)
             large = "gigabytes" in name
-            for _ in range(3 if large else 0):  # The first puts touch new memory, which a case of `new_processes` measures.
+            # The first puts touch new memory, which a case of `new_processes` measures.
+            for _ in range(3 if large else 0):
                 call()
             record(table, name, "GB/s" if large else "/s", *rates(call, count if count > 0 else -count * kit.servers))
             del call  # This stops the actors of the case.

@@ -1,4 +1,7 @@
-"""Measures a remote driver on loopback, compared with Ray Client and plain TCP. The same program drives both systems."""
+"""Measures a remote driver on loopback, compared with Ray Client and plain TCP.
+
+The same program drives both systems.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,9 @@ def measure_mobula() -> None:
 def measure_ray() -> None:
     env = {**os.environ, "RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN": secrets.token_hex(32)}
     command = [sys.executable, "-c", RAY_SERVER]
-    with subprocess.Popen(command, env={**env, "RAY_ADDRESS": "local"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
+    with subprocess.Popen(
+        command, env={**env, "RAY_ADDRESS": "local"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as server:
         assert server.stdout is not None
         try:
             port = next(line.split()[1] for line in server.stdout if line.startswith("PORT "))

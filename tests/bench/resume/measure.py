@@ -30,7 +30,10 @@ LIMIT_SECONDS = 600
 
 
 def run_pipeline(folder: str, function: str, checkpoints: str) -> None:
-    """Is the driver. Its function adds one byte for each row to the file "calls". It stores the seconds that the write took."""
+    """Is the driver.
+
+    Its function adds one byte for each row to the file "calls". It stores the seconds that the write took.
+    """
 
     def count(rows: int) -> None:
         with Path(folder, "calls").open("ab", buffering=0) as file:
@@ -50,12 +53,18 @@ def run_pipeline(folder: str, function: str, checkpoints: str) -> None:
 
     mobula.init(address="local", num_cpus=CPUS)
     if checkpoints == "on":
-        data.DataContext.get_current().checkpoint_config = data.checkpoint.CheckpointConfig("id", f"{folder}/checkpoint")
+        data.DataContext.get_current().checkpoint_config = data.checkpoint.CheckpointConfig(
+            "id", f"{folder}/checkpoint"
+        )
     began = time.monotonic()
     # With one block for each file, the run without checkpoints keeps both CPUs busy until its end.
     source = data.read_parquet(f"{folder}/in", override_num_blocks=FILES if function == "slow" else None)
     # Without a batch size, whole blocks are committed, and the kill could leave fewer than MANY_ROWS ids.
-    mapped = source.map(slow) if function == "slow" else source.map_batches(fast, batch_format="pyarrow", batch_size=MANY_ROWS // 100)
+    mapped = (
+        source.map(slow)
+        if function == "slow"
+        else source.map_batches(fast, batch_format="pyarrow", batch_size=MANY_ROWS // 100)
+    )
     mapped.write_parquet(f"{folder}/out")
     Path(folder, "seconds").write_text(str(time.monotonic() - began))
 
@@ -94,7 +103,10 @@ class Pipeline:
             kill_all(driver)
 
     def finish(self, checkpoints: str = "on", *, measures_memory: bool = False) -> tuple[float, int]:
-        """Runs to the end, and checks the output. Returns the seconds of the write, and the peak bytes of all processes."""
+        """Runs to the end, and checks the output.
+
+        Returns the seconds of the write, and the peak bytes of all processes.
+        """
         driver = self._start(checkpoints)
         deadline = time.monotonic() + LIMIT_SECONDS
         peak = 0
@@ -108,7 +120,9 @@ class Pipeline:
             kill_all(driver)
         if driver.returncode:
             raise subprocess.CalledProcessError(driver.returncode, driver.args)
-        if not np.array_equal(np.sort(pq.read_table(self.folder / "out", columns=["number"])["number"]), np.arange(self.rows)):
+        if not np.array_equal(
+            np.sort(pq.read_table(self.folder / "out", columns=["number"])["number"]), np.arange(self.rows)
+        ):
             raise SystemExit("the output does not have each row exactly once")
         shutil.rmtree(self.folder / "out")
         return float((self.folder / "seconds").read_text()), peak
@@ -126,7 +140,12 @@ def cost() -> None:
     """Compares runs with and without checkpoints, in an order that cancels a steady drift of the machine's speed."""
     pipeline = Pipeline(Path.cwd(), ROWS, "slow")
     for checkpoints in ("off", "on", "on", "off"):
-        record("checkpoints", f"Time for {ROWS:,} rows, with checkpoints {checkpoints}", "s", pipeline.finish(checkpoints)[0])
+        record(
+            "checkpoints",
+            f"Time for {ROWS:,} rows, with checkpoints {checkpoints}",
+            "s",
+            pipeline.finish(checkpoints)[0],
+        )
 
 
 def repeats() -> None:
@@ -146,7 +165,9 @@ def memory() -> None:
         seconds, peak = pipeline.finish(measures_memory=True)
         skipped = pipeline.rows - (pipeline.calls() - before)
         if skipped < MANY_ROWS:
-            raise SystemExit(f"the checkpoint had only {skipped:,} {kind} ids, so its memory was not measured for {MANY_ROWS:,}")
+            raise SystemExit(
+                f"the checkpoint had only {skipped:,} {kind} ids, so its memory was not measured for {MANY_ROWS:,}"
+            )
         record("checkpoints", f"Memory to resume with {kind} ids", "MB", peak / 1e6)
         record("checkpoints", f"Time to resume with {kind} ids", "s", seconds)
         shutil.rmtree(pipeline.folder)

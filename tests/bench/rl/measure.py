@@ -9,7 +9,9 @@ from sample import QUICK, main, record
 
 
 def ppo() -> None:
-    """PPO on CartPole with two runners and the default network, until the last 100 episodes have a mean return of 200. Imports and start count.
+    """PPO on CartPole with two runners and the default network, until the last 100 episodes have a mean return of 200.
+
+    Imports and start count.
 
     The settings need a fifth of the updates of the default settings.
     """
@@ -51,8 +53,13 @@ def scaling() -> None:
         "Pendulum": ("Pendulum-v1", (1, 2)),
         "a simulator that waits 5 ms": (lambda: Waiting(gymnasium.make("Pendulum-v1", max_episode_steps=10)), (1, 8)),
     }
-    for config in (rl.ESConfig(episodes_per_batch=48, train_batch_size=1, noise_size=1_000_000), rl.A3CConfig(rollout_fragment_length=50)):
-        config.training(model={"fcnet_hiddens": [64, 64]}, num_cpus_per_env_runner=0, min_time_s_per_iteration=0.1 if QUICK else 1)
+    for config in (
+        rl.ESConfig(episodes_per_batch=48, train_batch_size=1, noise_size=1_000_000),
+        rl.A3CConfig(rollout_fragment_length=50),
+    ):
+        config.training(
+            model={"fcnet_hiddens": [64, 64]}, num_cpus_per_env_runner=0, min_time_s_per_iteration=0.1 if QUICK else 1
+        )
         for world, (env, counts) in worlds.items():
             for count in counts:
                 algorithm = config.env_runners(num_env_runners=count).build_algo(env)
@@ -64,7 +71,10 @@ def scaling() -> None:
 
 
 def serving() -> None:
-    """A policy of two layers of 64 in an actor, which one caller asks for 64 actions at a time. The program, and so torch, is the same on both."""
+    """A policy of two layers of 64 in an actor, which one caller asks for 64 actions at a time.
+
+    The program, and so torch, is the same on both.
+    """
     import numpy as np
     import ray
 
@@ -74,7 +84,12 @@ def serving() -> None:
             import torch
             from ray.rllib.algorithms.ppo import PPOConfig
 
-            config = PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=0).rl_module(model_config={"fcnet_hiddens": [64, 64]})
+            config = (
+                PPOConfig()
+                .environment("CartPole-v1")
+                .env_runners(num_env_runners=0)
+                .rl_module(model_config={"fcnet_hiddens": [64, 64]})
+            )
             self.module = config.build_algo().get_module()
             self.tensor = torch.tensor
 

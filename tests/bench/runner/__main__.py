@@ -18,8 +18,15 @@ from .results import Result, save
 
 @contextlib.contextmanager
 def interruptible() -> Iterator[None]:
-    """Turns the first signal to stop into KeyboardInterrupt. A step does not receive it, so this process must kill the step."""
-    numbers = [number for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
+    """Turns the first signal to stop into KeyboardInterrupt.
+
+    A step does not receive it, so this process must kill the step.
+    """
+    numbers = [
+        number
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        if signal.getsignal(number) != signal.SIG_IGN
+    ]
 
     def interrupt(*_: object) -> None:
         for number in numbers:
@@ -75,7 +82,10 @@ def main(arguments: list[str]) -> int:
             result.failures.append("the run was interrupted")
         results.append(result)
         # A part of a run must not replace a recorded result.
-        saved &= try_save((ROOT / pages.RESULTS if options.record and not interrupted else BUILT / "results") / f"{name}.json", [result])
+        saved &= try_save(
+            (ROOT / pages.RESULTS if options.record and not interrupted else BUILT / "results") / f"{name}.json",
+            [result],
+        )
         if options.json:
             saved &= try_save(options.json, results)
         print(tables.report(result), flush=True)

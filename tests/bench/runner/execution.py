@@ -78,7 +78,10 @@ def run(suite: Suite, result: Result) -> None:
 
 
 def in_turn(steps: list[Step]) -> Iterator[Step]:
-    """Yields the steps of all rounds. Every other round is reversed, which cancels a steady drift of the machine's speed."""
+    """Yields the steps of all rounds.
+
+    Every other round is reversed, which cancels a steady drift of the machine's speed.
+    """
     for number in range(max(step.rounds for step in steps)):
         yield from (step for step in (reversed(steps) if number % 2 else steps) if number < step.rounds)
 
@@ -87,7 +90,10 @@ def run_step(step: Step, result: Result, timeout: float) -> str | None:
     """Runs a step in a new directory, and keeps its samples even if it fails. Returns the reason for a failure."""
     if timeout <= 0:
         return "was not started within the suite's time limit"
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home, tempfile.TemporaryFile("w+", errors="replace") as log:
+    with (
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home,
+        tempfile.TemporaryFile("w+", errors="replace") as log,
+    ):
         samples = Path(home, "samples.jsonl")
         samples.touch()
         env = {name: value for name, value in os.environ.items() if name not in NOT_INHERITED}
@@ -95,7 +101,15 @@ def run_step(step: Step, result: Result, timeout: float) -> str | None:
         env |= {"BENCH_SAMPLES": str(samples), "BENCH_SYSTEM": step.system, "BENCH_QUICK": str(int(result.quick))}
         failure = None
         try:
-            process = subprocess.Popen(step.command, cwd=home, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen(
+                step.command,
+                cwd=home,
+                env=env,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
         except OSError as error:
             return f"could not be started: {error}"
         try:
@@ -124,7 +138,10 @@ def go_directories() -> dict[str, str]:
 
 
 def kill_step(group: int, samples: Path) -> None:
-    """Kills the processes of a step. A detached node has left the process group, but has inherited the step's variables."""
+    """Kills the processes of a step.
+
+    A detached node has left the process group, but has inherited the step's variables.
+    """
     with contextlib.suppress(ProcessLookupError):
         os.killpg(group, signal.SIGKILL)
     for process in psutil.process_iter():

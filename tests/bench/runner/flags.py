@@ -18,7 +18,13 @@ ROUNDS_MAX = 10_000
 class Once(argparse.Action):
     """Stores the value of a flag, and refuses a second value."""
 
-    def __call__(self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, option_string: str | None = None) -> None:
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: object,
+        option_string: str | None = None,
+    ) -> None:
         if getattr(namespace, self.dest) != self.default:
             parser.error(f"{option_string} may be given only once")
         setattr(namespace, self.dest, values)
@@ -26,16 +32,39 @@ class Once(argparse.Action):
 
 def parse(arguments: list[str]) -> argparse.Namespace:
     """Parses the arguments, and exits if they are wrong."""
-    parser = argparse.ArgumentParser(prog="make bench", description="Run benchmark suites, and save their results in bin/bench/results.")
+    parser = argparse.ArgumentParser(
+        prog="make bench", description="Run benchmark suites, and save their results in bin/bench/results."
+    )
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"{', '.join(SUITES)} (default: all)")
-    parser.add_argument("--on", action="append", metavar="SYSTEM", help="run only the steps of this system, such as Mobula; may be repeated")
-    parser.add_argument("--only", action=Once, default="", metavar="PART", help="run only the steps whose name contains PART")
+    parser.add_argument(
+        "--on",
+        action="append",
+        metavar="SYSTEM",
+        help="run only the steps of this system, such as Mobula; may be repeated",
+    )
+    parser.add_argument(
+        "--only", action=Once, default="", metavar="PART", help="run only the steps whose name contains PART"
+    )
     parser.add_argument("--rounds", action=Once, type=int, metavar="N", help="start each step N times")
-    parser.add_argument("--minutes", action=Once, type=float, metavar="N", help="the time limit of each suite (default: 20, multiplied by --rounds)")
-    parser.add_argument("--quick", action="store_true", help="only check that the suites work, with one round and mostly tiny sizes")
-    parser.add_argument("--json", action=Once, type=Path, metavar="FILE", help="also save the results of all chosen suites in this file")
-    parser.add_argument("--record", action="store_true", help="save the results in tests/bench/results instead, and update the pages")
-    parser.add_argument("--pages", action="store_true", help="measure nothing, and update the pages from the recorded results")
+    parser.add_argument(
+        "--minutes",
+        action=Once,
+        type=float,
+        metavar="N",
+        help="the time limit of each suite (default: 20, multiplied by --rounds)",
+    )
+    parser.add_argument(
+        "--quick", action="store_true", help="only check that the suites work, with one round and mostly tiny sizes"
+    )
+    parser.add_argument(
+        "--json", action=Once, type=Path, metavar="FILE", help="also save the results of all chosen suites in this file"
+    )
+    parser.add_argument(
+        "--record", action="store_true", help="save the results in tests/bench/results instead, and update the pages"
+    )
+    parser.add_argument(
+        "--pages", action="store_true", help="measure nothing, and update the pages from the recorded results"
+    )
     options = parser.parse_args(arguments)
     if options.pages and len(arguments) > 1:
         parser.error("--pages measures nothing and updates all pages, so it takes no suite and no other flag")
@@ -46,7 +75,10 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     if options.rounds and options.rounds > ROUNDS_MAX:
         parser.error(f"--rounds must be at most {ROUNDS_MAX}")
     if options.record and (options.quick or options.on or options.only or options.rounds):
-        parser.error("the pages describe whole suites with their default sizes, so --record excludes --quick, --on, --only and --rounds")
+        parser.error(
+            "the pages describe whole suites with their default sizes, so --record excludes --quick, --on, "
+            "--only and --rounds"
+        )
     if options.record and provenance.commit().endswith(provenance.MODIFIED):
         parser.error("a recorded result names its commit, so commit your changes first")
     suites = chosen(options)
@@ -75,7 +107,9 @@ def chosen(options: argparse.Namespace) -> dict[str, Suite]:
     suites = {}
     for name in options.suites or SUITES:
         suite = SUITES[name]
-        steps = [step for step in suite.steps if options.only in step.name and (not options.on or step.system in options.on)]
+        steps = [
+            step for step in suite.steps if options.only in step.name and (not options.on or step.system in options.on)
+        ]
         if rounds := options.rounds or (1 if options.quick else None):
             steps = [replace(step, rounds=rounds) for step in steps]
         if steps:

@@ -36,7 +36,12 @@ def parse(marker: str) -> tuple[str, str | None, list[str] | None, str | None]:
         raise ValueError(wrong) from None
     if len(options.keys() & {"peer", "columns"}) != len(words[1:]):
         raise ValueError(wrong)
-    return suite, words[0] if words else None, options["columns"].split(";") if "columns" in options else None, options.get("peer")
+    return (
+        suite,
+        words[0] if words else None,
+        options["columns"].split(";") if "columns" in options else None,
+        options.get("peer"),
+    )
 
 
 def generate(root: Path) -> dict[Path, str]:
@@ -70,7 +75,10 @@ def write(root: Path) -> None:
 
 
 def problems(root: Path) -> list[str]:
-    """Reports stale pages, unknown names in markers, samples that no page shows, and results from different machines."""
+    """Reports faults of the result pages.
+
+    They are stale pages, unknown names in markers, samples that no page shows, and results from different machines.
+    """
     results = recorded(root)
     pages = generate(root)
     stale = [path.relative_to(root) for path, text in pages.items() if path.read_text() != text]
@@ -82,10 +90,13 @@ def problems(root: Path) -> list[str]:
             suite, name, columns, peer = parse(marker)
             if root / RESULTS / f"{suite}.md" not in pages:
                 found.append(f"{path.relative_to(root)}: the marker `{marker}` names an unknown suite")
-            elif name and suite in results and not results[suite].failures:  # A failed step may explain missing samples.
+            elif name and suite in results and not results[suite].failures:
+                # A failed step may explain missing samples.
                 known = {cell.column for cell in results[suite].cells if cell.table == name}
                 if not known or {*(columns or []), peer} - {*known, None}:
-                    found.append(f"{path.relative_to(root)}: the marker `{marker}` names a table or a column without samples")
+                    found.append(
+                        f"{path.relative_to(root)}: the marker `{marker}` names a table or a column without samples"
+                    )
     for suite, result in results.items():
         markers = map(parse, BLOCK.findall(pages.get(root / RESULTS / f"{suite}.md", "")))
         shown = [(name, columns) for source, name, columns, _ in markers if source == suite]

@@ -31,11 +31,16 @@ def machine() -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     cpus = len(os.sched_getaffinity(0))
     gibibytes = psutil.virtual_memory().total / (1 << 30)
-    return f"{model[1] if model else platform.machine()}, {cpus} CPUs, {gibibytes:.0f} GiB, Linux {platform.release().partition('-')[0]}"
+    return (
+        f"{model[1] if model else platform.machine()}, {cpus} CPUs, {gibibytes:.0f} GiB, "
+        f"Linux {platform.release().partition('-')[0]}"
+    )
 
 
 def versions(packages: list[str]) -> dict[str, str]:
     """Returns the versions of the three languages, and of Python packages."""
     go = output("go", "env", "GOVERSION").removeprefix("go")
     node = output("node", "--version").removeprefix("v")
-    return {"Go": go, "CPython": platform.python_version(), "Node.js": node} | {name: version(name) for name in packages}
+    return {"Go": go, "CPython": platform.python_version(), "Node.js": node} | {
+        name: version(name) for name in packages
+    }

@@ -38,7 +38,10 @@ class Result:
     cells: list[Cell] = field(default_factory=list)
 
     def add(self, new: Cell) -> None:
-        """Adds samples to their cell, with six significant digits. Raises ValueError if they are invalid or the cell has another unit."""
+        """Adds samples to their cell, with six significant digits.
+
+        Raises ValueError if they are invalid or the cell has another unit.
+        """
         if not all(isinstance(name, str) for name in (new.table, new.case, new.column, new.unit)):
             raise ValueError(f"the table, the case, the column and the unit must be strings in {new}")
         if not all(isinstance(value, int | float) and math.isfinite(value) for value in new.values):
@@ -54,7 +57,12 @@ class Result:
 def save(path: Path, results: list[Result]) -> None:
     """Writes results, with each cell on one line."""
     text = json.dumps([asdict(result) for result in results], indent=1, ensure_ascii=False, allow_nan=False)
-    text = re.sub(r'\{\n +"table":.*?\n +\}', lambda cell: json.dumps(json.loads(cell[0]), ensure_ascii=False), text, flags=re.DOTALL)
+    text = re.sub(
+        r'\{\n +"table":.*?\n +\}',
+        lambda cell: json.dumps(json.loads(cell[0]), ensure_ascii=False),
+        text,
+        flags=re.DOTALL,
+    )
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text + "\n")
 

@@ -14,7 +14,10 @@ BENCH = ROOT / "tests" / "bench"
 
 
 def script(system: str, call: str, rounds: int = 1, **variables: str) -> Step:
-    """Returns a step in Python. The words of ``call`` are a file, one of its functions, and the function's arguments."""
+    """Returns a step in Python.
+
+    The words of ``call`` are a file, one of its functions, and the function's arguments.
+    """
     file, *arguments = call.split()
     return Step(system, " ".join(arguments), [sys.executable, str(BENCH / file), *arguments], rounds, variables)
 
@@ -44,7 +47,9 @@ def workloads() -> list[Step]:
         script("multiprocessing", f"{call} empty actor {tasks}", 3),
         script("Dask", f"{call} empty actor {tasks}"),
         script("Frisky", f"{call} empty {tasks}"),
-        script("Mobula, portable", f"{call} {every}", MOBULA_PORTABLE="1", MOBULA_BINARY=str(ROOT / "bin/portable/mobula")),
+        script(
+            "Mobula, portable", f"{call} {every}", MOBULA_PORTABLE="1", MOBULA_BINARY=str(ROOT / "bin/portable/mobula")
+        ),
         Step("Mobula in Go", every, [str(BUILT / "workloads"), *every.split()], 3),
     ]
 
@@ -63,7 +68,11 @@ def ai() -> list[Step]:
 
 
 def large_values() -> list[Step]:
-    steps = [script(system, f"ai/large_values.py {call}", 2) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")]
+    steps = [
+        script(system, f"ai/large_values.py {call}", 2)
+        for call in ("parameter_server", "shuffle", "frames")
+        for system in ("Mobula", "Ray")
+    ]
     return [replace(step, name=f"values: {step.name}") for step in steps]
 
 
@@ -83,7 +92,11 @@ def call_path() -> list[Step]:
 
 def scaling() -> list[Step]:
     return [
-        *(drop_in(f"scaling/measure.py shares {nodes}", system) for system in ("Mobula", "Mobula in Go") for nodes in (2, 8, 32)),
+        *(
+            drop_in(f"scaling/measure.py shares {nodes}", system)
+            for system in ("Mobula", "Mobula in Go")
+            for nodes in (2, 8, 32)
+        ),
         script("Ray", "scaling/measure.py shares 2"),
         *(drop_in(f"scaling/measure.py costs {nodes}", "Mobula in Go") for nodes in (1, 8, 32)),
     ]
@@ -93,54 +106,98 @@ SUITES = {
     "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
     "ai": Suite([*ai(), *large_values()], ["ray", "frisky", "torchmonarch", "torch", "numpy", "pandas", "pyarrow"]),
     "python": Suite(
-        [script(system, f"python/measure.py {call}") for call in ("one_node", "four_nodes", "new_processes") for system in ("Mobula", "Ray")],
+        [
+            script(system, f"python/measure.py {call}")
+            for call in ("one_node", "four_nodes", "new_processes")
+            for system in ("Mobula", "Ray")
+        ],
         ["ray", "numpy"],
     ),
     "golang": Suite(
-        [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")]), *call_path()],
+        [
+            Step(
+                "Mobula in Go",
+                "all cases",
+                ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")],
+            ),
+            *call_path(),
+        ],
         build=[*map(go_build, ("golang", "calls", "simulation")), "tests/bench/calls/build-baseline.sh"],
     ),
     "typescript": Suite(
         [
-            Step("Mobula", "calls from Node.js", ["node", str(ROOT / "clients/typescript/bench/calls.js"), str(BUILT / "actors")]),
+            Step(
+                "Mobula",
+                "calls from Node.js",
+                ["node", str(ROOT / "clients/typescript/bench/calls.js"), str(BUILT / "actors")],
+            ),
             script("Mobula", "typescript/from_python.py measure"),
         ],
         build=[
             "go build -buildvcs=false -o bin/bench/ ./examples/actors",
-            "go run ./codegen/cmd/mobula-gen -ts clients/typescript/build/stubs -python bin/bench/stubs ./examples/actors",
-            "cd clients/typescript && npx tsc --ignoreConfig --noCheck --module nodenext --target es2022 build/stubs/actors.ts",
+            (
+                "go run ./codegen/cmd/mobula-gen -ts clients/typescript/build/stubs -python bin/bench/stubs "
+                "./examples/actors"
+            ),
+            (
+                "cd clients/typescript && npx tsc --ignoreConfig --noCheck --module nodenext --target es2022 "
+                "build/stubs/actors.ts"
+            ),
         ],
     ),
     "polling": Suite([script("Mobula", "polling/measure.py measure")]),
     "scaling": Suite(scaling(), ["ray"], [go_build("scaling")]),
     "simulation": Suite([Step("Mobula", "all cases", [str(BUILT / "simulation")])], build=[go_build("simulation")]),
-    "latency": Suite([script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]),
-    "handles": Suite([drop_in("handles/measure.py measure"), script("Ray", "handles/measure.py measure", RAY_worker_niceness="0")], ["ray"]),
+    "latency": Suite(
+        [script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]
+    ),
+    "handles": Suite(
+        [drop_in("handles/measure.py measure"), script("Ray", "handles/measure.py measure", RAY_worker_niceness="0")],
+        ["ray"],
+    ),
     "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure")], ["ray", "numpy"]),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
     "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
-    "remote": Suite([script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]),
-    "submissions": Suite([script(system, f"submissions/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray")], ["ray"]),
+    "remote": Suite(
+        [script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]
+    ),
+    "submissions": Suite(
+        [script(system, f"submissions/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray")], ["ray"]
+    ),
     "autoscaler": Suite(
         [script("Mobula", f"autoscaler/measure.py {call}") for call in ("new_node", "decisions")],
         build=["go test -c -o bin/bench/decision.test ./services/autoscaler/decision"],
     ),
     "dashboard": Suite([script("Mobula", "dashboard/measure.py measure")]),
     "data": Suite(
-        [*compared("data/measure.py", "pipelines"), script("Mobula", "data/relational.py with_duckdb")], ["ray", "duckdb", "pyarrow", "numpy"]
+        [*compared("data/measure.py", "pipelines"), script("Mobula", "data/relational.py with_duckdb")],
+        ["ray", "duckdb", "pyarrow", "numpy"],
     ),
     "embedding": Suite(
         [script("Mobula", "embedding/measure.py with_peers")],
         ["ray", "daft", "sentence-transformers", "torch"],
-        [f"test -f bin/bench/model/modules.json || {shlex.quote(sys.executable)} tests/bench/embedding/download.py bin/bench/model"],
+        [
+            (
+                f"test -f bin/bench/model/modules.json || {shlex.quote(sys.executable)} "
+                "tests/bench/embedding/download.py bin/bench/model"
+            )
+        ],
     ),
-    "resume": Suite([script("Mobula", f"resume/measure.py {call}") for call in ("cost", "repeats", "memory")], ["pyarrow"]),
+    "resume": Suite(
+        [script("Mobula", f"resume/measure.py {call}") for call in ("cost", "repeats", "memory")], ["pyarrow"]
+    ),
     "train": Suite(compared("train/measure.py", "two_workers", "collectives", peer="torch.distributed"), ["torch"]),
     "tune": Suite(compared("tune/measure.py", "four_trials", "many_trials", "many_reports"), ["ray"]),
     "serve": Suite(
-        [*compared("serve/measure.py", "serving"), drop_in("serve/measure.py with_uvicorn"), script("Mobula", "serve/faults.py under_faults")],
+        [
+            *compared("serve/measure.py", "serving"),
+            drop_in("serve/measure.py with_uvicorn"),
+            script("Mobula", "serve/faults.py under_faults"),
+        ],
         ["ray", "fastapi", "uvicorn", "uvloop", "httptools"],
         [go_build("serve/httpload")],
     ),
-    "rl": Suite([*compared("rl/measure.py", "ppo", "serving"), drop_in("rl/measure.py scaling")], ["ray", "gymnasium", "torch"]),
+    "rl": Suite(
+        [*compared("rl/measure.py", "ppo", "serving"), drop_in("rl/measure.py scaling")], ["ray", "gymnasium", "torch"]
+    ),
 }

@@ -28,7 +28,10 @@ def figure(cell: Cell | None, with_range: bool) -> str:
 
 
 def times_better(ours: Cell | None, theirs: Cell | None) -> str:
-    """Returns the ratio of two medians, in bold if Mobula loses. A higher rate is better, and otherwise a lower figure is."""
+    """Returns the ratio of two medians, in bold if Mobula loses.
+
+    A higher rate is better, and otherwise a lower figure is.
+    """
     if not (ours and theirs and ours.values and theirs.values):
         return ""
     above, below = (median(cell.values) for cell in ((ours, theirs) if ours.unit.endswith("/s") else (theirs, ours)))
@@ -38,7 +41,10 @@ def times_better(ours: Cell | None, theirs: Cell | None) -> str:
 
 
 def table(result: Result, name: str, columns: list[str] | None = None, peer: str | None = None) -> str:
-    """Returns a table with the chosen columns, or with all. If a peer is given, a last column compares Mobula with it."""
+    """Returns a table with the chosen columns, or with all.
+
+    If a peer is given, a last column compares Mobula with it.
+    """
     cells = {(cell.case, cell.column): cell for cell in result.cells if cell.table == name}
     if not cells:
         return "The run has no samples for this table."
@@ -56,7 +62,10 @@ def table(result: Result, name: str, columns: list[str] | None = None, peer: str
 def description(result: Result) -> str:
     """Returns the command, the commit, the machine and the versions of a run, and its failures."""
     versions = ", ".join(f"{name} {version}" for name, version in result.versions.items())
-    text = f"`make bench SUITES={result.suite}` measured commit {result.commit} on {result.date[:10]}, in {result.seconds} s.\n"
+    text = (
+        f"`make bench SUITES={result.suite}` measured commit {result.commit} on {result.date[:10]}, "
+        f"in {result.seconds} s.\n"
+    )
     text += f"Machine: {result.machine}. Versions: {versions}."
     if result.quick:
         text += "\n\nThis quick run used tiny sizes, so its figures mean nothing."
@@ -66,4 +75,9 @@ def description(result: Result) -> str:
 def report(result: Result) -> str:
     """Returns the description and all tables of a run."""
     names = dict.fromkeys(cell.table for cell in result.cells)
-    return "\n\n".join([f"# {result.suite}", description(result), *(f"## {name}\n\n{table(result, name)}" for name in names)]) + "\n"
+    return (
+        "\n\n".join(
+            [f"# {result.suite}", description(result), *(f"## {name}\n\n{table(result, name)}" for name in names)]
+        )
+        + "\n"
+    )

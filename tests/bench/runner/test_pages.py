@@ -20,7 +20,15 @@ CELLS = [
     Cell("t", "rate", "Ray", "/s", [4000]),
     Cell("t", "search", "Ray", "s"),
 ]
-RESULT = Result(suite="one", commit="abc", date="2026-01-02", machine="small", versions={"ray": "2"}, failures=["a step"], cells=CELLS)
+RESULT = Result(
+    suite="one",
+    commit="abc",
+    date="2026-01-02",
+    machine="small",
+    versions={"ray": "2"},
+    failures=["a step"],
+    cells=CELLS,
+)
 
 
 def test_the_committed_pages_match_the_committed_results() -> None:
@@ -39,7 +47,9 @@ def root(tmp_path: Path) -> Path:
     """Returns a checkout with one suite, whose pages are up to date."""
     save(tmp_path / pages.RESULTS / "one.json", [RESULT])
     (tmp_path / "README.md").write_text("Before\n<!-- bench one t columns=Ray -->\n<!-- end bench -->\nAfter\n")
-    (tmp_path / pages.RESULTS / "one.md").write_text("<!-- bench one -->\n<!-- end bench -->\n<!-- bench one t peer=Ray -->\n<!-- end bench -->\n")
+    (tmp_path / pages.RESULTS / "one.md").write_text(
+        "<!-- bench one -->\n<!-- end bench -->\n<!-- bench one t peer=Ray -->\n<!-- end bench -->\n"
+    )
     pages.write(tmp_path)
     assert pages.problems(tmp_path) == []
     return tmp_path

@@ -19,7 +19,12 @@ from .suites import SUITES
 
 
 def step(code: str, system: str = "Mobula", rounds: int = 1) -> Step:
-    return Step(system, "step", [sys.executable, "-c", f"import os, subprocess, time; from sample import record; {code}"], rounds)
+    return Step(
+        system,
+        "step",
+        [sys.executable, "-c", f"import os, subprocess, time; from sample import record; {code}"],
+        rounds,
+    )
 
 
 def result_of(suite: Suite) -> Result:
@@ -33,13 +38,23 @@ def test_systems_take_turns_in_alternating_order() -> None:
 
 
 def test_a_failure_keeps_its_samples_and_stops_no_other_step(capsys: pytest.CaptureFixture[str]) -> None:
-    result = result_of(Suite([step("record('t', 'c', 's', 1); exit('no Ray here')", "Ray"), step("record('t', 'c', 's', 2, 3)", rounds=2)]))
+    result = result_of(
+        Suite(
+            [
+                step("record('t', 'c', 's', 1); exit('no Ray here')", "Ray"),
+                step("record('t', 'c', 's', 2, 3)", rounds=2),
+            ]
+        )
+    )
     assert result.cells == [Cell("t", "c", "Ray", "s", [1]), Cell("t", "c", "Mobula", "s", [2, 3, 2, 3])]
     assert result.failures == ["`step` on Ray exited with status 1"]
     assert "no Ray here" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("code", "reason"), [("pass", "no samples"), ("record('t', 'c', 's', 1); record('t', 'c', 'ms', 1)", "in s and in ms")])
+@pytest.mark.parametrize(
+    ("code", "reason"),
+    [("pass", "no samples"), ("record('t', 'c', 's', 1); record('t', 'c', 'ms', 1)", "in s and in ms")],
+)
 def test_a_step_without_valid_samples_fails(code: str, reason: str) -> None:
     (failure,) = result_of(Suite([step(code)])).failures
     assert reason in failure
@@ -52,7 +67,9 @@ def test_the_time_limit_covers_the_whole_suite() -> None:
 
 
 def test_a_detached_process_does_not_outlive_its_step() -> None:
-    (cell,) = result_of(Suite([step("record('t', str(subprocess.Popen(['sleep', '90'], start_new_session=True).pid), '')")])).cells
+    (cell,) = result_of(
+        Suite([step("record('t', str(subprocess.Popen(['sleep', '90'], start_new_session=True).pid), '')")])
+    ).cells
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(int(cell.case))
         for _ in range(600):
@@ -65,7 +82,10 @@ def test_a_detached_process_does_not_outlive_its_step() -> None:
 def test_every_step_keeps_ray_on_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAY_ADDRESS", "local")
     monkeypatch.setenv("RAY_USAGE_STATS_ENABLED", "1")
-    seen = "os.path.exists(os.path.expanduser('~/ray_bootstrap_config.yaml')), os.getenv('RAY_USAGE_STATS_ENABLED'), os.getenv('RAY_ADDRESS')"
+    seen = (
+        "os.path.exists(os.path.expanduser('~/ray_bootstrap_config.yaml')), os.getenv('RAY_USAGE_STATS_ENABLED'), "
+        "os.getenv('RAY_ADDRESS')"
+    )
     (cell,) = result_of(Suite([step(f"record('t', str([{seen}]), '')")])).cells
     assert cell.case == "[True, '0', None]"
 
@@ -74,7 +94,9 @@ def test_a_failed_suite_is_saved_before_the_next_one_runs(tmp_path: Path, monkey
     monkeypatch.setattr(command, "BUILT", tmp_path)
     monkeypatch.setattr(provenance, "commit", lambda: "abc")
     monkeypatch.setitem(SUITES, "first", Suite([step("pass")], build=["false"]))
-    monkeypatch.setitem(SUITES, "second", Suite([step(f"record('t', 'saved', '', len(os.listdir('{tmp_path}/results')))")]))
+    monkeypatch.setitem(
+        SUITES, "second", Suite([step(f"record('t', 'saved', '', len(os.listdir('{tmp_path}/results')))")])
+    )
     assert command.main(["first", "second", "--json", str(tmp_path / "all.json")]) == 1
     first, second = load(tmp_path / "all.json")
     assert first.failures == ["the build has failed: false"]
@@ -98,7 +120,9 @@ def test_a_failed_suite_is_saved_before_the_next_one_runs(tmp_path: Path, monkey
         ("--json a --json b", "only once"),
     ],
 )
-def test_wrong_arguments_are_refused(arguments: str, message: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wrong_arguments_are_refused(
+    arguments: str, message: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(provenance, "commit", lambda: "abc" + provenance.MODIFIED)
     with pytest.raises(SystemExit):
         flags.parse(arguments.split())
@@ -110,17 +134,23 @@ def test_a_filter_skips_suites_that_were_not_named() -> None:
 
 
 @pytest.mark.parametrize("name", [".", "file/all.json"])
-def test_an_unwritable_file_is_refused_before_the_run(name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unwritable_file_is_refused_before_the_run(
+    name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SystemExit):
         flags.parse(["--json", str(tmp_path / name)])
     assert "cannot write" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("wrong", [b'"values": [1, NaN]', b'"values": [1e999]', b'"values": [null]', b'"case": 5', b'"case": "\xff"'])
+@pytest.mark.parametrize(
+    "wrong", [b'"values": [1, NaN]', b'"values": [1e999]', b'"values": [null]', b'"case": 5', b'"case": "\xff"']
+)
 def test_an_invalid_sample_fails_its_step_and_leaves_no_cell(wrong: bytes) -> None:
     line = b'{"table": "t", "case": "bad", "column": "c", "unit": "s", %s}\n' % wrong
-    result = result_of(Suite([step(f"open(os.environ['BENCH_SAMPLES'], 'ab', 0).write({line!r}); record('t', 'c', 's', 1)")]))
+    result = result_of(
+        Suite([step(f"open(os.environ['BENCH_SAMPLES'], 'ab', 0).write({line!r}); record('t', 'c', 's', 1)")])
+    )
     assert result.cells == [Cell("t", "c", "Mobula", "s", [1])]
     assert "invalid sample" in result.failures[0]
 
@@ -150,7 +180,9 @@ def stop_signal(request: pytest.FixtureRequest) -> Iterator[int]:
     signal.signal(request.param, previous)
 
 
-def test_an_interrupted_suite_is_saved_but_not_recorded(checkout: Path, stop_signal: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupted_suite_is_saved_but_not_recorded(
+    checkout: Path, stop_signal: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     stopping = step(f"record('t', 'c', 's', 1); time.sleep(0.2); os.kill(os.getppid(), {stop_signal}); time.sleep(600)")
     monkeypatch.setitem(SUITES, "stopped", Suite([stopping, step("pass")]))
     monkeypatch.setitem(SUITES, "later", SUITES["good"])

@@ -23,9 +23,17 @@ QUICK = os.environ.get("BENCH_QUICK") == "1"
 
 
 def record(table: str, case: str, unit: str, *values: float, column: str = SYSTEM) -> None:
-    """Adds samples to a cell of a table. The unit of a rate ends in "/s". Without values, the cell says that none was found."""
+    """Adds samples to a cell of a table.
+
+    The unit of a rate ends in "/s". Without values, the cell says that none was found.
+    """
     with Path(os.environ["BENCH_SAMPLES"]).open("a") as file:
-        file.write(json.dumps({"table": table, "case": case, "column": column, "unit": unit, "values": values}, allow_nan=False) + "\n")
+        file.write(
+            json.dumps(
+                {"table": table, "case": case, "column": column, "unit": unit, "values": values}, allow_nan=False
+            )
+            + "\n"
+        )
 
 
 def main(*functions: Callable[..., object]) -> None:

@@ -1,4 +1,5 @@
-// Package sample connects a suite's Go program to the benchmark runner. __init__.py describes the variables and the format.
+// Package sample connects a suite's Go program to the benchmark runner. __init__.py describes the variables and the
+// format.
 package sample
 
 import (

@@ -1,5 +1,5 @@
-// Command scaling is the Go driver of measure.py. It connects to the node in its first argument, and prints a line. It then
-// reads workloads from standard input, as JSON, and prints the seconds that each one takes.
+// Command scaling is the Go driver of measure.py. It connects to the node in its first argument, and prints a line. It
+// then reads workloads from standard input, as JSON, and prints the seconds that each one takes.
 package main
 
 import (
@@ -22,7 +22,8 @@ func Sleep(seconds float64) float64 {
 	return seconds
 }
 
-// workload is a list of rounds. A round has the lengths of its tasks in seconds, and begins when the round before it has finished.
+// workload is a list of rounds. A round has the lengths of its tasks in seconds, and begins when the round before it
+// has finished.
 type workload [][]float64
 
 func main() {

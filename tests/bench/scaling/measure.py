@@ -36,12 +36,15 @@ class Workload:
     rounds: Callable[[int], Rounds]
 
 
-# They run in this order on one cluster, and call one function. So the run times that the nodes have measured are wrong when each begins.
+# They run in this order on one cluster, and call one function. So the run times that the nodes have measured are wrong
+# when each begins.
 WORKLOADS = (
     Workload("the first wave of 2 s tasks on a new cluster", lambda cpus: [[2.0] * cpus]),
     Workload("20 rounds of one 100 ms task per CPU", lambda cpus: [[0.1] * cpus] * 20),
     Workload("100 tasks of 20 ms per CPU", lambda cpus: [[0.02] * (100 * cpus)]),
-    Workload("40 tasks of 1 ms per CPU, then one 2 s task per CPU", lambda cpus: [[0.001] * (40 * cpus) + [2.0] * cpus]),
+    Workload(
+        "40 tasks of 1 ms per CPU, then one 2 s task per CPU", lambda cpus: [[0.001] * (40 * cpus) + [2.0] * cpus]
+    ),
 )
 
 
@@ -56,7 +59,9 @@ def cluster_of(cpus: Iterable[int]) -> Generator[list[Any]]:
     """Starts a node for each number of CPUs, and yields the nodes. The first is the head."""
     cluster = importlib.import_module("ray.cluster_utils").Cluster()
     try:
-        yield [cluster.add_node(num_cpus=count, object_store_memory=STORE_BYTES, include_dashboard=False) for count in cpus]
+        yield [
+            cluster.add_node(num_cpus=count, object_store_memory=STORE_BYTES, include_dashboard=False) for count in cpus
+        ]
     finally:
         cluster.shutdown()
 
@@ -84,7 +89,9 @@ def python_driver(address: str) -> Generator[Driver]:
 @contextlib.contextmanager
 def go_driver(address: str) -> Generator[Driver]:
     """Starts main.go as a driver."""
-    with subprocess.Popen([BUILT / "scaling", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        [BUILT / "scaling", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as process:
         requests = process.stdin
         answers = process.stdout
         if requests is None or answers is None or not answers.readline():
@@ -106,11 +113,15 @@ def machine_seconds() -> float:
 def node_seconds(nodes: Iterable[Any]) -> float:
     """Returns the CPU time that the processes of nodes have used, without their workers."""
     pids = [node.all_processes["raylet"][0].process.pid for node in nodes]
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)  # This is the clock that clock_getcpuclockid returns on Linux.
+    # This is the clock that clock_getcpuclockid returns on Linux.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def shares(size: str) -> None:
-    """Records the share of the ideal speed for each workload, and the CPU seconds of the machine and of the node managers."""
+    """Records the share of the ideal speed for each workload.
+
+    It also records the CPU seconds of the machine and of the node managers.
+    """
     count = 1 if QUICK else int(size)
     cpus = count * CPUS_PER_NODE
     with cluster_of([CPUS_PER_NODE] * count) as nodes:
@@ -126,11 +137,16 @@ def shares(size: str) -> None:
                 record("shares", case, "", share)
                 record("cpu", case, "s", machine_seconds() - machine_before)
                 if managers:
-                    record("cpu", case, "s", node_seconds(managers) - managers_before, column=f"{SYSTEM}: node managers")
+                    record(
+                        "cpu", case, "s", node_seconds(managers) - managers_before, column=f"{SYSTEM}: node managers"
+                    )
 
 
 def costs(size: str) -> None:
-    """Records tasks per second, and the CPU microseconds per task of the owner, of all executors and of the control plane."""
+    """Records tasks per second, and the CPU microseconds per task.
+
+    The latter are those of the owner, of all executors and of the control plane.
+    """
     count = 1 if QUICK else int(size)
     cpus = count * CPUS_PER_NODE
     with cluster_of([0, 0] + [CPUS_PER_NODE] * count) as (head, owner, *executors), go_driver(owner.directory) as run:

@@ -69,7 +69,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/scaling", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/scaling","name":"scaling","doc":"Command scaling is the Go driver of measure.py. It connects to the node in its first argument, and prints a line. It then\nreads workloads from standard input, as JSON, and prints the seconds that each one takes.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/scaling","name":"scaling","doc":"Command scaling is the Go driver of measure.py. It connects to the node in its first argument, and prints a line. It\nthen reads workloads from standard input, as JSON, and prints the seconds that each one takes.","functions":[
 {"name":"Sleep","id":"github.com/mobula-dev/mobula/tests/bench/scaling.Sleep","doc":"Sleep occupies a CPU of its node without using the machine's.","parameters":[{"name":"seconds","type":{"kind":"KIND_FLOAT","bits":64}}],"results":[{"type":{"kind":"KIND_FLOAT","bits":64}}]}]}
 `)
 }

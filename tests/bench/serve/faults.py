@@ -1,11 +1,12 @@
 """Serve under steady load while its processes and nodes are killed.
 
-The cluster has three servers and two members on this machine, with a proxy on each node. The run kills a replica, a proxy, the controller and a
-node in turn, and replaces each killed node. The clients act as a load balancer does: they choose a proxy at random, and choose another only if
-the connection is refused. They never send a request twice.
+The cluster has three servers and two members on this machine, with a proxy on each node. The run kills a replica, a
+proxy, the controller and a node in turn, and replaces each killed node. The clients act as a load balancer does: they
+choose a proxy at random, and choose another only if the connection is refused. They never send a request twice.
 
-Each request has an id, which the replica writes to a file before it does anything else. Afterwards every request gets a verdict from that file and
-from the times of the kills. The exit status is 1 if a request failed outside the killed processes, ran twice, or got a wrong answer.
+Each request has an id, which the replica writes to a file before it does anything else. Afterwards every request gets a
+verdict from that file and from the times of the kills. The exit status is 1 if a request failed outside the killed
+processes, ran twice, or got a wrong answer.
 """
 
 from __future__ import annotations
@@ -122,7 +123,11 @@ class Cluster:
 
     def start(self, name: str) -> None:
         """Starts a node, or restarts a server."""
-        words = ["up", "--listen", "127.0.0.1"] if name == "server1" else [*self._join, *(["--control"] if name.startswith("server") else [])]
+        words = (
+            ["up", "--listen", "127.0.0.1"]
+            if name == "server1"
+            else [*self._join, *(["--control"] if name.startswith("server") else [])]
+        )
         printed = self.command(*words, "--detach", "--dir", self.root / name, "--cpus", 2)
         self._join = self._join or printed.splitlines()[-1].split()[1:]
         self.nodes.append(name)
@@ -173,7 +178,11 @@ def actors(class_name: str) -> list[psutil.Process]:
     """Returns the processes of the live actors of a class."""
     with warnings.catch_warnings(action="ignore"):  # A killed node does not answer until it is declared dead.
         listed = state.list_actors(filters=[("state", "=", "ALIVE")], limit=10_000, raise_on_missing_output=False)
-    return [psutil.Process(actor.pid) for actor in listed if actor.class_name == class_name and actor.pid and psutil.pid_exists(actor.pid)]
+    return [
+        psutil.Process(actor.pid)
+        for actor in listed
+        if actor.class_name == class_name and actor.pid and psutil.pid_exists(actor.pid)
+    ]
 
 
 def listeners(process: psutil.Process) -> list[Any]:
@@ -185,7 +194,10 @@ def listeners(process: psutil.Process) -> list[Any]:
 
 def is_healthy(url: str) -> bool:
     """Reports whether a proxy passes its health check."""
-    with contextlib.suppress(OSError, HTTPException), contextlib.closing(HTTPConnection(urlsplit(url).netloc, timeout=10)) as connection:
+    with (
+        contextlib.suppress(OSError, HTTPException),
+        contextlib.closing(HTTPConnection(urlsplit(url).netloc, timeout=10)) as connection,
+    ):
         connection.request("GET", "/-/healthz")
         with connection.getresponse() as response:
             return response.status == 200
@@ -260,7 +272,11 @@ class Run:
         if name:
             self.cluster.replace(name)
         self.wait_until_whole()
-        print(f"killed {kind} {name}".rstrip() + f"; recovered after {time.monotonic() - began:.1f} s", file=sys.stderr, flush=True)
+        print(
+            f"killed {kind} {name}".rstrip() + f"; recovered after {time.monotonic() - began:.1f} s",
+            file=sys.stderr,
+            flush=True,
+        )
 
 
 def report(requests: list[Request], kills: list[Kill], log: Iterable[str]) -> bool:
@@ -273,7 +289,11 @@ def report(requests: list[Request], kills: list[Kill], log: Iterable[str]) -> bo
     for request in requests:
         verdicts[found := verdict(request, ran_in[request.id], kills)] += 1
         if found not in ALLOWED:
-            last = [f"{request.sent - kill.ended:.3f} s after killing a {kill.kind}" for kill in kills if kill.began <= request.ended][-1:]
+            last = [
+                f"{request.sent - kill.ended:.3f} s after killing a {kill.kind}"
+                for kill in kills
+                if kill.began <= request.ended
+            ][-1:]
             print(found, request, ran_in[request.id], *last, file=sys.stderr)
     times = sorted(1000 * (request.ended - request.sent) for request in requests)
     rows = {
@@ -283,7 +303,11 @@ def report(requests: list[Request], kills: list[Kill], log: Iterable[str]) -> bo
     }
     for name, count in rows.items():
         record("faults", name, "", count)
-    for name, milliseconds in {"median": statistics.median(times), "99th percentile": times[len(times) * 99 // 100], "longest": times[-1]}.items():
+    for name, milliseconds in {
+        "median": statistics.median(times),
+        "99th percentile": times[len(times) * 99 // 100],
+        "longest": times[-1],
+    }.items():
         record("faults", f"time of a request: {name}", "ms", milliseconds)
     return set(verdicts) == set(ALLOWED)
 
@@ -295,7 +319,10 @@ def print_logs(root: Path) -> None:
 
 
 def under_faults() -> None:
-    with tempfile.TemporaryDirectory(prefix="serve", ignore_cleanup_errors=True) as folder, contextlib.ExitStack() as stack:
+    with (
+        tempfile.TemporaryDirectory(prefix="serve", ignore_cleanup_errors=True) as folder,
+        contextlib.ExitStack() as stack,
+    ):
         root = Path(folder)
         log = root / "begun"
         cluster = Cluster(root)
@@ -307,7 +334,9 @@ def under_faults() -> None:
         (root / "code").mkdir()
         (root / "code" / "echo.py").write_text(APP.format(replicas=REPLICAS, log=str(log)))
         application = {"import_path": "echo:app", "runtime_env": {"working_dir": "code"}}
-        (root / "serve.yaml").write_text(json.dumps({"proxy_location": "EveryNode", "http_options": {"port": 0}, "applications": [application]}))
+        (root / "serve.yaml").write_text(
+            json.dumps({"proxy_location": "EveryNode", "http_options": {"port": 0}, "applications": [application]})
+        )
         cluster.command("serve", "deploy", "serve.yaml", "--address", root / "member1")
         cluster.connect()
         run = Run(cluster, seed=1)

@@ -1,4 +1,7 @@
-"""Serve compared with Ray Serve: the same program, with one replica of each deployment and no access log. The load comes from httpload."""
+"""Serve compared with Ray Serve: the same program, with one replica of each deployment and no access log.
+
+The load comes from httpload.
+"""
 
 import json
 import os
@@ -31,7 +34,14 @@ def serving() -> None:
         port = probe.getsockname()[1]
 
     def load(path: str, connections: int) -> dict[str, float]:
-        command = [GENERATOR, "-connections", str(connections), "-for", f"{SECONDS}s", f"http://127.0.0.1:{port}{path}?n=1"]
+        command = [
+            GENERATOR,
+            "-connections",
+            str(connections),
+            "-for",
+            f"{SECONDS}s",
+            f"http://127.0.0.1:{port}{path}?n=1",
+        ]
         result = json.loads(subprocess.check_output(command))
         assert not result["failed"], result
         return dict(result)
@@ -120,14 +130,19 @@ def wait_for_workers(port: int, workers: int) -> None:
 
 
 def measure_round(port: int, parts: dict[str, list[int]]) -> tuple[float, dict[str, float]]:
-    """Returns the throughput of one second, and the CPU microseconds per request of each part of a server. ``parts`` has their process ids."""
+    """Returns the throughput of one second, and the CPU microseconds per request of each part of a server.
+
+    ``parts`` has their process ids.
+    """
     import psutil
 
     def cpu_s() -> dict[str, float]:
         return {name: sum(sum(psutil.Process(pid).cpu_times()[:2]) for pid in pids) for name, pids in parts.items()}
 
     before = cpu_s()
-    result = json.loads(subprocess.check_output([GENERATOR, "-connections", "64", "-for", "1s", f"http://127.0.0.1:{port}/?n=1"]))
+    result = json.loads(
+        subprocess.check_output([GENERATOR, "-connections", "64", "-for", "1s", f"http://127.0.0.1:{port}/?n=1"])
+    )
     assert not result["failed"], result
     used = {name: 1e6 * (now - before[name]) / result["answered"] for name, now in cpu_s().items()}
     return result["per_second"], used
@@ -161,13 +176,17 @@ def compare(workers: int) -> None:
             wait_for_workers(port, workers)
             ray.init(num_cpus=4)
             url = serve.start(http_options={"port": 0}, **OPTIONS).root_url
-            serve.run(serve.deployment(serve.ingress(fastapi_app)(), num_replicas=workers, max_ongoing_requests=64).bind())
+            serve.run(
+                serve.deployment(serve.ingress(fastapi_app)(), num_replicas=workers, max_ongoing_requests=64).bind()
+            )
             processes = [uvicorn.pid, *(process.pid for process in psutil.Process(uvicorn.pid).children())]
             servers = {
                 "uvicorn": (port, {"the application": processes}),
                 "Mobula": (urlsplit(url).port, parts_of_serve()),
             }
-            _warm_up, *measured = [{name: measure_round(*server) for name, server in servers.items()} for _ in range(1 + ROUNDS)]
+            _warm_up, *measured = [
+                {name: measure_round(*server) for name, server in servers.items()} for _ in range(1 + ROUNDS)
+            ]
         finally:
             uvicorn.terminate()
             ray.shutdown()
@@ -180,7 +199,10 @@ def compare(workers: int) -> None:
 
 
 def with_uvicorn() -> None:
-    """Measures one FastAPI application at 64 connections: under uvicorn with one and two workers, and under Serve with as many replicas."""
+    """Measures one FastAPI application at 64 connections.
+
+    It runs under uvicorn with one and two workers, and under Serve with as many replicas.
+    """
     compare(1)
     compare(2)
 

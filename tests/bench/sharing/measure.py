@@ -1,7 +1,7 @@
 """How jobs share a cluster, on Mobula and on Ray.
 
-Three jobs with backlogs run on four nodes behind a head without CPUs. A fourth job then submits one task. The tasks sleep, so that a few
-cores can stand for many.
+Three jobs with backlogs run on four nodes behind a head without CPUs. A fourth job then submits one task. The tasks
+sleep, so that a few cores can stand for many.
 """
 
 from __future__ import annotations
@@ -69,7 +69,9 @@ def measure() -> None:
     logs = [Path(f"{seconds}.log").absolute() for seconds in TASK_SECONDS]
     with cluster_of([0] + [CPUS_PER_NODE] * NODES) as (head, *_), contextlib.ExitStack() as stack:
         for seconds, log in zip(TASK_SECONDS, logs, strict=True):
-            job = stack.enter_context(subprocess.Popen([*python, __file__, "run_backlog", head.address, str(seconds), str(log)]))
+            job = stack.enter_context(
+                subprocess.Popen([*python, __file__, "run_backlog", head.address, str(seconds), str(log)])
+            )
             stack.callback(job.kill)
             while not log.exists():
                 if job.poll() is not None:

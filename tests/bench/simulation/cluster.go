@@ -21,7 +21,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// roleVariable gives this program a role in a cluster. Its arguments are then the cluster's directory and the number of executor nodes.
+// roleVariable gives this program a role in a cluster. Its arguments are then the cluster's directory and the number of
+// executor nodes.
 const roleVariable = "MOBULA_SIMULATION_ROLE"
 
 // The roles. Each one listens on a socket of its name in the cluster's directory.
@@ -39,14 +40,16 @@ type usage struct {
 	NodesUsed int
 	// Workers counts the workers that run now.
 	Workers int
-	// Commands counts what the control plane was asked to apply. Reads counts its other requests, except for heartbeats.
+	// Commands counts what the control plane was asked to apply. Reads counts its other requests, except for
+	// heartbeats.
 	Commands, Reads int64
 }
 
 // The requests to a role. It answers each with its usage, but only takeRequest begins a new period.
 const takeRequest, peekRequest, stopRequest = 't', 'p', 's'
 
-// serve runs a role until standard input closes. It prints its usage when it is ready, and again for each request that it reads.
+// serve runs a role until standard input closes. It prints its usage when it is ready, and again for each request that
+// it reads.
 func serve(role string, args []string) error {
 	if len(args) != 2 {
 		return errors.New("a role needs a directory and a number of nodes")
@@ -107,7 +110,8 @@ func (h *host) answerUntilTaken() error {
 	}
 }
 
-// profilesVariable names a directory. Each process writes a CPU profile there for each period between two requests for its usage.
+// profilesVariable names a directory. Each process writes a CPU profile there for each period between two requests for
+// its usage.
 const profilesVariable = "MOBULA_SIMULATION_PROFILES"
 
 // startProfile finishes the current CPU profile and starts another, if profiles are wanted.
@@ -169,7 +173,8 @@ func withCluster(ctx context.Context, nodes int, use func(*cluster) error) (err 
 			return fmt.Errorf("wait for %s: %w", role.name, err)
 		}
 	}
-	conn, err := grpc.NewClient("unix:"+filepath.Join(dir, controlRole), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(observer))
+	conn, err := grpc.NewClient("unix:"+filepath.Join(dir, controlRole),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(observer))
 	if err != nil {
 		return err
 	}
@@ -188,7 +193,8 @@ func (c *cluster) openDriver(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSession(nc, &mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Secret: []byte(driverSecret), Program: "simulation"})
+	s, err := openSession(nc,
+		&mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Secret: []byte(driverSecret), Program: "simulation"})
 	if err == nil {
 		go s.read(nil)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Evolution Strategies estimates the gradient of a loss from random perturbations of the parameters. The driver sends the parameters to the
-// aggregators, and each aggregator sends them to its evaluators. Each evaluator sleeps for one rollout, and returns its estimate. The sums
-// go back up the tree.
+// Evolution Strategies estimates the gradient of a loss from random perturbations of the parameters. The driver sends
+// the parameters to the aggregators, and each aggregator sends them to its evaluators. Each evaluator sleeps for one
+// rollout, and returns its estimate. The sums go back up the tree.
 
 const (
 	dimensions  = 64
@@ -102,7 +102,8 @@ type aggregator struct {
 }
 
 func newAggregator(s *session, evaluators int) (a *aggregator, err error) {
-	class := s.register(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, evaluatorClass, &mobulav1.Options{NumCpus: new(int64(resource.Unit))})
+	class := s.register(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, evaluatorClass,
+		&mobulav1.Options{NumCpus: new(int64(resource.Unit))})
 	a = &aggregator{session: s, method: s.register(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, evaluateMethod, nil)}
 	a.evaluators, err = s.callAll(context.Background(), evaluators, func(int) call { return call{template: class} })
 	return a, err
@@ -141,8 +142,12 @@ type tree struct {
 func (t tree) create(ctx context.Context, c *cluster) ([][]byte, error) {
 	return c.driver.callAll(ctx, t.aggregators, func(i int) call {
 		node := nodeID(1 + i*c.nodes/t.aggregators)
-		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: node[:]}}
-		options := &mobulav1.Options{NumCpus: new(int64), SchedulingStrategy: &mobulav1.SchedulingStrategy{Kind: affinity}}
+		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+			NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: node[:]},
+		}
+		options := &mobulav1.Options{
+			NumCpus: new(int64), SchedulingStrategy: &mobulav1.SchedulingStrategy{Kind: affinity},
+		}
 		return call{
 			template: c.driver.register(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, aggregatorClass, options),
 			args:     binary.LittleEndian.AppendUint64(nil, uint64(t.fanOut)),
@@ -174,14 +179,18 @@ func (t tree) evolve(ctx context.Context, c *cluster, out recorder) error {
 			return nil
 		}
 		var sum vector
-		u, err = c.measure(func() (err error) { sum, err = gather(ctx, c.driver, method, aggregators, r, t.fanOut); return err })
+		u, err = c.measure(func() (err error) {
+			sum, err = gather(ctx, c.driver, method, aggregators, r, t.fanOut)
+			return err
+		})
 		if err != nil {
 			return err
 		}
 		if err := checkSum(sum, r, workers); err != nil {
 			return err
 		}
-		r.Parameters.add(-0.4/float64(workers+dimensions), &sum) // With fewer workers the estimate is worse, and the step is smaller.
+		// With fewer workers the estimate is worse, and the step is smaller.
+		r.Parameters.add(-0.4/float64(workers+dimensions), &sum)
 		r.Seed += uint64(workers)
 		step = fmt.Sprintf("generation %d", generation+1)
 	}

@@ -59,7 +59,9 @@ func (h *host) serveControlPlane() error {
 	return nil
 }
 
-func (h *host) countRequest(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (h *host) countRequest(
+	ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+) (any, error) {
 	if agent := metadata.ValueFromIncomingContext(ctx, "user-agent"); !strings.HasPrefix(agent[0], observer) {
 		switch m := request.(type) {
 		case *mobulav1.BeatRequest:
@@ -100,11 +102,12 @@ func nodeID(number int) id.Node {
 	return n
 }
 
-// start starts count nodes, numbered from first, and returns when the control plane has a heartbeat of each. Every node also
-// reads the record of every other node. The measurements must not include that, so start waits for it too.
+// start starts count nodes, numbered from first, and returns when the control plane has a heartbeat of each. Every node
+// also reads the record of every other node. The measurements must not include that, so start waits for it too.
 func (h *host) start(first, count int, cpus int64) error {
 	records := &recordCounter{left: count * (first + count), done: make(chan struct{})}
-	conn, err := grpc.NewClient("unix:"+filepath.Join(h.dir, controlRole), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient("unix:"+filepath.Join(h.dir, controlRole),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStreamInterceptor(records.intercept))
 	if err != nil {
 		return err
@@ -119,10 +122,32 @@ func (h *host) start(first, count int, cpus int64) error {
 	for number := first; number < first+count; number++ {
 		n, self := new(node), nodeID(number)
 		n.Node, err = service.NewSimulated(service.Config{
-			NodeID: self, Epoch: 1, Hostname: "simulated", Build: "simulated", Secret: []byte(driverSecret), CPUs: int(cpus),
-			Address: "unix:" + filepath.Join(h.dir, strconv.Itoa(number), "node.sock"), Network: network{self}, NetworkAddress: address,
-			HeartbeatInterval: heartbeatInterval, Resources: resource.Request{CPUs: cpus * resource.Unit}, StoreBytes: 64 << 20, ControlPlane: control,
-			Memory: oom.Config{Threshold: 1}, Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+			NodeID: self,
+
+			Epoch: 1,
+
+			Hostname: "simulated",
+
+			Build: "simulated",
+
+			Secret: []byte(driverSecret),
+
+			CPUs:    int(cpus),
+			Address: "unix:" + filepath.Join(h.dir, strconv.Itoa(number), "node.sock"),
+
+			Network: network{self},
+
+			NetworkAddress:    address,
+			HeartbeatInterval: heartbeatInterval,
+
+			Resources: resource.Request{CPUs: cpus * resource.Unit},
+
+			StoreBytes: 64 << 20,
+
+			ControlPlane: control,
+			Memory:       oom.Config{Threshold: 1},
+
+			Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		}, service.Simulation{
 			OpenPool: func(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
 				return &pool{notify: notify, used: &n.used, running: &h.workers, workers: make(map[id.Worker]*worker)}
@@ -171,8 +196,8 @@ func (h *host) takeUsage() usage {
 	return u
 }
 
-// sendHeartbeats reports the node's load once a second. A busy node also reports every change that it sees, which is at least as often as
-// a real node does.
+// sendHeartbeats reports the node's load once a second. A busy node also reports every change that it sees, which is at
+// least as often as a real node does.
 func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *mobulav1.NodeRef, known func()) {
 	same := func(a, b []*mobulav1.Quantity) bool {
 		return slices.EqualFunc(a, b, func(x, y *mobulav1.Quantity) bool { return x.GetUnits() == y.GetUnits() })
@@ -184,7 +209,9 @@ func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *m
 		free, queued := n.Membership().Load()
 		latest, awaits := n.Membership().Deaths()
 		if !same(free, reported) || latest != handled || awaits || time.Since(sent) >= heartbeatInterval {
-			m := &mobulav1.BeatRequest{Ref: ref, Free: free, Queued: queued, HandledDeaths: uint64(latest), AwaitsSettlement: awaits}
+			m := &mobulav1.BeatRequest{
+				Ref: ref, Free: free, Queued: queued, HandledDeaths: uint64(latest), AwaitsSettlement: awaits,
+			}
 			if r, err := control.Beat(context.Background(), m); err == nil { // It fails until the node is registered.
 				if reported, handled, sent = free, latest, time.Now(); r.GetSettled() {
 					n.Membership().DeathsSettled(latest)
@@ -211,7 +238,14 @@ type recordCounter struct {
 	left int
 }
 
-func (c *recordCounter) intercept(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *recordCounter) intercept(
+	ctx context.Context,
+	d *grpc.StreamDesc,
+	cc *grpc.ClientConn,
+	method string,
+	open grpc.Streamer,
+	o ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	stream, err := open(ctx, d, cc, method, o...)
 	return countedStream{stream, c}, err
 }
@@ -239,7 +273,8 @@ func (s countedStream) RecvMsg(m any) error {
 	return err
 }
 
-// network connects a node to the others. A connection begins with the ids of both nodes, which certificates would otherwise carry.
+// network connects a node to the others. A connection begins with the ids of both nodes, which certificates would
+// otherwise carry.
 type network struct{ from id.Node }
 
 // Dial implements service.Network.

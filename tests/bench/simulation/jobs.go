@@ -18,7 +18,8 @@ const (
 	quietTime = 2 * heartbeatInterval
 )
 
-// manyJobs is a cluster on which jobs with restartable actors start, lose a node, and end at once. All drivers are on the owner.
+// manyJobs is a cluster on which jobs with restartable actors start, lose a node, and end at once. All drivers are on
+// the owner.
 type manyJobs struct {
 	nodes, jobs int
 	// spread is the number of nodes that a job uses.
@@ -89,14 +90,22 @@ func (m manyJobs) start(ctx context.Context, c *cluster, job int) (*actorJob, er
 	if err != nil {
 		return nil, err
 	}
-	j := &actorJob{driver: driver, method: driver.register(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, evaluateMethod, &mobulav1.Options{MaxTaskRetries: new(int32(1))})}
+	j := &actorJob{
+		driver: driver,
+		method: driver.register(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, evaluateMethod,
+			&mobulav1.Options{MaxTaskRetries: new(int32(1))}),
+	}
 	var class uint32
 	j.actors, err = driver.callAll(ctx, m.spread*actorsPerLink, func(actor int) call {
 		if actor%actorsPerLink == 0 {
 			node := nodeID(m.nodeOf(job, actor))
-			affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: node[:], Soft: true}}
+			affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+				NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: node[:], Soft: true},
+			}
 			class = driver.register(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, evaluatorClass, &mobulav1.Options{
-				NumCpus: new(int64(resource.Unit / 10)), MaxRestarts: new(int32(1)), SchedulingStrategy: &mobulav1.SchedulingStrategy{Kind: affinity},
+				NumCpus:            new(int64(resource.Unit / 10)),
+				MaxRestarts:        new(int32(1)),
+				SchedulingStrategy: &mobulav1.SchedulingStrategy{Kind: affinity},
 			})
 		}
 		return call{template: class}
@@ -122,9 +131,14 @@ func (j *actorJob) callActorsOf(ctx context.Context, m manyJobs, job, node int) 
 // declareDead records the death of a node, as the end of its lease would. It returns when that node has stopped.
 func (c *cluster) declareDead(ctx context.Context, number int) error {
 	node := nodeID(number)
-	m := &mobulav1.MarkNodeDead{Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}}
+	m := &mobulav1.MarkNodeDead{
+		Ref:   &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
+		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED},
+	}
 	r, err := c.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{
-		ClientId: node[:], Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: m}}},
+		ClientId: node[:], Commands: []*mobulav1.Command{
+			{Sequence: 1, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: m}},
+		},
 	}})
 	if err != nil {
 		return err
@@ -139,22 +153,27 @@ func (c *cluster) declareDead(ctx context.Context, number int) error {
 func (c *cluster) awaitNoActors(ctx context.Context) error {
 	for {
 		var u usage
-		r, err := c.records.ListRecords(ctx, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}, LiveOnly: true, PageSize: 1})
-		if err := errors.Join(err, c.executors.peek(&u)); err != nil || u.Workers == 0 && len(r.GetRecords()) == 0 && len(r.GetNextPageToken()) == 0 {
+		r, err := c.records.ListRecords(ctx, &mobulav1.ListRecordsRequest{
+			Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}, LiveOnly: true, PageSize: 1,
+		})
+		if err := errors.Join(err, c.executors.peek(&u)); err != nil ||
+			u.Workers == 0 && len(r.GetRecords()) == 0 && len(r.GetNextPageToken()) == 0 {
 			return err
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// measureUntilQuiet is like measure, but the usage includes what the nodes do in the background after work has returned.
+// measureUntilQuiet is like measure, but the usage includes what the nodes do in the background after work has
+// returned.
 func (c *cluster) measureUntilQuiet(work func() error) (measurement, error) {
 	var elapsed time.Duration
 	m, err := c.measure(func() error {
 		start := time.Now()
 		err := work()
 		elapsed = time.Since(start)
-		for before, now := (usage{Reads: -1}), (usage{}); err == nil && (now.Reads != before.Reads || now.Commands != before.Commands); {
+		for before, now := (usage{Reads: -1}), (usage{}); err == nil &&
+			(now.Reads != before.Reads || now.Commands != before.Commands); {
 			time.Sleep(quietTime)
 			before = now
 			err = c.control.peek(&now)

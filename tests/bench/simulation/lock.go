@@ -7,7 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/bench/sample"
 )
 
-// measureLock records for how long an empty task holds the lock of a single node. ../calls/build-baseline.sh also builds this file with an earlier commit.
+// measureLock records for how long an empty task holds the lock of a single node. ../calls/build-baseline.sh also
+// builds this file with an earlier commit.
 func measureLock(ctx context.Context) error {
 	return withCluster(ctx, 0, func(c *cluster) error {
 		return measureCosts(ctx, c, sizesOf(sample.Quick()).empty, time.Millisecond, func(cell sample.Cell) error {

@@ -1,6 +1,7 @@
-// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager a thousand times in
-// one process, beside a real control plane. Only the driver and the workers are simulated: they speak the session protocol, and sleep
-// instead of working. Links are Unix sockets without TLS, and the control plane keeps its state in memory.
+// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager a
+// thousand times in one process, beside a real control plane. Only the driver and the workers are simulated: they speak
+// the session protocol, and sleep instead of working. Links are Unix sockets without TLS, and the control plane keeps
+// its state in memory.
 //
 //	make bench SUITES=simulation
 //
@@ -46,9 +47,19 @@ type sizes struct {
 
 func sizesOf(quick bool) sizes {
 	if quick {
-		return sizes{nodes: []int{2}, empty: 1000, tree: tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond}, jobs: manyJobs{nodes: 64, jobs: 4, spread: 16}}
+		return sizes{
+			nodes: []int{2},
+			empty: 1000,
+			tree:  tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond},
+			jobs:  manyJobs{nodes: 64, jobs: 4, spread: 16},
+		}
 	}
-	return sizes{nodes: []int{0, 1, 8, 32, 1000}, empty: 200_000, tree: tree{aggregators: 32, fanOut: 256, rollout: time.Second}, jobs: manyJobs{nodes: 1000, jobs: 100, spread: 40}}
+	return sizes{
+		nodes: []int{0, 1, 8, 32, 1000},
+		empty: 200_000,
+		tree:  tree{aggregators: 32, fanOut: 256, rollout: time.Second},
+		jobs:  manyJobs{nodes: 1000, jobs: 100, spread: 40},
+	}
 }
 
 // recorder receives the samples of a run.
@@ -62,7 +73,9 @@ type figure struct {
 
 func (record recorder) row(table, name string, figures []figure) error {
 	for _, f := range figures {
-		if err := record(sample.Cell{Table: table, Case: name, Column: f.column, Unit: f.unit, Values: []float64{f.value}}); err != nil {
+		if err := record(sample.Cell{
+			Table: table, Case: name, Column: f.column, Unit: f.unit, Values: []float64{f.value},
+		}); err != nil {
 			return err
 		}
 	}
@@ -72,12 +85,16 @@ func (record recorder) row(table, name string, figures []figure) error {
 // run measures the cost of a task on each size of cluster, then many jobs with actors, and then Evolution Strategies.
 func run(ctx context.Context, s sizes, out recorder) error {
 	for _, nodes := range s.nodes {
-		if err := withCluster(ctx, nodes, func(c *cluster) error { return measureCosts(ctx, c, s.empty, s.tree.rollout, out) }); err != nil {
+		if err := withCluster(ctx, nodes, func(c *cluster) error {
+			return measureCosts(ctx, c, s.empty, s.tree.rollout, out)
+		}); err != nil {
 			return fmt.Errorf("measure %d nodes: %w", nodes, err)
 		}
 	}
 	if err := withCluster(ctx, s.jobs.nodes, func(c *cluster) error { return s.jobs.run(ctx, c, out) }); err != nil {
 		return err
 	}
-	return withCluster(ctx, s.tree.aggregators*s.tree.fanOut/cpusPerNode, func(c *cluster) error { return s.tree.evolve(ctx, c, out) })
+	return withCluster(ctx, s.tree.aggregators*s.tree.fanOut/cpusPerNode, func(c *cluster) error {
+		return s.tree.evolve(ctx, c, out)
+	})
 }

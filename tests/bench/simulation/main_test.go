@@ -37,7 +37,9 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	if err := run(t.Context(), sizesOf(true), record); err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range []string{"sleeping Executor nodes: 2", "empty Executor nodes: 2", "creation Loss [64]", "generation 4", "All jobs end"} {
+	for _, row := range []string{
+		"sleeping Executor nodes: 2", "empty Executor nodes: 2", "creation Loss [64]", "generation 4", "All jobs end",
+	} {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the row %q is missing in:\n%s", row, &out)
 		}
@@ -45,7 +47,8 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	if jobs := sizesOf(true).jobs.jobs; commandsAtEnd != float64(jobs) {
 		t.Errorf("the end of %d jobs has caused %v commands", jobs, commandsAtEnd)
 	}
-	if requestsAtDeath == 0 || requestsAtDeath > 6*actorsPerLink { // One request of each of the 64 nodes would exceed that.
+	// One request of each of the 64 nodes would exceed that.
+	if requestsAtDeath == 0 || requestsAtDeath > 6*actorsPerLink {
 		t.Errorf("the death of a node with %d actors has caused %v requests", actorsPerLink, requestsAtDeath)
 	}
 }

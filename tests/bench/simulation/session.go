@@ -23,10 +23,12 @@ const (
 	aggregatorClass, aggregatorMethod = "Aggregator", "Aggregator.Gradient"
 )
 
-// callsAhead is how many calls are unfinished at a time. They stay within half of a session's credit, which the node then renews.
+// callsAhead is how many calls are unfinished at a time. They stay within half of a session's credit, which the node
+// then renews.
 const callsAhead = 40_000
 
-// session is the least that a driver or a worker needs: it registers templates, and makes calls whose arguments and results are bytes.
+// session is the least that a driver or a worker needs: it registers templates, and makes calls whose arguments and
+// results are bytes.
 type session struct {
 	conn  *wire.Conn
 	root  []byte
@@ -61,7 +63,9 @@ type outcome struct {
 // openSession completes a Hello, sends it, and waits for the Welcome. The caller must call read next.
 func openSession(nc net.Conn, h *mobulav1.Hello) (*session, error) {
 	h.ProtocolVersion, h.Language, h.ResultCreditBytes = wire.ProtocolVersion, mobulav1.Language_LANGUAGE_GO, 1<<60
-	for _, name := range []string{emptyFunction, sleepFunction, evaluatorClass, evaluateMethod, aggregatorClass, aggregatorMethod} {
+	for _, name := range []string{
+		emptyFunction, sleepFunction, evaluatorClass, evaluateMethod, aggregatorClass, aggregatorMethod,
+	} {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: 1})
 	}
 	s := &session{conn: wire.NewConn(nc, 0), ended: make(chan struct{}), waiting: make(map[uint64]pendingCall)}
@@ -156,7 +160,15 @@ func (s *session) register(kind mobulav1.TemplateKind, name string, o *mobulav1.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.templates = append(s.templates, kind)
-	m := &mobulav1.Template{Id: uint32(len(s.templates)), Kind: kind, Name: name, Fingerprint: 1, Language: mobulav1.Language_LANGUAGE_GO, NumReturns: 1, Options: o}
+	m := &mobulav1.Template{
+		Id:          uint32(len(s.templates)),
+		Kind:        kind,
+		Name:        name,
+		Fingerprint: 1,
+		Language:    mobulav1.Language_LANGUAGE_GO,
+		NumReturns:  1,
+		Options:     o,
+	}
 	if kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
 		m.Class, _, _ = strings.Cut(name, ".")
 	}
@@ -169,9 +181,15 @@ func (s *session) submit(c call, index int, outcomes chan<- outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sequence++
-	s.waiting[s.sequence] = pendingCall{index: index, creation: s.templates[c.template-1] == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, outcomes: outcomes}
+	s.waiting[s.sequence] = pendingCall{
+		index:    index,
+		creation: s.templates[c.template-1] == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
+		outcomes: outcomes,
+	}
 	task := s.taskID(s.sequence)
-	s.send(mobulav1.FrameKind_FRAME_KIND_SUBMIT, &mobulav1.Submit{Sequence: s.sequence, TaskId: task[:], Template: c.template, ActorId: c.actor, Args: encode(c.args)})
+	s.send(mobulav1.FrameKind_FRAME_KIND_SUBMIT, &mobulav1.Submit{
+		Sequence: s.sequence, TaskId: task[:], Template: c.template, ActorId: c.actor, Args: encode(c.args),
+	})
 	s.conn.Kick()
 }
 

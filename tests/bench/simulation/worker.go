@@ -98,8 +98,8 @@ func (p *pool) Close() error {
 // Forget implements service.Processes.
 func (*pool) Forget(id.Job) {}
 
-// worker stands for a shared Go worker. It starts every call at once. That is right for calls of a millisecond or more, which the node does
-// not pipeline, and for empty tasks, which finish before the next frame is read.
+// worker stands for a shared Go worker. It starts every call at once. That is right for calls of a millisecond or more,
+// which the node does not pipeline, and for empty tasks, which finish before the next frame is read.
 type worker struct {
 	service.Process // A simulation causes no call of the other methods.
 	id              id.Worker
@@ -135,7 +135,8 @@ func (*worker) Signal() {}
 
 // run serves the node until the worker is stopped.
 func (w *worker) run() (err error) {
-	if w.session, err = openSession(w.far, &mobulav1.Hello{Role: mobulav1.Role_ROLE_WORKER, Secret: w.secret[:], WorkerId: w.id[:]}); err != nil {
+	if w.session, err = openSession(w.far,
+		&mobulav1.Hello{Role: mobulav1.Role_ROLE_WORKER, Secret: w.secret[:], WorkerId: w.id[:]}); err != nil {
 		return err
 	}
 	w.session.read(w.onFrame)
@@ -213,7 +214,9 @@ func (w *worker) call(name, actor string, args []byte) ([]byte, error) {
 func (w *worker) done(handle uint64, start time.Time, value []byte, err error) {
 	m := &mobulav1.Done{Handle: handle, RunNs: int64(time.Since(start)), Results: [][]byte{encode(value)}}
 	if err != nil {
-		m.Failed, m.Results[0] = true, errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: err.Error()})
+		m.Failed, m.Results[0] = true, errorvalue.Encode(&mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: err.Error(),
+		})
 	}
 	w.session.send(mobulav1.FrameKind_FRAME_KIND_DONE, m)
 }

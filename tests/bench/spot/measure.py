@@ -1,4 +1,6 @@
-"""Training on spot machines: a parameter server, 20 workers and nested tasks on six nodes, of which one is replaced again and again.
+"""Training on spot machines.
+
+A parameter server, 20 workers and nested tasks run on six nodes, of which one is replaced again and again.
 
 The head has the driver and the parameter server, and is never replaced. The same program runs on Mobula and on Ray.
 """
@@ -67,7 +69,8 @@ class Worker:
     def train(self, step: int) -> int:
         weights = self.server.pull.remote()
         gradients = [self.gradient.remote(weights, step, shard) for shard in range(SHARDS)]
-        self.ray.wait(gradients, num_returns=SHARDS, fetch_local=False)  # Otherwise this push would delay later calls of the server.
+        # Otherwise this push would delay later calls of the server.
+        self.ray.wait(gradients, num_returns=SHARDS, fetch_local=False)
         self.ray.get(self.server.push.remote(step, *gradients))
         return step
 
@@ -110,13 +113,21 @@ class Training:
 
     def check(self) -> None:
         """Compares the weights with those of a sequential run of the steps that the server has applied."""
-        weights, applied = self.ray.get([self.server.pull.remote(), self.server.applied.remote()], timeout=LAST_STEP_SECONDS)
-        if not self.finished <= applied or not (weights == sum(step + shard for step in applied for shard in range(SHARDS))).all():
+        weights, applied = self.ray.get(
+            [self.server.pull.remote(), self.server.applied.remote()], timeout=LAST_STEP_SECONDS
+        )
+        if (
+            not self.finished <= applied
+            or not (weights == sum(step + shard for step in applied for shard in range(SHARDS))).all()
+        ):
             raise RuntimeError("the weights differ from those of a sequential run, or lack a finished step")
 
 
 def measure() -> None:
-    """Trains for one period on stable nodes, and then kills and replaces the oldest spot node at the start of each further period."""
+    """Trains for one period on stable nodes, and then with faults.
+
+    It kills and replaces the oldest spot node at the start of each further period.
+    """
     ray = importlib.import_module("ray")
     head = {"num_cpus": 0, "resources": {"head": 1}, "object_store_memory": STORE_BYTES}
     cluster = importlib.import_module("ray.cluster_utils").Cluster(initialize_head=True, head_node_args=head)

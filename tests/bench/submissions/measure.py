@@ -1,4 +1,7 @@
-"""Measures the overhead of a submission through the Jobs API. One client submits ``true`` to Mobula or to Ray, over loopback."""
+"""Measures the overhead of a submission through the Jobs API.
+
+One client submits ``true`` to Mobula or to Ray, over loopback.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +24,28 @@ from mobula.job_submission import JobStatus, JobSubmissionClient
 LIMIT_S = 120
 ROUNDS, SMALL_BURST, LARGE_BURST, FILL = (1, 2, 3, 10) if QUICK else (3, 5, 50, 9000)
 # Serves until its standard input is closed.
-RAY_HEAD = "import ray, sys; url = ray.init(include_dashboard=True).dashboard_url; print('URL', url, flush=True); sys.stdin.read(); ray.shutdown()"
+RAY_HEAD = (
+    "import ray, sys; url = ray.init(include_dashboard=True).dashboard_url; print('URL', url, flush=True); "
+    "sys.stdin.read(); ray.shutdown()"
+)
 
 
 @contextlib.contextmanager
 def mobula_head() -> Iterator[tuple[JobSubmissionClient, int]]:
     """Yields a client of a new node, and the node's process id."""
     with tempfile.TemporaryDirectory() as home:
-        env = {**os.environ, "XDG_STATE_HOME": home, "PATH": os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]}
+        env = {
+            **os.environ,
+            "XDG_STATE_HOME": home,
+            "PATH": os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"],
+        }
         directory = os.path.join(home, "node")
-        subprocess.run([find_binary(), "up", "--detach", "--dir", directory, "--dashboard-port", "0"], env=env, check=True, capture_output=True)
+        subprocess.run(
+            [find_binary(), "up", "--detach", "--dir", directory, "--dashboard-port", "0"],
+            env=env,
+            check=True,
+            capture_output=True,
+        )
         try:
             yield JobSubmissionClient(directory), int(Path(directory, "pid").read_text().split()[0])
         finally:
@@ -42,7 +57,9 @@ def ray_head() -> Iterator[JobSubmissionClient]:
     """Yields a client of a new head of Ray."""
     token = secrets.token_hex(32)
     env = {**os.environ, "RAY_ADDRESS": "local", "RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN": token}
-    with subprocess.Popen([sys.executable, "-c", RAY_HEAD], env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as head:
+    with subprocess.Popen(
+        [sys.executable, "-c", RAY_HEAD], env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as head:
         assert head.stdin is not None and head.stdout is not None
         try:
             url = next(line.split()[1] for line in head.stdout if line.startswith("URL "))
@@ -67,7 +84,12 @@ def run(client: JobSubmissionClient, count: int) -> float:
 def fill_history(client: JobSubmissionClient, count: int) -> None:
     """Submits ``count`` entrypoints whose package is missing."""
     with ThreadPoolExecutor(16) as threads:
-        list(threads.map(lambda _: client.submit_job(entrypoint="true", runtime_env={"working_dir": "gcs://missing.zip"}), range(count)))
+        list(
+            threads.map(
+                lambda _: client.submit_job(entrypoint="true", runtime_env={"working_dir": "gcs://missing.zip"}),
+                range(count),
+            )
+        )
 
 
 def record_times(client: JobSubmissionClient) -> None:
@@ -83,13 +105,21 @@ def footprint(pid: int) -> dict[str, int]:
 
 
 def start_head() -> float:
-    """Returns the seconds until ``mobula ray start --head`` has returned. The head has a new home directory, so it also creates its token."""
+    """Returns the seconds until ``mobula ray start --head`` has returned.
+
+    The head has a new home directory, so it also creates its token.
+    """
     ports = ["--port=0", "--dashboard-port=0", "--dashboard-agent-listen-port=0", "--ray-client-server-port=0"]
     with tempfile.TemporaryDirectory() as home:
         env = {"HOME": home, "TMPDIR": home, "PATH": os.environ["PATH"]}
         start = time.monotonic()
         try:
-            subprocess.run([find_binary(), "ray", "start", "--head", "--node-ip-address=127.0.0.2", *ports], env=env, check=True, capture_output=True)
+            subprocess.run(
+                [find_binary(), "ray", "start", "--head", "--node-ip-address=127.0.0.2", *ports],
+                env=env,
+                check=True,
+                capture_output=True,
+            )
             return time.monotonic() - start
         finally:
             subprocess.run([find_binary(), "ray", "stop"], env=env, check=True, capture_output=True)

@@ -1,4 +1,7 @@
-"""Training compared with torchrun, and the collectives compared with gloo. Both sides have two ranks on this machine, with one thread each."""
+"""Training compared with torchrun, and the collectives compared with gloo.
+
+Both sides have two ranks on this machine, with one thread each.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,14 @@ def _torchrun(function: str, config: dict) -> dict[str, Any]:
     """Runs a function of this file on the ranks of a gloo group, and returns rank 0's figures."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    launcher = [sys.executable, "-m", "torch.distributed.run", f"--nproc-per-node={RANKS}", "--master-addr=127.0.0.1", f"--master-port={port}"]
+    launcher = [
+        sys.executable,
+        "-m",
+        "torch.distributed.run",
+        f"--nproc-per-node={RANKS}",
+        "--master-addr=127.0.0.1",
+        f"--master-port={port}",
+    ]
     env = {**os.environ, "OMP_NUM_THREADS": "1", "GLOO_SOCKET_IFNAME": "lo"}
     subprocess.run([*launcher, __file__, "torchrun_rank", function, json.dumps(config)], env=env, check=True)
     return json.loads(OUT.read_text())
@@ -35,7 +45,16 @@ def _steps(config: dict, report=lambda metrics: None) -> dict[str, float]:
     from torch import nn
 
     torch.manual_seed(0)
-    layers = [nn.Conv2d(1, 16, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Conv2d(16, 32, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Flatten(), nn.Linear(800, 10)]
+    layers = [
+        nn.Conv2d(1, 16, 3),
+        nn.ReLU(),
+        nn.MaxPool2d(2),
+        nn.Conv2d(16, 32, 3),
+        nn.ReLU(),
+        nn.MaxPool2d(2),
+        nn.Flatten(),
+        nn.Linear(800, 10),
+    ]
     model = nn.parallel.DistributedDataParallel(nn.Sequential(*layers))
     optimizer = torch.optim.SGD(model.parameters(), lr=0.001)
     pictures = torch.randn(32, 1, 28, 28)
@@ -65,7 +84,11 @@ def two_workers() -> None:
 
         scaling = train.ScalingConfig(RANKS)
         run = train.RunConfig(storage_path=".")
-        figures = train.torch.TorchTrainer(lambda: _steps(config, train.report), scaling_config=scaling, run_config=run).fit().return_value
+        figures = (
+            train.torch.TorchTrainer(lambda: _steps(config, train.report), scaling_config=scaling, run_config=run)
+            .fit()
+            .return_value
+        )
     record("training", "From the launch to the first step", "s", figures["launch"])
     record("training", "A CNN on two workers", "steps/s", figures["rate"])
 
@@ -107,12 +130,17 @@ def _on_mobula(rank: int, name: str, rounds: int) -> dict[str, list[float]]:
     from mobula.util import collective as c
 
     c.init_collective_group(RANKS, rank, group_name=name)
-    calls = [partial(call, group_name=name) for call in (c.barrier, c.allreduce, c.broadcast, c.allgather, c.reducescatter)]
+    calls = [
+        partial(call, group_name=name) for call in (c.barrier, c.allreduce, c.broadcast, c.allgather, c.reducescatter)
+    ]
     return _timed(partial(numpy.zeros, dtype="float32"), *calls, rounds)
 
 
 def collectives() -> None:
-    """Ranks of one node share memory. Between two nodes, allreduce and broadcast use plain TCP as gloo does. Gloo is the same in both rows."""
+    """Ranks of one node share memory.
+
+    Between two nodes, allreduce and broadcast use plain TCP as gloo does. Gloo is the same in both rows.
+    """
     rounds = 2 if QUICK else 9
     places = {"one node": "aa", "two nodes": "ab"}
     if SYSTEM != "Mobula":
@@ -121,12 +149,16 @@ def collectives() -> None:
         import mobula
         from mobula.cluster_utils import Cluster
 
-        cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2, "resources": {"a": 2}, "object_store_memory": 1 << 30})
+        cluster = Cluster(
+            initialize_head=True, head_node_args={"num_cpus": 2, "resources": {"a": 2}, "object_store_memory": 1 << 30}
+        )
         cluster.add_node(num_cpus=1, resources={"b": 1}, object_store_memory=1 << 30)
         cluster.connect()
         task = mobula.remote(_on_mobula)
         figures = {
-            place: mobula.get([task.options(resources={node: 1}).remote(rank, place, rounds) for rank, node in enumerate(nodes)])[0]
+            place: mobula.get(
+                [task.options(resources={node: 1}).remote(rank, place, rounds) for rank, node in enumerate(nodes)]
+            )[0]
             for place, nodes in places.items()
         }
         cluster.shutdown()

@@ -1,7 +1,7 @@
 """Transfers of values between nodes, on Mobula and on Ray.
 
-Each measurement starts its own cluster on this machine. The driver is on a head without CPUs, and reads none of the values. The byte counts
-come from the counters of Mobula's nodes, so they are empty for Ray.
+Each measurement starts its own cluster on this machine. The driver is on a head without CPUs, and reads none of the
+values. The byte counts come from the counters of Mobula's nodes, so they are empty for Ray.
 """
 
 from __future__ import annotations
@@ -21,16 +21,22 @@ HEAD_STORE_BYTES = 80 * MIB  # the least that Ray accepts
 
 @contextlib.contextmanager
 def cluster_of(members: int, store_bytes: int) -> Generator[Any]:
-    """Starts a cluster, connects to its head, and yields the module ``ray``. Member ``i`` has the resource ``member<i>`` and a running worker."""
+    """Starts a cluster, connects to its head, and yields the module ``ray``.
+
+    Member ``i`` has the resource ``member<i>`` and a running worker.
+    """
     import importlib
 
     ray = importlib.import_module("ray")
     cluster = importlib.import_module("ray.cluster_utils").Cluster(
-        initialize_head=True, head_node_args={"num_cpus": 0, "object_store_memory": HEAD_STORE_BYTES, "resources": {"head": 1}}
+        initialize_head=True,
+        head_node_args={"num_cpus": 0, "object_store_memory": HEAD_STORE_BYTES, "resources": {"head": 1}},
     )
     try:
         for i in range(members):
-            cluster.add_node(num_cpus=1, resources={f"member{i}": 1}, object_store_memory=max(store_bytes, HEAD_STORE_BYTES))
+            cluster.add_node(
+                num_cpus=1, resources={f"member{i}": 1}, object_store_memory=max(store_bytes, HEAD_STORE_BYTES)
+            )
         ray.init(address=cluster.address)
         ray.get([ray.remote(size_of).options(resources={f"member{i}": 1}).remote() for i in range(members)])
         yield ray
@@ -76,8 +82,13 @@ def shuffle() -> None:
         split = ray.remote(ones)
         join = ray.remote(size_of)
         start = time.perf_counter()
-        parts = [split.options(num_returns=tasks, resources={f"member{i % members}": 1}).remote(part, tasks) for i in range(tasks)]
-        sizes = ray.get([join.options(resources={f"member{i % members}": 1}).remote(*(p[i] for p in parts)) for i in range(tasks)])
+        parts = [
+            split.options(num_returns=tasks, resources={f"member{i % members}": 1}).remote(part, tasks)
+            for i in range(tasks)
+        ]
+        sizes = ray.get(
+            [join.options(resources={f"member{i % members}": 1}).remote(*(p[i] for p in parts)) for i in range(tasks)]
+        )
         name = f"shuffle of {SHUFFLE_MB:,} MB over four members"
         seconds = time.perf_counter() - start
         if sum(sizes) != total:
@@ -95,7 +106,9 @@ def broadcast() -> None:
         value = ray.remote(ones).options(resources={"member0": 1}).remote(size, 1)
         ray.wait([value], fetch_local=False)
         start = time.perf_counter()
-        sizes = ray.get([ray.remote(size_of).options(resources={f"member{i + 1}": 1}).remote(value) for i in range(readers)])
+        sizes = ray.get(
+            [ray.remote(size_of).options(resources={f"member{i + 1}": 1}).remote(value) for i in range(readers)]
+        )
         name = f"broadcast of {BROADCAST_MIB} MiB to eight nodes"
         seconds = time.perf_counter() - start
         if sizes != [size] * readers:

@@ -1,7 +1,7 @@
 """What Tune itself costs: whole programs, from the start of Python to its end, whose trials do nothing but report.
 
-Every trial has a fresh process, and every result is written as JSON, CSV and TensorBoard events. Ray takes seconds for a trial, so it gets
-fewer of them, and the two sides are compared by their rates within ``fit``.
+Every trial has a fresh process, and every result is written as JSON, CSV and TensorBoard events. Ray takes seconds for
+a trial, so it gets fewer of them, and the two sides are compared by their rates within ``fit``.
 """
 
 from __future__ import annotations

@@ -53,7 +53,9 @@ func run(ctx context.Context, names []string) error {
 	}
 	for _, name := range names {
 		took, err := measure(ctx, name)
-		cell := sample.Cell{Table: "times", Case: titles[name], Column: sample.System(), Unit: "s", Values: []float64{took.Seconds()}}
+		cell := sample.Cell{
+			Table: "times", Case: titles[name], Column: sample.System(), Unit: "s", Values: []float64{took.Seconds()},
+		}
 		if strings.HasPrefix(name, "metg") {
 			cell.Table, cell.Unit, cell.Values = "metg", "µs", []float64{took.Seconds() * 1e6}
 		}
@@ -150,7 +152,9 @@ func records(ctx context.Context, tasks, size int) (time.Duration, error) {
 	batches := make([][]Record, tasks)
 	for task := range batches {
 		for i := range size {
-			batches[task] = append(batches[task], Record{ID: i, Name: "user " + strconv.Itoa(i), Tags: []string{"new", strconv.Itoa(task)}})
+			batches[task] = append(batches[task], Record{
+				ID: i, Name: "user " + strconv.Itoa(i), Tags: []string{"new", strconv.Itoa(task)},
+			})
 		}
 	}
 	start := time.Now()
@@ -170,12 +174,13 @@ func records(ctx context.Context, tasks, size int) (time.Duration, error) {
 	return time.Since(start), nil
 }
 
-// smallestEfficientTask returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks. It halves or
-// doubles the length until the efficiency crosses 50 %, and interpolates between the last two lengths. If there is no such length, as on a
-// busy machine, it returns errNeverEfficient.
+// smallestEfficientTask returns Task Bench's METG(50%): the task length at which the workers spend half of the time in
+// tasks. It halves or doubles the length until the efficiency crosses 50 %, and interpolates between the last two
+// lengths. If there is no such length, as on a busy machine, it returns errNeverEfficient.
 func smallestEfficientTask(ctx context.Context, p pattern) (time.Duration, error) {
 	var before, factor float64
-	for length := time.Millisecond; time.Microsecond < length && length < sweep; length = time.Duration(float64(length) * factor) {
+	for length := time.Millisecond; time.Microsecond < length &&
+		length < sweep; length = time.Duration(float64(length) * factor) {
 		steps := max(8, int(sweep/length))
 		took, err := p(ctx, steps*workers, length)
 		if err != nil {

@@ -1,6 +1,7 @@
 """Measures tasks that do work, on one system.
 
-A workload's time runs from its first submission until the driver has every result as a Python value. The results are checked afterwards.
+A workload's time runs from its first submission until the driver has every result as a Python value. The results are
+checked afterwards.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ SWEEP_SECONDS = 0.01 if QUICK else 0.2
 
 
 def burn(seconds: float, *before: int) -> int:
-    """Uses that much CPU time, so time without a CPU does not count as work. Returns the length of the longest chain of tasks up to this one."""
+    """Uses that much CPU time, so time without a CPU does not count as work.
+
+    Returns the length of the longest chain of tasks up to this one.
+    """
     end = time.thread_time() + seconds
     while time.thread_time() < end:
         pass
@@ -109,7 +113,8 @@ class Dask:
         self.client = Client(self.cluster)
 
     def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
-        if function is score:  # Dask searches every part of a direct argument for futures, so it recommends scatter for large arguments.
+        # Dask searches every part of a direct argument for futures, so it recommends scatter for large arguments.
+        if function is score:
             arguments = self.client.scatter(arguments, hash=False)
         return self.client.gather(self.client.map(function, arguments, pure=False))
 
@@ -208,12 +213,21 @@ SYSTEMS: dict[str, Callable[[], System]] = {
 
 
 def usage() -> dict[str, float]:
-    """Returns the CPU seconds of the driver, of Mobula's node and of all other processes below the driver, and their context switches."""
+    """Returns the CPU seconds and the context switches of three groups of processes.
+
+    They are the driver, Mobula's node, and all other processes below the driver.
+    """
     totals = dict.fromkeys(("driver", "node", "workers", "switches"), 0.0)
     processes = [Path(f"/proc/{os.getpid()}")]
     for process in processes:  # the list grows meanwhile
         with suppress(OSError):  # the process or a thread has exited
-            role = "driver" if process is processes[0] else "workers" if "python" in (process / "exe").readlink().name else "node"
+            role = (
+                "driver"
+                if process is processes[0]
+                else "workers"
+                if "python" in (process / "exe").readlink().name
+                else "node"
+            )
             for thread in (process / "task").iterdir():
                 nanoseconds, _, switches = map(int, (thread / "schedstat").read_text().split())
                 totals[role] += nanoseconds / 1e9
@@ -234,7 +248,9 @@ def timed(tasks: int, work: Callable[[], Any], expected: Callable[[], Any]) -> d
     return {"seconds": seconds, **{name: (after[name] - before[name]) / tasks for name in after}}
 
 
-def independent(system: System, tasks: int, seconds: float, function: Callable[[float], int] = burn) -> dict[str, float]:
+def independent(
+    system: System, tasks: int, seconds: float, function: Callable[[float], int] = burn
+) -> dict[str, float]:
     return timed(tasks, lambda: system.map(function, [seconds] * tasks), lambda: [1] * tasks)
 
 
@@ -254,7 +270,9 @@ def dicts(system: System, tasks: int, size: int) -> dict[str, float]:
     return timed(tasks, lambda: system.map(score, batches), lambda: list(map(score, batches)))
 
 
-def smallest_efficient_task(system: System, pattern: Callable[[System, int, float], dict[str, float]]) -> dict[str, float]:
+def smallest_efficient_task(
+    system: System, pattern: Callable[[System, int, float], dict[str, float]]
+) -> dict[str, float]:
     """Returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks.
 
     It halves or doubles the length until the efficiency crosses 50 %, and interpolates between the last two lengths.

@@ -19,7 +19,8 @@ const _ = stub.V3
 
 // BurnRemote submits Burn as a task and returns at once.
 //
-// Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest chain of tasks up to this one.
+// Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest
+// chain of tasks up to this one.
 func BurnRemote(ctx context.Context, d time.Duration, left, right int, opts ...mobula.Option) mobula.Ref[int] {
 	call := stub.NewCall(ctx, mobulaFuncs.Burn, 3, opts)
 	stub.Arg(call, d)
@@ -199,7 +200,7 @@ func _() {
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/workloads", `
 {"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/workloads","name":"workloads","doc":"Command workloads runs the workloads of measure.py in Go. Its arguments are their names.","functions":[
-{"name":"Burn","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Burn","doc":"Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest chain of tasks up to this one.","parameters":[{"name":"d","type":{"kind":"KIND_DURATION"}},{"name":"left","type":{"kind":"KIND_INT","bits":64}},{"name":"right","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Burn","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Burn","doc":"Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest\nchain of tasks up to this one.","parameters":[{"name":"d","type":{"kind":"KIND_DURATION"}},{"name":"left","type":{"kind":"KIND_INT","bits":64}},{"name":"right","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Score","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Score","doc":"Score returns the records with their scores.","parameters":[{"name":"records","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Record"}}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Record"}}}]}],"actors":[
 {"name":"Simulator","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Simulator","doc":"Simulator is an actor that is stepped by one call at a time.","constructors":[
 {"name":"NewSimulator","id":"github.com/mobula-dev/mobula/tests/bench/workloads.NewSimulator","doc":"NewSimulator returns a simulator at position 0."}],"methods":[

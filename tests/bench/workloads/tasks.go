@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest chain of tasks up to this one.
+// Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest
+// chain of tasks up to this one.
 //
 //mobula:remote
 func Burn(d time.Duration, left, right int) (int, error) {

@@ -16,7 +16,8 @@ type Config struct {
 	Target string
 	// Seed decides, with the number of a connection, when that connection is cut.
 	Seed uint64
-	// CutBytes and CutEvery are the mean number of bytes, in both directions, and the mean time after which a connection is cut.
+	// CutBytes and CutEvery are the mean number of bytes, in both directions, and the mean time after which a
+	// connection is cut.
 	CutBytes int64
 	CutEvery time.Duration
 	// Delay is the mean time for which the bytes of each read are held back.

@@ -33,7 +33,9 @@ func (c *Client) RegisterService(_ *grpc.ServiceDesc, service any) {
 }
 
 // ApplyCommands implements mobulav1.ControlPlaneServiceClient.
-func (c *Client) ApplyCommands(ctx context.Context, q *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+func (c *Client) ApplyCommands(
+	ctx context.Context, q *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ApplyCommandsResponse, error) {
 	answer, err := c.server.ApplyCommands(ctx, q)
 	if c.LostAnswers.Add(-1) >= 0 {
 		return nil, status.Error(codes.Unavailable, "the answer was lost")
@@ -42,12 +44,16 @@ func (c *Client) ApplyCommands(ctx context.Context, q *mobulav1.ApplyCommandsReq
 }
 
 // GetRecords implements mobulav1.ControlPlaneServiceClient.
-func (c *Client) GetRecords(ctx context.Context, q *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
+func (c *Client) GetRecords(
+	ctx context.Context, q *mobulav1.GetRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.GetRecordsResponse, error) {
 	return c.server.GetRecords(ctx, q)
 }
 
 // ListRecords implements mobulav1.ControlPlaneServiceClient.
-func (c *Client) ListRecords(ctx context.Context, q *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
+func (c *Client) ListRecords(
+	ctx context.Context, q *mobulav1.ListRecordsRequest, _ ...grpc.CallOption,
+) (*mobulav1.ListRecordsResponse, error) {
 	if c.Down.Load() {
 		return nil, status.Error(codes.Unavailable, "there is no leader")
 	}
@@ -57,7 +63,8 @@ func (c *Client) ListRecords(ctx context.Context, q *mobulav1.ListRecordsRequest
 // New returns the client of a control plane that is closed after the test.
 func New(t *testing.T) *Client {
 	t.Helper()
-	plane, err := controlplane.Open(t.Context(), controlplane.Config{InMemory: true, Logger: slog.New(slog.DiscardHandler)})
+	plane, err := controlplane.Open(t.Context(),
+		controlplane.Config{InMemory: true, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,17 +19,20 @@ import (
 )
 
 const (
-	// aloneLimit is how long a test may take in its own process before it is taken for a hang, unless it says so itself.
+	// aloneLimit is how long a test may take in its own process before it is taken for a hang, unless it says so
+	// itself.
 	aloneLimit = 4 * time.Minute
-	// goneLimit is how long the processes of a test may outlive it. They are gone in a tenth of a second, unless the machine is busy.
+	// goneLimit is how long the processes of a test may outlive it. They are gone in a tenth of a second, unless the
+	// machine is busy.
 	goneLimit = WaitLimit
 )
 
 // marks makes the marks of one process's tests differ.
 var marks atomic.Uint64
 
-// Alone runs body as this test, in a process of its own: one process has one session, and leaks can be told only where nothing else
-// runs. When the body is over, its process must be as it was before, and when that has ended nothing that it started may be left.
+// Alone runs body as this test, in a process of its own: one process has one session, and leaks can be told only where
+// nothing else runs. When the body is over, its process must be as it was before, and when that has ended nothing that
+// it started may be left.
 func Alone(t *testing.T, body func()) {
 	t.Helper()
 	AloneFor(t, aloneLimit, body)
@@ -45,7 +48,8 @@ func AloneFor(t *testing.T, most time.Duration, body func()) {
 		checkWasRemote(t)
 		return
 	}
-	dir, err := os.MkdirTemp("", "mh") //nolint:usetesting // Not t.TempDir: sockets are made below, and their paths must be short
+	//nolint:usetesting // Not t.TempDir: sockets are made below, and their paths must be short
+	dir, err := os.MkdirTemp("", "mh")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,8 +109,8 @@ func only(name string) string {
 	return strings.Join(parts, "/")
 }
 
-// shorten drops most of what each worker printed, and the idle goroutines of crash reports: crashes are what many tests are about, and
-// their goroutines fill pages.
+// shorten drops most of what each worker printed, and the idle goroutines of crash reports: crashes are what many tests
+// are about, and their goroutines fill pages.
 func shorten(output []byte) []byte {
 	const most = 8
 	printed := map[string]int{}
@@ -114,7 +118,8 @@ func shorten(output []byte) []byte {
 	var kept []byte
 	for line := range bytes.Lines(output) {
 		text := bytes.TrimSpace(line)
-		if source, _, ok := bytes.Cut(text, []byte(") ")); ok && bytes.HasPrefix(source, []byte("(")) && bytes.Contains(source, []byte(" pid=")) {
+		if source, _, ok := bytes.Cut(text, []byte(") ")); ok && bytes.HasPrefix(source, []byte("(")) &&
+			bytes.Contains(source, []byte(" pid=")) {
 			if printed[string(source)]++; printed[string(source)] > most {
 				continue
 			}
@@ -187,7 +192,8 @@ func checkLeaks(t *testing.T, before []string, running goleak.Option) {
 		}
 	}
 	var leaked error
-	if !wait.Within(goneLimit).Poll(func() bool { leaked = goleak.Find(running); return leaked == nil }) { // Find itself waits for less than a second.
+	// Find itself waits for less than a second.
+	if !wait.Within(goneLimit).Poll(func() bool { leaked = goleak.Find(running); return leaked == nil }) {
 		t.Errorf("goroutines are left: %v", leaked)
 	}
 	var after []string

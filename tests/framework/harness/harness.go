@@ -1,7 +1,9 @@
-// Package harness runs tests against real processes: drivers, nodes and workers, each of which is the test's own executable.
+// Package harness runs tests against real processes: drivers, nodes and workers, each of which is the test's own
+// executable.
 //
 //   - Alone runs a test in a process of its own, so that it may open a session, and is checked for leaks of its own.
-//   - Open opens a session with an embedded node; StartNode starts a node as a process that the test knows, and may kill.
+//   - Open opens a session with an embedded node; StartNode starts a node as a process that the test knows, and may
+//     kill.
 //   - StartDriver runs a program of the test (see Main) as a driver that may be killed or stopped.
 //   - Package gate lets a test hold, release and count what runs elsewhere.
 //
@@ -34,14 +36,15 @@ const (
 // nodeProgram is the program that StartNode runs.
 const nodeProgram = "node"
 
-// WaitLimit is how long the harness waits for what must happen. It is far above what anything takes, also with the race detector on a
-// busy machine: a test that meets it has found a hang.
+// WaitLimit is how long the harness waits for what must happen. It is far above what anything takes, also with the race
+// detector on a busy machine: a test that meets it has found a hang.
 const WaitLimit = wait.Limit
 
 // Program is what a child process of a test does in place of tests. What it writes to out is for Process.Line.
 type Program func(ctx context.Context, input string, out io.Writer) error
 
-// Main is what TestMain calls: it runs the package's tests, or the program that this process was started for, and returns the exit code.
+// Main is what TestMain calls: it runs the package's tests, or the program that this process was started for, and
+// returns the exit code.
 func Main(m *testing.M, programs map[string]Program) int {
 	name := os.Getenv(envProgram)
 	if name == "" && os.Getenv(envAlone) != "" {
@@ -68,7 +71,8 @@ func Main(m *testing.M, programs map[string]Program) int {
 	return 0
 }
 
-// Open opens a session that ends with the test, on a node of its own unless an option names an address. Its workers carry the test's mark.
+// Open opens a session that ends with the test, on a node of its own unless an option names an address. Its workers
+// carry the test's mark.
 func Open(t *testing.T, options ...mobula.InitOption) context.Context {
 	t.Helper()
 	ctx, stop := OpenUntil(t, options...)
@@ -80,7 +84,9 @@ func Open(t *testing.T, options ...mobula.InitOption) context.Context {
 func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, func()) {
 	t.Helper()
 	name, value, _ := strings.Cut(raceExit, "=")
-	with := []mobula.InitOption{mobula.WithCPUs(2), mobula.WithWorkerEnv(envMark, os.Getenv(envMark)), mobula.WithWorkerEnv(name, value)}
+	with := []mobula.InitOption{
+		mobula.WithCPUs(2), mobula.WithWorkerEnv(envMark, os.Getenv(envMark)), mobula.WithWorkerEnv(name, value),
+	}
 	with = append(with, options...)
 	stopRemote := func() {}
 	if remoteBuild {
@@ -156,7 +162,8 @@ func HasKind(t *testing.T, err error, kind mobula.ErrorKind) {
 // Kind checks that err is an error of that kind and returns it.
 func Kind(t *testing.T, err error, kind mobula.ErrorKind) *mobula.Error {
 	t.Helper()
-	e, ok := err.(*mobula.Error) //nolint:errorlint // Not one inside another: it is what functions of the API fail with.
+	//nolint:errorlint // Not one inside another: it is what functions of the API fail with.
+	e, ok := err.(*mobula.Error)
 	if !ok {
 		t.Fatalf("error is a %T, want *mobula.Error: %v", err, err)
 	}

@@ -34,7 +34,8 @@ type Process struct {
 	stderr bytes.Buffer
 }
 
-// StartDriver runs the named program of Main as a child, with variables added to its environment. It ends with the test at the latest.
+// StartDriver runs the named program of Main as a child, with variables added to its environment. It ends with the test
+// at the latest.
 func StartDriver(t *testing.T, program, input string, env ...string) *Process {
 	t.Helper()
 	cmd := exec.Command(executable)
@@ -96,7 +97,8 @@ func (p *Process) Stderr() string {
 	return p.stderr.String()
 }
 
-// Said checks that the process has complained in those words, and takes the lines away that have them: what is left over is a failure of the test.
+// Said checks that the process has complained in those words, and takes the lines away that have them: what is left
+// over is a failure of the test.
 func (p *Process) Said(t *testing.T, words string) {
 	t.Helper()
 	p.mu.Lock()
@@ -134,7 +136,8 @@ func (p *Process) Line(t *testing.T) string {
 		case <-time.After(WaitLimit): // its last line may still be on its way
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			t.Fatalf("process %d ended (%v) and printed nothing more; standard error:\n%s", p.PID(), p.cmd.ProcessState, p.stderr.Bytes())
+			t.Fatalf("process %d ended (%v) and printed nothing more; standard error:\n%s", p.PID(),
+				p.cmd.ProcessState, p.stderr.Bytes())
 		}
 	}
 	return ""
@@ -180,8 +183,8 @@ type Node struct {
 	Join *agent.Join
 }
 
-// StartNode starts a node that ends with the test. cfg.Dir is chosen when it is empty. With cfg.Listen others can join it, and with the Join of such a
-// node in cfg it joins that one.
+// StartNode starts a node that ends with the test. cfg.Dir is chosen when it is empty. With cfg.Listen others can join
+// it, and with the Join of such a node in cfg it joins that one.
 func StartNode(t *testing.T, cfg agent.Config) *Node {
 	t.Helper()
 	if cfg.Dir == "" {
@@ -196,7 +199,8 @@ func StartNode(t *testing.T, cfg agent.Config) *Node {
 	n.Address, n.Join = says.Address, says.Join
 	t.Cleanup(func() { // after the sessions that the test has opened since
 		if Alive(p.PID()) && !t.Failed() {
-			CheckEmpty(t, n.Address, runtime.GC) // An earlier session is still open, and releases only the refs that are collected.
+			// An earlier session is still open, and releases only the refs that are collected.
+			CheckEmpty(t, n.Address, runtime.GC)
 		}
 	})
 	return n

@@ -119,7 +119,8 @@ func descriptors(t *testing.T) []string {
 		if err != nil {
 			continue // the listing's own
 		}
-		if to == "anon_inode:[eventpoll]" || to == "anon_inode:[eventfd]" || strings.HasPrefix(to, "/proc/") || strings.HasPrefix(to, "/sys/") {
+		if to == "anon_inode:[eventpoll]" || to == "anon_inode:[eventfd]" || strings.HasPrefix(to, "/proc/") ||
+			strings.HasPrefix(to, "/sys/") {
 			continue
 		}
 		open = append(open, e.Name()+"="+to)

@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// Raw is a client of one test that speaks the session protocol by hand, and may say what no client says. Its methods are for one
-// goroutine; what goes wrong with them fails the test.
+// Raw is a client of one test that speaks the session protocol by hand, and may say what no client says. Its methods
+// are for one goroutine; what goes wrong with them fails the test.
 type Raw struct {
 	*wire.Conn
 	t      *testing.T
@@ -55,9 +55,23 @@ func (r *Raw) Hello(executable *os.File, change func(*mobulav1.Hello)) {
 		r.t.Fatal(err)
 	}
 	h := &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion, Build: "raw", Role: mobulav1.Role_ROLE_DRIVER, Secret: secret, Pid: int32(os.Getpid()),
-		Language: mobulav1.Language_LANGUAGE_GO, Program: "raw", ResultCreditBytes: 1 << 20, HasExecutable: executable != nil,
-		WorkerEnv: map[string]string{envMark: os.Getenv(envMark)},
+		ProtocolVersion: wire.ProtocolVersion,
+
+		Build: "raw",
+
+		Role: mobulav1.Role_ROLE_DRIVER,
+
+		Secret: secret,
+
+		Pid:      int32(os.Getpid()),
+		Language: mobulav1.Language_LANGUAGE_GO,
+
+		Program: "raw",
+
+		ResultCreditBytes: 1 << 20,
+
+		HasExecutable: executable != nil,
+		WorkerEnv:     map[string]string{envMark: os.Getenv(envMark)},
 	}
 	if change != nil {
 		change(h)
@@ -120,7 +134,8 @@ func (r *Raw) Enter(change func(*mobulav1.Hello)) *Raw {
 	return r
 }
 
-// Refused reads until the node refuses the client or ends the connection, and returns its reason; nil when it gave none.
+// Refused reads until the node refuses the client or ends the connection, and returns its reason; nil when it gave
+// none.
 func (r *Raw) Refused() *mobulav1.ErrorValue {
 	r.t.Helper()
 	var reason *mobulav1.ErrorValue

@@ -21,8 +21,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 )
 
-// In a build with the tag remote, every node of StartNode has a gateway, and Open makes the test a remote driver. If envRemote is "cut", a proxy
-// also cuts and delays the connection. "make remote-test" runs both.
+// In a build with the tag remote, every node of StartNode has a gateway, and Open makes the test a remote driver. If
+// envRemote is "cut", a proxy also cuts and delays the connection. "make remote-test" runs both.
 const envRemote = "MOBULA_TEST_REMOTE"
 
 // wasRemote says whether this process has opened a remote session.
@@ -53,8 +53,8 @@ func Setenv(t *testing.T, name, value string) {
 	}
 }
 
-// remoteAddress returns the option that leads through a gateway to the node that the options name or describe. The caller calls stop after it has
-// closed the session.
+// remoteAddress returns the option that leads through a gateway to the node that the options name or describe. The
+// caller calls stop after it has closed the session.
 func remoteAddress(t *testing.T, options []mobula.InitOption) (_ mobula.InitOption, stop func()) {
 	t.Helper()
 	address, cfg := nodeOf(options)
@@ -72,7 +72,9 @@ func remoteAddress(t *testing.T, options []mobula.InitOption) (_ mobula.InitOpti
 	if os.Getenv(envRemote) != "cut" {
 		return mobula.WithAddress("mobula://" + hostPort), sync.OnceFunc(stopNode)
 	}
-	proxy, err := cutproxy.Start(cutproxy.Config{Target: hostPort, Seed: 1, CutBytes: 4 << 20, CutEvery: 300 * time.Millisecond, Delay: time.Millisecond})
+	proxy, err := cutproxy.Start(cutproxy.Config{
+		Target: hostPort, Seed: 1, CutBytes: 4 << 20, CutEvery: 300 * time.Millisecond, Delay: time.Millisecond,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +86,8 @@ func remoteAddress(t *testing.T, options []mobula.InitOption) (_ mobula.InitOpti
 	})
 }
 
-// linkExecutable puts this program where a gateway keeps the executables that it has received. Uploading it would take longer than most tests do.
+// linkExecutable puts this program where a gateway keeps the executables that it has received. Uploading it would take
+// longer than most tests do.
 func linkExecutable(nodeDir string) error {
 	path, err := os.Executable()
 	if err != nil {
@@ -109,7 +112,8 @@ func linkExecutable(nodeDir string) error {
 func startOwnNode(t *testing.T, cfg agent.Config) (address string, stop func()) {
 	t.Helper()
 	var err error
-	if cfg.Dir, err = os.MkdirTemp("", "mobula-node-"); err != nil { //nolint:usetesting // The paths of sockets must be short.
+	//nolint:usetesting // The paths of sockets must be short.
+	if cfg.Dir, err = os.MkdirTemp("", "mobula-node-"); err != nil {
 		t.Fatal(err)
 	}
 	node := StartNode(t, cfg)
@@ -122,7 +126,8 @@ func startOwnNode(t *testing.T, cfg agent.Config) (address string, stop func()) 
 	}
 }
 
-// nodeOf returns what options say about the node. It needs reflection, because package mobula does not export the type that its options change.
+// nodeOf returns what options say about the node. It needs reflection, because package mobula does not export the type
+// that its options change.
 func nodeOf(options []mobula.InitOption) (address string, cfg agent.Config) {
 	pointer := reflect.New(reflect.TypeFor[mobula.InitOption]().In(0).Elem())
 	for _, option := range options {
@@ -130,8 +135,11 @@ func nodeOf(options []mobula.InitOption) (address string, cfg agent.Config) {
 	}
 	field := pointer.Elem().FieldByName
 	cfg = agent.Config{
-		CPUs: field("cpus").Float(), Memory: field("memory").Int(), StoreBytes: field("storeBytes").Uint(), SpillDir: field("spillDir").String(),
-		Resources: make(map[string]float64),
+		CPUs:       field("cpus").Float(),
+		Memory:     field("memory").Int(),
+		StoreBytes: field("storeBytes").Uint(),
+		SpillDir:   field("spillDir").String(),
+		Resources:  make(map[string]float64),
 	}
 	for name, n := range field("resources").Seq2() {
 		cfg.Resources[name.String()] = n.Float()

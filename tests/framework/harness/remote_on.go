@@ -14,11 +14,12 @@ import (
 
 const remoteBuild = true
 
-// addGateway makes a node serve its HTTP port, as "mobula up" does. A driver cannot tell a killed node from a network that is down, so the
-// grace period is shortened to less than WaitLimit.
+// addGateway makes a node serve its HTTP port, as "mobula up" does. A driver cannot tell a killed node from a network
+// that is down, so the grace period is shortened to less than WaitLimit.
 func addGateway(cfg *agent.Config) {
 	_ = os.Setenv("MOBULA_RECONNECT_GRACE_SECONDS", "10") // It fails only for an invalid name.
 	workDir, _ := os.Getwd()                              // Without one, workers start in a scratch directory.
 	cfg.Dashboard.Serve = true
-	cfg.OpenDashboard = new(httpapi.Config).Opener(dashboard.OpenBehind, []httproute.Open{gateway.Config{WorkDir: workDir}.Open})
+	cfg.OpenDashboard = new(httpapi.Config).Opener(dashboard.OpenBehind,
+		[]httproute.Open{gateway.Config{WorkDir: workDir}.Open})
 }

@@ -67,7 +67,8 @@ func leftover(s *mobulav1.GetStatusResponse) string {
 	return left
 }
 
-// CheckEmpty waits until a node has nothing of its sessions any more but the sessions. prepare, which may be nil, runs repeatedly meanwhile.
+// CheckEmpty waits until a node has nothing of its sessions any more but the sessions. prepare, which may be nil, runs
+// repeatedly meanwhile.
 func CheckEmpty(t *testing.T, address string, prepare func()) {
 	t.Helper()
 	var left string

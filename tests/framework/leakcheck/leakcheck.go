@@ -10,8 +10,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// exitLimit is how long the goroutines of the last test may take to return. goleak alone waits for less than half a second, which a single
-// system call can exceed on a busy machine.
+// exitLimit is how long the goroutines of the last test may take to return. goleak alone waits for less than half a
+// second, which a single system call can exceed on a busy machine.
 const exitLimit = 10 * time.Second
 
 // Main runs the tests, and exits with a failure if a goroutine is left. It is the body of a TestMain.

@@ -1,5 +1,5 @@
-// Package otlp is an OpenTelemetry collector inside a test's process: it takes spans over OTLP on loopback, by gRPC and by HTTP, and
-// lets the test wait for them and look them up.
+// Package otlp is an OpenTelemetry collector inside a test's process: it takes spans over OTLP on loopback, by gRPC and
+// by HTTP, and lets the test wait for them and look them up.
 //
 //	collector := otlp.Start(t)
 //	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.Endpoint())
@@ -91,7 +91,8 @@ func listen(tb testing.TB) net.Listener {
 // Endpoint returns the collector's URL for OTLP over gRPC, as OTEL_EXPORTER_OTLP_ENDPOINT wants it.
 func (c *Collector) Endpoint() string { return "http://" + c.grpcAddress }
 
-// HTTPEndpoint returns the collector's URL for OTLP over HTTP; set OTEL_EXPORTER_OTLP_PROTOCOL to "http/protobuf" with it.
+// HTTPEndpoint returns the collector's URL for OTLP over HTTP; set OTEL_EXPORTER_OTLP_PROTOCOL to "http/protobuf" with
+// it.
 func (c *Collector) HTTPEndpoint() string { return "http://" + c.httpAddress }
 
 // Spans returns what came so far.
@@ -108,7 +109,8 @@ func (c *Collector) Header(name string) []string {
 	return c.headers.Get(name)
 }
 
-// Wait waits until the spans that came so far are enough, and returns them. When ctx ends first, the error shows what came.
+// Wait waits until the spans that came so far are enough, and returns them. When ctx ends first, the error shows what
+// came.
 func (c *Collector) Wait(ctx context.Context, enough func(Spans) bool) (Spans, error) {
 	for {
 		c.mu.Lock()
@@ -142,8 +144,8 @@ func (c *Collector) Stall() (resume func()) {
 	})
 }
 
-// Restart closes all connections, and closes the next attempts connections as soon as they arrive. Clients see a collector that restarts,
-// but the collector keeps its ports, so no other test can take them.
+// Restart closes all connections, and closes the next attempts connections as soon as they arrive. Clients see a
+// collector that restarts, but the collector keeps its ports, so no other test can take them.
 func (c *Collector) Restart(attempts int) { c.outage.begin(attempts) }
 
 // Refuse makes every request fail with err, over gRPC with its status code; nil takes spans again.
@@ -163,7 +165,9 @@ func (c *Collector) Answer(reply func(context.Context) error) {
 }
 
 // Export takes one batch over gRPC; the exporter calls it.
-func (c *Collector) Export(ctx context.Context, req *collectorpb.ExportTraceServiceRequest) (*collectorpb.ExportTraceServiceResponse, error) {
+func (c *Collector) Export(
+	ctx context.Context, req *collectorpb.ExportTraceServiceRequest,
+) (*collectorpb.ExportTraceServiceResponse, error) {
 	headers, _ := metadata.FromIncomingContext(ctx)
 	if err := c.take(ctx, headers, req); err != nil {
 		return nil, err
@@ -173,7 +177,8 @@ func (c *Collector) Export(ctx context.Context, req *collectorpb.ExportTraceServ
 
 // ServeHTTP takes one batch over HTTP; the exporter calls it.
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodPost || r.URL.Path != "/v1/traces" || r.Header.Get("Content-Type") != "application/x-protobuf" {
+	if r.Method != http.MethodPost || r.URL.Path != "/v1/traces" ||
+		r.Header.Get("Content-Type") != "application/x-protobuf" {
 		http.Error(w, "want POST /v1/traces with application/x-protobuf", http.StatusNotFound)
 		return
 	}

@@ -95,8 +95,8 @@ func (s Spans) Children(of Span) Spans {
 	return children
 }
 
-// Tree draws the spans: a line with the name of each, children below their parent and two spaces further right, the earliest first.
-// A span whose parent is not there stands at the left. A test compares it with what it wants.
+// Tree draws the spans: a line with the name of each, children below their parent and two spaces further right, the
+// earliest first. A span whose parent is not there stands at the left. A test compares it with what it wants.
 func (s Spans) Tree() string {
 	roots := s.Where(func(span Span) bool {
 		_, ok := s.Parent(span)
@@ -150,7 +150,9 @@ func decodeSpan(p *tracepb.Span) Span {
 		Message:    p.GetStatus().GetMessage(),
 	}
 	for _, e := range p.GetEvents() {
-		span.Events = append(span.Events, Event{e.GetName(), moment(e.GetTimeUnixNano()), attributes(e.GetAttributes())})
+		span.Events = append(span.Events, Event{
+			e.GetName(), moment(e.GetTimeUnixNano()), attributes(e.GetAttributes()),
+		})
 	}
 	for _, l := range p.GetLinks() {
 		span.Links = append(span.Links, hex.EncodeToString(l.GetTraceId())+"/"+hex.EncodeToString(l.GetSpanId()))

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// Parse returns the metrics of a page by name. Besides the parser's checks it makes those of a Prometheus server and its queries: no
-// series appears twice, and the buckets of a histogram increase up to +Inf.
+// Parse returns the metrics of a page by name. Besides the parser's checks it makes those of a Prometheus server and
+// its queries: no series appears twice, and the buckets of a histogram increase up to +Inf.
 func Parse(text string) (map[string]*dto.MetricFamily, error) {
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Limit is how long a test waits by default. Even on a busy machine and under the race detector, only a hang takes that long.
+// Limit is how long a test waits by default. Even on a busy machine and under the race detector, only a hang takes that
+// long.
 const Limit = time.Minute
 
 // shortestPause and longestPause limit the pause between two polls.
@@ -19,7 +20,8 @@ const shortestPause, longestPause = time.Millisecond, 100 * time.Millisecond
 // Poller polls conditions on the goroutine of its caller.
 type Poller struct {
 	limit time.Duration
-	pause time.Duration // If it is zero, the pause grows with the time that has passed, and with the cost of the condition.
+	// If it is zero, the pause grows with the time that has passed, and with the cost of the condition.
+	pause time.Duration
 }
 
 // Within returns a Poller with another limit than Limit.
@@ -28,7 +30,8 @@ func Within(limit time.Duration) Poller { return Poller{limit: limit} }
 // Every returns a Poller with a fixed pause, for simulations whose course depends on the times of the polls.
 func Every(pause time.Duration) Poller { return Poller{limit: Limit, pause: pause} }
 
-// Until waits until a condition holds, and fails the test after Limit. The text what completes the sentence "Wait until".
+// Until waits until a condition holds, and fails the test after Limit. The text what completes the sentence "Wait
+// until".
 func Until(tb testing.TB, what string, holds func() bool) {
 	tb.Helper()
 	Within(Limit).Until(tb, what, holds)

@@ -22,7 +22,8 @@ func TestAConditionMustHoldWithinTheLimit(t *testing.T) {
 			r, start := &recorder{TB: t}, time.Now()
 			Until(r, "it is late", func() bool { return time.Since(start) >= after })
 			if r.failure != want || time.Since(start) != min(after, Limit) {
-				t.Errorf("a condition that holds after %v gives %q after %v, want %q", after, r.failure, time.Since(start), want)
+				t.Errorf("a condition that holds after %v gives %q after %v, want %q", after, r.failure,
+					time.Since(start), want)
 			}
 		}
 	})

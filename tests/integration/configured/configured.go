@@ -1,5 +1,5 @@
-// Package configured is a program whose workers have a set-up function. Such a function applies to a whole executable, so its tests are apart
-// from the other integration tests.
+// Package configured is a program whose workers have a set-up function. Such a function applies to a whole executable,
+// so its tests are apart from the other integration tests.
 package configured
 
 import (

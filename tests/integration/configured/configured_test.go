@@ -58,7 +58,8 @@ func (e events) await(t *testing.T, event string) {
 // twoNodes starts a cluster whose second node has the resource far.
 func twoNodes(t *testing.T) *cluster.Cluster {
 	t.Helper()
-	nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1}, cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 9}})
+	nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1},
+		cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 9}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,15 +74,18 @@ func TestAWorkerIsSetUpOnceAndTornDown(t *testing.T) {
 	defer stop()
 	for range 3 {
 		secret, environment := SecretRemote(ctx)
-		if got := harness.Get(t, secret); got != "swordfish" || strings.Contains(strings.Join(harness.Get(t, environment), " "), "GO_SETUP") {
+		if got := harness.Get(t, secret); got != "swordfish" ||
+			strings.Contains(strings.Join(harness.Get(t, environment), " "), "GO_SETUP") {
 			t.Errorf("the secret is %q, or subprocesses inherit it", got)
 		}
 	}
-	if err := harness.Failure(t, RefusedRemote(ctx), mobula.TaskFailed); !errors.Is(err, ErrRefused) || err.Message != "attempt 1: refused" ||
+	if err := harness.Failure(t, RefusedRemote(ctx), mobula.TaskFailed); !errors.Is(err, ErrRefused) ||
+		err.Message != "attempt 1: refused" ||
 		err.Execution != mobula.NotExecuted {
 		t.Errorf("a refused call fails with %v", err)
 	}
-	if err := harness.Failure(t, SkippedRemote(ctx), mobula.TaskFailed); !strings.Contains(err.Message, "a middleware has returned nil") {
+	if err := harness.Failure(t, SkippedRemote(ctx), mobula.TaskFailed); !strings.Contains(err.Message,
+		"a middleware has returned nil") {
 		t.Errorf("a skipped call fails with %v", err)
 	}
 	e.expect(t, "set up")
@@ -128,10 +132,12 @@ func TestAFailedSetupFailsCallsUntilItSucceeds(t *testing.T) {
 	ctx := harness.Open(t, mobula.WithAddress(twoNodes(t).Address()), WithSetup(Config{Needs: needs}))
 	far := mobula.Resource("far", 1)
 	err := harness.Failure(t, HalveRemote(ctx, 2), mobula.WorkerStart)
-	if !errors.Is(err, fs.ErrNotExist) || err.Execution != mobula.NotExecuted || !strings.Contains(err.Message, "configured.Setup failed: stat "+needs) {
+	if !errors.Is(err, fs.ErrNotExist) || err.Execution != mobula.NotExecuted ||
+		!strings.Contains(err.Message, "configured.Setup failed: stat "+needs) {
 		t.Errorf("the call fails with %v", err)
 	}
-	if err := harness.Failure(t, HalveRemote(ctx, 2, far), mobula.WorkerStart); !strings.Contains(err.Error(), "configured.Setup failed") {
+	if err := harness.Failure(t, HalveRemote(ctx, 2, far), mobula.WorkerStart); !strings.Contains(err.Error(),
+		"configured.Setup failed") {
 		t.Errorf("on another node, the call fails with %v", err)
 	}
 	if err := os.WriteFile(needs, nil, 0o600); err != nil {
@@ -154,7 +160,8 @@ func TestACallThatWaitsForTheSetupCanBeCancelled(t *testing.T) {
 
 func TestAConfigurationThatIsTooLargeIsRefused(t *testing.T) {
 	t.Parallel()
-	if _, _, err := mobula.Init(t.Context(), WithSetup(Config{Secret: strings.Repeat("x", 1<<16)})); err == nil || !strings.Contains(err.Error(), "the limit is") {
+	if _, _, err := mobula.Init(t.Context(), WithSetup(Config{Secret: strings.Repeat("x", 1<<16)})); err == nil ||
+		!strings.Contains(err.Error(), "the limit is") {
 		t.Errorf("Init returns %v", err)
 	}
 }
@@ -185,11 +192,14 @@ func TestStopWaitsForCloseAndShowsItsError(t *testing.T) {
 
 func TestAnIsolatedActorIsClosedAtEveryOrderlyEnd(t *testing.T) {
 	t.Parallel()
-	for _, end := range []string{"ExitActor", "the end of the job", "the exit of a driver with a detached actor", "the shutdown of the node"} {
+	for _, end := range []string{
+		"ExitActor", "the end of the job", "the exit of a driver with a detached actor", "the shutdown of the node",
+	} {
 		t.Run(end, func(t *testing.T) {
 			t.Parallel()
 			e, nodes := newEvents(t), twoNodes(t)
-			ctx, stop := harness.OpenUntil(t, mobula.WithAddress(nodes.Address()), WithSetup(Config{Events: e}), mobula.WithOutput(nil))
+			ctx, stop := harness.OpenUntil(t, mobula.WithAddress(nodes.Address()), WithSetup(Config{Events: e}),
+				mobula.WithOutput(nil))
 			defer stop()
 			far := mobula.Resource("far", 1)
 			journal := NewJournalRemote(ctx, mobula.IsolateProcess(), far)
@@ -230,7 +240,8 @@ func TestAnIsolatedWorkerHasAThreadForEachCPU(t *testing.T) {
 	if got := harness.Get(t, ThreadsRemote(ctx, mobula.Env("GOMAXPROCS", "5"), mobula.CPU(2))); got != 5 {
 		t.Errorf("a task with GOMAXPROCS=5 has %d threads", got)
 	}
-	if got := harness.Get(t, NewJournalRemote(ctx, mobula.IsolateProcess(), mobula.CPU(2)).ThreadsRemote(ctx)); got != 2 {
+	if got := harness.Get(t,
+		NewJournalRemote(ctx, mobula.IsolateProcess(), mobula.CPU(2)).ThreadsRemote(ctx)); got != 2 {
 		t.Errorf("an actor with 2 CPUs has %d threads", got)
 	}
 }
@@ -263,7 +274,8 @@ func TestLogsArriveAsJSONAndSpansReachTheProgramsProvider(t *testing.T) {
 	if len(records) != 2 {
 		t.Fatalf("the records are %+v", records)
 	}
-	if r := records[0]; r.Task == "" || !strings.HasPrefix(short.ID(), r.Task) || r.Attempt != 1 || len(r.Trace) != 32 || r.Own.Text != "short" {
+	if r := records[0]; r.Task == "" || !strings.HasPrefix(short.ID(), r.Task) || r.Attempt != 1 ||
+		len(r.Trace) != 32 || r.Own.Text != "short" {
 		t.Errorf("the first record is %+v", r)
 	}
 	if r := records[1]; !strings.Contains(r.Msg, "too long") || !strings.Contains(r.Start, "task_id") {

@@ -404,7 +404,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/integration/configured", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/configured","name":"configured","doc":"Package configured is a program whose workers have a set-up function. Such a function applies to a whole executable, so its tests are apart\nfrom the other integration tests.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/configured","name":"configured","doc":"Package configured is a program whose workers have a set-up function. Such a function applies to a whole executable,\nso its tests are apart from the other integration tests.","functions":[
 {"name":"Greet","id":"github.com/mobula-dev/mobula/tests/integration/configured.Greet","doc":"Greet returns what the set-up function of another package has stored.","results":[{"type":{"kind":"KIND_STRING"}}]},
 {"name":"Halve","id":"github.com/mobula-dev/mobula/tests/integration/configured.Halve","doc":"Halve fails for an odd number. For a negative one, it runs until it is cancelled.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"cpu":"0.1"}},
 {"name":"Log","id":"github.com/mobula-dev/mobula/tests/integration/configured.Log","doc":"Log logs a text inside a span.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}]},

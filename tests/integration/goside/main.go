@@ -1,4 +1,5 @@
-// Goside is the program that serves Go functions and actors to the tests of the Python client: clients/python/tests/crosslanguage/test_crosslanguage.py.
+// Goside is the program that serves Go functions and actors to the tests of the Python client:
+// clients/python/tests/crosslanguage/test_crosslanguage.py.
 package main
 
 import (

@@ -688,7 +688,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/integration/goside", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/goside","name":"goside","doc":"Goside is the program that serves Go functions and actors to the tests of the Python client: clients/python/tests/crosslanguage/test_crosslanguage.py.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/goside","name":"goside","doc":"Goside is the program that serves Go functions and actors to the tests of the Python client:\nclients/python/tests/crosslanguage/test_crosslanguage.py.","functions":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/integration/goside.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Count","id":"github.com/mobula-dev/mobula/tests/integration/goside.Count","doc":"Count gives the numbers from 1 to n, and fails after them when that is below zero.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Crash","id":"github.com/mobula-dev/mobula/tests/integration/goside.Crash","doc":"Crash ends its process."},

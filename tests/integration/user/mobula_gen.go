@@ -473,7 +473,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/integration/user", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/user","name":"user","doc":"Package user is what the integration tests run remotely as users write it: contexts that are at hand, goroutines, errors of the standard library.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/user","name":"user","doc":"Package user is what the integration tests run remotely as users write it: contexts that are at hand, goroutines,\nerrors of the standard library.","functions":[
 {"name":"AskFor","id":"github.com/mobula-dev/mobula/tests/integration/user.AskFor","doc":"AskFor asks a friend and waits for the answer.","parameters":[{"name":"f","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Crash","id":"github.com/mobula-dev/mobula/tests/integration/user.Crash","doc":"Crash ends its process by a panic outside of the function's own goroutine.","options":{"max_retries":"0"}},
 {"name":"Leaves","id":"github.com/mobula-dev/mobula/tests/integration/user.Leaves","doc":"Leaves counts the leaves of a tree of that depth, each node a task. Nothing in it passes on a context.","parameters":[{"name":"depth","type":{"kind":"KIND_INT","bits":64}},{"name":"how","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},

@@ -1,4 +1,5 @@
-// Package user is what the integration tests run remotely as users write it: contexts that are at hand, goroutines, errors of the standard library.
+// Package user is what the integration tests run remotely as users write it: contexts that are at hand, goroutines,
+// errors of the standard library.
 package user
 
 import (

@@ -13,7 +13,8 @@ const (
 	NoteIsStuck = "is stuck"
 )
 
-// Note appends its number to a file. It then exits the process, ignores its context for a long time, or returns the number.
+// Note appends its number to a file. It then exits the process, ignores its context for a long time, or returns the
+// number.
 //
 //mobula:remote isolation=process
 func Note(path string, number int, behaviour string) (int, error) {

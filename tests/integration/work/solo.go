@@ -27,8 +27,8 @@ type Turn struct {
 // SoloTwice is the suffix of the file that a Solo creates if two incarnations run at the same time.
 const SoloTwice = ".twice"
 
-// NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it records that in a
-// second file.
+// NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it
+// records that in a second file.
 func NewSolo(ctx context.Context, path string) (*Solo, error) {
 	info, _ := mobula.Task(ctx)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)

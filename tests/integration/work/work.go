@@ -1,4 +1,5 @@
-// Package work is what the integration tests run remotely: small functions and actors, each of which can be made to go wrong in one way.
+// Package work is what the integration tests run remotely: small functions and actors, each of which can be made to go
+// wrong in one way.
 package work
 
 import (

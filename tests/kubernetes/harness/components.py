@@ -1,4 +1,7 @@
-"""Configures and starts the programs of a Kubernetes with one node: the control plane, containerd, the kubelet, kube-proxy and CoreDNS."""
+"""Configures and starts the programs of a Kubernetes with one node.
+
+They are the control plane, containerd, the kubelet, kube-proxy and CoreDNS.
+"""
 
 import json
 import os
@@ -7,7 +10,18 @@ import secrets
 import subprocess
 import tarfile
 
-from .layout import CHECKOUT, DEBIAN, ENVIRONMENT, KUBECONFIG, LOGS, NODE_IP, NODE_NAME, POD_NETWORK, SERVICE_NETWORK, STATE
+from .layout import (
+    CHECKOUT,
+    DEBIAN,
+    ENVIRONMENT,
+    KUBECONFIG,
+    LOGS,
+    NODE_IP,
+    NODE_NAME,
+    POD_NETWORK,
+    SERVICE_NETWORK,
+    STATE,
+)
 from .waiting import wait_for
 
 SANDBOX_IMAGE = "localhost/pause:1"
@@ -23,7 +37,9 @@ class Programs:
 
     def start(self, name: str, *arguments: str, **variables: str) -> None:
         with open(LOGS / f"{name}.log", "wb") as log:
-            self.processes[name] = subprocess.Popen([name, *arguments], env=ENVIRONMENT | variables, stdout=log, stderr=log)
+            self.processes[name] = subprocess.Popen(
+                [name, *arguments], env=ENVIRONMENT | variables, stdout=log, stderr=log
+            )
 
     def wait_until(self, what: str, *command: str) -> None:
         """Waits until a command succeeds, and fails at once if a program has exited."""
@@ -46,7 +62,9 @@ def start() -> dict[int, str]:
     start_controllers(programs)
     start_kubelet(programs)
     start_services(programs)
-    programs.wait_until("the node is ready", "kubectl", "wait", "--for=condition=Ready", "--timeout=10s", f"node/{NODE_NAME}")
+    programs.wait_until(
+        "the node is ready", "kubectl", "wait", "--for=condition=Ready", "--timeout=10s", f"node/{NODE_NAME}"
+    )
     programs.wait_until("the controllers run", "kubectl", "get", "serviceaccount/default")
     return {process.pid: name for name, process in programs.processes.items()}
 
@@ -67,7 +85,12 @@ def start_api_server(programs: Programs) -> None:
     config = {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": "test", "cluster": {"server": f"https://{NODE_IP}:6443", "certificate-authority": str(CERTIFICATE)}}],
+        "clusters": [
+            {
+                "name": "test",
+                "cluster": {"server": f"https://{NODE_IP}:6443", "certificate-authority": str(CERTIFICATE)},
+            }
+        ],
         "users": [{"name": "admin", "user": {"token": token}}],
         "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
         "current-context": "test",
@@ -75,7 +98,13 @@ def start_api_server(programs: Programs) -> None:
     write(KUBECONFIG.name, config)
     KUBECONFIG.chmod(0o600)
     etcd = "http://127.0.0.1:2379"
-    programs.start("etcd", "--data-dir=/var/lib/etcd", "--unsafe-no-fsync", f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}")
+    programs.start(
+        "etcd",
+        "--data-dir=/var/lib/etcd",
+        "--unsafe-no-fsync",
+        f"--listen-client-urls={etcd}",
+        f"--advertise-client-urls={etcd}",
+    )
     programs.start(
         "kube-apiserver",
         f"--etcd-servers={etcd}",
@@ -107,9 +136,23 @@ def start_controllers(programs: Programs) -> None:
 
 
 def start_containerd(programs: Programs) -> None:
-    """Starts the container runtime. It creates no cgroups for containers, so their limits of CPU and memory are not enforced."""
-    addresses = {"type": "host-local", "ranges": [[{"subnet": POD_NETWORK, "gateway": NODE_IP}]], "routes": [{"dst": "0.0.0.0/0"}]}
-    bridge = {"type": "bridge", "bridge": "cni0", "isGateway": True, "hairpinMode": True, "ipMasq": False, "ipam": addresses}
+    """Starts the container runtime.
+
+    It creates no cgroups for containers, so their limits of CPU and memory are not enforced.
+    """
+    addresses = {
+        "type": "host-local",
+        "ranges": [[{"subnet": POD_NETWORK, "gateway": NODE_IP}]],
+        "routes": [{"dst": "0.0.0.0/0"}],
+    }
+    bridge = {
+        "type": "bridge",
+        "bridge": "cni0",
+        "isGateway": True,
+        "hairpinMode": True,
+        "ipMasq": False,
+        "ipam": addresses,
+    }
     write("cni/pods.conflist", {"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]})
     config = f"""
         version = 2
@@ -126,8 +169,12 @@ def start_containerd(programs: Programs) -> None:
     with tarfile.open(STATE / "pause-layer.tar", "w") as layer:
         layer.add(DEBIAN / "bin/busybox", "busybox")
     write_image = runpy.run_path(os.fspath(CHECKOUT / "deploy/image/build.py"))["write_image"]
-    write_image(STATE / "pause.tar", SANDBOX_IMAGE, [STATE / "pause-layer.tar"], {"Entrypoint": ["/busybox", "sleep", "inf"]})
-    subprocess.run(["ctr", "--namespace=k8s.io", "images", "import", STATE / "pause.tar"], check=True, stdout=subprocess.DEVNULL)
+    write_image(
+        STATE / "pause.tar", SANDBOX_IMAGE, [STATE / "pause-layer.tar"], {"Entrypoint": ["/busybox", "sleep", "inf"]}
+    )
+    subprocess.run(
+        ["ctr", "--namespace=k8s.io", "images", "import", STATE / "pause.tar"], check=True, stdout=subprocess.DEVNULL
+    )
 
 
 def start_kubelet(programs: Programs) -> None:
@@ -151,7 +198,9 @@ def start_kubelet(programs: Programs) -> None:
         "evictionHard": {"memory.available": "0%", "nodefs.available": "0%", "imagefs.available": "0%"},
         "imageGCHighThresholdPercent": 100,
     }
-    programs.start("kubelet", "--config", write("kubelet.json", config), f"--kubeconfig={KUBECONFIG}", f"--node-ip={NODE_IP}")
+    programs.start(
+        "kubelet", "--config", write("kubelet.json", config), f"--kubeconfig={KUBECONFIG}", f"--node-ip={NODE_IP}"
+    )
 
 
 def start_services(programs: Programs) -> None:
@@ -168,5 +217,8 @@ def start_services(programs: Programs) -> None:
     }
     libraries = ":".join(str(path) for path in DEBIAN.glob("usr/lib/*-linux-gnu"))
     programs.start("kube-proxy", "--config", write("kube-proxy.json", config), LD_LIBRARY_PATH=libraries)
-    zones = f".:53 {{\n bind {NODE_IP}\n errors\n kubernetes cluster.local in-addr.arpa {{\n  kubeconfig {KUBECONFIG} test\n }}\n}}\n"
+    zones = (
+        f".:53 {{\n bind {NODE_IP}\n errors\n kubernetes cluster.local in-addr.arpa {{\n"
+        f"  kubeconfig {KUBECONFIG} test\n }}\n}}\n"
+    )
     programs.start("coredns", "-conf", write("Corefile", zones))

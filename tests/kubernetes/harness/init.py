@@ -1,4 +1,7 @@
-"""The first process in the namespaces. It prepares them, starts Kubernetes, prints "ready", and then reaps processes until it is killed."""
+"""The first process in the namespaces.
+
+It prepares them, starts Kubernetes, prints "ready", and then reaps processes until it is killed.
+"""
 
 import os
 import socket
@@ -21,7 +24,9 @@ def main() -> None:
     while True:
         pid, status = os.wait()
         if pid in programs:
-            sys.exit(f"{programs[pid]} has exited with status {os.waitstatus_to_exitcode(status)}. Its log is in {LOGS}.")
+            sys.exit(
+                f"{programs[pid]} has exited with status {os.waitstatus_to_exitcode(status)}. Its log is in {LOGS}."
+            )
 
 
 def isolate_files() -> None:

@@ -1,4 +1,7 @@
-"""Installs Kubernetes, a container runtime and the KubeRay operator into .bin/kubernetes. Nothing is installed into the system."""
+"""Installs Kubernetes, a container runtime and the KubeRay operator into .bin/kubernetes.
+
+Nothing is installed into the system.
+"""
 
 import json
 import os
@@ -10,7 +13,12 @@ from pathlib import Path
 
 from .layout import CONDA, DEBIAN, KUBERAY
 
-CONDA_PACKAGES = [*(f"kubernetes-{part}=1.34.3" for part in ("server", "node", "client")), "kubernetes-helm=4.2", "etcd=3.4", "coredns=1.8"]
+CONDA_PACKAGES = [
+    *(f"kubernetes-{part}=1.34.3" for part in ("server", "node", "client")),
+    "kubernetes-helm=4.2",
+    "etcd=3.4",
+    "coredns=1.8",
+]
 NFTABLES = ["nftables", "libnftables1", "libnftnl11", "libmnl0", "libxtables12", "libjansson4", "libedit2"]
 DEBIAN_PACKAGES = ["containerd", "runc", "containernetworking-plugins", "busybox-static", *NFTABLES]
 OPERATOR_MODULE = "github.com/ray-project/kuberay/ray-operator@v1.7.0"
@@ -39,20 +47,35 @@ def _install_conda() -> None:
     if shutil.which("micromamba") is None:
         raise SystemExit("The Kubernetes tests need micromamba on PATH, to install Kubernetes from conda-forge.")
     channel = ["--override-channels", "--channel", "conda-forge"]
-    subprocess.run(["micromamba", "create", "--quiet", "--yes", "--prefix", CONDA.resolve(), *channel, *CONDA_PACKAGES], check=True)
+    subprocess.run(
+        ["micromamba", "create", "--quiet", "--yes", "--prefix", CONDA.resolve(), *channel, *CONDA_PACKAGES], check=True
+    )
 
 
 def _install_debian() -> None:
     with tempfile.TemporaryDirectory() as downloads:
-        subprocess.run(["apt-get", "-qq", "-oAPT::Sandbox::User=root", "download", *DEBIAN_PACKAGES], cwd=downloads, check=True)
+        subprocess.run(
+            ["apt-get", "-qq", "-oAPT::Sandbox::User=root", "download", *DEBIAN_PACKAGES], cwd=downloads, check=True
+        )
         for package in Path(downloads).glob("*.deb"):
             subprocess.run(["dpkg-deb", "--extract", package, DEBIAN], check=True)
 
 
 def _build_operator() -> None:
-    """Builds the unmodified operator, without optimization, which saves minutes. Its module also has the definitions of its resources."""
+    """Builds the unmodified operator, without optimization, which saves minutes.
+
+    Its module also has the definitions of its resources.
+    """
     environment = {**os.environ, "GOBIN": str(KUBERAY), "CGO_ENABLED": "0", "GOGC": "400"}
-    subprocess.run(["go", "install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", OPERATOR_MODULE], env=environment, check=True)
-    module = json.loads(subprocess.run(["go", "mod", "download", "-json", OPERATOR_MODULE], cwd=KUBERAY, check=True, stdout=subprocess.PIPE).stdout)
+    subprocess.run(
+        ["go", "install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", OPERATOR_MODULE],
+        env=environment,
+        check=True,
+    )
+    module = json.loads(
+        subprocess.run(
+            ["go", "mod", "download", "-json", OPERATOR_MODULE], cwd=KUBERAY, check=True, stdout=subprocess.PIPE
+        ).stdout
+    )
     for definition in Path(module["Dir"], "config/crd/bases").glob("*.yaml"):
         shutil.copyfile(definition, KUBERAY / definition.name)

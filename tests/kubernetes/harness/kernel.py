@@ -1,6 +1,7 @@
 """Keeps Kubernetes from changing the kernel settings of the whole machine, and checks that it has not.
 
-Namespaces do not cover most of /proc/sys. A kubelet sets six values there, among them that the machine reboots after a kernel panic.
+Namespaces do not cover most of /proc/sys. A kubelet sets six values there, among them that the machine reboots after a
+kernel panic.
 """
 
 import contextlib
@@ -24,7 +25,9 @@ NOT_COMPARED = ("ns_last_pid", "perf_event_max_sample_rate", "stat_refresh")
 
 
 def protect() -> None:
-    """Makes /proc/sys read-only in this mount namespace, and shows the kubelet ordinary files with the values that it wants.
+    """Makes /proc/sys read-only in this mount namespace.
+
+    It also shows the kubelet ordinary files with the values that it wants.
 
     /proc/sys/net stays writable, because it has the settings of the network namespace.
     """
@@ -46,7 +49,11 @@ def unchanged() -> Iterator[None]:
     finally:
         after = _settings()
         # The settings of a network interface come and go with it.
-        changed = [f"{path}: {before[path]!r} became {after[path]!r}" for path in before if after.get(path, before[path]) != before[path]]
+        changed = [
+            f"{path}: {before[path]!r} became {after[path]!r}"
+            for path in before
+            if after.get(path, before[path]) != before[path]
+        ]
         if changed:
             raise SystemExit("\n".join(["Kernel settings of this machine have changed:", *changed]))
         print(f"==> the machine's {len(before)} kernel settings are unchanged", flush=True)

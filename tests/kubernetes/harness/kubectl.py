@@ -29,7 +29,9 @@ class Namespace:
         command = ["kubectl", f"--kubeconfig={KUBECONFIG}", f"--namespace={self.name}", *arguments]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=timeout, check=False)
         if done.returncode != 0:
-            raise KubectlError(f"kubectl {' '.join(arguments)} exited with status {done.returncode}:\n{done.stdout}{done.stderr}")
+            raise KubectlError(
+                f"kubectl {' '.join(arguments)} exited with status {done.returncode}:\n{done.stdout}{done.stderr}"
+            )
         return done.stdout
 
     def apply(self, *objects: Object) -> None:
@@ -57,13 +59,18 @@ class Namespace:
         return wait_for(f"{count} pods with {selector} are ready", ready, interval=2)
 
     def wait(self, resource: str, condition: str) -> None:
-        """Waits for a condition of `kubectl wait`, such as "condition=Ready", "jsonpath={.status.state}=ready" or "delete"."""
+        """Waits for a condition of `kubectl wait`.
+
+        Examples are "condition=Ready", "jsonpath={.status.state}=ready" and "delete".
+        """
         self.run("wait", resource, f"--for={condition}", "--timeout=300s")
 
     def exec(self, pod: Object, *command: str, stdin: str = "") -> str:
         """Runs a command in the first container of a pod, and returns its standard output."""
         container = pod["spec"]["containers"][0]["name"]
-        return self.run("exec", "--stdin", pod["metadata"]["name"], f"--container={container}", "--", *command, stdin=stdin)
+        return self.run(
+            "exec", "--stdin", pod["metadata"]["name"], f"--container={container}", "--", *command, stdin=stdin
+        )
 
     def python(self, pod: Object, program: str) -> str:
         """Runs a Python program in a pod, and returns what it prints."""
@@ -85,7 +92,9 @@ class Namespace:
 
 def has_condition(resource: Object, condition: str) -> bool:
     """Reports whether a condition in the status of an object is true."""
-    return any(c["type"] == condition and c["status"] == "True" for c in resource.get("status", {}).get("conditions", []))
+    return any(
+        c["type"] == condition and c["status"] == "True" for c in resource.get("status", {}).get("conditions", [])
+    )
 
 
 def example(name: str) -> list[Object]:

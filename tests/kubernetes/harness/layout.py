@@ -21,7 +21,8 @@ NODE_IP = "10.244.0.1"
 POD_NETWORK = "10.244.0.0/24"
 SERVICE_NETWORK = "10.96.0.0/16"
 
-# Nothing inside the namespaces inherits the user's variables, so it finds neither a proxy nor the user's own Kubernetes.
+# Nothing inside the namespaces inherits the user's variables, so it finds neither a proxy nor the user's own
+# Kubernetes.
 ENVIRONMENT = {
     "PATH": f"{CONDA}/bin:{DEBIAN}/usr/bin:{DEBIAN}/usr/sbin:/usr/bin:/usr/sbin:/bin:/sbin",
     "HOME": str(STATE),

@@ -18,13 +18,27 @@ PID_FILE = LOGS / "pid"
 
 @contextlib.contextmanager
 def running() -> Iterator[subprocess.Popen[bytes]]:
-    """Runs a cluster for the duration of the block. It yields the process that holds the namespaces, once the node is ready."""
+    """Runs a cluster for the duration of the block.
+
+    It yields the process that holds the namespaces, once the node is ready.
+    """
     if _holder() is not None:
         raise SystemExit("A cluster of this checkout is already running. Stop it, or use it with `exec`.")
     shutil.rmtree(LOGS, ignore_errors=True)
     LOGS.mkdir(parents=True)
-    # If this process is killed, the kernel kills unshare, then init, and with init all other processes of the PID namespace.
-    unshare = ["setpriv", "--pdeathsig", "KILL", "unshare", "--fork", "--kill-child", "--mount-proc", "--propagation", "private"]
+    # If this process is killed, the kernel kills unshare, then init, and with init all other processes of the PID
+    # namespace.
+    unshare = [
+        "setpriv",
+        "--pdeathsig",
+        "KILL",
+        "unshare",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+        "--propagation",
+        "private",
+    ]
     namespaces = ["--cgroup", "--ipc", "--mount", "--net", "--pid", "--uts"]
     with kernel.unchanged(), _cgroup() as group:
         holder = subprocess.Popen(
@@ -53,7 +67,15 @@ def execute(command: list[str]) -> int:
     pid = _holder()
     if pid is None:
         raise SystemExit("No cluster of this checkout is running. Start one with `up`.")
-    nsenter = ["nsenter", f"--target={pid}", "--ipc", "--mount", "--net", "--uts", f"--pid=/proc/{pid}/ns/pid_for_children"]
+    nsenter = [
+        "nsenter",
+        f"--target={pid}",
+        "--ipc",
+        "--mount",
+        "--net",
+        "--uts",
+        f"--pid=/proc/{pid}/ns/pid_for_children",
+    ]
     passed_on = {name: os.environ[name] for name in ("TERM", "PYTEST_ADDOPTS") if name in os.environ}
     return subprocess.call([*nsenter, "env", f"--chdir={Path.cwd()}", *command], env=ENVIRONMENT | passed_on)
 
@@ -68,8 +90,13 @@ def _holder() -> int | None:
 
 @contextlib.contextmanager
 def _cgroup() -> Iterator[Path]:
-    """Creates a cgroup below this process's own. Afterwards it kills all processes in the cgroup, and removes it with its children."""
-    mounts = [fields[1] for fields in map(str.split, Path("/proc/mounts").read_text().splitlines()) if fields[2] == "cgroup2"]
+    """Creates a cgroup below this process's own.
+
+    Afterwards it kills all processes in the cgroup, and removes it with its children.
+    """
+    mounts = [
+        fields[1] for fields in map(str.split, Path("/proc/mounts").read_text().splitlines()) if fields[2] == "cgroup2"
+    ]
     if not mounts:
         raise SystemExit("The Kubernetes tests need a mounted cgroup2 file system.")
     own = Path("/proc/self/cgroup").read_text().rpartition("0::/")[2].strip()

@@ -56,7 +56,8 @@ func ofGo() callee {
 		double: func(ctx context.Context, xs []float64) mobula.Ref[[]float64] { return DoubleRemote(ctx, xs) },
 		echo:   func(ctx context.Context, v any) mobula.Ref[any] { return EchoRemote(ctx, v) },
 		misspelt: func(ctx context.Context) pending {
-			return endOf(mobula.ProgramFunction[int]("./tools", "github.com/mobula-dev/mobula/tests/languages/tools.Dooble").Remote(ctx))
+			return endOf(mobula.ProgramFunction[int]("./tools",
+				"github.com/mobula-dev/mobula/tests/languages/tools.Dooble").Remote(ctx))
 		},
 		counter: func(ctx context.Context, n int) func(by int) mobula.Ref[int] {
 			c := NewCounterRemote(ctx, n)
@@ -66,7 +67,9 @@ func ofGo() callee {
 }
 
 // named are those of another language, by their names.
-func named(name string, ints func(string) mobula.PythonFunc[int], floats func(string) mobula.PythonFunc[[]float64], class mobula.PythonClass,
+func named(name string, ints func(
+	string,
+) mobula.PythonFunc[int], floats func(string) mobula.PythonFunc[[]float64], class mobula.PythonClass,
 	method func(mobula.Actor, string, ...mobula.Option) mobula.PythonFunc[int], echo mobula.PythonFunc[any],
 ) callee {
 	once := mobula.MaxRetries(0)
@@ -76,10 +79,12 @@ func named(name string, ints func(string) mobula.PythonFunc[int], floats func(st
 		count: func(ctx context.Context, n int) mobula.Stream[int] {
 			return ints("count").Stream(ctx, n)
 		},
-		fail:     func(ctx context.Context, text string) pending { return endOf(ints("fail").Remote(ctx, text)) },
-		die:      func(ctx context.Context) pending { return endOf(ints("die").With(once).Remote(ctx)) },
-		wait:     func(ctx context.Context) pending { return endOf(ints("wait").Remote(ctx)) },
-		double:   func(ctx context.Context, xs []float64) mobula.Ref[[]float64] { return floats("double").Remote(ctx, xs) },
+		fail: func(ctx context.Context, text string) pending { return endOf(ints("fail").Remote(ctx, text)) },
+		die:  func(ctx context.Context) pending { return endOf(ints("die").With(once).Remote(ctx)) },
+		wait: func(ctx context.Context) pending { return endOf(ints("wait").Remote(ctx)) },
+		double: func(ctx context.Context, xs []float64) mobula.Ref[[]float64] {
+			return floats("double").Remote(ctx, xs)
+		},
 		echo:     func(ctx context.Context, v any) mobula.Ref[any] { return echo.Remote(ctx, v) },
 		misspelt: func(ctx context.Context) pending { return endOf(ints("dooble").Remote(ctx)) },
 		counter: func(ctx context.Context, n int) func(by int) mobula.Ref[int] {
@@ -95,17 +100,20 @@ func callees() []callee {
 		named("python",
 			func(f string) mobula.PythonFunc[int] { return mobula.PythonFunction[int]("tools", f) },
 			func(f string) mobula.PythonFunc[[]float64] { return mobula.PythonFunction[[]float64]("tools", f) },
-			mobula.NewPythonClass("tools", "Counter"), mobula.PythonMethod[int], mobula.PythonFunction[any]("tools", "echo")),
+			mobula.NewPythonClass("tools", "Counter"), mobula.PythonMethod[int],
+			mobula.PythonFunction[any]("tools", "echo")),
 		named("typescript",
 			func(f string) mobula.PythonFunc[int] { return mobula.TypeScriptFunction[int]("./tools.js", f) },
 			func(f string) mobula.PythonFunc[[]float64] {
 				return mobula.TypeScriptFunction[[]float64]("./tools.js", f)
 			},
-			mobula.NewTypeScriptClass("./tools.js", "Counter"), mobula.TypeScriptMethod[int], mobula.TypeScriptFunction[any]("./tools.js", "echo")),
+			mobula.NewTypeScriptClass("./tools.js", "Counter"), mobula.TypeScriptMethod[int],
+			mobula.TypeScriptFunction[any]("./tools.js", "echo")),
 	}
 }
 
-// drive calls every language, and writes a line for each thing that it has tried: the language, the thing, and ok or what was wrong.
+// drive calls every language, and writes a line for each thing that it has tried: the language, the thing, and ok or
+// what was wrong.
 func drive(ctx context.Context, out io.Writer, traces bool) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {
@@ -188,7 +196,9 @@ func trace(ctx context.Context) error {
 	}
 	way, _ := baggage.NewMemberRaw("way", awkward) // Without it, the sum is wrong.
 	bag, _ := baggage.New(way)
-	if err := is(105)(mobula.PythonFunction[int]("tools", "relay").Remote(baggage.ContextWithBaggage(ctx, bag), 2, 3).Get(ctx)); err != nil {
+	if err := is(105)(
+		mobula.PythonFunction[int]("tools", "relay").Remote(baggage.ContextWithBaggage(ctx, bag), 2, 3).Get(ctx),
+	); err != nil {
 		return err
 	}
 	_, err := io.Copy(io.Discard, os.Stdin)

@@ -1,4 +1,5 @@
-// Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main calls those of all languages.
+// Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main
+// calls those of all languages.
 package main
 
 import (

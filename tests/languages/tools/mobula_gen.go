@@ -480,7 +480,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/languages/tools", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/languages/tools","name":"tools","doc":"Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main calls those of all languages.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/languages/tools","name":"tools","doc":"Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main\ncalls those of all languages.","functions":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Add","doc":"Add returns the sum of a and b. It adds 100 if the baggage has come through all languages.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Count","id":"github.com/mobula-dev/mobula/tests/languages/tools.Count","doc":"Count gives the numbers from 0 up to n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Die","id":"github.com/mobula-dev/mobula/tests/languages/tools.Die","doc":"Die ends its process.","options":{"isolation":"process","max_retries":"0"}},

@@ -33,12 +33,14 @@ func producers(ctx context.Context) map[string]producer {
 			options = append(options, mobula.IsolateProcess())
 			return TicksRemote(ctx, path, options...)
 		},
-		"go actor":                          NewClockRemote(ctx).TicksRemote,
-		"go concurrent actor":               NewClockRemote(ctx, mobula.MaxConcurrency(2)).TicksRemote,
-		"python task":                       foreign(mobula.PythonFunction[int]("endless", "ticks")),
-		"python async task":                 foreign(mobula.PythonFunction[int]("endless", "aticks")),
-		"python actor":                      foreign(mobula.PythonMethod[int](clock.Remote(ctx), "ticks")),
-		"python threaded actor":             foreign(mobula.PythonMethod[int](clock.With(mobula.MaxConcurrency(2)).Remote(ctx), "ticks")),
+		"go actor":            NewClockRemote(ctx).TicksRemote,
+		"go concurrent actor": NewClockRemote(ctx, mobula.MaxConcurrency(2)).TicksRemote,
+		"python task":         foreign(mobula.PythonFunction[int]("endless", "ticks")),
+		"python async task":   foreign(mobula.PythonFunction[int]("endless", "aticks")),
+		"python actor":        foreign(mobula.PythonMethod[int](clock.Remote(ctx), "ticks")),
+		"python threaded actor": foreign(
+			mobula.PythonMethod[int](clock.With(mobula.MaxConcurrency(2)).Remote(ctx), "ticks"),
+		),
 		"python async actor":                foreign(mobula.PythonMethod[int](async, "aticks")),
 		"python sync method of async actor": foreign(mobula.PythonMethod[int](async, "ticks")),
 		"typescript task":                   foreign(mobula.TypeScriptFunction[int]("./endless.js", "ticks")),
@@ -80,7 +82,8 @@ func stopBy(ctx context.Context, way string, start func(context.Context) mobula.
 	case "context of the call":
 		err = wantKind(read(ctx, start(cancellable), cancel), mobula.Cancelled)
 	case "context of a slow reader":
-		err = wantKind(read(cancellable, start(ctx), func() { cancel(); <-time.After(10 * time.Millisecond) }), mobula.Cancelled)
+		err = wantKind(read(cancellable, start(ctx), func() { cancel(); <-time.After(10 * time.Millisecond) }),
+			mobula.Cancelled)
 	default:
 		for limit, began := 10*time.Millisecond, false; !began && err == nil; limit *= 2 {
 			limited, release := context.WithTimeout(ctx, limit)
@@ -126,7 +129,9 @@ func stopInEachWay(ctx context.Context, out io.Writer, kind string, p producer) 
 				return err
 			}
 			_, _ = fmt.Fprint(out, filepath.Base(path)) // The test counts the lines.
-			if err := stopBy(ctx, way, func(ctx context.Context) mobula.Stream[int] { return p(ctx, path, options...) }); err != nil {
+			if err := stopBy(ctx, way, func(ctx context.Context) mobula.Stream[int] {
+				return p(ctx, path, options...)
+			}); err != nil {
 				return err
 			}
 			for _, err := os.Stat(path); err != nil; _, err = os.Stat(path) {

@@ -19,9 +19,11 @@ func edges() []any {
 		deep = []any{deep}
 	}
 	return []any{
-		nil, true, int64(math.MinInt64), int64(math.MaxInt64), uint64(math.MaxUint64), math.Inf(1), math.Inf(-1), math.SmallestNonzeroFloat64, complex(1, -2),
-		"", "Zoë \x00 🐟", strings.Repeat("é", 100_000), []byte{}, bytes.Repeat([]byte{1, 2, 3}, 5<<20), []float32{0.5}, []int64{math.MinInt64},
-		time.Unix(1e9, 1).UTC(), time.Nanosecond, []any{}, map[string]any{"": nil, "__proto__": []any{nil}}, deep,
+		nil, true, int64(math.MinInt64), int64(math.MaxInt64), uint64(math.MaxUint64), math.Inf(1), math.Inf(-1),
+		math.SmallestNonzeroFloat64, complex(1, -2),
+		"", "Zoë \x00 🐟", strings.Repeat("é", 100_000), []byte{}, bytes.Repeat([]byte{1, 2, 3}, 5<<20), []float32{0.5},
+		[]int64{math.MinInt64}, time.Unix(1e9, 1).UTC(), time.Nanosecond, []any{},
+		map[string]any{"": nil, "__proto__": []any{nil}}, deep,
 	}
 }
 

@@ -1,7 +1,8 @@
-// Package module makes modules like those of Mobula's users: outside of the repository, with nothing but what the tutorial tells them
-// to write. The tests of the newcomer's way and of the documents' snippets work in them.
+// Package module makes modules like those of Mobula's users: outside of the repository, with nothing but what the
+// tutorial tells them to write. The tests of the newcomer's way and of the documents' snippets work in them.
 //
-// Nothing of Mobula is linked into the tests themselves, and no network is needed: the module requires what the repository requires.
+// Nothing of Mobula is linked into the tests themselves, and no network is needed: the module requires what the
+// repository requires.
 package module
 
 import (
@@ -24,7 +25,8 @@ import (
 const (
 	// Path is the import path of Mobula's module.
 	Path = "github.com/mobula-dev/mobula"
-	// limit is how long one command may take: a cold build, on a slow machine that is busy; less than go test gives the package in `make test`.
+	// limit is how long one command may take: a cold build, on a slow machine that is busy; less than go test gives the
+	// package in `make test`.
 	limit = 6 * time.Minute
 	// goneLimit is how long a process may outlive the command that started it.
 	goneLimit = time.Minute
@@ -40,8 +42,8 @@ type Module struct {
 	env        []string
 }
 
-// New makes a module that holds a go.mod and a go.sum. When the test ends, no process that was started in it may be left, nor
-// anything in the folder for temporary files.
+// New makes a module that holds a go.mod and a go.sum. When the test ends, no process that was started in it may be
+// left, nor anything in the folder for temporary files.
 func New(t testing.TB) *Module {
 	t.Helper()
 	m := Empty(t)
@@ -49,13 +51,14 @@ func New(t testing.TB) *Module {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// All that the repository requires, in its versions: what "go get" chooses, too. "go get" itself would want to see the go.mod
-	// of modules that no build needs, which a machine that has only built Mobula does not have.
+	// All that the repository requires, in its versions: what "go get" chooses, too. "go get" itself would want to see
+	// the go.mod of modules that no build needs, which a machine that has only built Mobula does not have.
 	const modLine = "module " + Path + "\n"
 	if !bytes.HasPrefix(mod, []byte(modLine)) {
 		t.Fatalf("go.mod does not begin with %q", modLine)
 	}
-	m.Write(t, "go.mod", fmt.Sprintf("module example.com/app\n\nrequire %[1]s v0.0.0\n\nreplace %[1]s => %[2]s\n\ntool %[1]s/codegen/cmd/mobula-gen\n%[3]s",
+	m.Write(t, "go.mod", fmt.Sprintf("module example.com/app\n\nrequire %[1]s v0.0.0\n\nreplace %[1]s => %[2]s\n\n"+
+		"tool %[1]s/codegen/cmd/mobula-gen\n%[3]s",
 		Path, m.Repository, mod[len(modLine):]))
 	sum, err := os.ReadFile(filepath.Join(m.Repository, "go.sum"))
 	if err != nil {
@@ -85,13 +88,16 @@ func Empty(t testing.TB) *Module {
 	return m
 }
 
-// environment is that of a user who has set nothing, except that programs have no debug information. That halves the time to link them.
+// environment is that of a user who has set nothing, except that programs have no debug information. That halves the
+// time to link them.
 func environment(tmp string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return strings.HasPrefix(name, "MOBULA_") || strings.HasPrefix(name, "OTEL_") || name == "RAY_ADDRESS" || name == "GOOS" || name == "GOARCH"
+		return strings.HasPrefix(name, "MOBULA_") || strings.HasPrefix(name, "OTEL_") || name == "RAY_ADDRESS" ||
+			name == "GOOS" || name == "GOARCH"
 	})
-	return append(env, "GOFLAGS=-ldflags=-w", "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp, "XDG_RUNTIME_DIR="+tmp)
+	return append(env, "GOFLAGS=-ldflags=-w", "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp,
+		"XDG_RUNTIME_DIR="+tmp)
 }
 
 // repository finds the root of the repository above the test's folder.
@@ -197,7 +203,8 @@ func (m *Module) Run(t testing.TB, stdin string, variables []string, name string
 	return Result{Stdout: stdout.String(), Stderr: stderr.String(), Err: err}
 }
 
-// Command returns a command that runs in the module's folder. It is interrupted when ctx ends, and killed if that does not end it.
+// Command returns a command that runs in the module's folder. It is interrupted when ctx ends, and killed if that does
+// not end it.
 func (m *Module) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = m.Dir, append(slices.Clone(m.env), "PWD="+m.Dir)

@@ -30,11 +30,14 @@ func (s *Signal) Wait() {
 // Broadcast wakes all goroutines that wait.
 func (s *Signal) Broadcast() { s.cond.Broadcast() }
 
-// Conn is one end of a connection. It implements net.Conn. A write never blocks, and always succeeds while this end is open.
+// Conn is one end of a connection. It implements net.Conn. A write never blocks, and always succeeds while this end is
+// open.
 type Conn struct {
-	// Framed says that each write consists of whole frames of the session protocol. A fault can then fall between any two frames.
+	// Framed says that each write consists of whole frames of the session protocol. A fault can then fall between any
+	// two frames.
 	Framed bool
-	// OnWrite, OnReceive and OnEnd may be nil. OnEnd is called once, when this end is closed or has noticed that the connection is over.
+	// OnWrite, OnReceive and OnEnd may be nil. OnEnd is called once, when this end is closed or has noticed that the
+	// connection is over.
 	OnWrite, OnReceive func(data []byte)
 	OnEnd              func(error)
 	// Unread says that OnReceive consumes the data, and that nobody calls Read.

@@ -1,5 +1,5 @@
-// Package network delivers the messages of a simulation one at a time, in virtual time. It must be used inside a synctest bubble, under
-// seeded.Run. No goroutine is preempted there, so the package has no locks.
+// Package network delivers the messages of a simulation one at a time, in virtual time. It must be used inside a
+// synctest bubble, under seeded.Run. No goroutine is preempted there, so the package has no locks.
 package network
 
 import (
@@ -12,7 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/seeded"
 )
 
-// Scheduler runs the steps of a simulation. A step delivers a message or runs a timer. It begins when all goroutines are blocked.
+// Scheduler runs the steps of a simulation. A step delivers a message or runs a timer. It begins when all goroutines
+// are blocked.
 type Scheduler struct {
 	seed    uint64
 	began   time.Time
@@ -53,7 +54,13 @@ func (h *events) Pop() any {
 
 // NewScheduler returns a scheduler whose delays follow from a seed.
 func NewScheduler(seed uint64) *Scheduler {
-	return &Scheduler{seed: seed, began: time.Now(), wake: make(chan struct{}, 1), timer: time.NewTimer(0), uses: make(map[string]uint64)}
+	return &Scheduler{
+		seed:  seed,
+		began: time.Now(),
+		wake:  make(chan struct{}, 1),
+		timer: time.NewTimer(0),
+		uses:  make(map[string]uint64),
+	}
 }
 
 // Now returns the virtual time since the simulation began.
@@ -95,8 +102,8 @@ func (s *Scheduler) Run(d time.Duration) {
 	}
 }
 
-// Rand returns random numbers for one purpose. They do not depend on the numbers that were drawn for other purposes, so that a shrunk
-// scenario keeps most of its schedule.
+// Rand returns random numbers for one purpose. They do not depend on the numbers that were drawn for other purposes, so
+// that a shrunk scenario keeps most of its schedule.
 func (s *Scheduler) Rand(name string) *rand.Rand {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name)) // A hash never fails.
@@ -132,7 +139,8 @@ type message struct {
 // NewQueue returns a queue with a typical delay. While open returns false, the queue keeps its messages.
 func (s *Scheduler) NewQueue(name string, latency time.Duration, open func() bool) *Queue {
 	q := &Queue{s: s, rand: s.Rand(name), latency: latency, open: open}
-	if q.id, q.deliver = q.rand.Uint64(), q.deliverHead; q.rand.IntN(10) == 0 { // A slow queue is overtaken by long chains of other messages.
+	// A slow queue is overtaken by long chains of other messages.
+	if q.id, q.deliver = q.rand.Uint64(), q.deliverHead; q.rand.IntN(10) == 0 {
 		q.latency *= 20
 	}
 	return q

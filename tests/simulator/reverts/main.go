@@ -1,9 +1,10 @@
-// Command reverts shows that the simulator notices the loss of a safety check. It builds the simulator once for each of five checks, without
-// that check, and fails unless some run violates an invariant. It changes no file of the checkout.
+// Command reverts shows that the simulator notices the loss of a safety check. It builds the simulator once for each of
+// five checks, without that check, and fails unless some run violates an invariant. It changes no file of the checkout.
 //
 //	make cluster-simulation-reverts
 //
-// Its arguments are the simulator's overlay file, and the command that builds the simulator, without the flags -overlay and -o.
+// Its arguments are the simulator's overlay file, and the command that builds the simulator, without the flags -overlay
+// and -o.
 package main
 
 import (
@@ -46,7 +47,8 @@ var reverts = []revert{
 	},
 }
 
-// The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they run after those.
+// The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they
+// run after those.
 const batchSeeds, seedsMax, batchesBeforeScripts = 250, 10_000, 4
 
 var violation = regexp.MustCompile(`invariant [1-9]\d*: [^:\n]*`)
@@ -91,7 +93,10 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 	}
 	var runs [][]string
 	for seed := 1; seed < seedsMax; seed += batchSeeds {
-		runs = append(runs, []string{"-test.run", "^TestSeeds$", "-reports", "0", "-seed", strconv.Itoa(seed), "-seeds", strconv.Itoa(batchSeeds)})
+		runs = append(runs, []string{
+			"-test.run", "^TestSeeds$", "-reports", "0", "-seed", strconv.Itoa(seed), "-seeds",
+			strconv.Itoa(batchSeeds),
+		})
 	}
 	runs = slices.Insert(runs, batchesBeforeScripts, []string{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"})
 	for _, flags := range runs {
@@ -119,5 +124,6 @@ func (r revert) extend(overlay, dir string) (string, error) {
 	if encoded, err = json.Marshal(files); err != nil {
 		return "", err
 	}
-	return overlay, errors.Join(os.WriteFile(overlay, encoded, 0o600), os.WriteFile(files.Replace[r.file], []byte(source), 0o600))
+	return overlay, errors.Join(os.WriteFile(overlay, encoded, 0o600),
+		os.WriteFile(files.Replace[r.file], []byte(source), 0o600))
 }

@@ -5,7 +5,8 @@ import "time"
 // Lease is the lease of all nodes. The durations of faults lie on both sides of it.
 const Lease = 5 * time.Second
 
-// faults returns the faults of a program. Later faults often share the trigger of the previous fault, so that they hit its recovery.
+// faults returns the faults of a program. Later faults often share the trigger of the previous fault, so that they hit
+// its recovery.
 func (g *generator) faults(s *Scenario) (faults []Fault) {
 	var triggers []Var
 	for o := range s.Ops() {
@@ -21,11 +22,19 @@ func (g *generator) faults(s *Scenario) (faults []Fault) {
 	}
 	kinds := []FaultKind{KillNode, pick(g, FaultKinds...), pick(g, FaultKinds...), pick(g, FaultKinds...)}
 	for i := range pick(g, 0, 1, 1, 1, 2, 2, 2, 3, 3, 4) {
-		f := Fault{Kind: pick(g, kinds...), Trigger: pick(g, triggers...), Run: 1, Node: pick(g, Here, Here, Parent, Grandparent, g.node()), Peer: g.node()}
+		f := Fault{
+			Kind:    pick(g, kinds...),
+			Trigger: pick(g, triggers...),
+			Run:     1,
+			Node:    pick(g, Here, Here, Parent, Grandparent, g.node()),
+			Peer:    g.node(),
+		}
 		if i > 0 && g.chance(60) {
 			f.Trigger, f.Run = faults[i-1].Trigger, faults[i-1].Run+g.IntN(2)
 		}
-		f.Delay = time.Duration(g.Int64N(int64(pick(g, time.Millisecond, 20*time.Millisecond, 300*time.Millisecond, 3*time.Second)))).Truncate(10 * time.Microsecond)
+		f.Delay = time.Duration(
+			g.Int64N(int64(pick(g, time.Millisecond, 20*time.Millisecond, 300*time.Millisecond, 3*time.Second))),
+		).Truncate(10 * time.Microsecond)
 		f.Duration = g.duration(f.Kind)
 		faults = append(faults, f)
 	}

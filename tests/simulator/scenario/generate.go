@@ -41,7 +41,8 @@ type variable struct {
 	id   Var
 	op   Op          // the operation that has created the thing, without its body
 	held []*variable // the variables inside a value, or in the state of an actor
-	// prompt says that a value does not wait for any call. Only such a value is an argument of a call, because later calls wait behind it.
+	// prompt says that a value does not wait for any call. Only such a value is an argument of a call, because later
+	// calls wait behind it.
 	prompt bool
 }
 
@@ -78,9 +79,11 @@ type choice struct {
 }
 
 var choices = []choice{
-	{(*generator).task, 6, true}, {(*generator).actor, 4, true}, {(*generator).call, 8, true}, {(*generator).get, 3, true},
-	{(*generator).put, 3, false}, {(*generator).group, 1, false}, {(*generator).lookup, 3, false}, {(*generator).drop, 2, false},
-	{(*generator).stop, 1, false}, {(*generator).sleep, 2, false}, {(*generator).endlessTask, 1, false},
+	{(*generator).task, 6, true}, {(*generator).actor, 4, true}, {(*generator).call, 8, true},
+	{(*generator).get, 3, true},
+	{(*generator).put, 3, false}, {(*generator).group, 1, false}, {(*generator).lookup, 3, false},
+	{(*generator).drop, 2, false}, {(*generator).stop, 1, false}, {(*generator).sleep, 2, false},
+	{(*generator).endlessTask, 1, false},
 }
 
 func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
@@ -166,7 +169,9 @@ func (g *generator) useEverything(s *script) {
 		switch v := s.vars[i]; {
 		case v.isActor():
 			o := g.apply(s, Call, v)
-			kept := slices.DeleteFunc(slices.Clone(v.held), func(held *variable) bool { return slices.Contains(s.vars, held) })
+			kept := slices.DeleteFunc(slices.Clone(v.held), func(held *variable) bool {
+				return slices.Contains(s.vars, held)
+			})
 			o.Returns = ids(kept)
 			s.bind(&variable{id: o.ID, op: *o, held: kept})
 		case !v.isGroup():
@@ -280,7 +285,9 @@ func (g *generator) submit(s *script, o *Op, body *script) {
 
 // fill chooses the arguments and the body of an operation. It reports whether all arguments are prompt.
 func (g *generator) fill(s *script, o *Op, body *script) (prompt bool) {
-	args := g.some(s.vars, pick(g, 0, 0, 0, 1), func(v *variable) bool { return v.isValue() && (v.prompt || o.Kind == Task) })
+	args := g.some(s.vars, pick(g, 0, 0, 0, 1), func(v *variable) bool {
+		return v.isValue() && (v.prompt || o.Kind == Task)
+	})
 	refs := g.some(s.vars, pick(g, 0, 1, 1, 2), (*variable).travels)
 	if s.passOn != nil && !slices.Contains(refs, s.passOn) {
 		refs = append(refs, s.passOn)
@@ -300,7 +307,9 @@ func (g *generator) fill(s *script, o *Op, body *script) (prompt bool) {
 		g.sleep(body)
 	}
 	if body.actor != nil {
-		for _, v := range g.some(body.vars, 2, func(v *variable) bool { return v.travels() && !slices.Contains(body.actor.held, v) }) {
+		for _, v := range g.some(body.vars, 2, func(v *variable) bool {
+			return v.travels() && !slices.Contains(body.actor.held, v)
+		}) {
 			g.apply(body, Keep, v)
 			body.actor.held = append(body.actor.held, v)
 		}
@@ -320,7 +329,9 @@ func (g *generator) read(s *script, v *variable) {
 		o.Items = pick(g, 0, 0, 1)
 	}
 	s.waits = true
-	for _, inside := range slices.DeleteFunc(slices.Clone(v.held), func(held *variable) bool { return slices.Contains(s.vars, held) }) {
+	for _, inside := range slices.DeleteFunc(slices.Clone(v.held), func(held *variable) bool {
+		return slices.Contains(s.vars, held)
+	}) {
 		s.bind(inside)
 		g.use(s, inside)
 	}

@@ -1,7 +1,9 @@
-// Package scenario generates, prints and shrinks the programs and faults that the cluster simulator runs. It knows nothing about nodes.
+// Package scenario generates, prints and shrinks the programs and faults that the cluster simulator runs. It knows
+// nothing about nodes.
 //
-// A program is a tree of operations. Each operation defines at most one variable, which has the operation's id in every script that it
-// reaches. An operation whose target is missing is skipped. So a program stays valid when a get fails, and when any operation is removed.
+// A program is a tree of operations. Each operation defines at most one variable, which has the operation's id in every
+// script that it reaches. An operation whose target is missing is skipped. So a program stays valid when a get fails,
+// and when any operation is removed.
 package scenario
 
 import (
@@ -40,7 +42,8 @@ const (
 	Spread Node = -1
 	// Here is the node on which the trigger of a fault runs.
 	Here Node = -2
-	// Parent is the node of the script that has submitted the trigger, and Grandparent is the node that has submitted that script.
+	// Parent is the node of the script that has submitted the trigger, and Grandparent is the node that has submitted
+	// that script.
 	Parent      Node = -3
 	Grandparent Node = -4
 )
@@ -50,12 +53,13 @@ type Kind string
 
 // The kinds of operations.
 const (
-	Put      Kind = "put"
-	Task     Kind = "task"
-	Actor    Kind = "actor"
-	Call     Kind = "call"
-	Group    Kind = "group"
-	Get      Kind = "get"      // It also binds the variables inside the value. For a stream, it reads Items items, or all if that is 0.
+	Put   Kind = "put"
+	Task  Kind = "task"
+	Actor Kind = "actor"
+	Call  Kind = "call"
+	Group Kind = "group"
+	// It also binds the variables inside the value. For a stream, it reads Items items, or all if that is 0.
+	Get      Kind = "get"
 	Keep     Kind = "keep"     // It adds the target to the state of the actor that runs the script.
 	Drop     Kind = "drop"     // It releases the target.
 	Lookup   Kind = "lookup"   // It finds an actor by its name.
@@ -68,7 +72,9 @@ const (
 )
 
 // Kinds lists all kinds of operations.
-var Kinds = []Kind{Put, Task, Actor, Call, Group, Get, Keep, Drop, Lookup, Unpickle, Kill, Cancel, Remove, Sleep, Settle}
+var Kinds = []Kind{
+	Put, Task, Actor, Call, Group, Get, Keep, Drop, Lookup, Unpickle, Kill, Cancel, Remove, Sleep, Settle,
+}
 
 // Forever is longer than any run.
 const Forever = time.Hour
@@ -100,7 +106,8 @@ type Op struct {
 
 	Name                  string
 	Detached, GetIfExists bool
-	// Concurrent lets an actor run many calls at a time. Only the methods of such an actor wait for refs, so that no program deadlocks.
+	// Concurrent lets an actor run many calls at a time. Only the methods of such an actor wait for refs, so that no
+	// program deadlocks.
 	Concurrent bool
 
 	// Bundles is the size of a group, and Packed selects PACK instead of SPREAD.
@@ -116,7 +123,8 @@ type FaultKind string
 
 // The kinds of faults.
 const (
-	KillNode    FaultKind = "kill"          // The node's process dies. Its connections are reset, and its guard reports the exit.
+	// The node's process dies. Its connections are reset, and its guard reports the exit.
+	KillNode    FaultKind = "kill"
 	PowerOff    FaultKind = "power-off"     // The node's machine falls silent.
 	Pause       FaultKind = "pause"         // The node's process stops, while its workers and its guard keep running.
 	Cut         FaultKind = "cut"           // Nothing passes between the node and its peer.
@@ -131,12 +139,15 @@ const (
 	Outage      FaultKind = "server-outage" // The servers have no leader.
 )
 
-// DeclareDead kills the node's workers and declares the node dead, while its own lease still runs. A node sees that after its machine was
-// suspended. Only scripted scenarios have this fault.
+// DeclareDead kills the node's workers and declares the node dead, while its own lease still runs. A node sees that
+// after its machine was suspended. Only scripted scenarios have this fault.
 const DeclareDead FaultKind = "declare-dead"
 
 // FaultKinds lists the kinds of faults that a seed can generate.
-var FaultKinds = []FaultKind{KillNode, PowerOff, Pause, Cut, CutOneWay, CutServers, Isolate, Reset, Drain, CrashWorker, CrashDriver, LoseReplies, Outage}
+var FaultKinds = []FaultKind{
+	KillNode, PowerOff, Pause, Cut, CutOneWay, CutServers, Isolate, Reset, Drain, CrashWorker, CrashDriver,
+	LoseReplies, Outage,
+}
 
 // Fault is injected some time after an operation has begun. An operation with a body begins when its body starts.
 type Fault struct {

@@ -40,7 +40,9 @@ func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 	// The failure needs a kill of a node, and a call in a driver's script.
 	fails := func(s *Scenario) bool {
 		return slices.ContainsFunc(s.Faults, func(f Fault) bool { return f.Kind == KillNode && f.Trigger == 1 }) &&
-			len(s.Jobs) > 0 && slices.ContainsFunc(s.Jobs[0].Script, func(o Op) bool { return o.Kind == Call && o.Target == 1 })
+			len(s.Jobs) > 0 && slices.ContainsFunc(s.Jobs[0].Script, func(o Op) bool {
+			return o.Kind == Call && o.Target == 1
+		})
 	}
 	shrunk := 0
 	for seed := range uint64(1000) {
@@ -50,7 +52,8 @@ func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 		}
 		shrunk++
 		small := Shrink(s, 10_000, fails)
-		if ops := slices.Collect(small.Ops()); !fails(small) || len(ops) != 2 || len(small.Faults) != 1 || len(small.Jobs) != 1 {
+		if ops := slices.Collect(small.Ops()); !fails(small) || len(ops) != 2 || len(small.Faults) != 1 ||
+			len(small.Jobs) != 1 {
 			t.Errorf("seed %d has shrunk to\n%v", seed, small)
 		}
 		if !reflect.DeepEqual(s, Generate(seed)) {

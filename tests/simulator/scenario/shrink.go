@@ -2,8 +2,8 @@ package scenario
 
 import "slices"
 
-// Shrink returns a smaller scenario that still fails. It removes faults, jobs, operations and options one at a time, until no removal
-// keeps the failure, or fails has been called attempts times. It does not change s.
+// Shrink returns a smaller scenario that still fails. It removes faults, jobs, operations and options one at a time,
+// until no removal keeps the failure, or fails has been called attempts times. It does not change s.
 func Shrink(s *Scenario, attempts int, fails func(*Scenario) bool) *Scenario {
 	for progress := true; progress; {
 		progress = false
@@ -31,7 +31,8 @@ func (s *Scenario) clone() *Scenario {
 		c.Jobs[i].Script = slices.Clone(c.Jobs[i].Script)
 	}
 	for o := range c.Ops() {
-		o.Body, o.Args, o.Refs, o.Returns = slices.Clone(o.Body), slices.Clone(o.Args), slices.Clone(o.Refs), slices.Clone(o.Returns)
+		o.Body, o.Args, o.Refs, o.Returns = slices.Clone(o.Body), slices.Clone(o.Args), slices.Clone(o.Refs),
+			slices.Clone(o.Returns)
 	}
 	return c
 }
@@ -83,7 +84,8 @@ func (s *Scenario) removeUnbound() {
 		}
 		for o := range s.Ops() {
 			o.Body = slices.DeleteFunc(o.Body, lacksTarget)
-			o.Args, o.Refs, o.Returns = slices.DeleteFunc(o.Args, unbound), slices.DeleteFunc(o.Refs, unbound), slices.DeleteFunc(o.Returns, unbound)
+			o.Args, o.Refs, o.Returns = slices.DeleteFunc(o.Args, unbound), slices.DeleteFunc(o.Refs, unbound),
+				slices.DeleteFunc(o.Returns, unbound)
 			if unbound(o.Group) {
 				o.Group = 0
 			}

@@ -1,5 +1,6 @@
-// Package seeded makes the Go runtime take all its random choices from a seed. These choices are the order of maps, the case that a select
-// takes, the order of timers that expire together, the next goroutine to run, and the numbers of math/rand/v2.
+// Package seeded makes the Go runtime take all its random choices from a seed. These choices are the order of maps, the
+// case that a select takes, the order of timers that expire together, the next goroutine to run, and the numbers of
+// math/rand/v2.
 //
 // It needs the runtime that the command patchruntime writes. ADR 46 has the reasons.
 package seeded
@@ -22,8 +23,8 @@ var stream uint64
 // Available reports whether this program was built with the patched runtime.
 func Available() bool { return patched }
 
-// Exclusive makes the process run one goroutine at a time, and turns off the garbage collector, which would interrupt goroutines. Run
-// collects garbage instead.
+// Exclusive makes the process run one goroutine at a time, and turns off the garbage collector, which would interrupt
+// goroutines. Run collects garbage instead.
 func Exclusive() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(-1)
@@ -34,8 +35,8 @@ const runsPerCollection = 4
 
 var runs int
 
-// Run calls f with a seeded runtime. No goroutine is preempted meanwhile, so goroutines need no locks between the points at which they block.
-// The caller must have called Exclusive.
+// Run calls f with a seeded runtime. No goroutine is preempted meanwhile, so goroutines need no locks between the
+// points at which they block. The caller must have called Exclusive.
 func Run(seed uint64, f func()) {
 	if runs++; runs%runsPerCollection == 0 {
 		runtime.GC()
@@ -46,6 +47,6 @@ func Run(seed uint64, f func()) {
 	f()
 }
 
-// Advance changes the order of maps. That order is otherwise constant, because a package that initializes itself on first use creates maps
-// in a process's first run only, which would shift a sequence of random numbers.
+// Advance changes the order of maps. That order is otherwise constant, because a package that initializes itself on
+// first use creates maps in a process's first run only, which would shift a sequence of random numbers.
 func Advance() { key = (key*0x5851f42d4c957f2d + 0x14057b7ef767814e) | 1 }

@@ -2,8 +2,9 @@
 //
 // Usage: golist DIR PATTERN...
 //
-// Packages below a folder named internal are left out. A line changes only when a program that uses the feature may stop compiling.
-// So the lines have no parameter names, and one line lists all methods of an interface that other packages can implement.
+// Packages below a folder named internal are left out. A line changes only when a program that uses the feature may
+// stop compiling. So the lines have no parameter names, and one line lists all methods of an interface that other
+// packages can implement.
 package main
 
 import (
@@ -32,7 +33,8 @@ func run(w io.Writer, args []string) error {
 	if len(args) < 2 {
 		return errors.New("usage: golist DIR PATTERN")
 	}
-	loaded, err := packages.Load(&packages.Config{Dir: args[0], Mode: packages.NeedName | packages.NeedTypes}, args[1:]...)
+	loaded, err := packages.Load(&packages.Config{Dir: args[0], Mode: packages.NeedName | packages.NeedTypes},
+		args[1:]...)
 	if err != nil {
 		return fmt.Errorf("load packages: %w", err)
 	}
@@ -82,7 +84,8 @@ func (l *lister) add(format string, args ...any) {
 	l.lines = append(l.lines, strings.TrimPrefix(l.pkg.Path(), module)+"."+fmt.Sprintf(format, args...))
 }
 
-// addType adds a type with its fields and methods. An alias of an internal type has the fields and methods of that type.
+// addType adds a type with its fields and methods. An alias of an internal type has the fields and methods of that
+// type.
 func (l *lister) addType(object *types.TypeName) {
 	name, t := object.Name(), object.Type()
 	params := ""
@@ -107,7 +110,8 @@ func (l *lister) addType(object *types.TypeName) {
 			methods = append(methods, method.Name())
 		}
 		sealed := slices.ContainsFunc(methods, func(method string) bool { return !token.IsExported(method) })
-		if !sealed && !strings.HasSuffix(name, "ServiceClient") { // A generated gRPC client gains a method with each new RPC.
+		// A generated gRPC client gains a method with each new RPC.
+		if !sealed && !strings.HasSuffix(name, "ServiceClient") {
 			l.add("%s is implemented by {%s}", name, strings.Join(methods, ", "))
 		}
 	default:

@@ -7,8 +7,8 @@
 //	defer nodes.Close()
 //	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(nodes.Address()))
 //
-// Each node is a child process that runs this program's executable, like the node that mobula.Init starts. It stops when this program exits, even if
-// the program is killed.
+// Each node is a child process that runs this program's executable, like the node that mobula.Init starts. It stops
+// when this program exits, even if the program is killed.
 package cluster
 
 import (
@@ -33,8 +33,8 @@ func init() { agent.EmbedClusters(cluster.Open) }
 
 // Node describes the resources and labels of a node.
 type Node struct {
-	// CPUs is the number of CPUs that tasks may use, and 0 means 1. The node offers the given number of GPUs even if the
-	// machine lacks them.
+	// CPUs is the number of CPUs that tasks may use, and 0 means 1. The node offers the given number of GPUs even if
+	// the machine lacks them.
 	CPUs float64
 	GPUs int
 	// Memory is the memory that tasks may request, in bytes; 0 means a share of the machine's memory.
@@ -45,8 +45,8 @@ type Node struct {
 	Resources map[string]float64
 	// Labels are the node's labels, by name.
 	Labels map[string]string
-	// Lease is how long the cluster's nodes keep their work while they cannot reach the head, from five seconds to an hour. Only the head may
-	// set it. 0 means MOBULA_LEASE, or else 30 seconds.
+	// Lease is how long the cluster's nodes keep their work while they cannot reach the head, from five seconds to an
+	// hour. Only the head may set it. 0 means MOBULA_LEASE, or else 30 seconds.
 	Lease time.Duration
 }
 
@@ -85,8 +85,16 @@ func Start(ctx context.Context, nodes ...Node) (*Cluster, error) {
 // Add starts one more node.
 func (c *Cluster) Add(ctx context.Context, n Node) (*Member, error) {
 	cfg := agent.Config{
-		CPUs: n.CPUs, GPUs: &n.GPUs, Memory: n.Memory, StoreBytes: n.StoreBytes, Resources: maps.Clone(n.Resources), Labels: maps.Clone(n.Labels), Build: mobula.Version(),
-		Listen: "127.0.0.1", Join: c.join, Lease: n.Lease,
+		CPUs:       n.CPUs,
+		GPUs:       &n.GPUs,
+		Memory:     n.Memory,
+		StoreBytes: n.StoreBytes,
+		Resources:  maps.Clone(n.Resources),
+		Labels:     maps.Clone(n.Labels),
+		Build:      mobula.Version(),
+		Listen:     "127.0.0.1",
+		Join:       c.join,
+		Lease:      n.Lease,
 	}
 	if n.Lease != 0 && c.join != nil {
 		return nil, errors.New("only the head of a cluster can set the lease")
@@ -125,7 +133,9 @@ func joinInfo(ctx context.Context, dir string) (*agent.Join, error) {
 	if err := errors.Join(err, client.Close()); err != nil {
 		return nil, err
 	}
-	return &agent.Join{Address: nodes.GetNodes()[0].GetRecord().GetAddress(), Token: strings.TrimSpace(string(token))}, nil
+	return &agent.Join{
+		Address: nodes.GetNodes()[0].GetRecord().GetAddress(), Token: strings.TrimSpace(string(token)),
+	}, nil
 }
 
 // Address returns the head's address, for mobula.WithAddress. It is empty if no node is running.
@@ -159,7 +169,8 @@ func (m *Member) Stop() error {
 	return m.process.Close(ctx)
 }
 
-// Kill kills the node, as if its machine were lost. The other nodes notice when they next need it, or after a few seconds.
+// Kill kills the node, as if its machine were lost. The other nodes notice when they next need it, or after a few
+// seconds.
 func (m *Member) Kill() error {
 	m.leave()
 	return m.process.Kill()

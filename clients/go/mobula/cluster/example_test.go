@@ -12,7 +12,8 @@ import (
 )
 
 func ExampleStart() {
-	nodes := must(cluster.Start(context.Background(), cluster.Node{CPUs: 1}, cluster.Node{Resources: map[string]float64{"disk": 1}}))
+	nodes := must(cluster.Start(context.Background(), cluster.Node{CPUs: 1},
+		cluster.Node{Resources: map[string]float64{"disk": 1}}))
 	defer func() { check(nodes.Close()) }()
 	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(nodes.Address()))
 	check(err)

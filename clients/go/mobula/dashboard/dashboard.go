@@ -4,8 +4,8 @@
 //
 //	ctx, stop, err := mobula.Init(ctx, dashboard.Serve(), dashboard.Record("history"))
 //
-// It is a package of its own because it adds an HTTP server and the pages to a program. A program that uses a node of "mobula up" does not
-// need it: that node has its own dashboard, and Init only warns about these options.
+// It is a package of its own because it adds an HTTP server and the pages to a program. A program that uses a node of
+// "mobula up" does not need it: that node has its own dashboard, and Init only warns about these options.
 package dashboard
 
 import (
@@ -27,14 +27,15 @@ func init() { agent.EmbedDashboard(service.Open) }
 // Serve serves the dashboard at 127.0.0.1:8265, as ServeAt does.
 func Serve() mobula.InitOption { return ServeAt("", dashboardconfig.DefaultPort) }
 
-// ServeAt serves the dashboard at an address, until the session is closed. An empty host is 127.0.0.1. If the port is taken or 0, the node
-// uses a free port. Init prints a link that logs a browser in, to the writer of mobula.WithOutput.
+// ServeAt serves the dashboard at an address, until the session is closed. An empty host is 127.0.0.1. If the port is
+// taken or 0, the node uses a free port. Init prints a link that logs a browser in, to the writer of mobula.WithOutput.
 func ServeAt(host string, port int) mobula.InitOption {
 	return option[mobula.InitOption](func(s *dashboardconfig.Settings) { s.Serve, s.Host, s.Port = true, host, port })
 }
 
-// Record makes the node keep a record of the job in a directory, which it creates if necessary. "mobula dashboard DIR" shows the records
-// there, and "mobula report --history-dir DIR" writes one as an HTML file. With an empty dir, nothing is recorded.
+// Record makes the node keep a record of the job in a directory, which it creates if necessary. "mobula dashboard DIR"
+// shows the records there, and "mobula report --history-dir DIR" writes one as an HTML file. With an empty dir, nothing
+// is recorded.
 func Record(dir string) mobula.InitOption {
 	return option[mobula.InitOption](func(s *dashboardconfig.Settings) { s.HistoryDir = dir })
 }
@@ -44,7 +45,8 @@ type configuration interface {
 	ChangeDashboard(change func(*dashboardconfig.Settings), announce func(nodeDir string) string)
 }
 
-// option returns an option of Init. It is generic because package mobula does not export the type that its options change.
+// option returns an option of Init. It is generic because package mobula does not export the type that its options
+// change.
 func option[Option ~func(C), C configuration](change func(*dashboardconfig.Settings)) Option {
 	return func(c C) { c.ChangeDashboard(change, announce) }
 }
@@ -54,7 +56,8 @@ func announce(nodeDir string) string {
 	return access.Announcement
 }
 
-// Link returns a new link that logs one browser in to the dashboard of the session's node. Anyone with the link can stop the node's work.
+// Link returns a new link that logs one browser in to the dashboard of the session's node. Anyone with the link can
+// stop the node's work.
 func Link(ctx context.Context) (string, error) {
 	rt, _ := core.From(ctx)
 	if rt == nil {

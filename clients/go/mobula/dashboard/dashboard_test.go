@@ -57,7 +57,8 @@ func logIn(t *testing.T, link string) int {
 func TestInitPrintsALinkThatLogsIn(t *testing.T) {
 	t.Parallel()
 	var output strings.Builder
-	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"), mobula.WithOutput(&output), dashboard.ServeAt("", 0))
+	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"), mobula.WithOutput(&output),
+		dashboard.ServeAt("", 0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,14 +68,16 @@ func TestInitPrintsALinkThatLogsIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first, again, other := logIn(t, printed), logIn(t, printed), logIn(t, another); first != 200 || again != 401 || other != 200 {
+	if first, again, other := logIn(t, printed), logIn(t, printed), logIn(t, another); first != 200 ||
+		again != 401 || other != 200 {
 		t.Errorf("the printed link gets the status %d and then %d, and another link gets %d", first, again, other)
 	}
 }
 
 func TestInitSaysWhyItCannotRecord(t *testing.T) {
 	t.Parallel()
-	_, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"), dashboard.Record(filepath.Join(os.DevNull, "history")))
+	_, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"),
+		dashboard.Record(filepath.Join(os.DevNull, "history")))
 	defer stop()
 	if err == nil || !strings.Contains(err.Error(), "history directory") {
 		t.Errorf("got %v", err)

@@ -20,9 +20,10 @@ import (
 func newCalculator(ctx context.Context) demo.CalculatorHandle { return demo.NewCalculatorRemote(ctx) }
 
 func ExampleDeploy() {
-	calculators := must(serve.Deploy(ctx, serve.Config{Name: "calculator", Replicas: 2}, func(ctx context.Context) demo.CalculatorHandle {
-		return demo.NewCalculatorRemote(ctx)
-	}))
+	calculators := must(serve.Deploy(ctx,
+		serve.Config{Name: "calculator", Replicas: 2}, func(ctx context.Context) demo.CalculatorHandle {
+			return demo.NewCalculatorRemote(ctx)
+		}))
 	defer calculators.Close()
 	fmt.Println(calculators.Counts().Running, "replicas")
 	// Output:
@@ -44,7 +45,8 @@ func ExampleMethod() {
 func ExampleBatched() {
 	calculators := must(serve.Deploy(ctx, serve.Config{Name: "calculator"}, newCalculator))
 	defer calculators.Close()
-	square := serve.Batched(calculators, demo.CalculatorHandle.SquareAllRemote, 8) // SquareAll takes and returns a slice.
+	// SquareAll takes and returns a slice.
+	square := serve.Batched(calculators, demo.CalculatorHandle.SquareAllRemote, 8)
 	squares := make([]int, 5)
 	var calls sync.WaitGroup
 	for i := range squares {
@@ -91,7 +93,8 @@ func ExampleHTTP() {
 	defer server.Wait()
 	defer stop()
 
-	request := must(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+listener.Addr().String()+"/square", strings.NewReader("12")))
+	request := must(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+listener.Addr().String()+"/square",
+		strings.NewReader("12")))
 	response, err := http.DefaultClient.Do(request)
 	check(err)
 	fmt.Println(response.Status, string(must(io.ReadAll(response.Body))))

@@ -24,18 +24,20 @@ func (f Func[In, Out]) Call(ctx context.Context, in In) (Out, error) { return f.
 
 // Method returns a method of a deployment's actors.
 func Method[H Handle, In, Out any](d *Deployment[H], method Stub[H, In, Out]) Func[In, Out] {
-	return Func[In, Out]{name: d.config.Name, counts: d.Counts, call: func(ctx context.Context, in In) (out Out, err error) {
-		err = d.Do(ctx, func(h H) error {
-			out, err = method(h, ctx, in).Get(ctx)
-			return err
-		})
-		return out, err
-	}}
+	return Func[In, Out]{name: d.config.Name,
+		counts: d.Counts,
+		call: func(ctx context.Context, in In) (out Out, err error) {
+			err = d.Do(ctx, func(h H) error {
+				out, err = method(h, ctx, in).Get(ctx)
+				return err
+			})
+			return out, err
+		}}
 }
 
-// Batched is like Method, for a method that takes a slice of inputs and returns one result for each. Calls that arrive while all replicas are busy
-// go to the next free replica as one batch of at most size calls. A call never waits for a batch to fill. If the method fails, all calls in its
-// batch get the error.
+// Batched is like Method, for a method that takes a slice of inputs and returns one result for each. Calls that arrive
+// while all replicas are busy go to the next free replica as one batch of at most size calls. A call never waits for a
+// batch to fill. If the method fails, all calls in its batch get the error.
 func Batched[H Handle, In, Out any](d *Deployment[H], method Stub[H, []In, []Out], size int) Func[In, Out] {
 	b := &batcher[H, In, Out]{deployment: d, method: method, size: size}
 	return Func[In, Out]{name: d.config.Name, counts: d.Counts, call: b.call}
@@ -111,8 +113,10 @@ func (b *batcher[H, In, Out]) run(ctx context.Context, mine *batch[In, Out]) {
 		b.seal(mine)
 		ctx, span := telemetry.StartBatch(ctx, mine.traces[1:])
 		defer func() { span.End(err) }()
-		if mine.outputs, err = b.method(h, ctx, mine.inputs).Get(ctx); err == nil && len(mine.outputs) != len(mine.inputs) {
-			return fmt.Errorf("%s returned %d results for a batch of %d", b.deployment.config.Name, len(mine.outputs), len(mine.inputs))
+		if mine.outputs, err = b.method(h, ctx, mine.inputs).Get(ctx); err == nil &&
+			len(mine.outputs) != len(mine.inputs) {
+			return fmt.Errorf("%s returned %d results for a batch of %d", b.deployment.config.Name,
+				len(mine.outputs), len(mine.inputs))
 		}
 		return err
 	})

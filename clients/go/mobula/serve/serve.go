@@ -8,8 +8,9 @@
 //	label, err := predict.Call(ctx, input)
 //	err = serve.HTTP(ctx, listener, serve.HTTPConfig{}, serve.Routes{"/predict": predict})
 //
-// Calls wait in one queue and go to the least busy replica. A replica that dies is replaced, and only the calls that it had received fail. The queue
-// and the HTTP server are in the program that calls Deploy. The replicas run on any nodes with free resources.
+// Calls wait in one queue and go to the least busy replica. A replica that dies is replaced, and only the calls that it
+// had received fail. The queue and the HTTP server are in the program that calls Deploy. The replicas run on any nodes
+// with free resources.
 package serve
 
 import (
@@ -46,8 +47,8 @@ type Config struct {
 	Replicas int
 	// Autoscale adjusts the number of replicas to the load; nil means a fixed number.
 	Autoscale *Autoscale
-	// MaxOngoing is how many calls a replica gets at a time. 0 means 2, so that the next call is in transit while one runs. Raise it together with
-	// MaxConcurrency.
+	// MaxOngoing is how many calls a replica gets at a time. 0 means 2, so that the next call is in transit while one
+	// runs. Raise it together with MaxConcurrency.
 	MaxOngoing int
 	// MaxQueued is how many calls may wait; 0 means 10,000. A batch counts as one.
 	MaxQueued int
@@ -55,7 +56,8 @@ type Config struct {
 	Drain time.Duration
 	// StartTimeout is how long a replica may wait for resources and run its constructor; 0 means 5 minutes.
 	StartTimeout time.Duration
-	// StopFirst makes Update stop an old replica before it starts each new one. Use it if the cluster lacks the resources for both.
+	// StopFirst makes Update stop an old replica before it starts each new one. Use it if the cluster lacks the
+	// resources for both.
 	StopFirst bool
 }
 
@@ -66,7 +68,10 @@ func (c *Config) validate() error {
 	case min(c.Replicas, c.MaxOngoing, c.MaxQueued) < 0 || min(c.Drain, c.StartTimeout) < 0:
 		return fmt.Errorf("deployment %s: its Config has a negative number", c.Name)
 	case a != nil && (a.Min < 0 || a.Max < max(a.Min, 1) || !(a.Target > 0) || min(a.UpFactor, a.DownFactor) < 0):
-		return fmt.Errorf("deployment %s: Autoscale needs 0 <= Min <= Max, a Max and a Target above 0, and no negative factor", c.Name)
+		return fmt.Errorf(
+			"deployment %s: Autoscale needs 0 <= Min <= Max, a Max and a Target above 0, and no negative factor",
+			c.Name,
+		)
 	default:
 		return nil
 	}
@@ -87,7 +92,8 @@ type Deployment[H Handle] struct {
 	spec     pool.Spec[replica[H]]
 }
 
-// Deploy starts replicas by calling create. It returns when all are ready, or with the error of a constructor. The replicas run until Close.
+// Deploy starts replicas by calling create. It returns when all are ready, or with the error of a constructor. The
+// replicas run until Close.
 func Deploy[H Handle](ctx context.Context, c Config, create func(context.Context) H) (*Deployment[H], error) {
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -101,8 +107,8 @@ func Deploy[H Handle](ctx context.Context, c Config, create func(context.Context
 	return d, nil
 }
 
-// Update replaces the replicas with new ones from create, a few at a time, while it keeps serving calls. If it fails, the deployment returns to the
-// previous version.
+// Update replaces the replicas with new ones from create, a few at a time, while it keeps serving calls. If it fails,
+// the deployment returns to the previous version.
 func (d *Deployment[H]) Update(ctx context.Context, create func(context.Context) H) error {
 	d.updating.Lock()
 	defer d.updating.Unlock()
@@ -116,8 +122,9 @@ func (d *Deployment[H]) Update(ctx context.Context, create func(context.Context)
 	return nil
 }
 
-// Do picks a replica and passes it to use, which must make one call and return that call's error. It is for methods that Method does not support,
-// such as streaming methods. If the replica was dead before the call, Do runs use again with another replica.
+// Do picks a replica and passes it to use, which must make one call and return that call's error. It is for methods
+// that Method does not support, such as streaming methods. If the replica was dead before the call, Do runs use again
+// with another replica.
 func (d *Deployment[H]) Do(ctx context.Context, use func(H) error) error {
 	return d.pool.Do(ctx, "", func(r replica[H]) (pool.Outcome, error) {
 		err := use(r.handle)
@@ -133,8 +140,13 @@ func (d *Deployment[H]) Close() { d.pool.Close() }
 
 func specOf[H Handle](c Config, create func(context.Context) H) pool.Spec[replica[H]] {
 	config := pool.Config{
-		Version: rand.Text(), Replicas: cmp.Or(c.Replicas, 1), Autoscale: c.Autoscale, MaxOngoing: cmp.Or(c.MaxOngoing, 2),
-		MaxQueued: cmp.Or(c.MaxQueued, 10_000), Drain: cmp.Or(c.Drain, 20*time.Second), StartAttempts: 3,
+		Version:       rand.Text(),
+		Replicas:      cmp.Or(c.Replicas, 1),
+		Autoscale:     c.Autoscale,
+		MaxOngoing:    cmp.Or(c.MaxOngoing, 2),
+		MaxQueued:     cmp.Or(c.MaxQueued, 10_000),
+		Drain:         cmp.Or(c.Drain, 20*time.Second),
+		StartAttempts: 3,
 	}
 	return pool.Spec[replica[H]]{Config: config, Start: func(ctx context.Context, at pool.Place) (replica[H], error) {
 		if c.StopFirst && !at.Retry { // one that failed has left its room

@@ -20,7 +20,8 @@ const (
 // Module is a module of another language.
 type Module = core.Module
 
-// ForeignModule registers a cross-language module with the contract that its stubs expect. mobula.Init compares the contract with the module.
+// ForeignModule registers a cross-language module with the contract that its stubs expect. mobula.Init compares the
+// contract with the module.
 func ForeignModule(language Language, name, contract string) *Module {
 	return core.RegisterModule(language, name, contract)
 }
@@ -64,7 +65,13 @@ func (i ForeignInfo) of(kind mobulav1.TemplateKind, c *Class) *Func {
 		options = c.Options
 	}
 	return core.CrossLanguage(&Func{
-		Kind: kind, Name: i.Name, Language: i.Language, Params: i.Params, Returns: max(i.Returns, 1), Stream: i.Stream, Class: c,
+		Kind:     kind,
+		Name:     i.Name,
+		Language: i.Language,
+		Params:   i.Params,
+		Returns:  max(i.Returns, 1),
+		Stream:   i.Stream,
+		Class:    c,
 		Believed: i.Module.Concerning(i.Name),
 	}, options)
 }

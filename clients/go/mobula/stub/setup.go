@@ -22,7 +22,8 @@ func WithSetup[C any](name string, config C) mobula.InitOption {
 	return mobula.WithWorkerEnv(setup.Variable(name), text)
 }
 
-// refusal returns an option that makes Init fail. It is generic because the type of an option's parameter is not exported.
+// refusal returns an option that makes Init fail. It is generic because the type of an option's parameter is not
+// exported.
 func refusal[Option ~func(C), C interface{ Refuse(error) }](err error) Option {
 	return func(c C) { c.Refuse(err) }
 }

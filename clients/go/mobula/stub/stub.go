@@ -15,9 +15,9 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// V1, V2 and V3 are versions of this package's contract with generated code. A generated file names the version that it needs, so it does not compile
-// against an older library. V2 gives a function's types as one function type, so that their order is known. V3 adds schemas and the contracts of
-// cross-language modules.
+// V1, V2 and V3 are versions of this package's contract with generated code. A generated file names the version that it
+// needs, so it does not compile against an older library. V2 gives a function's types as one function type, so that
+// their order is known. V3 adds schemas and the contracts of cross-language modules.
 const (
 	V1 = 1
 	V2 = 2
@@ -56,7 +56,8 @@ type FuncInfo struct {
 	Stream bool
 	// Options are the options of its annotation.
 	Options []mobula.Option
-	// Types are the types of its parameters and results, either as one function type or one by one. They are checked at start.
+	// Types are the types of its parameters and results, either as one function type or one by one. They are checked at
+	// start.
 	Types []reflect.Type
 	// Handler runs it.
 	Handler func(ctx context.Context, in *Args, out *Results) error
@@ -134,8 +135,8 @@ func Method(c *Class, i MethodInfo) *Func {
 // Schema registers the schema of a package, as JSON.
 func Schema(path, schema string) { core.RegisterSchema(path, schema) }
 
-// OmitJSONIgnored stops the program from sending these fields, which have the tag json:"-" and no mobula tag. A generated file names those that its
-// signatures reach, each as "import/path.Type.Field".
+// OmitJSONIgnored stops the program from sending these fields, which have the tag json:"-" and no mobula tag. A
+// generated file names those that its signatures reach, each as "import/path.Type.Field".
 func OmitJSONIgnored(fields ...string) { codec.OmitJSONIgnored(fields...) }
 
 // NewCall begins a call of a function or a constructor.
@@ -145,7 +146,8 @@ func NewCall(ctx context.Context, f *Func, args int, opts []mobula.Option) *Call
 
 // NewMethodCall begins a call of a method.
 func NewMethodCall(ctx context.Context, h mobula.Handle, f *Func, args int, opts []mobula.Option) *Call {
-	return beginMethod(ctx, new(Call), h, f, args, opts) // This function is inlined, so the Call stays on the stack of the stub.
+	// This function is inlined, so the Call stays on the stack of the stub.
+	return beginMethod(ctx, new(Call), h, f, args, opts)
 }
 
 func beginMethod(ctx context.Context, c *Call, h mobula.Handle, f *Func, args int, opts []mobula.Option) *Call {
@@ -227,12 +229,14 @@ func Yield[T any](out *Results, seq iter.Seq[T]) error { return core.Yield(out, 
 // YieldUntil is like Yield, for an iterator that may stop with an error.
 func YieldUntil[T any](out *Results, seq iter.Seq2[T, error]) error { return core.YieldUntil(out, seq) }
 
-// Takeover turns the process into a worker or a node when it was started as one, and then never returns. The init functions that
-// mobula-gen writes into main packages and test packages call it after all registrations.
+// Takeover turns the process into a worker or a node when it was started as one, and then never returns. The init
+// functions that mobula-gen writes into main packages and test packages call it after all registrations.
 func Takeover() { mobula.Takeover() }
 
-// ErrNotInstantiated is the error of a generic stub that is called with type arguments for which no instantiation is registered.
-var ErrNotInstantiated = errors.New("the generic function is not instantiated for these type arguments: add a //mobula:instantiate line and run go generate")
+// ErrNotInstantiated is the error of a generic stub that is called with type arguments for which no instantiation is
+// registered.
+var ErrNotInstantiated = errors.New("the generic function is not instantiated for these type arguments: add a " +
+	"//mobula:instantiate line and run go generate")
 
 // Failed returns a ref that resolves to an error.
 func Failed[R any](err error) mobula.Ref[R] { return mobula.RefOf[R](nil, err) }

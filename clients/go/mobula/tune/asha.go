@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// ASHA is asynchronous successive halving. It has rungs at Grace steps times the powers of Factor, and stops a trial at a rung unless it
-// is among the best 1/Factor of the trials that have reached that rung.
+// ASHA is asynchronous successive halving. It has rungs at Grace steps times the powers of Factor, and stops a trial at
+// a rung unless it is among the best 1/Factor of the trials that have reached that rung.
 type ASHA struct {
 	// MaxSteps is the number of steps after which every trial stops. Zero means 100.
 	MaxSteps int

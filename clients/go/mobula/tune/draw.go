@@ -8,7 +8,8 @@ import (
 	"math/rand/v2"
 )
 
-// Draw samples the values of one configuration. It is valid only during the call of Space. Invalid bounds stop the experiment with an error.
+// Draw samples the values of one configuration. It is valid only during the call of Space. Invalid bounds stop the
+// experiment with an error.
 type Draw struct {
 	// Rand is for distributions that Draw lacks.
 	Rand *rand.Rand
@@ -58,8 +59,8 @@ func Choice[T any](d *Draw, values ...T) (value T) {
 	return values[d.Rand.IntN(len(values))]
 }
 
-// Grid returns each of the values in turn, in combination with each value of every other grid. The last grid varies fastest. A grid may depend on
-// the values of earlier grids, but not on random ones.
+// Grid returns each of the values in turn, in combination with each value of every other grid. The last grid varies
+// fastest. A grid may depend on the values of earlier grids, but not on random ones.
 func Grid[T any](d *Draw, values ...T) (value T) {
 	if d.next == len(d.grids) {
 		d.grids = append(d.grids, position{size: len(values)})

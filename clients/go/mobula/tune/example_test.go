@@ -53,7 +53,12 @@ func ExampleDraw() {
 			return func(yield func(float64, error) bool) { yield(p.Rate+p.Dropout, nil) }
 		},
 		Space: func(d *tune.Draw) params {
-			return params{Rate: d.LogUniform(1e-4, 1), Dropout: d.Uniform(0, 0.5), Layers: d.Int(1, 5), Optimizer: tune.Choice(d, "adam", "sgd")}
+			return params{
+				Rate:      d.LogUniform(1e-4, 1),
+				Dropout:   d.Uniform(0, 0.5),
+				Layers:    d.Int(1, 5),
+				Optimizer: tune.Choice(d, "adam", "sgd"),
+			}
 		},
 		Samples:  20,
 		Seed:     1, // The same seed gives the same configurations.

@@ -10,8 +10,8 @@ import (
 
 const journalFile = "journal.jsonl"
 
-// journal writes the directory of an experiment in the form that Python's mobula.tune has (_journal.py). Without a directory it
-// writes nothing. Each line is one write to the end of a file, so goroutines need no lock.
+// journal writes the directory of an experiment in the form that Python's mobula.tune has (_journal.py). Without a
+// directory it writes nothing. Each line is one write to the end of a file, so goroutines need no lock.
 type journal struct{ dir string }
 
 type object = map[string]any
@@ -21,7 +21,9 @@ func openJournal(dir, mode string, seed uint64) (journal, error) {
 		return journal{}, fmt.Errorf("%s has the results of another experiment", dir)
 	}
 	j := journal{dir}
-	return j, j.add(journalFile, object{"event": "experiment", "format": 1, "metric": "score", "mode": mode, "seed": seed})
+	return j, j.add(journalFile, object{
+		"event": "experiment", "format": 1, "metric": "score", "mode": mode, "seed": seed,
+	})
 }
 
 func trialName(number int) string { return fmt.Sprintf("trial_%05d", number) }
@@ -30,7 +32,15 @@ func (j journal) begin(number int, config any) error {
 	name, params := trialName(number), j.fields(config)
 	return cmp.Or(
 		j.add(name+"/params.json", params),
-		j.add(journalFile, object{"event": "trial", "id": name, "trainable": "trial", "name": name, "tag": name, "searched": params, "directory": name}),
+		j.add(journalFile, object{
+			"event":     "trial",
+			"id":        name,
+			"trainable": "trial",
+			"name":      name,
+			"tag":       name,
+			"searched":  params,
+			"directory": name,
+		}),
 	)
 }
 
@@ -49,10 +59,12 @@ func (j journal) end(number int, failure error) error {
 		return j.add(journalFile, event)
 	}
 	event["status"], event["failures"] = "ERROR", 1
-	return cmp.Or(j.write(trialName(number)+"/error.txt", fmt.Appendf(nil, "%+v\n", failure)), j.add(journalFile, event))
+	return cmp.Or(j.write(trialName(number)+"/error.txt", fmt.Appendf(nil, "%+v\n", failure)),
+		j.add(journalFile, event))
 }
 
-// fields returns a struct or a map as JSON has it. Anything else is one field "value": its text, if JSON has no form for it, as for NaN.
+// fields returns a struct or a map as JSON has it. Anything else is one field "value": its text, if JSON has no form
+// for it, as for NaN.
 func (j journal) fields(value any) object {
 	if j.dir == "" {
 		return object{}
@@ -84,7 +96,8 @@ func (j journal) write(name string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return fmt.Errorf("write results: %w", err)
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640) //nolint:gosec // results are for the group to read, as with TensorBoard
+	//nolint:gosec // results are for the group to read, as with TensorBoard
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
 	if err != nil {
 		return fmt.Errorf("write results: %w", err)
 	}

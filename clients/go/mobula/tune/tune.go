@@ -1,5 +1,5 @@
-// Package tune searches for the best configuration of a remote function: over a grid, at random, or both, and with ASHA to stop
-// poor trials early. See docs/libraries/tune.md.
+// Package tune searches for the best configuration of a remote function: over a grid, at random, or both, and with ASHA
+// to stop poor trials early. See docs/libraries/tune.md.
 //
 //	trials, err := tune.Run(ctx, tune.Experiment[Params, float64]{
 //		Objective: tune.Steps(TrainRemote),
@@ -26,12 +26,14 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
-// Objective runs one trial with a configuration C, and yields its results R. An error must be the last item. The trial must stop when the caller
-// leaves the loop or ctx is done. Several goroutines call the Objective concurrently.
+// Objective runs one trial with a configuration C, and yields its results R. An error must be the last item. The trial
+// must stop when the caller leaves the loop or ctx is done. Several goroutines call the Objective concurrently.
 type Objective[C, R any] func(ctx context.Context, config C) iter.Seq2[R, error]
 
 // Once returns an Objective for the generated stub of a function with one result.
-func Once[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Ref[R], options ...mobula.Option) Objective[C, R] {
+func Once[C, R any](
+	remote func(context.Context, C, ...mobula.Option) mobula.Ref[R], options ...mobula.Option,
+) Objective[C, R] {
 	return func(ctx context.Context, config C) iter.Seq2[R, error] {
 		return func(yield func(R, error) bool) {
 			ref := remote(ctx, config, options...)
@@ -44,9 +46,11 @@ func Once[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Ref
 	}
 }
 
-// Steps returns an Objective for the generated stub of a function that returns an iter.Seq. Each item is the result of one step. Backpressure keeps
-// the function from running far beyond the step at which it is stopped.
-func Steps[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Stream[R], options ...mobula.Option) Objective[C, R] {
+// Steps returns an Objective for the generated stub of a function that returns an iter.Seq. Each item is the result of
+// one step. Backpressure keeps the function from running far beyond the step at which it is stopped.
+func Steps[C, R any](
+	remote func(context.Context, C, ...mobula.Option) mobula.Stream[R], options ...mobula.Option,
+) Objective[C, R] {
 	options = slices.Concat([]mobula.Option{mobula.Backpressure(1)}, options)
 	return func(ctx context.Context, config C) iter.Seq2[R, error] {
 		return remote(ctx, config, options...).All(ctx)
@@ -88,8 +92,9 @@ type Trial[C, R any] struct {
 
 // Run runs an experiment and returns its trials, the best first. Trials that failed or have no finite score come last.
 //
-// If the error is nil, the first trial succeeded and has a finite score. Run returns an error if no trial did, if the experiment is invalid or its
-// results cannot be written, or if ctx is done. The trials so far are returned with the error, so a deadline works as a time budget.
+// If the error is nil, the first trial succeeded and has a finite score. Run returns an error if no trial did, if the
+// experiment is invalid or its results cannot be written, or if ctx is done. The trials so far are returned with the
+// error, so a deadline works as a time budget.
 func Run[C, R any](ctx context.Context, e Experiment[C, R]) ([]Trial[C, R], error) {
 	s, err := newSearch(ctx, e)
 	if err != nil {
@@ -102,7 +107,8 @@ func Run[C, R any](ctx context.Context, e Experiment[C, R]) ([]Trial[C, R], erro
 	}
 	if first := &trials[0]; math.IsInf(s.merit(first), -1) {
 		why := cmp.Or(first.Err, fmt.Errorf("its score is %v after %d results", first.Score, first.Steps))
-		return trials, fmt.Errorf("tune: none of %d trials succeeded; the first, with %+v: %w", len(trials), first.Config, why)
+		return trials, fmt.Errorf("tune: none of %d trials succeeded; the first, with %+v: %w",
+			len(trials), first.Config, why)
 	}
 	return trials, nil
 }

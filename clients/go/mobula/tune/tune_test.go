@@ -76,7 +76,8 @@ func TestFailuresComeLastAndAllIsWrittenForTheReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.SortFunc(report.Trials, func(a, b tunereport.Trial) int { return strings.Compare(a.Name, b.Name) })
-	if report.Mode != "max" || report.Trials[0].Status != "ERROR" || report.Trials[3].Curves["score"].Points[9] != [2]float64{10, 2} {
+	if report.Mode != "max" || report.Trials[0].Status != "ERROR" ||
+		report.Trials[3].Curves["score"].Points[9] != [2]float64{10, 2} {
 		t.Errorf("the report has %+v", report)
 	}
 	if _, err := tune.Run(t.Context(), e); err == nil {
@@ -112,7 +113,8 @@ func TestRandomValuesAreSpreadAndFollowTheSeed(t *testing.T) {
 		e := over()
 		e.Samples, e.Space = 200, c.space
 		trials, err := tune.Run(t.Context(), e)
-		if err != nil || trials[0].Config < c.low || trials[75].Config > c.middle || trials[125].Config < c.middle || trials[199].Config > c.high {
+		if err != nil || trials[0].Config < c.low || trials[75].Config > c.middle || trials[125].Config < c.middle ||
+			trials[199].Config > c.high {
 			t.Errorf("%s: %v, %v", name, trials, err)
 		}
 		first, again := outcome(t, e), outcome(t, e)
@@ -148,9 +150,13 @@ func TestMistakesAreSaid(t *testing.T) {
 		"has no values":               func(e *experiment) { *e = over() },
 		"with -1: negative":           func(e *experiment) { *e = over(-1) },
 		"its score is NaN":            func(e *experiment) { *e = over(math.NaN()) },
-		"no logarithmic range":        func(e *experiment) { e.Space = func(d *tune.Draw) float64 { return d.LogUniform(0, 1) } },
-		"no range of integers":        func(e *experiment) { e.Space = func(d *tune.Draw) float64 { return float64(d.Int(1, 1)) } },
-		"write results":               func(e *experiment) { e.Dir = os.DevNull },
+		"no logarithmic range": func(e *experiment) {
+			e.Space = func(d *tune.Draw) float64 { return d.LogUniform(0, 1) }
+		},
+		"no range of integers": func(e *experiment) {
+			e.Space = func(d *tune.Draw) float64 { return float64(d.Int(1, 1)) }
+		},
+		"write results": func(e *experiment) { e.Dir = os.DevNull },
 	} {
 		e := over(1)
 		change(&e)

@@ -1,7 +1,10 @@
-"""What only a new process shows: ``python _bench_process.py MODULE PROGRAM BEGAN``, started by ``bench.py``, which also has the names of the lines.
+"""Measures what only a new process shows.
 
-MODULE is what has Ray's API, PROGRAM one of the functions below, BEGAN the Unix time in seconds at which the process was started. It
-prints "figures: " and a JSON list of numbers. It imports nothing of Mobula by itself: another environment's Ray is measured with its own Python.
+``bench.py`` has the names of the lines, and starts ``python _bench_process.py MODULE PROGRAM BEGAN``.
+
+MODULE is what has Ray's API, PROGRAM one of the functions below, BEGAN the Unix time in seconds at which the process
+was started. It prints "figures: " and a JSON list of numbers. It imports nothing of Mobula by itself: another
+environment's Ray is measured with its own Python.
 """
 
 from __future__ import annotations
@@ -27,7 +30,10 @@ def first_result(ray: Any, began: float) -> tuple[float]:
 
 
 def first_put(ray: Any, began: float) -> tuple[float, float, float]:
-    """Returns the GB/s of the first put of 0.84 GB of written memory, of later ones (the best of eight), and of memcpy in this process."""
+    """Returns the GB/s of the first put, of later puts, and of memcpy in this process.
+
+    Each copies 0.84 GB of written memory. Of eight later puts, the best counts.
+    """
     import numpy as np
 
     array: Any = np.ones(100 * 1024 * 1024, dtype=np.int64)
@@ -72,7 +78,10 @@ def start_actors(ray: Any, began: float) -> tuple[float]:
 
 
 def idle_node(ray: Any, began: float) -> tuple[float]:
-    """Returns the MB (PSS) of all processes below this one when two tasks have run side by side and three seconds have passed."""
+    """Returns the MB (PSS) of all processes below this one.
+
+    It measures when two tasks have run side by side and three seconds have passed.
+    """
 
     @ray.remote
     def wait() -> None:

@@ -1,8 +1,11 @@
-"""cloudpickle, made to work with lazy annotations and lazy imports. Use this module to pickle anything that a user defined.
+"""cloudpickle, made to work with lazy annotations and lazy imports.
 
-cloudpickle evaluates the annotations of a function that it pickles by value, which raises NameError for a type that is imported only under
-``TYPE_CHECKING`` or defined further down. It also drops the annotations of a class. Here both keep their annotations, and a name that is not
-defined becomes a forward reference. The pickles do not refer to this module: ``pickle.loads`` reads them.
+Use this module to pickle anything that a user defined.
+
+cloudpickle evaluates the annotations of a function that it pickles by value, which raises NameError for a type that is
+imported only under ``TYPE_CHECKING`` or defined further down. It also drops the annotations of a class. Here both keep
+their annotations, and a name that is not defined becomes a forward reference. The pickles do not refer to this module:
+``pickle.loads`` reads them.
 """
 
 from __future__ import annotations
@@ -28,11 +31,14 @@ if sys.version_info >= (3, 14):
 
         def reducer_override(self, obj: Any) -> Any:
             if type(obj) is ForwardRef:  # it refers to the globals of its module, which must not be pickled with it
-                return functools.partial(ForwardRef, module=obj.__forward_module__, is_class=obj.__forward_is_class__), (obj.__forward_arg__,)
+                return functools.partial(
+                    ForwardRef, module=obj.__forward_module__, is_class=obj.__forward_is_class__
+                ), (obj.__forward_arg__,)
             if type(obj) is LAZY_IMPORT:  # A function's globals have this proxy until the name is first used.
                 return operator.getitem, ((obj.resolve(),), 0)
             reduced = super().reducer_override(obj)
-            if issubclass(type(obj), type) and reduced is not NotImplemented and len(reduced) > 2:  # a class that is pickled by value
+            # a class that is pickled by value
+            if issubclass(type(obj), type) and reduced is not NotImplemented and len(reduced) > 2:
                 attributes = reduced[2][0]
                 attributes.pop("__annotate_func__", None)
                 attributes.pop("__annotations_cache__", None)
@@ -48,8 +54,13 @@ if sys.version_info >= (3, 14):
             return super()._dynamic_function_reduce(func)
 
     def _with_forward_references(function: FunctionType) -> FunctionType:
-        """Returns a copy of a function whose annotations can be read. The original stays lazy, since the program may define the names later."""
-        copy = FunctionType(function.__code__, function.__globals__, function.__name__, function.__defaults__, function.__closure__)
+        """Returns a copy of a function whose annotations can be read.
+
+        The original stays lazy, since the program may define the names later.
+        """
+        copy = FunctionType(
+            function.__code__, function.__globals__, function.__name__, function.__defaults__, function.__closure__
+        )
         for name in ("__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
             setattr(copy, name, getattr(function, name))
         copy.__annotations__ = get_annotations(function, format=Format.FORWARDREF)

@@ -1,8 +1,9 @@
 """``mobula compare -- python script.py``: a program on an installed Ray and on Mobula, in turn.
 
-The program is not changed: on Mobula it runs under ``python -m mobula.ray``. Compared are its exit status and what it prints on standard
-output; shown are wall time, CPU time, the peak of memory and the number of processes, of the program and of everything it starts.
-Processes that leave their parent are counted too: on Linux this process adopts them, and at the end it ends those that are left.
+The program is not changed: on Mobula it runs under ``python -m mobula.ray``. Compared are its exit status and what it
+prints on standard output; shown are wall time, CPU time, the peak of memory and the number of processes, of the program
+and of everything it starts. Processes that leave their parent are counted too: on Linux this process adopts them, and
+at the end it ends those that are left.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ from mobula._platform import LINUX
 
 _REAL_RAY = {"MOBULA_RAY": "0"}  # The package mobula-ray may be installed.
 _PR_SET_CHILD_SUBREAPER = 36
-# Looking at memory costs time on the machine that is measured: at most one part in twenty of it, and at most four times a second.
+# Looking at memory costs time on the machine that is measured: at most one part in twenty of it, and at most four times
+# a second.
 _SAMPLE_S = 0.25
 _SAMPLE_SHARE = 20
 # How long processes may take to end by themselves after the program has.
@@ -61,12 +63,30 @@ class _Peak:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Runs the command with the arguments after "compare"; returns its exit status: 0 when both did the same, 1 when not."""
-    parser = argparse.ArgumentParser(prog="mobula compare", description="Run a program on an installed Ray and on Mobula, in turn.")
-    parser.add_argument("--rounds", type=int, default=1, metavar="N", help="run it N times on each system, and show the medians (default: 1)")
-    parser.add_argument("--ray-python", metavar="PATH", help="the Python interpreter that has Ray (default: the one in the command)")
+    """Runs the command with the arguments after "compare", and returns its exit status.
+
+    The status is 0 if both runs did the same, and otherwise 1.
+    """
+    parser = argparse.ArgumentParser(
+        prog="mobula compare", description="Run a program on an installed Ray and on Mobula, in turn."
+    )
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        default=1,
+        metavar="N",
+        help="run it N times on each system, and show the medians (default: 1)",
+    )
+    parser.add_argument(
+        "--ray-python", metavar="PATH", help="the Python interpreter that has Ray (default: the one in the command)"
+    )
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.add_argument("command", nargs="+", metavar="-- python [option ...] (script.py | -m module) [argument ...]", help="the program")
+    parser.add_argument(
+        "command",
+        nargs="+",
+        metavar="-- python [option ...] (script.py | -m module) [argument ...]",
+        help="the program",
+    )
     options = parser.parse_args(arguments)
     try:
         on_mobula = mobula_command(options.command)
@@ -89,7 +109,9 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def mobula_command(command: Sequence[str]) -> list[str]:
-    """Returns the command that runs the program on Mobula: this Python, its options kept, "-m mobula.ray" before the program.
+    """Returns the command that runs the program on Mobula.
+
+    It is this Python with the same options, and with "-m mobula.ray" before the program.
 
     Raises ValueError when the command does not begin with a Python, or names no program.
     """
@@ -104,7 +126,10 @@ def mobula_command(command: Sequence[str]) -> list[str]:
 
 
 def compare_output(ray: str, mobula: str) -> str:
-    """Returns "same", "same lines in another order" or "different". The pids in the prefixes of workers' lines do not count."""
+    """Returns "same", "same lines in another order" or "different".
+
+    The pids in the prefixes of workers' lines do not count.
+    """
     a = _lines(ray)
     b = _lines(mobula)
     if a == b:
@@ -121,14 +146,21 @@ def _ray_python(named: str | None, first: str) -> str:
     python = named or shutil.which(first)
     if python is None:
         raise ValueError(f"there is no {first!r} on PATH")
-    asked = subprocess.run([python, "-c", "import importlib.metadata as m; m.version('ray')"], capture_output=True, env=os.environ | _REAL_RAY)
+    asked = subprocess.run(
+        [python, "-c", "import importlib.metadata as m; m.version('ray')"],
+        capture_output=True,
+        env=os.environ | _REAL_RAY,
+    )
     if asked.returncode:
         raise ValueError(f"{python} has no Ray: pip install ray there, or name another Python with --ray-python")
     return python
 
 
 def _adopt_orphans() -> None:
-    """Makes processes that lose their parent children of this one, so that what they used is counted and they can be ended."""
+    """Makes processes that lose their parent children of this one.
+
+    What they used is then counted, and they can be stopped.
+    """
     if LINUX:
         import ctypes
 
@@ -142,7 +174,9 @@ def _run(on: str, command: Sequence[str], quiet: bool) -> Run:
     before = os.times()
     start = time.perf_counter()
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = subprocess.Popen(command, stdout=output, stderr=errors, env=os.environ | _REAL_RAY if on == "ray" else None)
+        process = subprocess.Popen(
+            command, stdout=output, stderr=errors, env=os.environ | _REAL_RAY if on == "ray" else None
+        )
         peak = _watch(process)
         wall = time.perf_counter() - start
         left = _end_orphans()
@@ -151,7 +185,9 @@ def _run(on: str, command: Sequence[str], quiet: bool) -> Run:
         if not quiet:
             print(f" {wall:.2f} s", file=sys.stderr)
         if process.returncode:
-            print(f"on {on} it exited with status {process.returncode}; the end of its standard error:", file=sys.stderr)
+            print(
+                f"on {on} it exited with status {process.returncode}; the end of its standard error:", file=sys.stderr
+            )
             print("\n".join(_text(errors).splitlines()[-_LINES_SHOWN:]), file=sys.stderr)
     cpu = after.children_user + after.children_system - before.children_user - before.children_system
     known = LINUX

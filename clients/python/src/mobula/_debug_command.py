@@ -109,7 +109,8 @@ def _load(path: str) -> partial[Any]:
     call = replay.prepare(saved)
     function = inspect.unwrap(call.func)
     module = sys.modules.get(getattr(function, "__module__", ""))
-    if module is None or getattr(function, "__globals__", None) is not vars(module):  # the code comes from the task, and its file may have changed
+    # the code comes from the task, and its file may have changed
+    if module is None or getattr(function, "__globals__", None) is not vars(module):
         for filename, text in saved.python.get("sources", {}).items():
             source.provide(filename, text)
     print(f"Attempt {saved.attempt} of {saved.function} failed on node {saved.node[:8]} with {saved.error}")

@@ -66,8 +66,13 @@ class Probe:
         if not hasattr(properties, "uuid"):
             raise RuntimeError(f"torch {torch.__version__} is too old to report a device's UUID")
         shared = os.statvfs("/dev/shm") if os.path.isdir("/dev/shm") else None
-        limited = os.path.isdir("/dev/infiniband") and resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] != resource.RLIM_INFINITY
-        return Device(str(properties.uuid), properties.name, shared.f_blocks * shared.f_frsize if shared else 0, limited)
+        limited = (
+            os.path.isdir("/dev/infiniband")
+            and resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] != resource.RLIM_INFINITY
+        )
+        return Device(
+            str(properties.uuid), properties.name, shared.f_blocks * shared.f_frsize if shared else 0, limited
+        )
 
     def allreduce(self, group: str, rank: int, size: int) -> None:
         """Sums a tensor over all ranks, and checks each element."""
@@ -104,28 +109,41 @@ def _start_probes() -> dict[str, Any]:
         total += int(node["Resources"].get("GPU", 0))
         for _ in range(int(free.get(node_id, {}).get("GPU", 0))):
             name = f"rank {len(probes)} on {node['NodeManagerHostname']} (node {node_id[:8]})"
-            probes[name] = probe.options(num_cpus=0, num_gpus=1, scheduling_strategy=NodeAffinitySchedulingStrategy(node_id, soft=False)).remote()
+            probes[name] = probe.options(
+                num_cpus=0, num_gpus=1, scheduling_strategy=NodeAffinitySchedulingStrategy(node_id, soft=False)
+            ).remote()
     when_idle = "Run the check when the GPUs are idle. `mobula status` shows their use."
     if not total:
-        raise CheckFailed("gpus", "No node has a GPU.", "Run this command on a machine with GPUs, or name another cluster with --address.")
+        raise CheckFailed(
+            "gpus",
+            "No node has a GPU.",
+            "Run this command on a machine with GPUs, or name another cluster with --address.",
+        )
     if not probes:
         raise CheckFailed("gpus", f"No GPU is free. The cluster has {total}.", when_idle)
     if len(probes) < total:
-        _report("warning", "gpus", f"Some GPUs are in use, so the check covers only {len(probes)} of {total}.", when_idle)
+        _report(
+            "warning", "gpus", f"Some GPUs are in use, so the check covers only {len(probes)} of {total}.", when_idle
+        )
     else:
         _report("ok", "gpus", f"The check covers every GPU. The cluster has {total}.")
     return probes
 
 
 def _results(check: str, calls: Mapping[str, Any], seconds: float, fix: str, fix_timeout: str) -> dict[str, Any]:
-    """Returns the results of calls by name. It stops at the first failure, because the other ranks may be waiting for the failed rank."""
+    """Returns the results of calls by name.
+
+    It stops at the first failure, because the other ranks may be waiting for the failed rank.
+    """
     deadline = time.monotonic() + seconds
     pending = {ref: name for name, ref in calls.items()}
     results = {}
     while pending:
         ready, _ = mobula.wait(list(pending), timeout=max(0.0, deadline - time.monotonic()))
         if not ready:
-            raise CheckFailed(check, f"No answer within {seconds:g} s from {_some(list(pending.values()))}.", fix_timeout)
+            raise CheckFailed(
+                check, f"No answer within {seconds:g} s from {_some(list(pending.values()))}.", fix_timeout
+            )
         name = pending.pop(ready[0])
         try:
             results[name] = mobula.get(ready[0])
@@ -142,9 +160,19 @@ def _judge_devices(devices: Mapping[str, Device]) -> None:
     for uuid, names in users.items():
         if len(names) > 1:
             raise CheckFailed("devices", f"Several actors compute on the device {uuid}: {_some(names)}.", _FIX_DEVICES)
-    _report("ok", "devices", f"Each actor has one device, and no two have the same UUID: {_some(sorted({d.model for d in devices.values()}))}.")
+    _report(
+        "ok",
+        "devices",
+        "Each actor has one device, and no two have the same UUID: "
+        f"{_some(sorted({d.model for d in devices.values()}))}.",
+    )
     if names := [name for name, device in devices.items() if device.shared_bytes < _SHARED_BYTES_MIN]:
-        _report("warning", "shared memory", f"/dev/shm has less than 1 GB for {_some(names)}.", "Use --shm-size=1g, or mount an emptyDir in memory.")
+        _report(
+            "warning",
+            "shared memory",
+            f"/dev/shm has less than 1 GB for {_some(names)}.",
+            "Use --shm-size=1g, or mount an emptyDir in memory.",
+        )
     if names := [name for name, device in devices.items() if device.lacks_locked_memory]:
         fix = "Use LimitMEMLOCK=infinity, or --ulimit memlock=-1."
         _report("warning", "limits", f"InfiniBand needs locked memory, which is limited for {_some(names)}.", fix)
@@ -153,10 +181,15 @@ def _judge_devices(devices: Mapping[str, Device]) -> None:
 def _check(seconds: float) -> None:
     probes = _start_probes()
     calls = {name: probe.describe.remote() for name, probe in probes.items()}
-    slow = "Other work may hold a part of a GPU, or the import of torch may be slow. Look at `mobula status`, or raise --timeout."
+    slow = (
+        "Other work may hold a part of a GPU, or the import of torch may be slow. Look at `mobula status`, "
+        "or raise --timeout."
+    )
     _judge_devices(_results("devices", calls, seconds, _FIX_DEVICES, slow))
     group = f"doctor-{mobula.get_runtime_context().get_job_id()}"
-    calls = {name: probe.allreduce.remote(group, rank, len(probes)) for rank, (name, probe) in enumerate(probes.items())}
+    calls = {
+        name: probe.allreduce.remote(group, rank, len(probes)) for rank, (name, probe) in enumerate(probes.items())
+    }
     _results("all-reduce", calls, seconds, _FIX_NCCL, _FIX_NCCL)
     scope = f"on {len(probes)} GPUs" if len(probes) > 1 else "on one GPU, so no connection was tested"
     _report("ok", "all-reduce", f"NCCL gave the correct sum {scope}.")
@@ -170,7 +203,12 @@ def main(seconds: float, address: str) -> None:
     except CheckFailed as e:
         _report("error", *e.args)
     except (ConnectionError, RayError) as e:
-        _report("error", "cluster", " ".join(str(e).split()), "Name a running cluster with --address, or use --address local.")
+        _report(
+            "error",
+            "cluster",
+            " ".join(str(e).split()),
+            "Name a running cluster with --address, or use --address local.",
+        )
     finally:
         mobula.shutdown()
 

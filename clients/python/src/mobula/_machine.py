@@ -1,4 +1,6 @@
-"""The CPUs and the memory that this process may use, by the rules of the node (internal/machine). Both are tested with the same files.
+"""The CPUs and the memory that this process may use, by the rules of the node (internal/machine).
+
+Both are tested with the same files.
 
 Every session imports this module, so it avoids pathlib, whose import takes milliseconds.
 """
@@ -34,7 +36,9 @@ class Machine:
         """Returns the lowest quota of the control groups in CPUs, or infinity if no group has a quota."""
         cpus = math.inf
         for group in self._groups():
-            match _numbers(f"{group}/cpu.max") or _numbers(f"{group}/cpu.cfs_quota_us") + _numbers(f"{group}/cpu.cfs_period_us"):
+            match _numbers(f"{group}/cpu.max") or _numbers(f"{group}/cpu.cfs_quota_us") + _numbers(
+                f"{group}/cpu.cfs_period_us"
+            ):
                 case [quota, period] if quota and period:
                     cpus = min(cpus, quota / period)
                 case _:
@@ -47,13 +51,21 @@ class Machine:
         total = host.get("MemTotal:", 0) * 1024 or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
         lowest = Memory(total, total - host["MemAvailable:"] * 1024 if "MemAvailable:" in host else 0)
         for group in self._groups():
-            limits = [n for name in ("memory.max", "memory.high", "memory.limit_in_bytes") for n in _numbers(f"{group}/{name}") if n]
+            limits = [
+                n
+                for name in ("memory.max", "memory.high", "memory.limit_in_bytes")
+                for n in _numbers(f"{group}/{name}")
+                if n
+            ]
             if limits and min(limits) < lowest.total:
                 lowest = Memory(min(limits), _used(group))
         return lowest
 
     def _groups(self) -> list[str]:
-        """Returns the directories of the control groups for memory and CPUs, and of the groups around them, innermost first."""
+        """Returns the directories of the control groups for memory and CPUs, and of the groups around them.
+
+        The innermost comes first.
+        """
         groups: list[str] = []
         for line in _text(f"{self._root}/proc/self/cgroup").splitlines():
             if line.count(":") < 2:
@@ -61,7 +73,10 @@ class Machine:
             _, controllers, name = line.split(":", 2)  # "0::/path" in version 2, and "4:memory:/path" in version 1
             inner = [part for part in os.path.normpath(f"/{name}").split("/") if part]
             for mount in {"", "cpu", "memory"}.intersection(controllers.split(",")):
-                groups += [os.path.join(f"{self._root}/sys/fs/cgroup", mount, *inner[:depth]) for depth in range(len(inner), -1, -1)]
+                groups += [
+                    os.path.join(f"{self._root}/sys/fs/cgroup", mount, *inner[:depth])
+                    for depth in range(len(inner), -1, -1)
+                ]
         return groups
 
 
@@ -90,4 +105,8 @@ def _numbers(file: str) -> list[int]:
 
 def _fields(file: str) -> dict[str, int]:
     """Returns the numbers of a file in which each line has a name and a number."""
-    return {words[0]: int(words[1]) for words in map(str.split, _text(file).splitlines()) if len(words) > 1 and words[1].isdecimal()}
+    return {
+        words[0]: int(words[1])
+        for words in map(str.split, _text(file).splitlines())
+        if len(words) > 1 and words[1].isdecimal()
+    }

@@ -1,8 +1,9 @@
 """Keeps pickles working between versions when a module is renamed.
 
-A pickle names a function or a class by its module. Pickles of earlier versions are stored in the code of detached actors, in key-value
-stores and in users' files, so the earlier module names can still be imported. A detached actor may also still run an earlier version,
-so values that this version sends use the module names that the earlier version knows.
+A pickle names a function or a class by its module. Pickles of earlier versions are stored in the code of detached
+actors, in key-value stores and in users' files, so the earlier module names can still be imported. A detached actor may
+also still run an earlier version, so values that this version sends use the module names that the earlier version
+knows.
 """
 
 from __future__ import annotations

@@ -24,12 +24,23 @@ def in_notebook() -> bool:
 
 
 def render(rows: Rows, note: str, link: str = "") -> dict[str, str]:
-    """Returns a table, a note and a link after the note, as HTML and as plain text. No text is read as markup or as a formula."""
-    cells = ("".join(f"<{'td' if i else 'th'}>{html.escape(cell)}</{'td' if i else 'th'}>" for cell in row) for i, row in enumerate(rows))
+    """Returns a table, a note and a link after the note, as HTML and as plain text.
+
+    No text is read as markup or as a formula.
+    """
+    cells = (
+        "".join(f"<{'td' if i else 'th'}>{html.escape(cell)}</{'td' if i else 'th'}>" for cell in row)
+        for i, row in enumerate(rows)
+    )
     table = "".join(f"<tr>{row}</tr>" for row in cells)
-    anchor = link and f' <a href="{html.escape(link)}" target="_blank" rel="noopener">{html.escape(link.partition("#")[0])}</a>'
+    anchor = (
+        link
+        and f' <a href="{html.escape(link)}" target="_blank" rel="noopener">{html.escape(link.partition("#")[0])}</a>'
+    )
     return {
-        "text/html": f'<div class="tex2jax_ignore mathjax_ignore"><table>{table}</table><p>{html.escape(note)}{anchor}</p></div>',
+        "text/html": (
+            f'<div class="tex2jax_ignore mathjax_ignore"><table>{table}</table><p>{html.escape(note)}{anchor}</p></div>'
+        ),
         "text/plain": "\n".join([*("\t".join(row) for row in rows), f"{note} {link}".strip()]),
     }
 

@@ -1,4 +1,7 @@
-"""The one place in which this package tells Linux from macOS. Only the kind of segments is the node's choice (``Welcome.portable``)."""
+"""The one place in which this package tells Linux from macOS.
+
+Only the kind of segments is the node's choice (``Welcome.portable``).
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,9 @@ import os
 import sys
 
 LINUX = sys.platform == "linux" and os.environ.get("MOBULA_PORTABLE", "") in ("", "0")
-"""Whether this process may use what only Linux has. MOBULA_PORTABLE=1 selects the code for macOS on Linux, where it can be tested.
+"""Whether this process may use what only Linux has.
+
+MOBULA_PORTABLE=1 selects the code for macOS on Linux, where it can be tested.
 
 Type checkers understand only ``sys.platform``, so code that uses a name that macOS lacks also checks that.
 """
@@ -46,5 +51,8 @@ def loaded_libraries() -> set[str]:
             paths.append(info[1])  # the second field of dl_phdr_info
             return 0
 
-        system.dl_iterate_phdr(ctypes.CFUNCTYPE(ctypes.c_int, ctypes.POINTER(ctypes.c_char_p), ctypes.c_size_t, ctypes.c_void_p)(note), None)
+        system.dl_iterate_phdr(
+            ctypes.CFUNCTYPE(ctypes.c_int, ctypes.POINTER(ctypes.c_char_p), ctypes.c_size_t, ctypes.c_void_p)(note),
+            None,
+        )
     return {os.fsdecode(path) for path in paths if path}

@@ -14,8 +14,9 @@ _lock = threading.RLock()
 def parse(source: str | bytes) -> ast.Module:
     """Is ``ast.parse`` without warnings.
 
-    Before Python 3.13, ``ast.parse`` raises SystemError if another thread parses meanwhile, which a finalizer can allow. The lock keeps Mobula's
-    threads apart, also in ``catch_warnings``. The further tries are for the threads of the program.
+    Before Python 3.13, ``ast.parse`` raises SystemError if another thread parses meanwhile, which a finalizer can
+    allow. The lock keeps Mobula's threads apart, also in ``catch_warnings``. The further tries are for the threads of
+    the program.
     """
     with _lock, warnings.catch_warnings(action="ignore", category=SyntaxWarning):
         warnings.filterwarnings("ignore", "invalid (octal )?escape sequence", DeprecationWarning)

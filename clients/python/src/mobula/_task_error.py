@@ -231,7 +231,12 @@ def _dual(plain: RayTaskError, cause: BaseException) -> RayTaskError:
     dual = _duals.get(cause_class)
     if dual is None:
         name = f"RayTaskError({cause_class.__name__})"
-        namespace = {"__module__": RayTaskError.__module__, "__qualname__": name, "__init__": _no_init, "__str__": RayTaskError.__str__}
+        namespace = {
+            "__module__": RayTaskError.__module__,
+            "__qualname__": name,
+            "__init__": _no_init,
+            "__str__": RayTaskError.__str__,
+        }
         dual = types.new_class(name, (_Dual, cause_class), {}, lambda body: body.update(namespace))
         _duals[cause_class] = dual
     made: Any
@@ -239,7 +244,8 @@ def _dual(plain: RayTaskError, cause: BaseException) -> RayTaskError:
         made = BaseExceptionGroup.__new__(dual, cause.message, cause.exceptions)
     else:
         base = native_base(cause_class)
-        # Of one with the plain layout, __new__ is Exception's; MemoryError's own refuses a class whose first base is another.
+        # Of one with the plain layout, __new__ is Exception's; MemoryError's own refuses a class whose first base is
+        # another.
         made = (Exception if base.__basicsize__ == Exception.__basicsize__ else base).__new__(dual)
     assign = object.__setattr__  # that of the user's class may refuse it, as a frozen dataclass does
     assign(made, "args", cause.args)
@@ -269,7 +275,9 @@ def native_attributes(exc: BaseException) -> Iterator[tuple[str, Any]]:
         if cls is BaseException or cls is object:
             continue
         for name, attribute in vars(cls).items():
-            if isinstance(attribute, (types.MemberDescriptorType, types.GetSetDescriptorType)) and not name.startswith("__"):
+            if isinstance(attribute, (types.MemberDescriptorType, types.GetSetDescriptorType)) and not name.startswith(
+                "__"
+            ):
                 try:
                     value = getattr(exc, name)
                 except Exception:

@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 
 
 def set_up_imports() -> None:
-    """Makes imports find what the job's code expects. If a zygote has called it, the call in its workers changes nothing."""
+    """Makes imports find what the job's code expects.
+
+    If a zygote has called it, the call in its workers changes nothing.
+    """
     import_path.apply()
     if os.environ.get("MOBULA_RAY", "") not in ("", "0"):  # the driver runs a program that was written for Ray
         from mobula.ray import _hook
@@ -39,11 +42,14 @@ def set_up_imports() -> None:
 
 
 def _handle_signals(worker: Worker) -> None:
-    """Makes SIGTERM run the exit handlers, and SIGINT interrupt the running task. User code may install its own handlers.
+    """Makes SIGTERM run the exit handlers, and SIGINT interrupt the running task.
+
+    User code may install its own handlers.
 
     A child that user code forks gets the default handlers for both signals.
     """
-    signals: dict[int, Handler] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}  # as in an ordinary process
+    # as in an ordinary process
+    signals: dict[int, Handler] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}
     forking = threading.local()
 
     def terminate(number: int, frame: object) -> None:
@@ -53,7 +59,8 @@ def _handle_signals(worker: Worker) -> None:
         worker.terminate()
 
     def fork() -> None:
-        # Python discards signals that reach a child before it starts to run, so they are blocked until the child has its own handlers.
+        # Python discards signals that reach a child before it starts to run, so they are blocked until the child has
+        # its own handlers.
         forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
 
     def forked() -> None:
@@ -96,7 +103,10 @@ def _breakpoint(*, header: str | None = None) -> None:
 
 
 def _set_up_debugging() -> None:
-    """Installs the hook for ``breakpoint()``, and the hooks for failed tasks if the environment variables request them."""
+    """Installs the hook for ``breakpoint()``, and the hooks for failed tasks.
+
+    The latter are installed only if the environment variables request them.
+    """
     if not os.environ.get("PYTHONBREAKPOINT") and sys.breakpointhook is sys.__breakpointhook__:
         sys.breakpointhook = _breakpoint
     if "MOBULA_SAVE_FAILED_TASKS" in os.environ or "RAY_DEBUG_POST_MORTEM" in os.environ:
@@ -138,13 +148,16 @@ def main(role: takeover.Role) -> NoReturn:
         if role.socket:
             role.ready()
     except BaseException as e:  # the takeover failed, so there is nothing to run
-        sys.excepthook(type(e), e, e.__traceback__)  # the node puts the last lines of the output into the error of the task
+        # the node puts the last lines of the output into the error of the task
+        sys.excepthook(type(e), e, e.__traceback__)
         takeover.fail(e)
         raise AssertionError("fail returned") from e
     worker = Worker(s, role.worker, role.settings)
     process.session, process.worker = s, worker
     address = cluster_address(s.address)
-    process.info.update({"address": address, "gcs_address": address, "node_id": s.node_id.hex(), "namespace": s.namespace})
+    process.info.update(
+        {"address": address, "gcs_address": address, "node_id": s.node_id.hex(), "namespace": s.namespace}
+    )
     _handle_signals(worker)
     stacks.serve(worker)
     _set_up_debugging()
@@ -164,8 +177,13 @@ def main(role: takeover.Role) -> NoReturn:
         status = worker.run()
     except SessionLost:  # the session is gone, so this process gets no more work
         stdio.flush()
-        if not _is_open(s.fileno()):  # the node is alive: it stops the process group, and must not mistake this exit for a kill
-            print("mobula: user code closed the descriptor of this worker's connection to its node", file=sys.stderr, flush=True)
+        # the node is alive: it stops the process group, and must not mistake this exit for a kill
+        if not _is_open(s.fileno()):
+            print(
+                "mobula: user code closed the descriptor of this worker's connection to its node",
+                file=sys.stderr,
+                flush=True,
+            )
             os._exit(1)
         takeover.end_group(0)
     except BaseException as e:  # a failed setup hook or a bug in the worker; the exit status reports it to the node

@@ -1,16 +1,20 @@
 """The fork server: a process that has imported what workers need, and forks them in milliseconds.
 
-The node manager starts ``python -P -m mobula._zygote`` in the role "zygote" once for each job and environment (or in the role "worker", where
-a worker is to be started without one). It is single-threaded, which it checks before each fork: a thread that holds a lock would leave it locked
-in the child for ever. On its socket it gets, and answers, messages of four bytes of length, big-endian, and so many bytes of JSON:
+The node manager starts ``python -P -m mobula._zygote`` in the role "zygote" once for each job and environment (or in
+the role "worker", where a worker is to be started without one). It is single-threaded, which it checks before each
+fork: a thread that holds a lock would leave it locked in the child for ever. On its socket it gets, and answers,
+messages of four bytes of length, big-endian, and so many bytes of JSON:
 
-- ``{"op": "fork", "worker", "proof", "mark"}`` with three descriptors beside it: the worker's role connection, standard output and error. The
-  answer is ``{"op": "forked", "worker", "pid"}`` or ``{"op": "failed", "worker", "error", "threads"}``.
-  If the request has ``"import"``, the child imports that package and becomes a zygote too, or refuses the role and says why.
-- ``{"op": "exited", "pid", "status"}`` tells that a worker has ended. It stays a zombie, so that its number stays its own, until the node has
-  answered ``{"op": "reap", "pid"}``.
+- ``{"op": "fork", "worker", "proof", "mark"}`` with three descriptors beside it: the worker's role connection, standard
+  output and error. The answer is
+  ``{"op": "forked", "worker", "pid"}`` or ``{"op": "failed", "worker", "error", "threads"}``.
+  If the request has ``"import"``, the child imports that package and becomes a zygote too, or refuses the role and says
+  why.
+- ``{"op": "exited", "pid", "status"}`` tells that a worker has ended. It stays a zombie, so that its number stays its
+  own, until the node has answered ``{"op": "reap", "pid"}``.
 
-The end of the socket is the end of the node: then the zygote ends, and with it, by their parent-death signal, its workers.
+The end of the socket is the end of the node: then the zygote ends, and with it, by their parent-death signal, its
+workers.
 """
 
 from __future__ import annotations
@@ -52,7 +56,9 @@ _LATER = (
     "pathlib",
     "urllib.parse",
 )
-"""What most programs import sooner or later: imported while nobody asks for a worker, and shared by all that come after."""
+"""What most programs import sooner or later: imported while nobody asks for a worker, and shared by all that come
+after.
+"""
 
 
 class Request:
@@ -77,7 +83,8 @@ class Children:
         self._running: set[int] = set()
         self._read_end, self._write_end = os.pipe()
         os.set_blocking(self._write_end, False)
-        self._former_handler = signal.signal(signal.SIGCHLD, lambda number, frame: None)  # only a signal with a handler is written to the pipe
+        # only a signal with a handler is written to the pipe
+        self._former_handler = signal.signal(signal.SIGCHLD, lambda number, frame: None)
         self._former_wakeup = signal.set_wakeup_fd(self._write_end, warn_on_full_buffer=False)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
 
@@ -90,12 +97,18 @@ class Children:
         self._running.add(pid)
 
     def exited(self) -> list[tuple[int, int]]:
-        """Returns the process id and wait status of each worker that has exited since the last call. The descriptor must be readable."""
-        os.read(self._read_end, 4096)  # first, so that a worker that exits during the loop makes the descriptor readable again
+        """Returns the process id and wait status of each worker that has exited since the last call.
+
+        The descriptor must be readable.
+        """
+        # first, so that a worker that exits during the loop makes the descriptor readable again
+        os.read(self._read_end, 4096)
         if sys.platform != "linux":
             raise AssertionError("only Linux has zygotes")
         results = [os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG) for pid in self._running]
-        exits = [(result.si_pid, _wait_status(result.si_code, result.si_status)) for result in results if result is not None]
+        exits = [
+            (result.si_pid, _wait_status(result.si_code, result.si_status)) for result in results if result is not None
+        ]
         self._running.difference_update(pid for pid, _ in exits)
         return exits
 
@@ -183,7 +196,8 @@ class Zygote:
             _close(files)
             return None
         zygote = os.getpid()
-        gc.freeze()  # what was made since the last time: the first collection of the worker would look at it, and copy its pages
+        # what was made since the last time: the first collection of the worker would look at it, and copy its pages
+        gc.freeze()
         try:
             pid = os.fork()
         except OSError as e:
@@ -203,7 +217,10 @@ class Zygote:
         return None
 
     def _become(self, zygote: int) -> None:
-        """Makes a forked process a worker: it ends with the zygote, leads a group of its own, and has none of the zygote's descriptors."""
+        """Makes a forked process a worker.
+
+        It then exits with the zygote, leads a group of its own, and has none of the zygote's descriptors.
+        """
         self._libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         if os.getppid() != zygote:
             os._exit(1)
@@ -226,13 +243,19 @@ def _close(files: list[int]) -> None:
 
 
 def freeze() -> None:
-    """Keeps the garbage collector of workers off what is shared with them: it would copy every page that it looks at."""
+    """Keeps the garbage collector of workers off what is shared with them.
+
+    It would copy every page that it looks at.
+    """
     gc.collect()
     gc.freeze()
 
 
 def mark(value: str) -> None:
-    """Writes the worker's mark over the zygote's, in the environment for subprocesses and in the memory that /proc/PID/environ shows."""
+    """Writes the worker's mark over the zygote's.
+
+    The mark is in the environment for subprocesses and in the memory that /proc/PID/environ shows.
+    """
     try:
         with open("/proc/self/environ", "rb") as f:
             environ = b"\x00" + f.read()
@@ -242,7 +265,8 @@ def mark(value: str) -> None:
         new = value.encode()
         if at >= 0 and end - at - len(name) == len(new):
             with open("/proc/self/stat", "rb") as f:
-                start = int(f.read().rpartition(b")")[2].split()[47])  # env_start, field 50; what is left begins with field 3
+                # env_start, field 50; what is left begins with field 3
+                start = int(f.read().rpartition(b")")[2].split()[47])
             if start:  # gVisor shows 0
                 ctypes.memmove(start + at + len(name) - 1, new, len(new))
     except (OSError, ValueError, IndexError):

@@ -26,21 +26,26 @@ def request_resources(
 ) -> None:
     """Asks the autoscaler for a cluster of at least a certain size, whether or not work waits.
 
-    The request counts against the total resources of the nodes, including those in use. It replaces the cluster's previous request, and
-    outlasts the program. A call without resources withdraws it. The call does not wait for nodes, and without an autoscaler none are added.
+    The request counts against the total resources of the nodes, including those in use. It replaces the cluster's
+    previous request, and outlasts the program. A call without resources withdraws it. The call does not wait for nodes,
+    and without an autoscaler none are added.
 
     Args:
         num_cpus: the number of CPUs that the cluster must have.
-        bundles: further resources, such as ``[{"GPU": 1, "CPU": 4}] * 2``. Each bundle must fit on one node. Memory is in bytes.
+        bundles: further resources, such as ``[{"GPU": 1, "CPU": 4}] * 2``. Each bundle must fit on one node. Memory is
+            in bytes.
         bundle_label_selectors: for each bundle, the conditions on the labels of its node.
 
     Raises:
         TypeError: an argument has the wrong type.
-        ValueError: an amount is out of range, the selectors do not match the bundles, or there are more than 1,000 different bundles.
+        ValueError: an amount is out of range, the selectors do not match the bundles, or there are more than 1,000
+            different bundles.
     """
     # The stored form is the message ResourceRequest of proto/mobula/cluster/v1/autoscaler.proto.
     value = json.dumps({"version": 1, "bundles": _rows(num_cpus, bundles, bundle_label_selectors)}).encode()
-    put = session_pb2.KeyValue(op=session_pb2.KeyValue.OP_PUT, namespace="mobula.dev/autoscaler", key="request", value=value)
+    put = session_pb2.KeyValue(
+        op=session_pb2.KeyValue.OP_PUT, namespace="mobula.dev/autoscaler", key="request", value=value
+    )
     ask(key_value=put, timeout=usual_timeout(_TIMEOUT_S), refused=errors.from_error_value)
 
 
@@ -53,8 +58,12 @@ def _rows(num_cpus: object, bundles: object, selectors: object) -> list[dict[str
     amounts = _mappings("bundles", bundles)
     conditions = _mappings("bundle_label_selectors", selectors) or [{}] * len(amounts)
     if len(conditions) != len(amounts):
-        raise ValueError(f"bundle_label_selectors needs one selector for each bundle, but has {len(conditions)} for {len(amounts)}")
-    counts = collections.Counter((_resources(bundle), _conditions(selector)) for bundle, selector in zip(amounts, conditions, strict=True))
+        raise ValueError(
+            f"bundle_label_selectors needs one selector for each bundle, but has {len(conditions)} for {len(amounts)}"
+        )
+    counts = collections.Counter(
+        (_resources(bundle), _conditions(selector)) for bundle, selector in zip(amounts, conditions, strict=True)
+    )
     counts[(("CPU", UNITS),), ()] += num_cpus or 0
     rows: list[dict[str, object]] = [
         {"resources": dict(resources), "labelSelector": dict(selector), "count": min(count, _COUNT_MAX)}

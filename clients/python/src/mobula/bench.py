@@ -1,15 +1,17 @@
 """Runs the benchmarks of ``ray microbenchmark``, under Ray's names: ``python -m mobula.bench [--json file]``.
 
-Each benchmark is measured as in Ray: a pause, one second of warm-up, and four rounds of at least two seconds. The output is the mean rate per second
-of the four rounds, and its standard deviation. ``--on ray`` runs the same benchmarks on an installed Ray. If Ray is in another environment, run this
-file with that environment's Python. The file then imports nothing from Mobula.
+Each benchmark is measured as in Ray: a pause, one second of warm-up, and four rounds of at least two seconds. The
+output is the mean rate per second of the four rounds, and its standard deviation. ``--on ray`` runs the same benchmarks
+on an installed Ray. If Ray is in another environment, run this file with that environment's Python. The file then
+imports nothing from Mobula.
 
-The benchmarks named "batch", "10k refs" and "1k refs" count batches of 1,000 tasks, lists of 10,000 refs and loops of 1,000 waits. As in Ray, 100 Mi
-int64 values count as 0.8 gigabytes.
+The benchmarks named "batch", "10k refs" and "1k refs" count batches of 1,000 tasks, lists of 10,000 refs and loops of
+1,000 waits. As in Ray, 100 Mi int64 values count as 0.8 gigabytes.
 
-Mobula adds "actors started", which starts 100 actors without a CPU, calls each once and kills it. It also adds the benchmarks with a unit in their
-names, which run in new processes. They measure the time to the first result, the first and later puts compared with memcpy, the start of 100 actors,
-and the memory of an idle node. The benchmarks named "another node" and "four nodes" use four nodes on this machine, each with one CPU.
+Mobula adds "actors started", which starts 100 actors without a CPU, calls each once and kills it. It also adds the
+benchmarks with a unit in their names, which run in new processes. They measure the time to the first result, the first
+and later puts compared with memcpy, the start of 100 actors, and the memory of an idle node. The benchmarks named
+"another node" and "four nodes" use four nodes on this machine, each with one CPU.
 """
 
 from __future__ import annotations
@@ -36,7 +38,10 @@ _BATCH = 1000
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One result: the mean and the population standard deviation of the rounds. Both are per second, unless the name has a unit."""
+    """One result: the mean and the population standard deviation of the rounds.
+
+    Both are per second, unless the name has a unit.
+    """
 
     name: str
     mean: float
@@ -48,7 +53,15 @@ class Line:
         return f"{self.name} per second {self.mean:.2f} +- {self.sd:.2f}"
 
 
-def measure(name: str, call: Callable[[], Any], multiplier: float = 1, *, pause_s: float = 10, warmup_s: float = 1, round_s: float = 2) -> Line:
+def measure(
+    name: str,
+    call: Callable[[], Any],
+    multiplier: float = 1,
+    *,
+    pause_s: float = 10,
+    warmup_s: float = 1,
+    round_s: float = 2,
+) -> Line:
     """Measures ``call`` as Ray's timer does. Each call counts as ``multiplier`` units of work."""
     time.sleep(pause_s)
     calls = 0
@@ -331,7 +344,15 @@ _CLUSTER_LINES: tuple[tuple[str, float, Callable[[_Kit], Callable[[], Any]]], ..
 # Names, the function of _bench_process.py that has them, rounds.
 _PROGRAMS: tuple[tuple[tuple[str, ...], str, int], ...] = (
     (("start to first result (s)",), "first_result", 4),
-    (("first put of written memory (GB/s)", "later puts of written memory (GB/s)", "memcpy of the same memory (GB/s)"), "first_put", 3),
+    (
+        (
+            "first put of written memory (GB/s)",
+            "later puts of written memory (GB/s)",
+            "memcpy of the same memory (GB/s)",
+        ),
+        "first_put",
+        3,
+    ),
     (("start of 100 actors (s)",), "start_actors", 2),
     (("idle node and two workers, PSS (MB)",), "idle_node", 2),
 )
@@ -347,12 +368,19 @@ def _measure_program(module: str, names: Sequence[str], program: str, rounds: in
     file = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_bench_process.py")
     found: list[list[float]] = []
     for _ in range(rounds):
-        ended = subprocess.run([sys.executable, file, module, program, repr(time.time())], capture_output=True, text=True)
+        ended = subprocess.run(
+            [sys.executable, file, module, program, repr(time.time())], capture_output=True, text=True
+        )
         if ended.returncode:
-            raise RuntimeError(f"{names[0]}: a new process exited with status {ended.returncode} on {module}:\n{ended.stderr[-2000:]}")
+            raise RuntimeError(
+                f"{names[0]}: a new process exited with status {ended.returncode} on {module}:\n{ended.stderr[-2000:]}"
+            )
         lines = (line.partition("figures: ")[2] for line in ended.stdout.splitlines())  # Ray prints others there
         found.append(json.loads(next(filter(None, lines))))
-    return [Line(name, statistics.fmean(values), statistics.pstdev(values)) for name, values in zip(names, zip(*found, strict=True), strict=True)]
+    return [
+        Line(name, statistics.fmean(values), statistics.pstdev(values))
+        for name, values in zip(names, zip(*found, strict=True), strict=True)
+    ]
 
 
 def _run(module: str, wanted: Callable[[str], bool], pause_s: float, report: Callable[[Line], None]) -> None:
@@ -410,11 +438,27 @@ def _start_cluster(ray: Any) -> Callable[[], None]:
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Runs the command with these arguments, or with those of the process if they are None."""
-    parser = argparse.ArgumentParser(prog="python -m mobula.bench", description="Run the benchmarks of `ray microbenchmark`, under Ray's names.")
-    parser.add_argument("--on", choices=("mobula", "ray"), default="mobula", help="the system to measure (default: mobula)")
+    parser = argparse.ArgumentParser(
+        prog="python -m mobula.bench", description="Run the benchmarks of `ray microbenchmark`, under Ray's names."
+    )
+    parser.add_argument(
+        "--on", choices=("mobula", "ray"), default="mobula", help="the system to measure (default: mobula)"
+    )
     parser.add_argument("--json", metavar="FILE", help="write the results to this file, as a list of {name, mean, sd}")
-    parser.add_argument("--only", metavar="PART", action="append", default=[], help="run benchmarks whose name contains PART; may be repeated")
-    parser.add_argument("--pause", metavar="S", type=float, default=1, help="seconds to pause before each benchmark (default: 1; Ray uses 10)")
+    parser.add_argument(
+        "--only",
+        metavar="PART",
+        action="append",
+        default=[],
+        help="run benchmarks whose name contains PART; may be repeated",
+    )
+    parser.add_argument(
+        "--pause",
+        metavar="S",
+        type=float,
+        default=1,
+        help="seconds to pause before each benchmark (default: 1; Ray uses 10)",
+    )
     options = parser.parse_args(arguments)
     if options.only and not any(part in name for part in options.only for name in names()):
         parser.error("no line has such a name; these are there: " + ", ".join(names()))
@@ -436,6 +480,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
 
 if __name__ == "__main__":
     if not __package__:
-        # Run as a file, for a Ray in another environment: this directory, which has a package ray of its own, must not come first.
+        # Run as a file, for a Ray in another environment: this directory, which has a package ray of its own, must not
+        # come first.
         del sys.path[0]
     main()

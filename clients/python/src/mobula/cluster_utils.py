@@ -53,7 +53,8 @@ class ClusterNode:
     """A node of a `Cluster`.
 
     Attributes:
-        directory: the node's directory. ``init(node.directory)`` connects to this node, and ``init(node.address)`` connects to the head.
+        directory: the node's directory. ``init(node.directory)`` connects to this node, and ``init(node.address)``
+            connects to the head.
         node_id: the node's id in hexadecimal, as in ``nodes()``.
         address: the address of the cluster, for ``init``.
         gcs_address: the head's ``host:port``, which ``init`` accepts too.
@@ -63,7 +64,9 @@ class ClusterNode:
         all_processes: its process, under the name ``raylet``.
     """
 
-    def __init__(self, lifeline: socket.socket, node: NodeProcess, head: ClusterNode | None, arguments: Mapping[str, Any]) -> None:
+    def __init__(
+        self, lifeline: socket.socket, node: NodeProcess, head: ClusterNode | None, arguments: Mapping[str, Any]
+    ) -> None:
         self._lifeline = lifeline  # the node ends when it is closed
         self._node = node
         self.directory = node.directory
@@ -159,7 +162,8 @@ class ClusterNode:
 class Cluster:
     """A cluster on this machine.
 
-    ``init()`` connects to it, both in this program and in its child processes, unless MOBULA_ADDRESS or RAY_ADDRESS is set.
+    ``init()`` connects to it, both in this program and in its child processes, unless MOBULA_ADDRESS or RAY_ADDRESS is
+    set.
 
     Attributes:
         head_node: the node that was added first, or None.
@@ -180,7 +184,8 @@ class Cluster:
             initialize_head: whether to start the head now.
             connect: whether to connect this process to the head.
             head_node_args: the arguments of `add_node` for the head.
-            shutdown_at_exit: whether this program stops the nodes gracefully and waits for them when it exits. The nodes stop in either case.
+            shutdown_at_exit: whether this program stops the nodes gracefully and waits for them when it exits. The
+                nodes stop in either case.
         """
         if connect and not initialize_head:
             raise RuntimeError("Cannot connect to uninitialized cluster.")
@@ -218,9 +223,10 @@ class Cluster:
 
         Args:
             wait: has no effect. All nodes know of the new node when this method returns.
-            node_args: ``num_cpus`` (default 1), ``num_gpus`` (0), ``memory`` and ``object_store_memory`` (150 MiB) in bytes, ``resources``,
-                ``labels``, ``node_name``, ``env_vars``, ``object_spilling_directory``, ``metrics_export_port``, and ``_system_config`` as in `init`.
-                Ray's other node arguments have no effect.
+            node_args:
+                ``num_cpus`` (default 1), ``num_gpus`` (0), ``memory`` and ``object_store_memory`` (150 MiB) in bytes,
+                ``resources``, ``labels``, ``node_name``, ``env_vars``, ``object_spilling_directory``,
+                ``metrics_export_port``, and ``_system_config`` as in `init`. Ray's other node arguments have no effect.
 
         Raises:
             RuntimeError: the node did not start.
@@ -249,15 +255,21 @@ class Cluster:
         return node
 
     def remove_node(self, node: ClusterNode, allow_graceful: bool = True) -> None:
-        """Stops a node gracefully, or kills it to simulate a lost machine, and waits until it has exited. Removing the head stops all nodes.
+        """Stops a node gracefully, or kills it to simulate a lost machine, and waits until it has exited.
 
-        Raises ValueError for a node of another cluster. For the node to which this process is connected, it disconnects and then raises ValueError.
+        Removing the head stops all nodes.
+
+        Raises ValueError for a node of another cluster. For the node to which this process is connected, it disconnects
+        and then raises ValueError.
         """
         if node not in self._order:
             raise ValueError(f"{node!r} is not a node of this cluster")
         if _connected_to(node):
             mobula.shutdown()
-            raise ValueError("this program was connected to the node that it removes: connect it to another one, or call shutdown() first")
+            raise ValueError(
+                "this program was connected to the node that it removes: connect it to another one, "
+                "or call shutdown() first"
+            )
         self._remove(node, allow_graceful)
 
     def _remove(self, node: ClusterNode, allow_graceful: bool) -> None:
@@ -280,7 +292,10 @@ class Cluster:
             if alive == len(self._order):
                 return
             if time.monotonic() > deadline:
-                raise TimeoutError(f"Timed out while waiting for nodes to join: {alive} of {len(self._order)} are alive after {timeout:g} s")
+                raise TimeoutError(
+                    f"Timed out while waiting for nodes to join: {alive} of {len(self._order)} are alive after "
+                    f"{timeout:g} s"
+                )
             time.sleep(0.05)
 
     def list_all_nodes(self) -> list[ClusterNode]:
@@ -306,8 +321,13 @@ def _settings(arguments: Mapping[str, Any]) -> dict[str, object]:
     """Returns the node's own settings for the arguments of add_node."""
     store = arguments.get("object_store_memory")
     labels = dict(arguments.get("labels") or {})
-    cpus, gpus = (default if arguments.get(name) is None else arguments[name] for name, default in (("num_cpus", 1), ("num_gpus", 0)))
-    settings = quantities(cpus, gpus, arguments.get("resources"), _STORE_BYTES if store is None else store, arguments.get("memory"))
+    cpus, gpus = (
+        default if arguments.get(name) is None else arguments[name]
+        for name, default in (("num_cpus", 1), ("num_gpus", 0))
+    )
+    settings = quantities(
+        cpus, gpus, arguments.get("resources"), _STORE_BYTES if store is None else store, arguments.get("memory")
+    )
     settings |= spilling(arguments.get("object_spilling_directory"), arguments.get("_system_config") or {})
     if arguments.get("node_name"):
         labels[NODE_NAME] = arguments["node_name"]
@@ -321,8 +341,15 @@ def _connected_to(node: ClusterNode) -> bool:
 
 
 def list_nodes(directory: str) -> list[dict[str, Any]]:
-    """Lists all nodes, as the node in a directory sees them. It needs no session. Raises RuntimeError if that node does not answer."""
-    done = subprocess.run([find_binary(), "list", "nodes", "--json", "--limit", "10000", "--address", directory], capture_output=True, text=True)
+    """Lists all nodes, as the node in a directory sees them.
+
+    It needs no session. Raises RuntimeError if that node does not answer.
+    """
+    done = subprocess.run(
+        [find_binary(), "list", "nodes", "--json", "--limit", "10000", "--address", directory],
+        capture_output=True,
+        text=True,
+    )
     if done.returncode:
         raise RuntimeError(f"ask the node in {directory}: {done.stderr.strip()}")
     nodes: list[dict[str, Any]] = json.loads(done.stdout)["nodes"]

@@ -31,8 +31,8 @@ RayError (MobulaError)
     └── UnavailableError, SessionClosedError, WorkerStartError
 ```
 
-An error from the runtime has the attributes `hint` (what to do), `execution` (whether the work may have run), `call_site`, and `error`, which is the
-whole ErrorValue.
+An error from the runtime has the attributes `hint` (what to do), `execution` (whether the work may have run),
+`call_site`, and `error`, which is the whole ErrorValue.
 """
 
 from __future__ import annotations
@@ -65,7 +65,13 @@ class RayActorError(RayError):
 
     _base = "The actor experienced an error before finishing this task."
 
-    def __init__(self, actor_id: str | None = None, error_msg: str = _base, actor_init_failed: bool = False, preempted: bool = False) -> None:
+    def __init__(
+        self,
+        actor_id: str | None = None,
+        error_msg: str = _base,
+        actor_init_failed: bool = False,
+        preempted: bool = False,
+    ) -> None:
         super().__init__(*((actor_id, error_msg) if actor_id is not None else ()))
         self.actor_id = actor_id
         self.error_msg = error_msg
@@ -94,7 +100,11 @@ class ActorDiedError(RayActorError):
 
     def __init__(self, cause: RayTaskError | str | None = None) -> None:
         failed = isinstance(cause, RayTaskError)
-        text = f"The actor died because of an error raised in its creation task, {cause}" if failed else cause or self._base
+        text = (
+            f"The actor died because of an error raised in its creation task, {cause}"
+            if failed
+            else cause or self._base
+        )
         super().__init__(getattr(cause, "_actor_id", None), str(text), actor_init_failed=failed)
         self.args = () if cause is None else (cause,)
         self.cause = cause if isinstance(cause, RayTaskError) else None
@@ -105,7 +115,10 @@ class ActorUnavailableError(RayActorError):
 
     def __init__(self, error_message: str, actor_id: bytes | str | None = None) -> None:
         hexadecimal = actor_id.hex() if isinstance(actor_id, bytes) else actor_id
-        text = f"The actor {hexadecimal or ''} is unavailable: {error_message}. The task may or may not have been executed."
+        text = (
+            f"The actor {hexadecimal or ''} is unavailable: {error_message}. "
+            "The task may or may not have been executed."
+        )
         super().__init__(hexadecimal, text)
         self.args = (error_message, actor_id)
 
@@ -149,7 +162,10 @@ class OutOfMemoryError(RayError):
 
 
 class TimeLimitExceededError(RayError):
-    """The task ran for longer than its ``time_limit``, and its process was killed. It is not a TimeoutError, because waiting again does not help."""
+    """The task ran for longer than its ``time_limit``, and its process was killed.
+
+    It is not a TimeoutError, because waiting again does not help.
+    """
 
 
 class TaskUnschedulableError(RayError):
@@ -323,7 +339,10 @@ class UnserializableException(RayError):
         self._original_stack_trace = original_stack_trace
 
     def _default(self) -> str:
-        return f"The exception could not be read here: see the reason below.\nOriginal exception:\n{self._original_stack_trace}"
+        return (
+            "The exception could not be read here: see the reason below.\nOriginal exception:\n"
+            f"{self._original_stack_trace}"
+        )
 
 
 class AuthenticationError(RayError):
@@ -432,7 +451,11 @@ class SessionClosedError(RaySystemError):
 
 
 RAY_EXCEPTION_TYPES = sorted(
-    (c for c in list(globals().values()) if isinstance(c, type) and issubclass(c, RayError) and not c.__name__.startswith("_")),
+    (
+        c
+        for c in list(globals().values())
+        if isinstance(c, type) and issubclass(c, RayError) and not c.__name__.startswith("_")
+    ),
     key=lambda c: c.__name__,
 )
 """All classes of this module."""

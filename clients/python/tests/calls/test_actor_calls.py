@@ -1,4 +1,6 @@
-"""Actors where they do more than Ray's: restarts that calls wait for, constructors in the event loop, handles of themselves."""
+"""Actors where they do more than Ray's: restarts that calls wait for, constructors in the event loop, handles of
+themselves.
+"""
 
 from __future__ import annotations
 

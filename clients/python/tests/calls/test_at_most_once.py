@@ -36,7 +36,8 @@ def check_random_tasks(path: Path, seed: int, count: int, **options: int) -> Non
     refs = [function.remote(str(path), number, behaviour) for number, behaviour in enumerate(behaviours)]
     for number, behaviour in enumerate(behaviours):
         if behaviour.startswith("is "):
-            mobula.wait([refs[max(0, number - chance.randint(1, 30))]], timeout=0.1)  # so that the cancellation races with the task
+            # so that the cancellation races with the task
+            mobula.wait([refs[max(0, number - chance.randint(1, 30))]], timeout=0.1)
             mobula.cancel(refs[number], force=behaviour != "is cancelled")
     outcomes: list[object] = []
     for ref in refs:

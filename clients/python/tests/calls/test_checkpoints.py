@@ -95,7 +95,9 @@ def test_half_of_the_hooks_is_refused():
         def ping(self):
             return True
 
-    with pytest.raises(exceptions.ActorDiedError, match=r"Half needs both __checkpoint__\(self\) and __restore__\(self, state\)"):
+    with pytest.raises(
+        exceptions.ActorDiedError, match=r"Half needs both __checkpoint__\(self\) and __restore__\(self, state\)"
+    ):
         mobula.get(Half.remote().ping.remote())
 
 

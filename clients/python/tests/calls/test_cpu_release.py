@@ -50,7 +50,9 @@ def work(begin: Callable[[list[Any]], Any], refs: list[Any], path: Path) -> None
     ],
     ids=["get", "get several", "wait", "put", "question"],
 )
-def test_no_more_tasks_run_than_there_are_cpus_when_what_they_ask_for_is_there(begin: Callable[[list[Any]], Any], tmp_path: Path) -> None:
+def test_no_more_tasks_run_than_there_are_cpus_when_what_they_ask_for_is_there(
+    begin: Callable[[list[Any]], Any], tmp_path: Path
+) -> None:
     refs = [mobula.put(large()) for _ in range(3)]
     mobula.get([work.remote(begin, refs, tmp_path / "log") for _ in range(12)])
     at = most = 0

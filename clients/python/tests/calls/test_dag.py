@@ -61,8 +61,16 @@ def test_a_compiled_graph_draws_itself(capsys: pytest.CaptureFixture[str]) -> No
     assert text.strip() == capsys.readouterr().out.strip()
     actor = f"Actor_{worker._mobula_id.hex()[-6:]}"
     assert [line.split() for line in text.splitlines()] == [
-        ["0:InputNode"], ["|-------------------->|"], [f"1:{actor}:one", "|"], ["|<--------------------|"], [f"2:{actor}:add"], [],
-        ["Edges:"], ["0", "--->", "1"], ["1", "--->", "2"], ["0", "--->", "2"],
-    ]  # fmt: skip
+        ["0:InputNode"],
+        ["|-------------------->|"],
+        [f"1:{actor}:one", "|"],
+        ["|<--------------------|"],
+        [f"2:{actor}:add"],
+        [],
+        ["Edges:"],
+        ["0", "--->", "1"],
+        ["1", "--->", "2"],
+        ["0", "--->", "2"],
+    ]
     with pytest.raises(ValueError, match="channel"):
         compiled.visualize(channel_details=True)

@@ -1,4 +1,6 @@
-"""All that a detached actor may do while its driver lives it may do afterwards, in every life, and so may the actors that it has made."""
+"""All that a detached actor may do while its driver lives it may do afterwards, in every life, and so may the actors
+that it has made.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,8 @@ class Plain:
 @mobula.remote(num_cpus=0, max_restarts=1)
 class Controller:
     def __init__(self, name, data): self.name, self.data, self.kept = name, data, []
-    def tasks(self): return mobula.get([never_called.remote(1), called.remote(1), called.options(runtime_env={"env_vars": {"A": "1"}}).remote(1)])
+    def tasks(self): return mobula.get([never_called.remote(1), called.remote(1),
+        called.options(runtime_env={"env_vars": {"A": "1"}}).remote(1)])
     def actors(self):
         self.kept += [Plain.remote(), Plain.options(name=f"{self.name}-{len(self.kept)}").remote()]
         return mobula.get([a.ping.remote() for a in self.kept])
@@ -81,7 +84,13 @@ def run(binary: str, tmp_path: Path) -> Iterator[object]:
     def program(text: str) -> str:
         environ = os.environ | {"MOBULA_ADDRESS": str(node.directory), "PYTHONPATH": path}
         return subprocess.run(
-            [sys.executable, "-c", text], env=environ, cwd=tmp_path, check=True, stdout=subprocess.PIPE, text=True, timeout=90
+            [sys.executable, "-c", text],
+            env=environ,
+            cwd=tmp_path,
+            check=True,
+            stdout=subprocess.PIPE,
+            text=True,
+            timeout=90,
         ).stdout
 
     with nodes(binary) as group:
@@ -93,4 +102,6 @@ def run(binary: str, tmp_path: Path) -> Iterator[object]:
 def test_a_detached_actor_does_without_its_driver_what_it_did_with_it(run) -> None:  # type: ignore[no-untyped-def]
     run(_MAKE)
     answers = json.loads(run(_USE))
-    assert answers == {life: [[2, 2, 2], ["pong", "pong"], [3, 100_000], 7, 2] for life in ("first", "early", "late", "restarted")}
+    assert answers == {
+        life: [[2, 2, 2], ["pong", "pong"], [3, 100_000], 7, 2] for life in ("first", "early", "late", "restarted")
+    }

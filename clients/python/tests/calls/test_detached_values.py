@@ -1,4 +1,6 @@
-"""What goes between a program and the detached actor of another: large values, refs in every place, and what becomes of them when either ends."""
+"""What goes between a program and the detached actor of another: large values, refs in every place, and what becomes of
+them when either ends.
+"""
 
 from __future__ import annotations
 
@@ -60,10 +62,19 @@ class Cluster:
         self.directory = node.directory
 
     def start(self, *program: str) -> subprocess.Popen[str]:
-        environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), "MOBULA_ADDRESS": str(self.directory)}
+        environ = {
+            **os.environ,
+            "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]),
+            "MOBULA_ADDRESS": str(self.directory),
+        }
         text = _PROGRAM + "".join(map(textwrap.dedent, program))
         return subprocess.Popen(
-            [sys.executable, "-c", text], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environ, cwd=self.directory
+            [sys.executable, "-c", text],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environ,
+            cwd=self.directory,
         )
 
     def run(self, *program: str) -> str:
@@ -79,7 +90,9 @@ class Cluster:
 
     def left(self) -> dict[str, int]:
         status = self.node.query("status")
-        return {k: status[k] for k in ("jobs", "objects")} | {k: status["store"][k] for k in ("objects", "segments", "used_bytes")}
+        return {k: status[k] for k in ("jobs", "objects")} | {
+            k: status["store"][k] for k in ("objects", "segments", "used_bytes")
+        }
 
     def end_keeper(self) -> None:
         """Ends the actor, after which nothing may be left."""
@@ -188,7 +201,8 @@ def test_an_actor_waits_for_room_that_another_program_has(cluster: Cluster) -> N
     out = cluster.run(
         _FIND,
         """
-        running = mobula.remote(num_cpus=0)(lambda: time.sleep(3600)).remote()  # Without a running task, the wait for room ends after seconds.
+        # Without a running task, the wait for room ends after seconds.
+        running = mobula.remote(num_cpus=0)(lambda: time.sleep(3600)).remote()
         held = mobula.put(np.ones(10 << 20))
         result = keeper.make.remote(10 << 20)
         print(mobula.wait([result], timeout=0.3)[0])
@@ -216,7 +230,8 @@ def test_nothing_leaks_when_a_program_is_killed_with_objects_in_flight(cluster: 
     killed.communicate(timeout=60)
     assert killed.returncode == -signal.SIGKILL
     totals = """
-        while not (totals := mobula.get(keeper.totals.remote())): pass  # calls of the dead program run beside those of others
+        # calls of the dead program run beside those of others
+        while not (totals := mobula.get(keeper.totals.remote())): pass
         print(set(totals))
         """
     assert cluster.run(_FIND, totals) == "{1000000.0}\n"

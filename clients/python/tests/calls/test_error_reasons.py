@@ -1,4 +1,7 @@
-"""Reason codes and ids choose the exception. The text of a node's error matters only if the node is too old to send them."""
+"""Reason codes and ids choose the exception.
+
+The text of a node's error matters only if the node is too old to send them.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +62,18 @@ def test_the_node_says_which_actor_died_and_why() -> None:
     mobula.get(killed.ping.remote())
     mobula.kill(killed)
     for actor, ref, reason, words in [
-        (killed, killed.ping.remote(), pb.ERROR_REASON_ACTOR_KILLED, "\tname: the first\nThe actor is dead because it was killed by `ray.kill`"),
-        (crashed, crashed.crash.remote(), pb.ERROR_REASON_ACTOR_PROCESS_DIED, "its worker process has died: the worker exited by itself with code 3"),
+        (
+            killed,
+            killed.ping.remote(),
+            pb.ERROR_REASON_ACTOR_KILLED,
+            "\tname: the first\nThe actor is dead because it was killed by `ray.kill`",
+        ),
+        (
+            crashed,
+            crashed.crash.remote(),
+            pb.ERROR_REASON_ACTOR_PROCESS_DIED,
+            "its worker process has died: the worker exited by itself with code 3",
+        ),
         (left, left.leave.remote(), pb.ERROR_REASON_ACTOR_EXITED, "exit_actor()"),
     ]:
         e, v = failure(ref)
@@ -76,20 +89,36 @@ def test_a_failed_argument_differs_from_a_failed_creation() -> None:
         mobula.get(same.remote(argument))
     dependent = Victim.remote(argument)
     e, v = failure(dependent.ping.remote())
-    assert (type(e), v.reason, e.actor_id) == (exceptions.ActorDiedError, pb.ERROR_REASON_ACTOR_CREATION_FAILED, dependent._actor_id.hex())
+    assert (type(e), v.reason, e.actor_id) == (
+        exceptions.ActorDiedError,
+        pb.ERROR_REASON_ACTOR_CREATION_FAILED,
+        dependent._actor_id.hex(),
+    )
 
 
 @pytest.mark.parametrize(
     ("reason", "old_ending", "cls"),
     [
         (pb.ERROR_REASON_UNSPECIFIED, "; it was drained", exceptions.ObjectLostError),
-        (pb.ERROR_REASON_RETRIES_EXHAUSTED, "; its task has no retries left", exceptions.ObjectReconstructionFailedMaxAttemptsExceededError),
-        (pb.ERROR_REASON_LINEAGE_EVICTED, "; its job had no room for its lineage", exceptions.ObjectReconstructionFailedLineageEvictedError),
+        (
+            pb.ERROR_REASON_RETRIES_EXHAUSTED,
+            "; its task has no retries left",
+            exceptions.ObjectReconstructionFailedMaxAttemptsExceededError,
+        ),
+        (
+            pb.ERROR_REASON_LINEAGE_EVICTED,
+            "; its job had no room for its lineage",
+            exceptions.ObjectReconstructionFailedLineageEvictedError,
+        ),
     ],
 )
 def test_a_lost_object_has_its_class_and_id(reason: Any, old_ending: str, cls: type) -> None:
-    new = pb.ErrorValue(kind=pb.ERROR_KIND_OBJECT_LOST, reason=reason, object_id=bytes.fromhex(OBJECT), message="other words")
-    old = pb.ErrorValue(kind=pb.ERROR_KIND_OBJECT_LOST, message=f"object {OBJECT} is lost with its node: it was lost{old_ending}")
+    new = pb.ErrorValue(
+        kind=pb.ERROR_KIND_OBJECT_LOST, reason=reason, object_id=bytes.fromhex(OBJECT), message="other words"
+    )
+    old = pb.ErrorValue(
+        kind=pb.ERROR_KIND_OBJECT_LOST, message=f"object {OBJECT} is lost with its node: it was lost{old_ending}"
+    )
     for v in new, old:
         e: Any = errors.from_error_value(v)
         assert (type(e), e.object_ref_hex) == (cls, OBJECT)
@@ -125,7 +154,9 @@ def test_a_dead_actor_reads_the_same_from_an_older_node(reason: Any, old_words: 
 
 def test_an_unknown_reason_leaves_the_class_to_the_kind() -> None:
     unknown: Any = 1000
-    e = errors.from_error_value(pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, reason=unknown, actor_class="m.A", message="a new way to die"))
+    e = errors.from_error_value(
+        pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, reason=unknown, actor_class="m.A", message="a new way to die")
+    )
     assert type(e) is exceptions.ActorDiedError
     assert "a new way to die" in str(e)
 
@@ -149,13 +180,23 @@ def test_only_an_unknown_request_is_ignored_when_an_orphan_must_give_way(monkeyp
 @pytest.mark.parametrize(
     ("kind", "reason", "classes"),
     [
-        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_NOT_RECONSTRUCTED, ("ObjectLostError", "ObjectReconstructionFailedError")),
+        (
+            pb.ERROR_KIND_OBJECT_LOST,
+            pb.ERROR_REASON_OBJECT_NOT_RECONSTRUCTED,
+            ("ObjectLostError", "ObjectReconstructionFailedError"),
+        ),
         (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_OWNER_DIED, ("ObjectLostError", "OwnerDiedError")),
-        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_UNREACHABLE, ("ObjectLostError", "ObjectFetchTimedOutError")),
+        (
+            pb.ERROR_KIND_OBJECT_LOST,
+            pb.ERROR_REASON_OBJECT_UNREACHABLE,
+            ("ObjectLostError", "ObjectFetchTimedOutError"),
+        ),
         (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_FREED, ("ObjectLostError", "ObjectFreedError")),
         (pb.ERROR_KIND_WORKER_START, pb.ERROR_REASON_UNSPECIFIED, ("WorkerStartError", "RaySystemError")),
     ],
 )
 def test_an_error_also_has_the_class_that_ray_raises(kind: Any, reason: Any, classes: tuple[str, ...]) -> None:
-    e = errors.from_error_value(pb.ErrorValue(kind=kind, reason=reason, object_id=bytes.fromhex(OBJECT), message="words"))
+    e = errors.from_error_value(
+        pb.ErrorValue(kind=kind, reason=reason, object_id=bytes.fromhex(OBJECT), message="words")
+    )
     assert all(isinstance(e, getattr(exceptions, name)) for name in classes) and str(e) == "words"

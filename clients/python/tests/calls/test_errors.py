@@ -355,7 +355,9 @@ def test_a_failure_seen_through_a_nested_get_keeps_the_users_class_and_both_trac
 
 
 def test_an_error_of_the_runtime_seen_through_a_nested_get_is_caught_by_its_class() -> None:
-    died = errors.from_error_value(pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, message="actor m.A (%s) died: it was killed" % ("ab" * 16)))
+    died = errors.from_error_value(
+        pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, message="actor m.A (%s) died: it was killed" % ("ab" * 16))
+    )
     e = sent(lambda: throw(died))
     assert isinstance(e, ActorDiedError)
     assert isinstance(e, RayTaskError)
@@ -504,11 +506,17 @@ def test_a_crash_shows_the_last_lines_of_output() -> None:
 
 
 def test_a_constructor_that_failed_is_shown_by_calls_to_its_actor() -> None:
-    failed = pb.ErrorValue.FromString(errors.pack_exception(raised(lambda: throw(Code(5))), function="m.A.__init__", title="A.__init__", pid=7))
-    v = pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, message=f"actor m.A ({'ab' * 16}) died: Code: failed with 5", cause=failed)
+    failed = pb.ErrorValue.FromString(
+        errors.pack_exception(raised(lambda: throw(Code(5))), function="m.A.__init__", title="A.__init__", pid=7)
+    )
+    v = pb.ErrorValue(
+        kind=pb.ERROR_KIND_ACTOR_DIED, message=f"actor m.A ({'ab' * 16}) died: Code: failed with 5", cause=failed
+    )
     e: Any = errors.from_error_value(v)
     assert type(e) is ActorDiedError
-    assert str(e).startswith("The actor died because of an error raised in its creation task, mobula::A.__init__() (pid=7)")
+    assert str(e).startswith(
+        "The actor died because of an error raised in its creation task, mobula::A.__init__() (pid=7)"
+    )
     assert str(e).endswith("Code: failed with 5")
     assert e.actor_id == "ab" * 16
     assert e.actor_init_failed
@@ -526,7 +534,8 @@ def test_an_actor_that_died_says_why() -> None:
     )
     e: Any = errors.from_error_value(v)
     assert str(e).startswith(
-        f"The actor died unexpectedly before finishing this task.\n\tclass_name: A\n\tactor_id: {'ab' * 16}\n\tpid: 7\n\tname: name\n"
+        f"The actor died unexpectedly before finishing this task.\n\tclass_name: A\n\tactor_id: {'ab' * 16}\n\tpid: "
+        "7\n\tname: name\n"
         "The actor is dead because its worker process has died: the worker exited by itself with code 5\n"
     )
     assert "exited by itself with code 5" in str(e)
@@ -539,19 +548,34 @@ def test_an_actor_that_died_says_why() -> None:
 
 
 def test_a_failed_argument_shows_the_failure_and_is_caught_as_it() -> None:
-    cause = pb.ErrorValue.FromString(errors.pack_exception(raised(lambda: throw(Code(5))), function="m.dep", title="dep", pid=7))
-    v = pb.ErrorValue(kind=pb.ERROR_KIND_TASK_FAILED, function="m.f", message="m.f did not run because its argument failed", cause=cause)
+    cause = pb.ErrorValue.FromString(
+        errors.pack_exception(raised(lambda: throw(Code(5))), function="m.dep", title="dep", pid=7)
+    )
+    v = pb.ErrorValue(
+        kind=pb.ERROR_KIND_TASK_FAILED,
+        function="m.f",
+        message="m.f did not run because its argument failed",
+        cause=cause,
+    )
     e: Any = errors.from_error_value(v)
     assert isinstance(e, Code)
     assert e.code == 5
-    assert str(e).startswith("mobula::f()\n  At least one of the input arguments for this task could not be computed:\n")
+    assert str(e).startswith(
+        "mobula::f()\n  At least one of the input arguments for this task could not be computed:\n"
+    )
     assert "mobula::dep() (pid=7)" in str(e)
     v.kind = v.cause.kind = pb.ERROR_KIND_OBJECT_LOST
     assert isinstance(errors.from_error_value(v), exceptions.ObjectLostError)
 
 
 def test_an_error_of_a_go_function_is_a_cross_language_error() -> None:
-    v = pb.ErrorValue(kind=pb.ERROR_KIND_TASK_FAILED, function="linalg.Multiply", message="shapes differ", pid=9, stack="goroutine 1\n")
+    v = pb.ErrorValue(
+        kind=pb.ERROR_KIND_TASK_FAILED,
+        function="linalg.Multiply",
+        message="shapes differ",
+        pid=9,
+        stack="goroutine 1\n",
+    )
     v.chain.add(message="shapes differ", type_name="*linalg.ShapeError")
     e: Any = errors.from_error_value(v)
     assert isinstance(e, CrossLanguageError)
@@ -622,7 +646,9 @@ MADE: list[tuple[Any, str]] = [
 ]
 
 
-@pytest.mark.parametrize(("error", "text"), MADE, ids=lambda v: type(v).__name__ if isinstance(v, BaseException) else "")
+@pytest.mark.parametrize(
+    ("error", "text"), MADE, ids=lambda v: type(v).__name__ if isinstance(v, BaseException) else ""
+)
 def test_classes_have_rays_constructors_and_survive_pickling(error: Any, text: str) -> None:
     assert str(error).startswith(text)
     again = pickle.loads(pickle.dumps(error))

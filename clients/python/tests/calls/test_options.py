@@ -43,8 +43,18 @@ def test_options_reach_the_template_of_a_task() -> None:
     )
     o = t.options
     assert (o.num_cpus, o.num_gpus, o.memory, dict(o.resources)) == (5_000, 20_000, 1000, {"a": 15_000})
-    assert (o.max_retries, o.retry_exceptions, list(o.retry_exception_names)) == (-1, True, ["builtins.ValueError", "builtins.KeyError"])
-    assert (o.name, dict(o.labels), dict(o.env), o.scheduling_strategy.spread, o.no_task_events) == ("n", {"k": "v"}, {"A": "b"}, True, True)
+    assert (o.max_retries, o.retry_exceptions, list(o.retry_exception_names)) == (
+        -1,
+        True,
+        ["builtins.ValueError", "builtins.KeyError"],
+    )
+    assert (o.name, dict(o.labels), dict(o.env), o.scheduling_strategy.spread, o.no_task_events) == (
+        "n",
+        {"k": "v"},
+        {"A": "b"},
+        True,
+        True,
+    )
     assert (t.num_returns, o.max_calls) == (2, 1), "a task with a GPU has its worker end after it"
 
 
@@ -75,7 +85,9 @@ def test_async_actors_run_a_thousand_calls_at_once_and_in_any_order() -> None:
     with pytest.raises(ValueError, match="async actors"):
         actor_template("m.Async", {"allow_out_of_order_execution": False}, describe(Async, "m.Async"))
     with pytest.raises(ValueError, match="multi-threaded actors"):
-        actor_template("m.Empty", {"allow_out_of_order_execution": False, "max_concurrency": 2}, describe(Empty, "m.Empty"))
+        actor_template(
+            "m.Empty", {"allow_out_of_order_execution": False, "max_concurrency": 2}, describe(Empty, "m.Empty")
+        )
 
 
 def test_a_method_cannot_be_in_a_group_that_is_not_there() -> None:

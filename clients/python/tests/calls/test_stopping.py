@@ -157,7 +157,9 @@ def test_leaving_a_loop_causes_no_interrupt_and_no_retry(tmp_path, fails):
         assert get(sleeper.counts.remote()) == (1, 0, 0)
 
 
-@pytest.mark.parametrize(("retried", "attempts"), [(False, 1), ([KeyError], 1), (True, 2), ([TimeLimitExceededError], 2), ([Exception], 2)])
+@pytest.mark.parametrize(
+    ("retried", "attempts"), [(False, 1), ([KeyError], 1), (True, 2), ([TimeLimitExceededError], 2), ([Exception], 2)]
+)
 def test_a_time_limit_is_retried_like_an_exception(retried, attempts):
     spin = mobula.remote(lambda: sum(itertools.repeat(0)))
     with pytest.raises(TimeLimitExceededError, match="time limit of 10ms") as caught:

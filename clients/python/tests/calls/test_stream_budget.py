@@ -1,4 +1,6 @@
-"""Streams whose producers are quicker than their readers: items have a part of the job's budgets, and what waits for them never waits for ever."""
+"""Streams whose producers are quicker than their readers: items have a part of the job's budgets, and what waits for
+them never waits for ever.
+"""
 
 from __future__ import annotations
 

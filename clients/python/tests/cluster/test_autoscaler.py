@@ -28,7 +28,8 @@ idle_timeout: 1s
 node_dir: {node_dir}
 groups:
   - {{name: plain, cpus: 1, max: 3, priority: 1, flags: [--store-bytes=64MiB, --drain-timeout=10m]}}
-  - {{name: zoned, cpus: 1, max: 1, labels: {{zone: b}}, resources: {{disk: 2}}, memory: 1GiB, flags: [--store-bytes=64MiB]}}
+  - {{name: zoned, cpus: 1, max: 1, labels: {{zone: b}}, resources: {{disk: 2}}, memory: 1GiB,
+      flags: [--store-bytes=64MiB]}}
 """
 
 
@@ -66,10 +67,15 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     assert group.wait(120)
     eventually(lambda: len(scaled.instances()) == len(members()) == 3, "the actor and each bundle have a node")
 
-    outlook = "1 x {CPU 1, GPU 1}: no node group can meet it: a node of group plain has GPU 0; a node of group zoned has GPU 0"
+    outlook = (
+        "1 x {CPU 1, GPU 1}: no node group can meet it: a node of group plain has GPU 0; "
+        "a node of group zoned has GPU 0"
+    )
     eventually(lambda: outlook in scaled.run("status"), "the status names the demand that no group can meet")
     eventually(lambda: "autoscaler: " + outlook in scaled.run("explain", unmeetable.hex()), "the explanation names it")
-    eventually(lambda: outlook in (text := scaled.run("ray", "status")) and text.count("node_") == 4, "ray status names it")
+    eventually(
+        lambda: outlook in (text := scaled.run("ray", "status")) and text.count("node_") == 4, "ray status names it"
+    )
     assert "another autoscaler uses it" in scaled.run("autoscale", "--config", scaled.config, status=1)
     other = scaled.config.with_name("other.yaml")
     other.write_text(scaled.config.read_text())
@@ -81,7 +87,9 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     value = big.options(label_selector={"zone": "!b"}).remote()
     mobula.wait([value], fetch_local=False, timeout=120)
     second = scaled.start()
-    eventually(lambda: members() == {home} and len(scaled.instances()) == 1, "the next autoscaler removes the idle nodes")
+    eventually(
+        lambda: members() == {home} and len(scaled.instances()) == 1, "the next autoscaler removes the idle nodes"
+    )
     assert mobula.get(value, timeout=120) == b"x" * 1_000_000  # It has no retries, so the drain has moved it.
     assert mobula.get(actor.node.remote(), timeout=120) == home
 
@@ -90,7 +98,9 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     eventually(lambda: scaled.status().get("state") == "stopped", "the status says that it has stopped")
     with empty_cluster() as foreign:
         head = foreign.add_node(num_cpus=0)
-        assert "has instances of cluster" in Scaled(head.directory, scaled.config).run("autoscale", "--config", scaled.config, status=1)
+        assert "has instances of cluster" in Scaled(head.directory, scaled.config).run(
+            "autoscale", "--config", scaled.config, status=1
+        )
         assert mobula.get(actor.node.remote(), timeout=120) == home
         mobula.kill(actor)
     assert "because all nodes are being removed" in scaled.run("autoscale", "--config", scaled.config, "--remove-nodes")
@@ -103,11 +113,16 @@ def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_p
     assert "no autoscaler is running" in scaled.run("autoscale", "request", "--bundles", '[{"TPU": 1}]')
     scaled.start()
     eventually(
-        lambda: [d["demand"] for d in scaled.status().get("demands", []) if d["blocked"]] == ["1 x {TPU 1}, requested"], "the request is shown"
+        lambda: [d["demand"] for d in scaled.status().get("demands", []) if d["blocked"]] == ["1 x {TPU 1}, requested"],
+        "the request is shown",
     )
-    sdk.request_resources(bundles=[{"CPU": 1, "object_store_memory": 1}, {}], bundle_label_selectors=[{"zone": "!b"}, {}])
+    sdk.request_resources(
+        bundles=[{"CPU": 1, "object_store_memory": 1}, {}], bundle_label_selectors=[{"zone": "!b"}, {}]
+    )
     (first,) = eventually(members, "the requested node joins")
-    (pid,) = eventually(lambda: [instance["pid"] for instance in scaled.instances() if "pid" in instance], "its process is recorded")
+    (pid,) = eventually(
+        lambda: [instance["pid"] for instance in scaled.instances() if "pid" in instance], "its process is recorded"
+    )
     task = hold.remote(tmp_path)
     eventually((tmp_path / "begun").exists, "the task begins")
     os.kill(pid, signal.SIGTERM)
@@ -132,7 +147,10 @@ def test_a_stated_demand_gets_nodes_until_it_is_withdrawn(scaled: Scaled, capsys
 
 
 def test_stored_groups_count_only_while_they_are_recent() -> None:
-    sample = b'{"version":1, "updatedUnixNs":"1000000000", "groups":[{"name":"g", "resources":{"GPU":"20000"}, "max":2}]}'  # Never change it.
+    # Never change it.
+    sample = (
+        b'{"version":1, "updatedUnixNs":"1000000000", "groups":[{"name":"g", "resources":{"GPU":"20000"}, "max":2}]}'
+    )
     assert Capacity([], decode_groups(sample, 2)).addable == [Machine({"GPU": 2})] * 2
     assert decode_groups(sample, 100) == decode_groups(sample[:20], 2) == decode_groups(b"[]", 2) == {}
 

@@ -1,6 +1,7 @@
 """The addresses, ports and variables that a process reads are valid on another node.
 
-Each node has its own registry, as on separate machines. A driver that is started beside the member must therefore connect to the member.
+Each node has its own registry, as on separate machines. A driver that is started beside the member must therefore
+connect to the member.
 """
 
 from __future__ import annotations
@@ -27,13 +28,18 @@ def cluster(binary: str) -> Iterator[tuple[Node, Node]]:
         env = {"XDG_STATE_HOME": str(group.directory / "a"), "RAY_MAX_LIMIT_FROM_API_SERVER": "20000"}
         head = group.start("head", "up", "--listen=127.0.0.2", "--metrics-port=0", "--resource=head=1", env=env)
         env = {"XDG_STATE_HOME": str(group.directory / "b")}
-        member = group.start("member", *head.join_arguments(), "--listen=127.0.0.3", "--metrics-port=0", "--resource=member=1", env=env)
+        member = group.start(
+            "member", *head.join_arguments(), "--listen=127.0.0.3", "--metrics-port=0", "--resource=member=1", env=env
+        )
         with mobula.init(str(head.directory)):
             yield head, member
 
 
 def on(node: str, function, *arguments, **runtime_env):
-    return mobula.get(mobula.remote(num_cpus=0, resources={node: 0.1}, runtime_env=runtime_env)(function).remote(*arguments), timeout=60)
+    return mobula.get(
+        mobula.remote(num_cpus=0, resources={node: 0.1}, runtime_env=runtime_env)(function).remote(*arguments),
+        timeout=60,
+    )
 
 
 def node_of_a_new_driver(*address: str) -> str:
@@ -47,7 +53,9 @@ def test_every_process_has_the_same_address_of_the_cluster(cluster: tuple[Node, 
     assert on("member", lambda: mobula.get_runtime_context().gcs_address) == address
     assert on("member", node_of_a_new_driver, address) == member.id
     assert on("member", lambda: len(state.list_nodes(address=address))) == 2
-    assert on("member", lambda: mobula.get_runtime_context().worker.node.get_session_dir_path()) == str(member.directory)
+    assert on("member", lambda: mobula.get_runtime_context().worker.node.get_session_dir_path()) == str(
+        member.directory
+    )
     assert f"[{address}]" in head.must("submit", "--", "sh", "-c", 'echo "[$RAY_ADDRESS]"')
 
 
@@ -60,7 +68,10 @@ def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> Non
     head, _ = cluster
     env = os.environ | {"MOBULA_ADDRESS": head.url.replace("http", "mobula"), "RAY_AUTH_TOKEN": head.token}
     program = "import mobula; print(mobula.get_runtime_context().gcs_address)"
-    assert subprocess.check_output([sys.executable, "-c", program], env=env, text=True, timeout=60).strip() == head.join_arguments()[1]
+    assert (
+        subprocess.check_output([sys.executable, "-c", program], env=env, text=True, timeout=60).strip()
+        == head.join_arguments()[1]
+    )
 
 
 @pytest.mark.extended
@@ -77,7 +88,11 @@ def test_the_whole_environment_of_a_worker_is_valid_on_another_node(cluster: tup
     assert node == member.id
     assert variables["FIRST"] == "1" and runtime_env["env_vars"]["SECOND"] == "2" and "py_executable" not in runtime_env
     assert variables["MOBULA_PROCESS"] != copied["MOBULA_PROCESS"]
-    assert not [name for name, value in variables.items() if name.startswith(("MOBULA", "RAY")) and value.count(f"{head.directory}/")]
+    assert not [
+        name
+        for name, value in variables.items()
+        if name.startswith(("MOBULA", "RAY")) and value.count(f"{head.directory}/")
+    ]
     assert str(head.directory) not in variables.values()
 
 
@@ -88,7 +103,9 @@ def test_the_node_table_is_the_same_on_every_node(cluster: tuple[Node, Node]) ->
         (row,) = (row for row in table if row["NodeID"] == node.id)
         assert row["NodeManagerAddress"] == on(node.directory.name, lambda: mobula.util.get_node_ip_address())
         assert row["MetricsExportPort"] == int((node.directory / "metrics" / "port").read_text())
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{row['MetricsExportPort']}/metrics") as answer:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+            f"http://127.0.0.1:{row['MetricsExportPort']}/metrics"
+        ) as answer:
             assert answer.status == 200
 
 
@@ -117,7 +134,9 @@ def test_a_dashboard_on_all_addresses_has_the_host_of_its_node(tmp_path, flag: s
 
 
 @pytest.mark.extended
-def test_the_variable_of_a_node_or_of_the_caller_raises_the_limit_of_listings(cluster: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_variable_of_a_node_or_of_the_caller_raises_the_limit_of_listings(
+    cluster: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
     assert on("member", lambda: len(state.list_nodes(limit=20_000))) == 2
     for node in cluster:
         assert [node.call("GET", f"/api/v0/nodes?limit={limit}")[0] for limit in (20_000, 20_001)] == [200, 400]

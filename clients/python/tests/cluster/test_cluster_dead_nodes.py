@@ -37,7 +37,9 @@ def test_detached_actors_survive_when_the_frozen_nodes_of_their_creators_wake(cl
     for process in frozen:
         process.send_signal(signal.SIGSTOP)
     try:
-        eventually(lambda: sum(node["Alive"] for node in mobula.nodes()) == 2, "the deaths of the frozen nodes", pause=0.1)
+        eventually(
+            lambda: sum(node["Alive"] for node in mobula.nodes()) == 2, "the deaths of the frozen nodes", pause=0.1
+        )
     finally:
         for process in frozen:
             process.send_signal(signal.SIGCONT)

@@ -25,7 +25,8 @@ def cluster(cluster):
 @mobula.remote(num_cpus=0, max_retries=0)
 def hold(pid_file, release):
     pid_file.write_text(str(os.getpid()))
-    eventually(release.exists, seconds=10 * SECONDS)  # A test that waits for the task to be stopped must time out first.
+    # A test that waits for the task to be stopped must time out first.
+    eventually(release.exists, seconds=10 * SECONDS)
     return os.getpid()
 
 
@@ -102,7 +103,9 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
 
 
 def test_a_job_whose_detached_actor_a_task_has_made_is_listed_as_ended_and_keeps_its_descendants(cluster, tmp_path):
-    deploy = mobula.remote(num_cpus=0, resources={"second": 1})(lambda: member("second", name="parent", lifetime="detached"))
+    deploy = mobula.remote(num_cpus=0, resources={"second": 1})(
+        lambda: member("second", name="parent", lifetime="detached")
+    )
     children = start_work(get(deploy.remote()), "head", tmp_path)
     job = mobula.get_runtime_context().get_job_id()
     exit_driver(cluster)
@@ -142,7 +145,8 @@ def test_descendants_whose_owner_is_lost_stop_although_the_job_is_open(cluster, 
     cluster.remove_node(cluster.named["second"], allow_graceful=False)
     exit_driver(cluster)
 
-    eventually(lambda: not any(map(alive, [*pids, grandchildren[0]])))  # An actor that is no longer held leaves its tasks running.
+    # An actor that is no longer held leaves its tasks running.
+    eventually(lambda: not any(map(alive, [*pids, grandchildren[0]])))
     other = mobula.get_actor("other")
     assert get(get(other.get_child.remote()).pid.remote()) == kept[0]
     assert alive(kept[1])

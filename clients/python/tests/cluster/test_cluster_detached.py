@@ -27,7 +27,8 @@ class Counter:
         return mobula.get(mobula.remote(lambda: "ran").remote())
 
 mobula.init(sys.argv[1], namespace="kept")
-kinds = {"durable": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "not_restartable": {}, "far": {"resources": {"far": 1}}}
+kinds = {"durable": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "not_restartable": {},
+    "far": {"resources": {"far": 1}}}
 for name, options in kinds.items():
     mobula.get(Counter.options(name=name, **options).remote(mobula.put(10)).add.remote())
 """
@@ -51,7 +52,9 @@ def test_the_node_of_their_driver_is_lost(cluster, graceful):
     cluster.add_node(resources={"far": 1})
     subprocess.run([sys.executable, "-c", DRIVER, driver_node.directory], check=True, timeout=60)
     cluster.connect(namespace="kept")
-    durable, killed, not_restartable, far = actors = [mobula.get_actor(name) for name in ("durable", "killed", "not_restartable", "far")]
+    durable, killed, not_restartable, far = actors = [
+        mobula.get_actor(name) for name in ("durable", "killed", "not_restartable", "far")
+    ]
     assert [add(actor) for actor in actors] == [12] * 4
     mobula.kill(killed)
     with pytest.raises(exceptions.ActorDiedError):
@@ -92,7 +95,9 @@ def test_a_named_group_is_one_for_all_nodes(cluster):
     remove_placement_group(group)
     assert placement_group_table(group)["state"] == "REMOVED"
     with pytest.raises(exceptions.TaskPlacementGroupRemoved):
-        mobula.get(mobula.remote(scheduling_strategy=PlacementGroupSchedulingStrategy(group))(lambda: 1).remote(), timeout=60)
+        mobula.get(
+            mobula.remote(scheduling_strategy=PlacementGroupSchedulingStrategy(group))(lambda: 1).remote(), timeout=60
+        )
     assert len(nodes_of(placement_group([{"CPU": 1}] * 3, name="all"))) == 3
 
 
@@ -109,7 +114,9 @@ def test_a_group_outlives_the_node_of_the_task_that_has_created_it(cluster):
 
 @pytest.mark.extended
 def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(cluster):
-    subprocess.run([sys.executable, "-c", DRIVER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60)
+    subprocess.run(
+        [sys.executable, "-c", DRIVER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60
+    )
     cluster.connect(namespace="kept")
 
     @mobula.remote(num_cpus=0)

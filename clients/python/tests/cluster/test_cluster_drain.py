@@ -28,7 +28,10 @@ def cluster(cluster: Cluster) -> Cluster:
 def drain(cluster: Cluster, node: ClusterNode, *flags: str) -> subprocess.CompletedProcess[str]:
     assert cluster.head_node is not None
     return subprocess.run(
-        [find_binary(), "drain", node.node_id, "--address", cluster.head_node.directory, *flags], capture_output=True, text=True, timeout=120
+        [find_binary(), "drain", node.node_id, "--address", cluster.head_node.directory, *flags],
+        capture_output=True,
+        text=True,
+        timeout=120,
     )
 
 
@@ -59,7 +62,12 @@ def test_values_stay_and_actors_are_restarted_without_using_a_restart(cluster: C
     after = mobula.get(actor.pid.remote())
     assert after != before
     row = eventually(lambda: next((a for a in state.list_actors() if a.pid == after), None), "the actor is listed")
-    assert (row.state, row.node_id, row.num_restarts, row.num_restarts_due_to_node_preemption) == ("ALIVE", second.node_id, 1, 1)
+    assert (row.state, row.node_id, row.num_restarts, row.num_restarts_due_to_node_preemption) == (
+        "ALIVE",
+        second.node_id,
+        1,
+        1,
+    )
     os.kill(after, signal.SIGKILL)  # its one restart is still unused
     assert mobula.get(actor.pid.remote()) not in (before, after)
 
@@ -104,7 +112,8 @@ def test_actors_that_stop_with_their_node_name_it_as_the_cause(cluster: Cluster)
         return Far.remote()
 
     actors = [Far.remote(), mobula.get(create.remote()), Far.options(name="named").remote()]
-    mobula.get([actor.exit_slowly.remote() for actor in actors])  # The node's records then have time to reach the control plane.
+    # The node's records then have time to reach the control plane.
+    mobula.get([actor.exit_slowly.remote() for actor in actors])
     drain(cluster, node, "--timeout=1ms", "--force")
     eventually(lambda: [row.state for row in state.list_actors()] == ["DEAD"] * 3)
     for actor in actors:

@@ -36,7 +36,9 @@ def create(workers):
 
     def make(owner):
         selectors = [{"zone": zone} for zone in ZONES]
-        groups.append(get(workers[owner].run.remote(lambda: placement_group([{"CPU": 1}] * 3, bundle_label_selector=selectors))))
+        groups.append(
+            get(workers[owner].run.remote(lambda: placement_group([{"CPU": 1}] * 3, bundle_label_selector=selectors)))
+        )
         return groups[-1]
 
     yield make

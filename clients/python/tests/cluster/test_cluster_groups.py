@@ -51,7 +51,8 @@ import mobula
 
 mobula.init(sys.argv[1], log_to_driver=False)
 selectors = [{"zone": zone} for zone in sys.argv[3:]]
-group = mobula.util.placement_group([{"CPU": 1}] * len(selectors), lifetime=sys.argv[2] or None, bundle_label_selector=selectors)
+group = mobula.util.placement_group([{"CPU": 1}] * len(selectors), lifetime=sys.argv[2] or None,
+    bundle_label_selector=selectors)
 assert group.wait(60)
 print(pickle.dumps(group).hex(), flush=True)
 sys.stdin.read()
@@ -82,7 +83,9 @@ def cluster(module_cluster):
 
 @pytest.fixture(scope="module")
 def nodes(cluster):
-    return {"head": cluster.head_node} | {zone: cluster.add_node(num_cpus=2, num_gpus=2, labels={"zone": zone}) for zone in "ab"}
+    return {"head": cluster.head_node} | {
+        zone: cluster.add_node(num_cpus=2, num_gpus=2, labels={"zone": zone}) for zone in "ab"
+    }
 
 
 @pytest.fixture
@@ -105,7 +108,10 @@ def placed(group):
 
 def start_creator(node, lifetime, *zones):
     return subprocess.Popen(
-        [sys.executable, "-c", CREATOR, node.directory, lifetime, *zones], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", CREATOR, node.directory, lifetime, *zones],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
     )
 
 
@@ -121,24 +127,36 @@ def test_resources_that_name_a_node_choose_it_and_are_listed(nodes, create):
 def test_a_bundle_waits_for_its_address_and_its_group_reserves_nothing_meanwhile(nodes, create):
     group = create([{"CPU": 1, HEAD: 0.001}, {"CPU": 1, "node:127.0.0.99": 0.001}])
     eventually(lambda: "127.0.0.99" in placement_group_table(group)["stats"]["scheduling_state"])
-    assert mobula.get(where.options(resources={HEAD: 0.001}).remote(), timeout=60) == nodes["head"].node_id  # The head has only one CPU.
+    # The head has only one CPU.
+    assert mobula.get(where.options(resources={HEAD: 0.001}).remote(), timeout=60) == nodes["head"].node_id
     assert placement_group_table(group)["state"] == "PENDING"
 
 
 def test_a_bundle_may_have_nothing_but_an_address(nodes, create):
     bundles = [{f"node:{nodes['a'].node_ip_address}": 0.01}]
     group = create(bundles, "a")
-    assert mobula.get(where.options(num_cpus=0, scheduling_strategy=InGroup(group, 0)).remote(), timeout=60) == nodes["a"].node_id
+    assert (
+        mobula.get(where.options(num_cpus=0, scheduling_strategy=InGroup(group, 0)).remote(), timeout=60)
+        == nodes["a"].node_id
+    )
     assert PlacementGroup(group.id).bundle_specs == bundles
 
 
 def test_the_selector_of_a_task_chooses_among_the_bundles(nodes, create):
     group = create([{"CPU": 1}] * 3, *nodes)
     for zone, node in nodes.items():
-        assert mobula.get(where.options(label_selector={"zone": zone}, scheduling_strategy=InGroup(group)).remote(), timeout=60) == node.node_id
+        assert (
+            mobula.get(
+                where.options(label_selector={"zone": zone}, scheduling_strategy=InGroup(group)).remote(), timeout=60
+            )
+            == node.node_id
+        )
     for zone, index in ("c", -1), ("b", 0), ("b", 1):
         with pytest.raises(exceptions.TaskUnschedulableError, match=f"matches zone={zone}"):
-            mobula.get(where.options(label_selector={"zone": zone}, scheduling_strategy=InGroup(group, index)).remote(), timeout=60)
+            mobula.get(
+                where.options(label_selector={"zone": zone}, scheduling_strategy=InGroup(group, index)).remote(),
+                timeout=60,
+            )
 
 
 def test_fractions_of_different_gpus_do_not_add_up(nodes, create):
@@ -146,7 +164,10 @@ def test_fractions_of_different_gpus_do_not_add_up(nodes, create):
     assert len(placed(create([{"GPU": 0.25}] * 4))) == 4  # By its sum, a node would have room for three of them.
 
 
-@pytest.mark.parametrize("selectors", [{"zone": "a"}, [{}, {}], ["zone"], [{"zone": 1}], [{"zone": "notin(a)"}], [{"mobula.dev/role": "member"}]])
+@pytest.mark.parametrize(
+    "selectors",
+    [{"zone": "a"}, [{}, {}], ["zone"], [{"zone": 1}], [{"zone": "notin(a)"}], [{"mobula.dev/role": "member"}]],
+)
 def test_invalid_selectors_are_refused(cluster, selectors):
     with pytest.raises(ValueError, match="label"):
         placement_group([{"CPU": 1, HEAD: 0.001}], bundle_label_selector=selectors)
@@ -169,7 +190,12 @@ def test_work_from_a_full_bundle_uses_the_bundles_of_other_nodes(nodes, create):
 def test_another_job_uses_a_group_and_leaves_it_intact(nodes, create, driver, submitter):
     group = create([{"CPU": 1}] * 2, "a", "b", name="shared")
     first, _ = placed(group)
-    subprocess.run([sys.executable, "-c", USER, nodes[driver].directory, submitter], input=pickle.dumps(group), check=True, timeout=100)
+    subprocess.run(
+        [sys.executable, "-c", USER, nodes[driver].directory, submitter],
+        input=pickle.dumps(group),
+        check=True,
+        timeout=100,
+    )
     assert mobula.get(where.options(scheduling_strategy=InGroup(group, 0)).remote(), timeout=60) == first
 
 
@@ -184,7 +210,9 @@ def test_the_work_of_other_jobs_stops_when_the_creator_exits(nodes):
     with start_creator(nodes["a"], "", *nodes) as creator:
         group = pickle.loads(bytes.fromhex(creator.stdout.readline()))
         members = [Member.options(max_restarts=-1, scheduling_strategy=InGroup(group, i)).remote() for i in range(3)]
-        assert mobula.get([member.node.remote() for member in members], timeout=60) == [node.node_id for node in nodes.values()]
+        assert mobula.get([member.node.remote() for member in members], timeout=60) == [
+            node.node_id for node in nodes.values()
+        ]
         waiting = where.options(scheduling_strategy=InGroup(group)).remote()
     with pytest.raises(exceptions.TaskPlacementGroupRemoved):
         mobula.get(waiting, timeout=60)
@@ -229,7 +257,9 @@ print(pickle.dumps([unused, occupied, mobula.get(actor.create.remote())]).hex())
 
 
 def test_a_detached_actor_keeps_only_the_groups_that_it_runs_in_or_has_created(nodes):
-    printed = subprocess.check_output([sys.executable, "-c", LEAVES_DETACHED_ACTOR, nodes["head"].directory], text=True, timeout=120)
+    printed = subprocess.check_output(
+        [sys.executable, "-c", LEAVES_DETACHED_ACTOR, nodes["head"].directory], text=True, timeout=120
+    )
     groups = pickle.loads(bytes.fromhex(printed))
     eventually(lambda: [placement_group_table(group)["state"] for group in groups] == ["REMOVED", "CREATED", "CREATED"])
     eventually(lambda: mobula.available_resources()["GPU"] == mobula.cluster_resources()["GPU"] - 1)

@@ -56,9 +56,14 @@ def has_exited(pid: int) -> bool:
 
 @pytest.mark.parametrize(
     ("loss", "ending"),
-    [("drain", "driver exits"), pytest.param("kill", "node of the driver is killed", marks=[pytest.mark.slow, pytest.mark.short_lease])],
+    [
+        ("drain", "driver exits"),
+        pytest.param("kill", "node of the driver is killed", marks=[pytest.mark.slow, pytest.mark.short_lease]),
+    ],
 )
-def test_actors_and_tasks_outlive_the_intermediate_node(cluster: Cluster, tmp_path: Path, loss: str, ending: str) -> None:
+def test_actors_and_tasks_outlive_the_intermediate_node(
+    cluster: Cluster, tmp_path: Path, loss: str, ending: str
+) -> None:
     assert cluster.head_node is not None
     middle = cluster.add_node(num_cpus=1, resources={"middle": 1})
     cluster.add_node(num_cpus=1, resources={"third": 3})
@@ -71,7 +76,15 @@ def test_actors_and_tasks_outlive_the_intermediate_node(cluster: Cluster, tmp_pa
 
     with open(tmp_path / "pipe", "w") as pipe:  # This returns when the task runs.
         if loss == "drain":
-            command = [find_binary(), "drain", middle.node_id, "--timeout", "50s", "--address", cluster.head_node.directory]
+            command = [
+                find_binary(),
+                "drain",
+                middle.node_id,
+                "--timeout",
+                "50s",
+                "--address",
+                cluster.head_node.directory,
+            ]
             subprocess.run(command, check=True, timeout=60)
         else:
             cluster.remove_node(middle, allow_graceful=False)

@@ -61,7 +61,9 @@ def test_actors_of_one_class_survive_the_node_of_the_task_that_has_created_them(
 
     @mobula.remote(num_cpus=0, resources={"spot": 1})
     def deploy():
-        return mobula.get([lookup.options(name=name, resources={"spot": 1}).remote().digest.remote() for name in ("first", "second")])
+        return mobula.get(
+            [lookup.options(name=name, resources={"spot": 1}).remote().digest.remote() for name in ("first", "second")]
+        )
 
     cluster.add_node()
     spot = cluster.add_node(resources={"spot": 3})
@@ -87,7 +89,9 @@ def test_the_code_and_what_it_has_captured_survive_restarts_and_a_backup(binary,
         with connected(node):
             inner = lookup_class().options(name="inner", get_if_exists=True)
             assert digest_of(inner.remote()) == DIGEST
-            assert digest_of(lookup_class((mobula.put("small"), inner.remote())).options(name="outer").remote()) == DIGEST
+            assert (
+                digest_of(lookup_class((mobula.put("small"), inner.remote())).options(name="outer").remote()) == DIGEST
+            )
             assert digest_of(lookup_class().options(name="large_argument").remote(TABLE)) == DIGEST
         for stop in (node.stop, node.kill):
             stop()

@@ -52,7 +52,9 @@ def plain(cluster: Cluster) -> ClusterNode:
 
 @pytest.mark.usefixtures("cluster")
 class TestMixedCluster:
-    def test_plain_work_uses_the_gpu_node_only_when_the_other_is_full(self, cluster: Cluster, plain: ClusterNode) -> None:
+    def test_plain_work_uses_the_gpu_node_only_when_the_other_is_full(
+        self, cluster: Cluster, plain: ClusterNode
+    ) -> None:
         assert get(where.remote()) == plain.node_id
         actors = []
         nodes = []
@@ -82,18 +84,28 @@ class TestMixedCluster:
             get(where.options(label_selector={"ray.io/node-id": unknown}).remote())
         with pytest.raises(ActorUnschedulableError):
             get(Resident.options(label_selector={"mobula.dev/node-id": f"in({unknown},other)"}).remote().node.remote())
-        assert get(where.options(label_selector={"ray.io/node-id": f"in({unknown},{plain.node_id})"}).remote()) == plain.node_id
+        assert (
+            get(where.options(label_selector={"ray.io/node-id": f"in({unknown},{plain.node_id})"}).remote())
+            == plain.node_id
+        )
 
     def test_every_node_reports_an_address_that_init_accepts(self, cluster: Cluster) -> None:
         address = mobula.remote(resources={"plain": 1})(lambda: mobula.get_runtime_context().gcs_address)
         assert get(address.remote()) == mobula.get_runtime_context().gcs_address == cluster.gcs_address
         program = "import mobula, sys; mobula.init(sys.argv[1]); print(len(mobula.nodes()))"
-        assert subprocess.check_output([sys.executable, "-c", program, cluster.gcs_address], text=True, timeout=SECONDS).strip() == "2"
+        assert (
+            subprocess.check_output(
+                [sys.executable, "-c", program, cluster.gcs_address], text=True, timeout=SECONDS
+            ).strip()
+            == "2"
+        )
 
     @pytest.mark.extended
     def test_a_value_with_more_refs_than_fit_in_a_frame_travels_both_ways(self) -> None:
         refs = [mobula.put(i) for i in range(60_000)]
-        turn = mobula.remote(resources={"plain": 1})(lambda parts: [*reversed(parts), mobula.put(mobula.get(parts[-1]) + 1)])
+        turn = mobula.remote(resources={"plain": 1})(
+            lambda parts: [*reversed(parts), mobula.put(mobula.get(parts[-1]) + 1)]
+        )
         result = turn.remote(refs)
         del refs
         assert get(get(result)[-3:]) == [1, 0, 60_000]

@@ -1,4 +1,6 @@
-"""Ownership transfer and lineage reconstruction after a node is lost: for nested tasks and actors, finished streams and results of dead actors."""
+"""Ownership transfer and lineage reconstruction after a node is lost: for nested tasks and actors, finished streams and
+results of dead actors.
+"""
 
 import gc
 import os
@@ -112,14 +114,20 @@ def test_one_of_two_results_is_short(lose):
 @pytest.mark.extended
 def test_a_result_that_only_its_node_could_make_has_an_error(lose):
     node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
-    refs = made([far.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(bytes, LARGE)])
+    refs = made(
+        [far.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(bytes, LARGE)]
+    )
     lose(graceful=True)
     with pytest.raises(exceptions.TaskUnschedulableError):
         get(refs)
 
 
 def test_what_may_not_run_again_is_lost(lose):
-    once, put, actor = get(far.remote(lambda: (far.options(max_retries=0).remote(bytes, LARGE), mobula.put(bytes(LARGE)), Keeper.remote(1))))
+    once, put, actor = get(
+        far.remote(
+            lambda: (far.options(max_retries=0).remote(bytes, LARGE), mobula.put(bytes(LARGE)), Keeper.remote(1))
+        )
+    )
     lose()
     for ref in (once, put):
         with pytest.raises(exceptions.ObjectLostError):
@@ -190,7 +198,9 @@ def test_losses_at_any_moment(lose):
 
 
 def test_a_lost_object_raises_the_class_that_ray_raises(lose):
-    once = made([far.options(max_retries=0).remote(bytes, LARGE), Keeper.options(**FAR).remote(b"a").times.remote(LARGE)])
+    once = made(
+        [far.options(max_retries=0).remote(bytes, LARGE), Keeper.options(**FAR).remote(b"a").times.remote(LARGE)]
+    )
     (put,) = get(far.remote(lambda: [mobula.put(bytes(LARGE))]))
     lose()
     for ref in once:
@@ -216,7 +226,9 @@ def test_a_large_exception_arrives_from_another_node_and_is_freed(lose):
 
 def test_an_actor_that_may_restart_only_on_a_dead_node_fails(lose):
     node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
-    keeper = Keeper.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False), **RESTARTABLE).remote(1)
+    keeper = Keeper.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False), **RESTARTABLE).remote(
+        1
+    )
     assert get(keeper.times.remote(2)) == 2
     lose()
     with pytest.raises(exceptions.ActorUnschedulableError, match=f"there is no node {node}"):

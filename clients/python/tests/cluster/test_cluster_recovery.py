@@ -1,4 +1,7 @@
-"""Detached actors, detached placement groups and streams across the loss of a node, a drain, a restart and a restore."""
+"""Detached actors, detached placement groups and streams across faults.
+
+The faults are the loss of a node, a drain, a restart and a restore.
+"""
 
 import shutil
 import subprocess
@@ -62,7 +65,10 @@ def group(binary):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("listen", [pytest.param(["--listen", "127.0.0.1"], id="cluster"), pytest.param([], id="alone", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "listen",
+    [pytest.param(["--listen", "127.0.0.1"], id="cluster"), pytest.param([], id="alone", marks=pytest.mark.slow)],
+)
 def test_an_orderly_restart_keeps_detached_actors_and_uses_no_restart(group, tmp_path, listen):
     old = group.start("old", "up", *listen)
     deploy(str(old.directory), tmp_path, [{"CPU": 1}])
@@ -113,7 +119,9 @@ def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, b
     assert call("front", "words") == ["shipped"] * 2
     assert call("member", "count") == 2  # It has kept running in its bundle.
     group = get_placement_group("group")
-    where = mobula.remote(scheduling_strategy=PlacementGroupSchedulingStrategy(group))(lambda: mobula.get_runtime_context().get_node_id())
+    where = mobula.remote(scheduling_strategy=PlacementGroupSchedulingStrategy(group))(
+        lambda: mobula.get_runtime_context().get_node_id()
+    )
     assert mobula.get(where.remote(), timeout=120) == far.node_id
     remove_placement_group(group)
     assert placement_group([{"far": 1}]).wait(120)

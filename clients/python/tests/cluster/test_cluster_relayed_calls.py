@@ -1,4 +1,7 @@
-"""A handle is passed from node to node, so its calls go back along that route. Then the actor is restarted, often by a node of the route."""
+"""A handle is passed from node to node, so its calls go back along that route.
+
+Then the actor is restarted, often by a node of the route.
+"""
 
 import itertools
 import os
@@ -65,14 +68,18 @@ def create_detached(journals, node):
 
 
 def cases():
-    for case in itertools.product(["head", "head,other", "other,head"], ["head", "other", "driver"], ["detached", "owned"], ["drain", "kill"]):
+    for case in itertools.product(
+        ["head", "head,other", "other,head"], ["head", "other", "driver"], ["detached", "owned"], ["drain", "kill"]
+    ):
         marks = [] if case == ("head,other", "head", "detached", "drain") else [pytest.mark.slow]
         yield pytest.param(*case, marks=[*marks, pytest.mark.short_lease] if "kill" in case else marks)
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(("route", "next_host", "lifetime", "event"), list(cases()))
-def test_the_next_incarnation_gets_each_call_once_and_in_order(binary, cluster, tmp_path, route, next_host, lifetime, event):
+def test_the_next_incarnation_gets_each_call_once_and_in_order(
+    binary, cluster, tmp_path, route, next_host, lifetime, event
+):
     journals, call_until_restart = define()
     journals = journals.options(max_task_retries=int(event == "kill"))
     nodes = start(cluster, ["driver", *route.split(",")], next_host)
@@ -80,11 +87,16 @@ def test_the_next_incarnation_gets_each_call_once_and_in_order(binary, cluster, 
         create_detached(journals, nodes["old"])
     mobula.init(nodes["driver"].directory, namespace="kept")
     on_old = NodeAffinitySchedulingStrategy(nodes["old"].node_id, soft=True)
-    journal = mobula.get_actor("journal") if lifetime == "detached" else journals.options(scheduling_strategy=on_old).remote()
+    journal = (
+        mobula.get_actor("journal") if lifetime == "detached" else journals.options(scheduling_strategy=on_old).remote()
+    )
     outcome = call_until_restart.options(resources={"driver": 1}).remote(journal, route.split(","), tmp_path / "begun")
     eventually((tmp_path / "begun").exists, "the calls have begun")
     if event == "drain":
-        subprocess.run([binary, "drain", nodes["old"].node_id, "--address", nodes["head"].directory, "--timeout", "100s"], check=True)
+        subprocess.run(
+            [binary, "drain", nodes["old"].node_id, "--address", nodes["head"].directory, "--timeout", "100s"],
+            check=True,
+        )
     else:
         cluster.remove_node(nodes["old"], allow_graceful=False)
     assert mobula.get(outcome, timeout=60) == "restarted"
@@ -114,7 +126,9 @@ def test_a_retried_stream_replaces_the_items_that_were_lost_unread(cluster, tmp_
 
     nodes = start(cluster, ["driver", "other"], next_host)
     mobula.init(nodes["driver"].directory)
-    source = Source.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nodes["old"].node_id, soft=True)).remote()
+    source = Source.options(
+        scheduling_strategy=NodeAffinitySchedulingStrategy(nodes["old"].node_id, soft=True)
+    ).remote()
     outcome = read.options(resources={"driver": 1}).remote(source, ["head", "other"])
     eventually((tmp_path / "begun").exists, "the first item has arrived")
     cluster.remove_node(nodes["old"], allow_graceful=False)

@@ -1,4 +1,7 @@
-"""Calls reach an actor through intermediate nodes. Their results are lost with the actor's node before the caller has read them."""
+"""Calls reach an actor through intermediate nodes.
+
+Their results are lost with the actor's node before the caller has read them.
+"""
 
 import itertools
 
@@ -6,7 +9,12 @@ import pytest
 from support.eventually import eventually
 
 import mobula
-from mobula.exceptions import ObjectLostError, ObjectReconstructionFailedMaxAttemptsExceededError, RayActorError, TaskCancelledError
+from mobula.exceptions import (
+    ObjectLostError,
+    ObjectReconstructionFailedMaxAttemptsExceededError,
+    RayActorError,
+    TaskCancelledError,
+)
 from mobula.util import state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
@@ -119,7 +127,8 @@ class Scenario:
     def finish_restart(self, repeated=CALLS):
         """Returns when the head has the results of the repeated calls."""
         (self.folder / "continue").touch()
-        eventually(lambda: len(self.runs()) >= 2 * len(repeated), "the calls are repeated")  # The ping could overtake them.
+        # The ping could overtake them.
+        eventually(lambda: len(self.runs()) >= 2 * len(repeated), "the calls are repeated")
         get(self.echo.ping.options(max_task_retries=1).remote())
 
     def runs(self):
@@ -136,11 +145,21 @@ def get(ref):
 
 
 def await_release():
-    eventually(lambda: all(o.object_size < SIZE for o in state.list_objects(limit=10_000)), "the arguments and results are freed")
+    eventually(
+        lambda: all(o.object_size < SIZE for o in state.list_objects(limit=10_000)),
+        "the arguments and results are freed",
+    )
 
 
 def cases():
-    routes = [("head", "other"), ("head", "head"), ("head", "caller"), ("middle", "other"), ("middle", "middle"), ("middle", "caller")]
+    routes = [
+        ("head", "other"),
+        ("head", "head"),
+        ("head", "caller"),
+        ("middle", "other"),
+        ("middle", "middle"),
+        ("middle", "caller"),
+    ]
     for method, route, read in itertools.product(["single", "pair", "stream"], routes, ["during", "after"]):
         quick = (method, *route, read) in [("pair", "head", "other", "after"), ("stream", "head", "caller", "during")]
         yield pytest.param(method, *route, read, marks=[] if quick else [pytest.mark.slow])
@@ -172,7 +191,9 @@ def test_the_caller_gets_the_exception_of_the_repeated_call(scenario, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("retries", "error"), [(0, ObjectLostError), (1, ObjectReconstructionFailedMaxAttemptsExceededError)])
+@pytest.mark.parametrize(
+    ("retries", "error"), [(0, ObjectLostError), (1, ObjectReconstructionFailedMaxAttemptsExceededError)]
+)
 def test_the_nodes_share_the_limit_of_retries(scenario, retries, error):
     scenario.lose_results("single", retries=retries)
     scenario.finish_restart(repeated=CALLS * retries)
@@ -207,7 +228,12 @@ def test_the_results_fail_if_the_actor_is_killed_before_it_repeats_the_calls(sce
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "next_host", "expected"),
-    [("single", "other", CALLS), ("single", "caller", CALLS), ("stream", "caller", sorted(CALLS * 2)), ("unfinished", "other", [0, 0, 0])],
+    [
+        ("single", "other", CALLS),
+        ("single", "caller", CALLS),
+        ("stream", "caller", sorted(CALLS * 2)),
+        ("unfinished", "other", [0, 0, 0]),
+    ],
 )
 def test_the_caller_repeats_the_calls_if_the_intermediate_node_is_lost_too(scenario, method, next_host, expected):
     scenario.lose_results(method, via="middle", next_host=next_host, retries=-1)

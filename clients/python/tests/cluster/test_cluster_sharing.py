@@ -43,10 +43,19 @@ def test_every_kind_of_work_starts_beside_the_backlog_of_another_job(binary: str
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("kind", "state"), [("task", "short of CPU"), ("actor", "short of CPU"), ("group", "wait for running tasks")])
-def test_work_that_waits_for_its_turn_moves_to_a_node_that_joins(binary: str, tmp_path: Path, kind: str, state: str) -> None:
+@pytest.mark.parametrize(
+    ("kind", "state"), [("task", "short of CPU"), ("actor", "short of CPU"), ("group", "wait for running tasks")]
+)
+def test_work_that_waits_for_its_turn_moves_to_a_node_that_joins(
+    binary: str, tmp_path: Path, kind: str, state: str
+) -> None:
     gate = tmp_path / "gate"
-    with ThreadPoolExecutor() as pool, cluster_of(binary, 0, 1) as (group, head, address), driver(address) as first, driver(address, 9) as late:
+    with (
+        ThreadPoolExecutor() as pool,
+        cluster_of(binary, 0, 1) as (group, head, address),
+        driver(address) as first,
+        driver(address, 9) as late,
+    ):
         first(f"keep(hold.remote('{gate}'))")
         eventually(gate.exists)
         started = pool.submit(late, f"first_start('{kind}')")
@@ -76,7 +85,10 @@ def test_tasks_start_by_priority_and_a_task_without_its_arguments_delays_none(bi
     with cluster_of(binary, 1) as (_, head, address), driver(address) as job:
         job(f"keep(hold.remote('{gate}'))")
         eventually(gate.exists)
-        job("keep(mobula.remote(lambda _: time.monotonic()).options(priority=9).remote(sleep.options(priority=-9).remote()))")
+        job(
+            "keep(mobula.remote(lambda _: "
+            "time.monotonic()).options(priority=9).remote(sleep.options(priority=-9).remote()))"
+        )
         job("[keep(sleep.options(priority=priority).remote()) for priority in (-1, 0, 3, 7)]")
         eventually(lambda: "ahead with priority 7" in waiting(head), lambda: waiting(head))
         gate.unlink()
@@ -130,7 +142,9 @@ def test_a_late_job_starts_about_as_soon_as_on_a_single_node(binary: str, seed: 
 def test_a_higher_backlog_behind_a_head_is_not_interrupted(binary: str, of: str) -> None:
     with cluster_of(binary, 0, 2) as (_, _, address), driver(address) as low, driver(address, 1) as other:
         low("fill([0.3] * 40, finished=4)")
-        high = (other if of == "job" else low)("sorted(mobula.get([sleep.options(priority=1).remote(0.3) for _ in range(24)]))")
+        high = (other if of == "job" else low)(
+            "sorted(mobula.get([sleep.options(priority=1).remote(0.3) for _ in range(24)]))"
+        )
         starts = low("mobula.get(_kept)")
         assert max(starts) > high[-1]
         assert not [start for start in starts if high[6] < start < high[-3]]  # The first tasks wait for workers.

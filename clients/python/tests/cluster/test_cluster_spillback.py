@@ -1,4 +1,7 @@
-"""Spillback when other nodes are full. Work waits on its owner's node, and not on a full node while another has room."""
+"""Spillback when other nodes are full.
+
+Work waits on its owner's node, and not on a full node while another has room.
+"""
 
 from pathlib import Path
 
@@ -67,7 +70,9 @@ def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluste
     assert "DEAD" not in [actor.state for actor in state.list_actors()]
 
     c = spread(type("C", (Holder,), {})).remote()
-    where = mobula.remote(num_cpus=0.5, scheduling_strategy="SPREAD")(lambda: mobula.get_runtime_context().get_node_id())
+    where = mobula.remote(num_cpus=0.5, scheduling_strategy="SPREAD")(
+        lambda: mobula.get_runtime_context().get_node_id()
+    )
     waiting = [where.remote() for _ in range(6)]
     small = cluster.add_node(num_cpus=0.5)
     assert set(mobula.get(waiting)) == {small.node_id}

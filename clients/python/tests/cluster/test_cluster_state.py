@@ -64,7 +64,10 @@ def test_an_actor_of_another_node_is_told_of_as_one_of_this(nodes: tuple[Cluster
     actor = Far.remote()
     pid = mobula.get(actor.pid.remote())
     calls = [actor.sleep.remote() for _ in range(3)]
-    row = eventually(lambda: next((a for a in state.list_actors() if a.pid == pid and a.pending_calls == 3), None), "three calls at the actor")
+    row = eventually(
+        lambda: next((a for a in state.list_actors() if a.pid == pid and a.pending_calls == 3), None),
+        "three calls at the actor",
+    )
     assert (row.class_name, row.state, row.node_id) == ("Far", "ALIVE", nodes[1].node_id)
     assert len([a for a in state.list_actors() if a.actor_id == row.actor_id]) == 1
     mobula.kill(actor)
@@ -84,7 +87,9 @@ def test_logs_and_the_timeline_have_what_ran_elsewhere(nodes: tuple[ClusterNode,
     (bar,) = (b for b in bars if b["args"]["task_id"] == task)
     assert bar["args"]["node_id"] == nodes[1].node_id and bar["args"]["worker_pid"] == pid
     assert began - 1 < bar["ts"] / 1e6 < time.time() + 1
-    written = subprocess.run([_binary(), "timeline", "--address", nodes[0].directory], capture_output=True, check=True).stdout
+    written = subprocess.run(
+        [_binary(), "timeline", "--address", nodes[0].directory], capture_output=True, check=True
+    ).stdout
     assert sorted(b["args"]["task_id"] for b in json.loads(written)) == sorted(b["args"]["task_id"] for b in bars)
 
 
@@ -92,12 +97,21 @@ def test_a_group_that_lies_at_two_nodes_is_listed_once(nodes: tuple[ClusterNode,
     group = placement_group([{"CPU": 1}, {"CPU": 1, "far": 1}], name="wide")
     assert group.wait(60)
     (row,) = state.list_placement_groups()
-    assert (row.name, row.state, row.bundles, row.is_detached) == ("wide", "CREATED", [{"CPU": 1.0}, {"CPU": 1.0, "far": 1.0}], False)
+    assert (row.name, row.state, row.bundles, row.is_detached) == (
+        "wide",
+        "CREATED",
+        [{"CPU": 1.0}, {"CPU": 1.0, "far": 1.0}],
+        False,
+    )
     for node in nodes:
-        listed = subprocess.run([_binary(), "list", "groups", "--json", "--address", node.directory], capture_output=True, check=True).stdout
+        listed = subprocess.run(
+            [_binary(), "list", "groups", "--json", "--address", node.directory], capture_output=True, check=True
+        ).stdout
         (found,) = json.loads(listed)["groups"]
         assert found["placement_group_id"] == group.id.hex()
         assert [b["node_id"] for b in found["bundles"]] == [n.node_id for n in nodes]
-        table = subprocess.run([_binary(), "list", "groups", "--address", node.directory], capture_output=True, check=True, text=True).stdout
+        table = subprocess.run(
+            [_binary(), "list", "groups", "--address", node.directory], capture_output=True, check=True, text=True
+        ).stdout
         assert f"1 CPU on {nodes[0].node_id[:8]}, 1 CPU + 1 far on {nodes[1].node_id[:8]}" in table
     remove_placement_group(group)

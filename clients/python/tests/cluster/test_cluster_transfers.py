@@ -40,12 +40,16 @@ def test_a_value_larger_than_the_heads_store_travels_and_its_copies_are_listed(c
 
 @pytest.mark.parametrize("sent", [b"with the task", b""])
 def test_a_lost_argument_fails_the_task_before_it_runs(sent: bytes) -> None:
-    lost = value_pb2.ErrorValue(kind=value_pb2.ERROR_KIND_OBJECT_LOST, message=f"object {'61' * 20} was lost with its node")
+    lost = value_pb2.ErrorValue(
+        kind=value_pb2.ERROR_KIND_OBJECT_LOST, message=f"object {'61' * 20} was lost with its node"
+    )
     error = SimpleNamespace(format=_values.ERROR, meta=lost.SerializeToString(), buffers=[], refs=[])
     args = _values.pack_args((None,), {})[0]
     work = SimpleNamespace(open_value=lambda value, *_: args if value == b"args" else error)
     session: Any = SimpleNamespace(work=work, get=lambda _: [error])
-    execute = session_pb2.Execute(args=b"args", resolved=[task_pb2.ResolvedArg(position=0, value=sent, object_id=b"a" * 20)])
+    execute = session_pb2.Execute(
+        args=b"args", resolved=[task_pb2.ResolvedArg(position=0, value=sent, object_id=b"a" * 20)]
+    )
     entry = run.Entry(task_pb2.Template(name="module.f"), print)
     with pytest.raises(run.ArgumentError) as caught:
         run.arguments(session, execute, entry, print)

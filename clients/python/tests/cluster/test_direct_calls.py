@@ -70,7 +70,10 @@ def test_a_call_in_flight_runs_once_although_the_node_of_the_creator_is_lost(clu
     eventually((tmp_path / "started").exists)
     cluster.remove_node(members["middle"], allow_graceful=False)
     (tmp_path / "gate").touch()
-    assert mobula.get([call, ledger.add.remote("last")], timeout=60) == [["first", "payment"], ["first", "payment", "last"]]
+    assert mobula.get([call, ledger.add.remote("last")], timeout=60) == [
+        ["first", "payment"],
+        ["first", "payment", "last"],
+    ]
 
 
 def test_the_first_call_does_not_wait_for_a_paused_node_that_passed_the_handle_on(cluster):

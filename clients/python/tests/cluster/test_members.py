@@ -31,7 +31,10 @@ def test_programs_see_all_nodes_from_each(cluster: list[str], at: int) -> None:
         assert (total["CPU"], total["disk"], total["memory"]) == (3.0, 3.0, 2.0 * 2**30)
         nodes = {node["Resources"]["CPU"]: node for node in mobula.nodes()}
         assert sorted(nodes) == [1.0, 2.0]
-        assert all(node["Alive"] and node["NodeManagerAddress"] == "127.0.0.1" and node["NodeManagerPort"] > 0 for node in nodes.values())
+        assert all(
+            node["Alive"] and node["NodeManagerAddress"] == "127.0.0.1" and node["NodeManagerPort"] > 0
+            for node in nodes.values()
+        )
         assert [nodes[cpus]["Labels"]["mobula.dev/role"] for cpus in (1.0, 2.0)] == ["member", "head"]
         heads = {row.node_id: row.is_head_node for row in state.list_nodes()}
         assert heads == {nodes[2.0]["NodeID"]: True, nodes[1.0]["NodeID"]: False}

@@ -1,4 +1,7 @@
-"""Workers do not depend on the driver's interpreter or directories. tests/hosts has the cases that need separate disks."""
+"""Workers do not depend on the driver's interpreter or directories.
+
+tests/hosts has the cases that need separate disks.
+"""
 
 import site
 import subprocess
@@ -29,7 +32,9 @@ def head(binary):
 
 def run(head, program, cwd, python=sys.executable, **variables):
     env = environment(MOBULA_ADDRESS=str(head.directory), **variables)
-    done = subprocess.run([python, "-c", START + program], cwd=cwd, env=env, capture_output=True, text=True, timeout=SECONDS, check=False)
+    done = subprocess.run(
+        [python, "-c", START + program], cwd=cwd, env=env, capture_output=True, text=True, timeout=SECONDS, check=False
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout.split()
 
@@ -59,7 +64,9 @@ def test_another_node_imports_from_its_own_copy(head, tmp_path):
     (tmp_path / "src").mkdir()
     (tmp_path / "src/helper.py").touch()
     show = "print(*far(lambda: [__import__('helper').__file__, os.environ['PYTHONPATH'], *sys.path]))"
-    file, *paths = run(head, f"mobula.init(runtime_env={{'working_dir': '.'}}); {show}", tmp_path, PYTHONPATH=str(tmp_path / "src"))
+    file, *paths = run(
+        head, f"mobula.init(runtime_env={{'working_dir': '.'}}); {show}", tmp_path, PYTHONPATH=str(tmp_path / "src")
+    )
     assert "/member/runtime/" in file and str(tmp_path) not in str(paths)
     (tmp_path / "src/main.py").write_text(START + show)
     said = head.must("submit", "--working-dir", str(tmp_path), "--", "python", "src/main.py")
@@ -70,7 +77,10 @@ def test_another_node_imports_from_its_own_copy(head, tmp_path):
     ("command", "want"),
     [
         ("run main.py --extra a", ([], "main.py")),
-        ("--project run run --extra=a --group b -- python", ([("--project", "run"), ("--extra", "a"), ("--group", "b")], "python")),
+        (
+            "--project run run --extra=a --group b -- python",
+            ([("--project", "run"), ("--extra", "a"), ("--group", "b")], "python"),
+        ),
         ("run -qp3.12 --all-packages -w a pytest", ([("-p", "3.12"), ("--all-packages", None), ("-w", "a")], "pytest")),
         ("tool run black", None),
     ],

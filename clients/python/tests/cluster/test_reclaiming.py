@@ -1,4 +1,6 @@
-"""Actors that hold only each other, and the placement groups of dead detached actors, on a head without CPUs and two members."""
+"""Actors that hold only each other, and the placement groups of dead detached actors, on a head without CPUs and two
+members.
+"""
 
 from __future__ import annotations
 
@@ -75,9 +77,17 @@ def test_a_cycle_of_actors_stops_unless_it_is_reachable_or_works(member: Any) ->
         return [case for case, process in dropped.items() if process.exists()]
 
     places = {"local": (NEAR, NEAR), "apart": (FAR, OTHER)}
-    held = [pair(alive, "driver in use", OTHER, FAR), pair(alive, "driver", FAR, FAR), *(pair(alive, "driver", *p) for p in places.values())]
+    held = [
+        pair(alive, "driver in use", OTHER, FAR),
+        pair(alive, "driver", FAR, FAR),
+        *(pair(alive, "driver", *p) for p in places.values()),
+    ]
     stored = mobula.put([pair(alive, "stored", *p) for p in places.values()])
-    waiting = mobula.remote(lambda _: None).options(resources={"absent": 1}).remote([pair(alive, "task", *p) for p in places.values()])
+    waiting = (
+        mobula.remote(lambda _: None)
+        .options(resources={"absent": 1})
+        .remote([pair(alive, "task", *p) for p in places.values()])
+    )
     far = member.options(resources=FAR).remote([pair(alive, "actor", *p) for p in places.values()])
     for name, p in places.items():
         pair(alive, "name", *p, name=name)

@@ -28,18 +28,24 @@ def earlier():
 @functools.cache
 def small_node(program):
     """Returns the flags of a small node that takes no fixed port. The first releases have no dashboard."""
-    usage = subprocess.run([program, "up", "--help"], capture_output=True, text=True, timeout=SECONDS, check=True).stdout
+    usage = subprocess.run(
+        [program, "up", "--help"], capture_output=True, text=True, timeout=SECONDS, check=True
+    ).stdout
     return ["--cpus=1", "--store-bytes=32MiB", *(["--dashboard-port=0"] if "--dashboard-port" in usage else [])]
 
 
 def start_node(group, program, name, *arguments):
     variables = environment(XDG_CACHE_HOME=str(group.directory / f"{name}-cache"))
-    group.started.append(Node(program, group.directory / name, *arguments, *small_node(program), env=variables, cwd=group.directory))
+    group.started.append(
+        Node(program, group.directory / name, *arguments, *small_node(program), env=variables, cwd=group.directory)
+    )
     return group.started[-1]
 
 
 class Machines:
-    """Starts the node of each machine with the same arguments and directory every time, and with the program that the test chooses."""
+    """Starts the node of each machine with the same arguments and directory every time, and with the program that the
+    test chooses.
+    """
 
     def __init__(self, group):
         self.group = group
@@ -65,7 +71,10 @@ class Machines:
         assert "empty directory" not in done.stderr
 
     def await_voters(self, count):
-        eventually(lambda: self.nodes["first"].run("controlplane", "servers").stdout.count("voting") == count, "all servers to vote")
+        eventually(
+            lambda: self.nodes["first"].run("controlplane", "servers").stdout.count("voting") == count,
+            "all servers to vote",
+        )
 
 
 @contextlib.contextmanager
@@ -78,7 +87,9 @@ def connected(node):
 
 
 def node_of_task(**options):
-    return mobula.get(mobula.remote(lambda: mobula.get_runtime_context().get_node_id()).options(**options).remote(), timeout=SECONDS)
+    return mobula.get(
+        mobula.remote(lambda: mobula.get_runtime_context().get_node_id()).options(**options).remote(), timeout=SECONDS
+    )
 
 
 def create_counter():

@@ -1,12 +1,13 @@
 """What the conformance suite runs on.
 
-Every test here imports ``ray`` and nothing of Mobula. By default that is Mobula, through its drop-in; with CONFORMANCE_BACKEND=ray it is
-the installed Ray, on which every promise was seen to hold first:
+Every test here imports ``ray`` and nothing of Mobula. By default that is Mobula, through its drop-in; with
+CONFORMANCE_BACKEND=ray it is the installed Ray, on which every promise was seen to hold first:
 
     CONFORMANCE_BACKEND=ray python -m pytest -c /dev/null clients/python/tests/conformance
 
-(an environment with ``ray[default]==2.60.0``, numpy, hypothesis and pytest; the two suites must not run at the same time). Where Mobula differs on
-purpose the test says so: ``mobula_only`` holds what is better here, ``ray_only`` what is missing, each with its reason.
+(an environment with ``ray[default]==2.60.0``, numpy, hypothesis and pytest; the two suites must not run at the same
+time). Where Mobula differs on purpose the test says so: ``mobula_only`` holds what is better here, ``ray_only`` what is
+missing, each with its reason.
 """
 
 from __future__ import annotations
@@ -32,7 +33,9 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "ray_only(reason): holds on Ray, and is not there in Mobula")
     config.addinivalue_line("markers", "short_lease: waits until a node's lease expires; it has no effect on Ray")
     config.addinivalue_line("markers", "extended: is left out of Mobula's quick run; it has no effect on Ray")
-    config.addinivalue_line("markers", "quick_cases(*ids): the other cases are left out of Mobula's quick run; it has no effect on Ray")
+    config.addinivalue_line(
+        "markers", "quick_cases(*ids): the other cases are left out of Mobula's quick run; it has no effect on Ray"
+    )
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -63,7 +66,8 @@ def _backend(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
             patch.setenv("PYTHONPATH", str(Path(__file__).resolve().parents[1]))
             patch.setenv("RAY_ADDRESS", "local")  # whatever else runs on this machine
             patch.setenv("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")
-            # Without this file every start asks the metadata addresses of three clouds where it runs, usage statistics or not.
+            # Without this file every start asks the metadata addresses of three clouds where it runs, usage statistics
+            # or not.
             home = tmp_path_factory.mktemp("home")
             (home / "ray_bootstrap_config.yaml").write_text("{}")
             patch.setenv("HOME", str(home))
@@ -82,7 +86,9 @@ def cluster(_backend: None) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def nodes(_backend: None) -> Iterator[Any]:
-    """Three nodes for all tests of a module: each has a CPU and a resource of its name, ``head``, ``left`` or ``right``."""
+    """Three nodes for all tests of a module: each has a CPU and a resource of its name,
+    ``head``, ``left`` or ``right``.
+    """
     import ray
     from ray.cluster_utils import Cluster
 
@@ -150,7 +156,12 @@ def program(tmp_path: Path) -> Callable[..., subprocess.CompletedProcess[str]]:
             tested = Path(sys.modules["mobula"].__path__[0]).parent  # the sources, or an installed wheel
             env["PYTHONPATH"] = os.pathsep.join(p for p in (str(tested), env.get("PYTHONPATH")) if p)
         return subprocess.run(
-            [sys.executable, *runner, str(script), *args], capture_output=True, text=True, timeout=_PROGRAM_TIMEOUT_S, env=env, check=False
+            [sys.executable, *runner, str(script), *args],
+            capture_output=True,
+            text=True,
+            timeout=_PROGRAM_TIMEOUT_S,
+            env=env,
+            check=False,
         )
 
     return run

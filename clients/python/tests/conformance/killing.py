@@ -10,7 +10,10 @@ from .waiting import call_until_it_raises
 
 
 def kill_before_next_call(actor) -> None:
-    """Kills an actor. On Ray a later call may overtake the kill, so this function waits there. On Mobula it must not have to wait."""
+    """Kills an actor.
+
+    On Ray a later call may overtake the kill, so this function waits there. On Mobula it must not have to wait.
+    """
     ray.kill(actor)
     if BACKEND == "ray":
         with pytest.raises(ray.exceptions.ActorDiedError):

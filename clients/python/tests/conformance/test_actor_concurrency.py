@@ -35,7 +35,10 @@ class Turnstile:
 
 
 def peak_of(actor, calls, limit):
-    """Returns how many calls of ``work`` the actor has run at once. No call finishes until ``limit`` calls run and all others wait for a place."""
+    """Returns how many calls of ``work`` the actor has run at once.
+
+    No call finishes until ``limit`` calls run and all others wait for a place.
+    """
     turnstile = Turnstile.remote()
     refs = [actor.work.remote(turnstile) for _ in range(calls)]
     for left in range(calls, 0, -1):
@@ -412,7 +415,9 @@ def test_a_group_answers_while_another_blocks_its_loop(blocked, tmp_path):
     named = {"concurrency_group": "named"}
     default = {}
     opening = actor.open.options(**(default if blocked == "named" else named)).remote()
-    assert ray.get([actor.block.options(**(named if blocked == "named" else default)).remote(), opening], timeout=90) == [True, None]
+    assert ray.get(
+        [actor.block.options(**(named if blocked == "named" else default)).remote(), opening], timeout=90
+    ) == [True, None]
 
 
 def test_a_group_answers_while_another_has_many_queued_calls():

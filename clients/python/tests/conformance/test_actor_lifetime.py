@@ -247,7 +247,12 @@ class AsyncWitness(Witness):
 @pytest.mark.parametrize("kind", [Witness, AsyncWitness, "threads"], ids=["sync", "async", "threads"])
 @pytest.mark.parametrize(
     ("how", "seen"),
-    [("terminate", ["shutdown", "exit handler"]), ("scope", ["shutdown", "exit handler"]), ("exit", ["shutdown", "exit handler"]), ("kill", [])],
+    [
+        ("terminate", ["shutdown", "exit handler"]),
+        ("scope", ["shutdown", "exit handler"]),
+        ("exit", ["shutdown", "exit handler"]),
+        ("kill", []),
+    ],
 )
 def test_what_runs_when_an_actor_ends(tmp_path, kind, how, seen):
     path = tmp_path / "seen"

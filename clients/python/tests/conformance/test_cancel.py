@@ -177,7 +177,8 @@ def test_pending_method_is_dropped(tmp_path):
     running = actor.sleep.remote()
     pending = actor.sleep.remote()
     ray.cancel(pending)
-    ray.get(Actor.remote().__ray_ready__.remote())  # The node has handled the cancellation when it has handled a later call.
+    # The node has handled the cancellation when it has handled a later call.
+    ray.get(Actor.remote().__ray_ready__.remote())
     (tmp_path / "cancelled").touch()
     with pytest.raises(TaskCancelledError):
         ray.get(pending, timeout=60)
@@ -352,11 +353,15 @@ _CALLS = {
     "asyncio": lambda: Asyncio.remote().answer,
     "narrow asyncio": lambda: Asyncio.options(max_concurrency=2).remote().answer,
 }
-_FLAKY_ON_RAY = pytest.mark.mobula_only("a Ray actor sometimes waits for a cancelled call that never arrives, and then fails the calls behind it")
+_FLAKY_ON_RAY = pytest.mark.mobula_only(
+    "a Ray actor sometimes waits for a cancelled call that never arrives, and then fails the calls behind it"
+)
 
 
 @pytest.mark.quick_cases("task", "asyncio")
-@pytest.mark.parametrize("kind", [pytest.param(kind, marks=[_FLAKY_ON_RAY] if kind == "plain" else []) for kind in _CALLS])
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=[_FLAKY_ON_RAY] if kind == "plain" else []) for kind in _CALLS]
+)
 def test_cancelling_touches_no_other_call_at_whatever_moment_it_comes(kind):
     call = _CALLS[kind]()
     ray.get(call.remote(0))

@@ -305,7 +305,9 @@ def test_other_programs_join(cluster, tmp_path):
     counter = Counter.options(name="shared", **on("left")).remote()
     assert ray.get(counter.add.remote(), timeout=60) == 1
     runner = [] if ray.__commit__ != "mobula" else ["-m", "mobula.ray"]
-    done = subprocess.run([sys.executable, *runner, str(script), cluster.address], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [sys.executable, *runner, str(script), cluster.address], capture_output=True, text=True, timeout=60
+    )
     assert done.stdout.split() == ["3", "8"], done.stderr
 
 

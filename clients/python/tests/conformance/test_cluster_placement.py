@@ -57,7 +57,9 @@ def places(group):
 
 
 def within(group, index=-1, capture=None):
-    return PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=index, placement_group_capture_child_tasks=capture)
+    return PlacementGroupSchedulingStrategy(
+        group, placement_group_bundle_index=index, placement_group_capture_child_tasks=capture
+    )
 
 
 @pytest.mark.parametrize("strategy", ["SPREAD", "STRICT_SPREAD", "PACK"])
@@ -93,7 +95,10 @@ def test_tasks_and_actors_run_where_their_bundles_are(group):
     made = group([{"CPU": 1}, {"CPU": 1}, {"CPU": 1}], strategy="STRICT_SPREAD")
     assert made.wait(60)
     at = places(made)
-    assert ray.get([where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)], timeout=60) == at
+    assert (
+        ray.get([where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)], timeout=60)
+        == at
+    )
     actors = [Member.options(scheduling_strategy=within(made, i)).remote() for i in range(3)]
     assert ray.get([actor.node.remote() for actor in actors], timeout=60) == at
     for actor in actors:
@@ -104,7 +109,9 @@ def test_tasks_and_actors_run_where_their_bundles_are(group):
 
 def test_work_is_sent_before_the_group_is_ready(group):
     made = group([{"CPU": 1}] * 3, strategy="STRICT_SPREAD")
-    found = ray.get([where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)], timeout=60)
+    found = ray.get(
+        [where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)], timeout=60
+    )
     assert found == places(made)
 
 
@@ -114,7 +121,9 @@ def test_children_stay_in_the_group(group):
 
     @ray.remote(num_cpus=1)
     def parent():
-        return ray.util.get_current_placement_group().id.hex(), ray.get([where.options(num_cpus=1).remote() for _ in range(4)])
+        return ray.util.get_current_placement_group().id.hex(), ray.get(
+            [where.options(num_cpus=1).remote() for _ in range(4)]
+        )
 
     ident, found = ray.get(parent.options(scheduling_strategy=within(made, 0, capture=True)).remote(), timeout=60)
     assert ident == made.id.hex()
@@ -213,12 +222,16 @@ def test_affinity(name, soft):
 def test_affinity_to_a_node_that_is_gone(nodes):
     node = nodes.add_node(num_cpus=1)
     strategies = [NodeAffinitySchedulingStrategy(node.node_id, soft=soft) for soft in (False, True)]
-    assert ray.get([where.options(scheduling_strategy=s).remote() for s in strategies], timeout=60) == [node.node_id] * 2
+    assert (
+        ray.get([where.options(scheduling_strategy=s).remote() for s in strategies], timeout=60) == [node.node_id] * 2
+    )
     nodes.remove_node(node)
     eventually(lambda: len(living()) == 3)
     with pytest.raises(ray.exceptions.TaskUnschedulableError):
         ray.get(where.options(scheduling_strategy=strategies[0]).remote(), timeout=60)
-    assert ray.get(where.options(scheduling_strategy=strategies[1]).remote(), timeout=60) in {node["NodeID"] for node in living()}
+    assert ray.get(where.options(scheduling_strategy=strategies[1]).remote(), timeout=60) in {
+        node["NodeID"] for node in living()
+    }
     with pytest.raises(ray.exceptions.ActorUnschedulableError):
         ray.get(Member.options(scheduling_strategy=strategies[0]).remote().node.remote(), timeout=60)
 

@@ -381,7 +381,9 @@ def test_variables_of_the_environment(name):
     def read():
         return os.environ["OF_THE_TASK"]
 
-    assert ray.get(read.options(runtime_env={"env_vars": {"OF_THE_TASK": name}}, **on(name)).remote(), timeout=60) == name
+    assert (
+        ray.get(read.options(runtime_env={"env_vars": {"OF_THE_TASK": name}}, **on(name)).remote(), timeout=60) == name
+    )
 
 
 @pytest.mark.extended

@@ -27,7 +27,12 @@ class Here:
 def test_a_task_sends_work_to_every_node(at):
     @ray.remote
     def ask(nodes):
-        return ray.get([where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote() for node in nodes])
+        return ray.get(
+            [
+                where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote()
+                for node in nodes
+            ]
+        )
 
     nodes = [node_of(name) for name in NAMES]
     assert ray.get(ask.options(**on(at)).remote(nodes), timeout=60) == nodes
@@ -39,7 +44,11 @@ def test_a_task_finds_an_actor_of_a_third_node_by_its_name():
         return ray.get(ray.get_actor("third").node.remote())
 
     third = Here.options(name="third", **on("right")).remote()
-    assert ray.get(third.node.remote(), timeout=60) == ray.get(ask.options(**on("left")).remote(), timeout=60) == node_of("right")
+    assert (
+        ray.get(third.node.remote(), timeout=60)
+        == ray.get(ask.options(**on("left")).remote(), timeout=60)
+        == node_of("right")
+    )
 
 
 @pytest.mark.parametrize("at", NAMES)
@@ -76,7 +85,9 @@ def test_a_task_uses_a_placement_group_of_the_program(at):
     group = placement_group([{"CPU": 1}] * 3, strategy="STRICT_SPREAD")
     try:
         ray.get(group.ready(), timeout=60)
-        assert set(ray.get(ray.remote(_use).options(**on(at)).remote(group), timeout=60)) == {node_of(name) for name in NAMES}
+        assert set(ray.get(ray.remote(_use).options(**on(at)).remote(group), timeout=60)) == {
+            node_of(name) for name in NAMES
+        }
     finally:
         remove_placement_group(group)
 

@@ -151,7 +151,9 @@ def _works(actor):
         return False
 
 
-@pytest.mark.parametrize("how", ["exit", 0, 1, "words", signals.SIGKILL, signals.SIGTERM, signals.SIGSEGV, signals.SIGABRT], ids=str)
+@pytest.mark.parametrize(
+    "how", ["exit", 0, 1, "words", signals.SIGKILL, signals.SIGTERM, signals.SIGSEGV, signals.SIGABRT], ids=str
+)
 def test_a_worker_that_crashes(how):
     @ray.remote(max_retries=0)
     def die():
@@ -214,7 +216,10 @@ def test_too_many_pending_calls(signal):
     actor = ray.remote(max_pending_calls=1, num_cpus=0)(Sync).remote()
     ray.get(actor.get.remote())
     waiting = actor.get.remote(gate.wait.remote())
-    words = r"could not be submitted to Actor\(Sync, [0-9a-f]+\) because more than 1 tasks are queued on the actor\. This limit can be adjusted with"
+    words = (
+        r"could not be submitted to Actor\(Sync, [0-9a-f]+\) because more than 1 tasks are queued on the actor\. "
+        r"This limit can be adjusted with"
+    )
     with pytest.raises(PendingCallsLimitExceeded, match=words):
         for _ in range(3):
             actor.get.remote()
@@ -260,7 +265,11 @@ def test_names_of_tasks_in_their_context():
             self.made = ray.get_runtime_context().get_task_name()
 
         def names(self):
-            return self.made, ray.get_runtime_context().get_task_name(), ray.get_runtime_context().get_task_function_name().rpartition("Named")[2]
+            return (
+                self.made,
+                ray.get_runtime_context().get_task_name(),
+                ray.get_runtime_context().get_task_function_name().rpartition("Named")[2],
+            )
 
     actor = Named.remote()
     assert ray.get(actor.names.remote()) == ("Named.__init__", "Named.names", ".names")

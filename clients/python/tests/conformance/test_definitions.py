@@ -89,7 +89,9 @@ def test_functions(function, args, kwargs, expected):
     assert call(function, *args, **kwargs) == expected
 
 
-@pytest.mark.parametrize("thing", [len, functools.partial(max, 1), Holder(), np.sum, "name", 5], ids=lambda x: type(x).__name__)
+@pytest.mark.parametrize(
+    "thing", [len, functools.partial(max, 1), Holder(), np.sum, "name", 5], ids=lambda x: type(x).__name__
+)
 def test_what_is_no_function(thing):
     with pytest.raises((TypeError, AssertionError)):
         ray.remote(thing)
@@ -97,7 +99,11 @@ def test_what_is_no_function(thing):
 
 def test_coroutine_functions_are_refused():
     with pytest.raises(
-        ValueError, match=r"'async def' should not be used for remote tasks\. You can wrap the async function with `asyncio\.run\(f\(\)\)`"
+        ValueError,
+        match=(
+            r"'async def' should not be used for remote tasks\. "
+            r"You can wrap the async function with `asyncio\.run\(f\(\)\)`"
+        ),
     ):
 
         @ray.remote
@@ -303,7 +309,9 @@ def test_classes(cls, args, method, arguments, expected):
     assert ray.get(getattr(actor, method).remote(*arguments), timeout=60) == expected
 
 
-@pytest.mark.parametrize("use", [lambda a: a(3), lambda a: a[1], lambda a: list(a), lambda a: 1 in a], ids=["call", "index", "iterate", "in"])
+@pytest.mark.parametrize(
+    "use", [lambda a: a(3), lambda a: a[1], lambda a: list(a), lambda a: 1 in a], ids=["call", "index", "iterate", "in"]
+)
 def test_operators_are_not_those_of_a_handle(use):
     with pytest.raises(TypeError):
         use(make(Special))

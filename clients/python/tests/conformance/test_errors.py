@@ -48,7 +48,18 @@ def failing(error):
 
 
 @pytest.mark.parametrize(
-    "kind", [ValueError, KeyError, TypeError, ZeroDivisionError, RuntimeError, AttributeError, OSError, AssertionError, TimeoutError]
+    "kind",
+    [
+        ValueError,
+        KeyError,
+        TypeError,
+        ZeroDivisionError,
+        RuntimeError,
+        AttributeError,
+        OSError,
+        AssertionError,
+        TimeoutError,
+    ],
 )
 def test_exception_is_an_instance_of_its_own_class_and_of_ray_task_error(kind):
     with pytest.raises(kind) as info:
@@ -211,13 +222,15 @@ def test_tree_of_exceptions():
     import ray.exceptions as e
 
     for name in (
-        "ActorDiedError", "ActorPlacementGroupRemoved", "ActorUnavailableError", "ActorUnschedulableError", "AsyncioActorExit",
-        "AuthenticationError", "CrossLanguageError", "GetTimeoutError", "LocalRayletDiedError", "NodeDiedError", "ObjectFetchTimedOutError",
-        "ObjectFreedError", "ObjectLostError", "ObjectReconstructionFailedError", "ObjectStoreFullError", "OutOfDiskError", "OutOfMemoryError",
-        "OwnerDiedError", "PendingCallsLimitExceeded", "PlasmaObjectNotAvailable", "RayActorError", "RayCgraphCapacityExceeded",
-        "RayChannelError", "RayChannelTimeoutError", "RaySystemError", "RayTaskError", "ReferenceCountingAssertionError", "RpcError",
-        "RuntimeEnvSetupError", "TaskCancelledError", "TaskPlacementGroupRemoved", "TaskUnschedulableError", "UnserializableException",
-        "UserCodeException", "WorkerCrashedError",
+        "ActorDiedError", "ActorPlacementGroupRemoved", "ActorUnavailableError", "ActorUnschedulableError",
+        "AsyncioActorExit", "AuthenticationError", "CrossLanguageError", "GetTimeoutError", "LocalRayletDiedError",
+        "NodeDiedError", "ObjectFetchTimedOutError", "ObjectFreedError", "ObjectLostError",
+        "ObjectReconstructionFailedError", "ObjectStoreFullError", "OutOfDiskError", "OutOfMemoryError",
+        "OwnerDiedError", "PendingCallsLimitExceeded", "PlasmaObjectNotAvailable", "RayActorError",
+        "RayCgraphCapacityExceeded", "RayChannelError", "RayChannelTimeoutError", "RaySystemError", "RayTaskError",
+        "ReferenceCountingAssertionError", "RpcError", "RuntimeEnvSetupError", "TaskCancelledError",
+        "TaskPlacementGroupRemoved", "TaskUnschedulableError", "UnserializableException", "UserCodeException",
+        "WorkerCrashedError",
     ):  # fmt: skip
         assert issubclass(getattr(e, name), RayError), name
     assert not issubclass(TaskCancelledError, RayTaskError)

@@ -1,4 +1,7 @@
-"""What tasks, actors and drivers fork is an ordinary process: signals, exit handlers and pools work in it as anywhere."""
+"""What tasks, actors and drivers fork is an ordinary process.
+
+Signals, exit handlers and pools work in it as anywhere.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,9 @@ class Owner:
         return codes, os.path.exists(self.path)
 
 
-@pytest.mark.mobula_only("a helper that a Ray actor forks has the actor's handler of SIGTERM, and ends with 1 or not at all")
+@pytest.mark.mobula_only(
+    "a helper that a Ray actor forks has the actor's handler of SIGTERM, and ends with 1 or not at all"
+)
 def test_terminating_a_helper_of_an_actor_runs_none_of_its_exit_handlers(tmp_path):
     owner = Owner.remote(str(tmp_path / "scratch"))
     assert ray.get(owner.terminate_helpers.remote(), timeout=60) == ([-15] * 6, True)
@@ -56,7 +61,13 @@ def test_pools_of_processes_work_in_tasks(start):
 
 
 @pytest.mark.parametrize(
-    "leave", [os._exit, pytest.param(sys.exit, marks=pytest.mark.mobula_only("what a Ray worker forks crashes when it runs exit handlers"))]
+    "leave",
+    [
+        os._exit,
+        pytest.param(
+            sys.exit, marks=pytest.mark.mobula_only("what a Ray worker forks crashes when it runs exit handlers")
+        ),
+    ],
 )
 def test_a_child_that_exits_does_so_with_its_own_status(leave):
     @ray.remote(num_cpus=0)

@@ -138,7 +138,10 @@ def test_paused_generators_of_an_async_actor_keep_no_other_out():
                 yield i
 
     counter = Counter.remote()
-    streams = [counter.count.options(num_returns="streaming", _generator_backpressure_num_objects=1).remote(3) for _ in range(20)]
+    streams = [
+        counter.count.options(num_returns="streaming", _generator_backpressure_num_objects=1).remote(3)
+        for _ in range(20)
+    ]
     for stream in reversed(streams):
         assert [ray.get(ref) for ref in stream] == [0, 1, 2]
 
@@ -314,7 +317,9 @@ def test_next_ready_and_is_finished():
     assert stream.is_finished()
 
 
-@pytest.mark.parametrize("call", [lambda s: s.send(1), lambda s: s.throw(ValueError), lambda s: s.close()], ids=["send", "throw", "close"])
+@pytest.mark.parametrize(
+    "call", [lambda s: s.send(1), lambda s: s.throw(ValueError), lambda s: s.close()], ids=["send", "throw", "close"]
+)
 def test_a_stream_cannot_be_spoken_to(call):
     with pytest.raises(NotImplementedError):
         call(count.remote(1))
@@ -330,7 +335,10 @@ def test_items_that_are_missing_have_the_error_and_the_others_their_value(method
         raise KeyError("in the middle")
 
     actor = ray.remote(num_cpus=0)(type("Both", (), {"short": short, "broken": broken})).remote() if method else None
-    for f, error, words in ((short, ValueError, "Task returned 1 objects, but num_returns=3"), (broken, KeyError, "in the middle")):
+    for f, error, words in (
+        (short, ValueError, "Task returned 1 objects, but num_returns=3"),
+        (broken, KeyError, "in the middle"),
+    ):
         call = getattr(actor, f.__name__) if method else ray.remote(num_cpus=0)(f)
         first, *rest = call.options(num_returns=3).remote()
         assert ray.get(first) == 0

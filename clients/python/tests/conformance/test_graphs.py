@@ -69,7 +69,9 @@ def test_each_execute_is_a_run_in_which_a_shared_node_runs_once():
 def test_nodes_are_of_classes_of_their_own():
     actor = Counter.bind(10)
     method = actor.add.bind("a")
-    assert isinstance(pair.bind(1), FunctionNode) and isinstance(actor, ClassNode) and isinstance(method, ClassMethodNode)
+    assert (
+        isinstance(pair.bind(1), FunctionNode) and isinstance(actor, ClassNode) and isinstance(method, ClassMethodNode)
+    )
     assert method.get_method_name() == "add"
 
 

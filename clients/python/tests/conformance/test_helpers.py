@@ -1,4 +1,7 @@
-"""What tests of programs take from Ray's own helpers: signals, semaphores, waiting for a condition, programs as text."""
+"""What tests of programs take from Ray's own helpers.
+
+These are signals, semaphores, waiting for a condition, and programs as text.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,13 @@ import subprocess
 
 import pytest
 import ray
-from ray._common.test_utils import Semaphore, SignalActor, async_wait_for_condition, run_string_as_driver, wait_for_condition
+from ray._common.test_utils import (
+    Semaphore,
+    SignalActor,
+    async_wait_for_condition,
+    run_string_as_driver,
+    wait_for_condition,
+)
 from ray._private.test_utils import (
     convert_actor_state,
     generate_system_config_map,
@@ -146,12 +155,21 @@ def test_function_that_succeeds_at_last():
     assert wait_until_succeeded_without_exception(f, (OSError,), 3, timeout_ms=60_000, retry_interval_ms=1)
     assert not wait_until_succeeded_without_exception(f, (OSError,), 1_000_000, timeout_ms=20, retry_interval_ms=5)
     with pytest.raises(Exception, match="not yet"):
-        wait_until_succeeded_without_exception(f, (OSError,), 1_000_000, timeout_ms=20, retry_interval_ms=5, raise_last_ex=True)
+        wait_until_succeeded_without_exception(
+            f, (OSError,), 1_000_000, timeout_ms=20, retry_interval_ms=5, raise_last_ex=True
+        )
 
 
 @pytest.mark.parametrize(
     ("a", "b", "same"),
-    [([1, 2], [2, 1], True), ([1, 2], [1], False), ([1], [1, 2], False), ([1, 1], [1], True), ([], [], True), ([[1]], [[1]], True)],
+    [
+        ([1, 2], [2, 1], True),
+        ([1, 2], [1], False),
+        ([1], [1, 2], False),
+        ([1, 1], [1], True),
+        ([], [], True),
+        ([[1]], [[1]], True),
+    ],
 )
 def test_same_elements(a, b, same):
     assert same_elements(a, b) == same

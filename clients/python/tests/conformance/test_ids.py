@@ -31,7 +31,12 @@ def t(cluster):
 
     actor = Actor.remote()
     return SimpleNamespace(
-        identity=identity, Actor=Actor, actor=actor, ref=ray.put(1), result=identity.remote(1), job=ray.get_runtime_context().get_job_id()
+        identity=identity,
+        Actor=Actor,
+        actor=actor,
+        ref=ray.put(1),
+        result=identity.remote(1),
+        job=ray.get_runtime_context().get_job_id(),
     )
 
 
@@ -77,7 +82,9 @@ TRUE = {
     "actor id nil": lambda t: ray.ActorID.nil().is_nil() and ray.ActorID.nil().hex() == "f" * (2 * ray.ActorID.size()),
     "job id of a number": lambda t: ray.JobID.from_int(7).int() == 7 and ray.JobID.from_int(7) != ray.JobID.from_int(8),
     "node id": lambda t: ray.NodeID.from_hex(ray.get_runtime_context().get_node_id()).hex() == ray.nodes()[0]["NodeID"],
-    "ids of one kind are not of another": lambda t: ray.NodeID.nil() != ray.JobID.nil() and ray.NodeID.nil() != ray.UniqueID.nil(),
+    "ids of one kind are not of another": lambda t: (
+        ray.NodeID.nil() != ray.JobID.nil() and ray.NodeID.nil() != ray.UniqueID.nil()
+    ),
     "handle is a handle": lambda t: isinstance(t.actor, ActorHandle) and not isinstance(t.Actor, type),
     "class is an actor class": lambda t: isinstance(t.Actor, ActorClass),
     "class with options is made again": lambda t: isinstance(t.Actor.options(num_cpus=0).remote(), ActorHandle),
@@ -85,13 +92,17 @@ TRUE = {
     "function is a function": lambda t: isinstance(t.identity, RemoteFunction),
     "functions are callable": lambda t: callable(t.identity) and callable(t.Actor) and callable(t.actor.get),
     "the function inside": lambda t: t.identity._function(4) == 4,
-    "the class inside": lambda t: t.Actor.__ray_actor_class__().get() == 1 and t.Actor.__ray_metadata__.modified_class().get() == 1,
+    "the class inside": lambda t: (
+        t.Actor.__ray_actor_class__().get() == 1 and t.Actor.__ray_metadata__.modified_class().get() == 1
+    ),
     "name of the class": lambda t: t.Actor.__ray_metadata__.class_name.endswith("Actor"),
     "methods of a handle": lambda t: "get" in dir(t.actor) and "nosuch" not in dir(t.actor),
     "hasattr": lambda t: hasattr(t.actor, "get") and not hasattr(t.actor, "nosuch"),
     "a handle equals its copies": lambda t: copy.copy(t.actor) == t.actor and copy.deepcopy(t.actor) == t.actor,
     "a handle pickles": lambda t: ray.cloudpickle.loads(ray.cloudpickle.dumps(t.actor)) == t.actor,
-    "a handle comes back": lambda t: ray.get(t.identity.remote(t.actor)) == t.actor and ray.get(ray.put([t.actor]))[0] == t.actor,
+    "a handle comes back": lambda t: (
+        ray.get(t.identity.remote(t.actor)) == t.actor and ray.get(ray.put([t.actor]))[0] == t.actor
+    ),
     "handles hash": lambda t: {t.actor: 1}[ray.get(t.identity.remote(t.actor))] == 1,
     "handles are apart": lambda t: t.actor != t.Actor.remote(),
     "text of a handle": lambda t: repr(t.actor).startswith("Actor(") and t.actor._actor_id.hex() in repr(t.actor),
@@ -99,8 +110,12 @@ TRUE = {
     "an actor class comes back": lambda t: ray.get(ray.get(t.identity.remote(t.Actor)).remote().get.remote()) == 1,
     "version": lambda t: ray.__version__.count(".") == 2 and isinstance(ray.__commit__, str),
     "modes": lambda t: (ray.SCRIPT_MODE, ray.WORKER_MODE) == (0, 1),
-    "worker of this process": lambda t: ray._private.worker.global_worker.connected and ray._private.worker.global_worker.mode == ray.SCRIPT_MODE,
-    "node of this process": lambda t: ray._private.worker._global_node.address_info["node_ip_address"] == ray.util.get_node_ip_address(),
+    "worker of this process": lambda t: (
+        ray._private.worker.global_worker.connected and ray._private.worker.global_worker.mode == ray.SCRIPT_MODE
+    ),
+    "node of this process": lambda t: (
+        ray._private.worker._global_node.address_info["node_ip_address"] == ray.util.get_node_ip_address()
+    ),
     "logger": lambda t: ray.logger.name == "ray",
     "names of the package": lambda t: {"get", "put", "wait", "remote", "ObjectRef", "util"} <= set(ray.__all__),
 }
@@ -111,7 +126,9 @@ def test_that(t, holds):
     assert holds(t)
 
 
-@pytest.mark.parametrize("kind", ["NodeID", "WorkerID", "FunctionID", "ActorClassID", "PlacementGroupID", "JobID", "TaskID", "ActorID"])
+@pytest.mark.parametrize(
+    "kind", ["NodeID", "WorkerID", "FunctionID", "ActorClassID", "PlacementGroupID", "JobID", "TaskID", "ActorID"]
+)
 def test_ids_of_every_kind(kind):
     cls = getattr(ray, kind)
     nil = cls.nil()

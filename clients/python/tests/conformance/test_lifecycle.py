@@ -120,7 +120,9 @@ def test_interrupt_ends_a_get(program):
 
 @pytest.mark.extended
 def test_functions_of_the_main_program_and_of_a_module_beside_it(program, tmp_path):
-    (tmp_path / "beside.py").write_text("def triple(x):\n    return 3 * x\n\nclass Thing:\n    def __init__(self, x):\n        self.x = x\n")
+    (tmp_path / "beside.py").write_text(
+        "def triple(x):\n    return 3 * x\n\nclass Thing:\n    def __init__(self, x):\n        self.x = x\n"
+    )
     done = program("""
         import ray
         import beside

@@ -105,7 +105,8 @@ def test_many_lines(program):
     assert both.count("of many") >= 490, both[-2000:]
 
 
-# Its standard error goes to a file, in which it can look for what it waits for; told prints what stands there at the end.
+# Its standard error goes to a file, in which it can look for what it waits for; told prints what stands there at the
+# end.
 _FAILING = """
     import os, sys, time, traceback, ray
     sys.excepthook = lambda *error: traceback.print_exception(*error, file=sys.stdout)
@@ -171,8 +172,15 @@ def test_errors_that_nobody_gets_are_told_of(program):
     """
     )
     assert done.returncode == 0, done.stdout
-    assert len(re.findall(r"Unhandled error \(suppress with '\w+_IGNORE_UNHANDLED_ERRORS=1'\): ", done.stdout)) == 4, done.stdout
-    for words in ("ValueError: dropped at once", "KeyError: 'of a method'", "ValueError: dropped later", "ValueError: of an argument"):
+    assert len(re.findall(r"Unhandled error \(suppress with '\w+_IGNORE_UNHANDLED_ERRORS=1'\): ", done.stdout)) == 4, (
+        done.stdout
+    )
+    for words in (
+        "ValueError: dropped at once",
+        "KeyError: 'of a method'",
+        "ValueError: dropped later",
+        "ValueError: of an argument",
+    ):
         assert words in done.stdout
 
 

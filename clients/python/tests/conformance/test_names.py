@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 IMPORTS = """
-from ray import ObjectRef, ObjectID, ActorID, TaskID, NodeID, JobID, WorkerID, PlacementGroupID, UniqueID, FunctionID, ActorClassID
+from ray import ObjectRef, ObjectID, ActorID, TaskID, NodeID
+from ray import JobID, WorkerID, PlacementGroupID, UniqueID, FunctionID, ActorClassID
 from ray import remote, get, put, wait, init, shutdown, kill, cancel, get_actor, method, nodes, timeline, is_initialized
-from ray import available_resources, cluster_resources, get_gpu_ids, get_runtime_context, actor, util, exceptions, cloudpickle
+from ray import available_resources, cluster_resources, get_gpu_ids, get_runtime_context
+from ray import actor, util, exceptions, cloudpickle
 from ray import ObjectRefGenerator, DynamicObjectRefGenerator, Language, LoggingConfig, java_function, java_actor_class
 from ray.actor import ActorHandle, ActorClass, ActorMethod, exit_actor, method
 from ray.types import ObjectRef
@@ -16,14 +18,22 @@ from ray.remote_function import RemoteFunction
 from ray.runtime_context import RuntimeContext, get_runtime_context
 from ray.runtime_env import RuntimeEnv, RuntimeEnvConfig
 from ray.job_config import JobConfig
-from ray.exceptions import RayError, RayTaskError, RayActorError, ActorDiedError, GetTimeoutError, TaskCancelledError, WorkerCrashedError
-from ray.exceptions import ObjectStoreFullError, OutOfMemoryError, ObjectLostError, OwnerDiedError, RuntimeEnvSetupError, ActorUnavailableError
-from ray.exceptions import TaskUnschedulableError, ActorUnschedulableError, CrossLanguageError, AsyncioActorExit, OutOfDiskError, RpcError
-from ray.exceptions import ObjectFetchTimedOutError, ReferenceCountingAssertionError, ObjectReconstructionFailedError, NodeDiedError
-from ray.exceptions import UserCodeException, PendingCallsLimitExceeded, RayChannelError, RayChannelTimeoutError, LocalRayletDiedError
-from ray.exceptions import PlasmaObjectNotAvailable, UnserializableException, RaySystemError, ObjectRefStreamEndOfStreamError
-from ray.util import ActorPool, get_node_ip_address, list_named_actors, placement_group, remove_placement_group, get_current_placement_group
-from ray.util import inspect_serializability, register_serializer, deregister_serializer, placement_group_table, get_placement_group
+from ray.exceptions import RayError, RayTaskError, RayActorError
+from ray.exceptions import ActorDiedError, GetTimeoutError, TaskCancelledError, WorkerCrashedError
+from ray.exceptions import ObjectStoreFullError, OutOfMemoryError, ObjectLostError
+from ray.exceptions import OwnerDiedError, RuntimeEnvSetupError, ActorUnavailableError
+from ray.exceptions import TaskUnschedulableError, ActorUnschedulableError, CrossLanguageError
+from ray.exceptions import AsyncioActorExit, OutOfDiskError, RpcError
+from ray.exceptions import ObjectFetchTimedOutError, ReferenceCountingAssertionError
+from ray.exceptions import ObjectReconstructionFailedError, NodeDiedError
+from ray.exceptions import UserCodeException, PendingCallsLimitExceeded
+from ray.exceptions import RayChannelError, RayChannelTimeoutError, LocalRayletDiedError
+from ray.exceptions import PlasmaObjectNotAvailable, UnserializableException
+from ray.exceptions import RaySystemError, ObjectRefStreamEndOfStreamError
+from ray.util import ActorPool, get_node_ip_address, list_named_actors
+from ray.util import placement_group, remove_placement_group, get_current_placement_group
+from ray.util import inspect_serializability, register_serializer
+from ray.util import deregister_serializer, placement_group_table, get_placement_group
 from ray.util import log_once, as_completed, map_unordered, get_node_instance_id, accelerators, collective
 from ray.util import disable_log_once_globally, enable_periodic_logging, metrics, queue, state
 from ray.util.actor_pool import ActorPool
@@ -32,10 +42,12 @@ from ray.util.multiprocessing import Pool, TimeoutError
 from ray.util.multiprocessing.pool import Pool, AsyncResult
 from ray.util.placement_group import placement_group, PlacementGroup, placement_group_table, remove_placement_group
 from ray.util.placement_group import get_current_placement_group, get_placement_group, VALID_PLACEMENT_GROUP_STRATEGIES
-from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy, NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy
+from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy
 from ray.util.scheduling_strategies import In, NotIn, Exists, DoesNotExist
 from ray.util.metrics import Counter, Gauge, Histogram
-from ray.util.state import list_actors, list_tasks, list_objects, list_nodes, list_workers, list_jobs, list_placement_groups
+from ray.util.state import list_actors, list_tasks, list_objects
+from ray.util.state import list_nodes, list_workers, list_jobs, list_placement_groups
 from ray.util.state import get_actor, get_task, get_node, get_worker, get_objects, get_placement_group
 from ray.util.state import summarize_tasks, summarize_actors, summarize_objects
 from ray.util.state.common import ActorState, TaskState
@@ -44,7 +56,8 @@ from ray.util.annotations import PublicAPI, DeveloperAPI, Deprecated
 from ray.util.debug import log_once, disable_log_once_globally, enable_periodic_logging
 from ray.util.check_serialize import inspect_serializability
 from ray.util.serialization import register_serializer, deregister_serializer
-from ray.util.accelerators import NVIDIA_TESLA_V100, NVIDIA_TESLA_A100, NVIDIA_H100, NVIDIA_TESLA_T4, NVIDIA_A100, NVIDIA_L4, GOOGLE_TPU_V4
+from ray.util.accelerators import NVIDIA_TESLA_V100, NVIDIA_TESLA_A100, NVIDIA_H100
+from ray.util.accelerators import NVIDIA_TESLA_T4, NVIDIA_A100, NVIDIA_L4, GOOGLE_TPU_V4
 from ray.util.collective import init_collective_group, allreduce, broadcast, barrier, create_collective_group
 from ray.util.collective.types import ReduceOp, Backend
 from ray.util.helpers import as_completed, map_unordered
@@ -53,16 +66,23 @@ from ray.cross_language import java_function, java_actor_class
 from ray.cloudpickle import dumps, loads, dump, load
 import ray.cloudpickle as pickle
 import ray._private.ray_constants as ray_constants
-from ray._private.ray_constants import RAY_ADDRESS_ENVIRONMENT_VARIABLE, DEFAULT_OBJECT_STORE_MAX_MEMORY_BYTES, ID_SIZE, env_integer, env_bool
+from ray._private.ray_constants import RAY_ADDRESS_ENVIRONMENT_VARIABLE, DEFAULT_OBJECT_STORE_MAX_MEMORY_BYTES
+from ray._private.ray_constants import ID_SIZE, env_integer, env_bool
 from ray._private.worker import global_worker, init, get, put, wait, shutdown
 from ray._private.services import get_node_ip_address
-from ray._private.state import state, actors, jobs, nodes, workers, available_resources_per_node, total_resources_per_node, GlobalState
+from ray._private.state import state, actors, jobs, nodes
+from ray._private.state import workers, available_resources_per_node, total_resources_per_node, GlobalState
 from ray._private.async_compat import is_async_func, sync_to_async, has_async_methods
-from ray._private.test_utils import generate_system_config_map, wait_for_num_actors, run_string_as_driver_nonblocking, wait_for_pid_to_exit
-from ray._private.test_utils import convert_actor_state, get_actor_node_id, kill_actor_and_wait_for_failure, same_elements, wait_for_assertion
-from ray._private.test_utils import placement_group_assert_no_leak, wait_until_succeeded_without_exception, client_test_enabled
-from ray._common.test_utils import SignalActor, Semaphore, wait_for_condition, async_wait_for_condition, run_string_as_driver
-from ray._common.utils import hex_to_binary, binary_to_hex, get_or_create_event_loop, get_system_memory, import_attr, load_class, env_bool
+from ray._private.test_utils import generate_system_config_map, wait_for_num_actors
+from ray._private.test_utils import run_string_as_driver_nonblocking, wait_for_pid_to_exit
+from ray._private.test_utils import convert_actor_state, get_actor_node_id
+from ray._private.test_utils import kill_actor_and_wait_for_failure, same_elements, wait_for_assertion
+from ray._private.test_utils import placement_group_assert_no_leak
+from ray._private.test_utils import wait_until_succeeded_without_exception, client_test_enabled
+from ray._common.test_utils import SignalActor, Semaphore
+from ray._common.test_utils import wait_for_condition, async_wait_for_condition, run_string_as_driver
+from ray._common.utils import hex_to_binary, binary_to_hex, get_or_create_event_loop
+from ray._common.utils import get_system_memory, import_attr, load_class, env_bool
 from ray._common.network_utils import build_address, parse_address, is_ipv6, is_localhost, find_free_port
 """.strip().splitlines()
 
@@ -98,7 +118,14 @@ def test_what_ray_does_not_have_is_an_attribute_error(name):
 
 @pytest.mark.parametrize(
     ("address", "parts"),
-    [("a:1", ("a", "1")), ("[::1]:2", ("::1", "2")), ("::1", None), ("host", None), (":1", ("", "1")), ("1.2.3.4:5", ("1.2.3.4", "5"))],
+    [
+        ("a:1", ("a", "1")),
+        ("[::1]:2", ("::1", "2")),
+        ("::1", None),
+        ("host", None),
+        (":1", ("", "1")),
+        ("1.2.3.4:5", ("1.2.3.4", "5")),
+    ],
 )
 def test_addresses(address, parts):
     from ray._common.network_utils import build_address, parse_address

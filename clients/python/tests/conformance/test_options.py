@@ -35,16 +35,32 @@ TASK = [
     ({"lifetime": "detached"}, ValueError, "Invalid option keyword lifetime for remote functions"),
     ({"num_cpus": "1"}, TypeError, "The type of keyword 'num_cpus' must be .*, but received type <class 'str'>"),
     ({"num_cpus": -1}, ValueError, "The quantity of resource num_cpus cannot be negative"),
-    ({"num_cpus": 0.00001}, ValueError, r"precision of the fractional quantity of resource num_cpus cannot go beyond 0\.0001"),
+    (
+        {"num_cpus": 0.00001},
+        ValueError,
+        r"precision of the fractional quantity of resource num_cpus cannot go beyond 0\.0001",
+    ),
     ({"num_gpus": -0.5}, ValueError, "The quantity of resource num_gpus cannot be negative"),
     ({"num_gpus": [1]}, TypeError, of_type("num_gpus")),
     ({"memory": -1}, ValueError, "The quantity of resource memory cannot be negative"),
     ({"memory": "1GB"}, TypeError, of_type("memory")),
-    ({"resources": {"CPU": 1}}, ValueError, "Use the 'num_cpus' and 'num_gpus' keyword instead of 'CPU' and 'GPU' in 'resources' keyword"),
-    ({"resources": {"GPU": 1}}, ValueError, "Use the 'num_cpus' and 'num_gpus' keyword instead of 'CPU' and 'GPU' in 'resources' keyword"),
+    (
+        {"resources": {"CPU": 1}},
+        ValueError,
+        "Use the 'num_cpus' and 'num_gpus' keyword instead of 'CPU' and 'GPU' in 'resources' keyword",
+    ),
+    (
+        {"resources": {"GPU": 1}},
+        ValueError,
+        "Use the 'num_cpus' and 'num_gpus' keyword instead of 'CPU' and 'GPU' in 'resources' keyword",
+    ),
     ({"resources": {"x": -1}}, ValueError, "The quantity of resource x cannot be negative"),
     ({"resources": ["x"]}, TypeError, of_type("resources")),
-    ({"resources": {"x": 0.00001}}, ValueError, r"precision of the fractional quantity of resource x cannot go beyond 0\.0001"),
+    (
+        {"resources": {"x": 0.00001}},
+        ValueError,
+        r"precision of the fractional quantity of resource x cannot go beyond 0\.0001",
+    ),
     ({"accelerator_type": 1}, TypeError, of_type("accelerator_type")),
     ({"object_store_memory": 10}, ValueError, "not implemented for tasks"),
     ({"num_returns": -1}, ValueError, "The keyword 'num_returns' only accepts None, a non-negative integer"),
@@ -52,7 +68,11 @@ TASK = [
     ({"num_returns": "streaming"}, ValueError, "can only be used with generator functions"),
     ({"num_returns": "dynamic"}, ValueError, "can only be used with generator functions"),
     ({"num_returns": 1.5}, TypeError, of_type("num_returns")),
-    ({"max_retries": -2}, ValueError, "The keyword 'max_retries' only accepts None, 0, -1 or a positive integer, where -1 represents infinity"),
+    (
+        {"max_retries": -2},
+        ValueError,
+        "The keyword 'max_retries' only accepts None, 0, -1 or a positive integer, where -1 represents infinity",
+    ),
     ({"max_retries": "3"}, TypeError, of_type("max_retries")),
     ({"max_calls": -1}, ValueError, "max_calls"),
     ({"max_calls": 1.5}, TypeError, "max_calls"),
@@ -63,7 +83,11 @@ TASK = [
     ({"runtime_env": {"env_vars": {"a": 1}}}, TypeError, "env_vars"),
     ({"runtime_env": {"working_dir": 1}}, TypeError, "working_dir"),
     ({"runtime_env": {"pip": 1}}, TypeError, r"runtime_env\['pip'\] must be of type str"),
-    ({"runtime_env": {"pip": [], "conda": {}}}, ValueError, "'conda' field of runtime_env cannot be specified at the same time"),
+    (
+        {"runtime_env": {"pip": [], "conda": {}}},
+        ValueError,
+        "'conda' field of runtime_env cannot be specified at the same time",
+    ),
     ({"scheduling_strategy": 3}, TypeError, of_type("scheduling_strategy")),
     ({"enable_task_events": 3}, TypeError, of_type("enable_task_events")),
     ({"_generator_backpressure_num_objects": 0}, ValueError, "backpressure"),
@@ -81,11 +105,19 @@ ACTOR = [
     ({"max_restarts": "1"}, TypeError, of_type("max_restarts")),
     ({"max_task_retries": -2}, ValueError, "The keyword 'max_task_retries' only accepts"),
     ({"max_task_retries": "x"}, TypeError, of_type("max_task_retries")),
-    ({"max_pending_calls": -2}, ValueError, "The keyword 'max_pending_calls' only accepts None, 0, -1 or a positive integer"),
+    (
+        {"max_pending_calls": -2},
+        ValueError,
+        "The keyword 'max_pending_calls' only accepts None, 0, -1 or a positive integer",
+    ),
     ({"max_pending_calls": "1"}, TypeError, of_type("max_pending_calls")),
     ({"max_concurrency": -1}, ValueError, "The keyword 'max_concurrency' only accepts None, 0 or a positive integer"),
     ({"max_concurrency": "1"}, TypeError, of_type("max_concurrency")),
-    ({"lifetime": "for ever"}, ValueError, "actor `lifetime` argument must be one of 'detached', 'non_detached' and 'None'"),
+    (
+        {"lifetime": "for ever"},
+        ValueError,
+        "actor `lifetime` argument must be one of 'detached', 'non_detached' and 'None'",
+    ),
     ({"lifetime": 3}, TypeError, of_type("lifetime")),
     ({"name": 3}, TypeError, "name"),
     ({"namespace": 3}, TypeError, of_type("namespace")),
@@ -148,7 +180,9 @@ def test_placement_group_and_strategy_do_not_mix():
 
 def test_strategy_objects_are_checked():
     with pytest.raises((ValueError, TypeError)):
-        ray.remote(function).options(scheduling_strategy=NodeAffinitySchedulingStrategy("nonsense", soft=False)).remote()
+        ray.remote(function).options(
+            scheduling_strategy=NodeAffinitySchedulingStrategy("nonsense", soft=False)
+        ).remote()
     with pytest.raises((ValueError, TypeError, AssertionError)):
         PlacementGroupSchedulingStrategy("no group")
         ray.remote(function).options(scheduling_strategy=PlacementGroupSchedulingStrategy("no group")).remote()

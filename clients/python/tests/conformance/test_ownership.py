@@ -181,7 +181,10 @@ def test_handles_in_a_cycle_do_not_hang():
     gc.collect()
 
 
-@pytest.mark.parametrize("keep_handle", [True, pytest.param(False, marks=pytest.mark.mobula_only("on Ray, the result is lost with the actor"))])
+@pytest.mark.parametrize(
+    "keep_handle",
+    [True, pytest.param(False, marks=pytest.mark.mobula_only("on Ray, the result is lost with the actor"))],
+)
 def test_an_actor_calls_itself_through_its_handle(keep_handle):
     @ray.remote(num_cpus=0)
     class Actor:

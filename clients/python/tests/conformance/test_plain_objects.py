@@ -1,4 +1,6 @@
-"""Objects of the API that do nothing by themselves: environments, configurations, errors, decorators of annotations, signatures."""
+"""Objects of the API that do nothing by themselves: environments, configurations, errors, decorators of annotations,
+signatures.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +25,15 @@ EQUAL = {
         ({"a": "b"}, "s3://x/y.zip"),
     ),
     "what pip gets": (lambda: RuntimeEnv(pip=["x"]).get("pip")["packages"], ["x"]),
-    "an environment as text": (lambda: RuntimeEnv.deserialize(RuntimeEnv(**ENV).serialize()) == RuntimeEnv(**ENV), True),
+    "an environment as text": (
+        lambda: RuntimeEnv.deserialize(RuntimeEnv(**ENV).serialize()) == RuntimeEnv(**ENV),
+        True,
+    ),
     "an empty environment as text": (lambda: RuntimeEnv().serialize(), "{}"),
-    "its configuration": (lambda: RuntimeEnv(config={"setup_timeout_seconds": 5}).get("config")["setup_timeout_seconds"], 5),
+    "its configuration": (
+        lambda: RuntimeEnv(config={"setup_timeout_seconds": 5}).get("config")["setup_timeout_seconds"],
+        5,
+    ),
     "its configuration as an object": (
         lambda: RuntimeEnv(config=RuntimeEnvConfig(setup_timeout_seconds=5)).get("config")["setup_timeout_seconds"],
         5,
@@ -33,17 +41,32 @@ EQUAL = {
     "the configuration's default": (lambda: RuntimeEnvConfig().to_dict()["setup_timeout_seconds"], 600),
     "a job's namespace": (lambda: JobConfig(ray_namespace="x").ray_namespace, "x"),
     "a job's metadata": (lambda: JobConfig(metadata={"a": "b"}).metadata, {"a": "b"}),
-    "no group": (lambda: (PlacementGroup.empty().is_empty, PlacementGroup.empty() == PlacementGroup.empty()), (True, True)),
+    "no group": (
+        lambda: (PlacementGroup.empty().is_empty, PlacementGroup.empty() == PlacementGroup.empty()),
+        (True, True),
+    ),
     "a public function": (lambda: PublicAPI(lambda: 1)(), 1),
     "a public function with its stability": (lambda: PublicAPI(stability="beta")(lambda: 1)(), 1),
     "a class of developers": (lambda: DeveloperAPI(type("Own", (), {})).__name__, "Own"),
     "a deprecated function": (lambda: Deprecated(message="use another")(lambda: 1)(), 1),
-    "log once": (lambda: [log_once("of this test"), log_once("of this test"), log_once("another of it")], [True, False, True]),
-    "no actor": (lambda: (e.ActorDiedError().actor_id, e.RayActorError().actor_init_failed, e.RayActorError().preempted), (None, False, False)),
+    "log once": (
+        lambda: [log_once("of this test"), log_once("of this test"), log_once("another of it")],
+        [True, False, True],
+    ),
+    "no actor": (
+        lambda: (e.ActorDiedError().actor_id, e.RayActorError().actor_init_failed, e.RayActorError().preempted),
+        (None, False, False),
+    ),
     "an actor": (lambda: e.RayActorError("ab", "words").actor_id, "ab"),
     "a cause": (lambda: repr(e.RayTaskError("f", "trace", ValueError("v")).cause), "ValueError('v')"),
-    "as its cause": (lambda: type(e.RayTaskError("f", "trace", ValueError("v")).as_instanceof_cause()).__name__, "RayTaskError(ValueError)"),
-    "is its cause": (lambda: isinstance(e.RayTaskError("f", "trace", ValueError("v")).as_instanceof_cause(), ValueError), True),
+    "as its cause": (
+        lambda: type(e.RayTaskError("f", "trace", ValueError("v")).as_instanceof_cause()).__name__,
+        "RayTaskError(ValueError)",
+    ),
+    "is its cause": (
+        lambda: isinstance(e.RayTaskError("f", "trace", ValueError("v")).as_instanceof_cause(), ValueError),
+        True,
+    ),
     "a system error with its trace": (lambda: "trace" in str(e.RaySystemError("words", "trace")), True),
 }
 
@@ -136,7 +159,17 @@ def test_what_errors_are(cls, base):
         (ray.shutdown, ["_exiting_interpreter"]),
         (
             ray.init,
-            ["address", "num_cpus", "num_gpus", "resources", "labels", "object_store_memory", "local_mode", "ignore_reinit_error", "namespace"],
+            [
+                "address",
+                "num_cpus",
+                "num_gpus",
+                "resources",
+                "labels",
+                "object_store_memory",
+                "local_mode",
+                "ignore_reinit_error",
+                "namespace",
+            ],
         ),
         (ray.util.placement_group, ["bundles", "strategy", "name", "lifetime"]),
         (ray.util.list_named_actors, ["all_namespaces"]),

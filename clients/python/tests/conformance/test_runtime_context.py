@@ -74,7 +74,13 @@ def test_actor():
 
         def look(self):
             context = ray.get_runtime_context()
-            return context.get_actor_id(), context.get_actor_name(), context.get_task_id(), context.get_worker_id(), self.made_by
+            return (
+                context.get_actor_id(),
+                context.get_actor_name(),
+                context.get_task_id(),
+                context.get_worker_id(),
+                self.made_by,
+            )
 
         async def later(self):
             return ray.get_runtime_context().get_actor_id()

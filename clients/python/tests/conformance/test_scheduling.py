@@ -7,7 +7,13 @@ import pickle
 import pytest
 import ray
 from ray.exceptions import RayError
-from ray.util import get_current_placement_group, get_placement_group, placement_group, placement_group_table, remove_placement_group
+from ray.util import (
+    get_current_placement_group,
+    get_placement_group,
+    placement_group,
+    placement_group_table,
+    remove_placement_group,
+)
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 from support.eventually import eventually
 
@@ -74,7 +80,10 @@ def test_task_in_a_bundle(group):
     assert made.wait(60)
     for index in (0, 1, -1):
         strategy = PlacementGroupSchedulingStrategy(made, placement_group_bundle_index=index)
-        for options in ({"scheduling_strategy": strategy}, {"placement_group": made, "placement_group_bundle_index": index}):
+        for options in (
+            {"scheduling_strategy": strategy},
+            {"placement_group": made, "placement_group_bundle_index": index},
+        ):
             assert ray.get(inside.options(**options).remote(), timeout=60) == made.id.hex()
 
 
@@ -136,7 +145,9 @@ def test_captured_children(group):
     ("bundle", "demand"),
     [
         (-1, {"num_cpus": 3}),
-        pytest.param(0, {"num_cpus": 2}, marks=pytest.mark.mobula_only("Ray accepts a demand that fits another bundle")),
+        pytest.param(
+            0, {"num_cpus": 2}, marks=pytest.mark.mobula_only("Ray accepts a demand that fits another bundle")
+        ),
         (-1, {"num_gpus": 1}),
         (2, {}),
         (-2, {}),
@@ -217,8 +228,15 @@ def test_affinity_to_this_node():
 def test_affinity_to_a_node_that_is_not_there():
     nowhere = "e" * len(ray.get_runtime_context().get_node_id())
     with pytest.raises(ray.exceptions.TaskUnschedulableError):
-        ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=False)).remote(), timeout=60)
-    assert ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=True)).remote(), timeout=60) is None
+        ray.get(
+            inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=False)).remote(), timeout=60
+        )
+    assert (
+        ray.get(
+            inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=True)).remote(), timeout=60
+        )
+        is None
+    )
 
 
 def test_actor_with_affinity_to_a_node_that_is_not_there():
@@ -243,7 +261,11 @@ def test_what_no_node_can_run_waits_and_delays_nobody():
         def f(self):
             return 1
 
-    refs = [f.options(resources={"nothing has this": 1}).remote(), f.options(accelerator_type="A100").remote(), f.options(num_cpus=100).remote()]
+    refs = [
+        f.options(resources={"nothing has this": 1}).remote(),
+        f.options(accelerator_type="A100").remote(),
+        f.options(num_cpus=100).remote(),
+    ]
     actor = Actor.remote()
     refs.append(actor.f.remote())
     assert ray.get(f.remote(), timeout=60) == 1

@@ -86,17 +86,68 @@ class Stateful:
 @pytest.mark.parametrize(
     "value",
     [
-        None, True, False, 0, -1, 2**31, 2**63, 2**64, -(2**63) - 1, 10**100, 1.5, float("inf"), 1e-320, 2 + 3j, "", "text",
-        "ünï🎉", "\x00", "x" * 200_000,
-        b"", b"\xff\x00", [], [1, [2, [3]]], (), (1,), (1, (2, "x")), {}, {"a": 1}, {1: "a", (2, 3): "b", None: 0}, set(), {1, 2}, frozenset({1}),
-        range(10), slice(1, 2, 3), Ellipsis, NotImplemented, int, list, len, Colour.RED, Flags.A | Flags.B, Pair(1, 2), Typed(1), Record(1, [2]),
-        Slots(1, [2]), datetime.datetime(2026, 1, 2, 3, 4, 5, 6, datetime.UTC), datetime.timedelta(1, 2, 3), datetime.date(2026, 1, 2),
-        decimal.Decimal("1.10"), fractions.Fraction(1, 3), uuid.UUID(int=5), pathlib.PurePosixPath("/a/b"), re.compile("a+", re.I),
-        collections.OrderedDict([("b", 1), ("a", 2)]), collections.Counter("aab"), collections.deque([1, 2], maxlen=3),
-        collections.defaultdict(list, {"a": [1]}), operator.itemgetter(1)([0, 5]), "\ud800",
+        None,
+        True,
+        False,
+        0,
+        -1,
+        2**31,
+        2**63,
+        2**64,
+        -(2**63) - 1,
+        10**100,
+        1.5,
+        float("inf"),
+        1e-320,
+        2 + 3j,
+        "",
+        "text",
+        "ünï🎉",
+        "\x00",
+        "x" * 200_000,
+        b"",
+        b"\xff\x00",
+        [],
+        [1, [2, [3]]],
+        (),
+        (1,),
+        (1, (2, "x")),
+        {},
+        {"a": 1},
+        {1: "a", (2, 3): "b", None: 0},
+        set(),
+        {1, 2},
+        frozenset({1}),
+        range(10),
+        slice(1, 2, 3),
+        Ellipsis,
+        NotImplemented,
+        int,
+        list,
+        len,
+        Colour.RED,
+        Flags.A | Flags.B,
+        Pair(1, 2),
+        Typed(1),
+        Record(1, [2]),
+        Slots(1, [2]),
+        datetime.datetime(2026, 1, 2, 3, 4, 5, 6, datetime.UTC),
+        datetime.timedelta(1, 2, 3),
+        datetime.date(2026, 1, 2),
+        decimal.Decimal("1.10"),
+        fractions.Fraction(1, 3),
+        uuid.UUID(int=5),
+        pathlib.PurePosixPath("/a/b"),
+        re.compile("a+", re.I),
+        collections.OrderedDict([("b", 1), ("a", 2)]),
+        collections.Counter("aab"),
+        collections.deque([1, 2], maxlen=3),
+        collections.defaultdict(list, {"a": [1]}),
+        operator.itemgetter(1)([0, 5]),
+        "\ud800",
     ],
     ids=lambda value: repr(value)[:30],
-)  # fmt: skip
+)
 def test_value_comes_back(value, identity):
     for back in (ray.get(ray.put(value)), ray.get(identity.remote(value)), ray.get(identity.remote([value]))[0]):
         assert back == value
@@ -193,7 +244,9 @@ def test_bound_methods(identity):
     assert ray.get(identity.remote("abc".upper))() == "ABC"
 
 
-@pytest.mark.parametrize("make", [lambda: (x for x in "ab"), lambda: __import__("socket").socket(), lambda: __import__("threading").Lock()])
+@pytest.mark.parametrize(
+    "make", [lambda: (x for x in "ab"), lambda: __import__("socket").socket(), lambda: __import__("threading").Lock()]
+)
 def test_what_cannot_be_pickled_is_a_type_error(make):
     value = make()
     with pytest.raises(TypeError):
@@ -236,7 +289,8 @@ def test_inspect_serializability():
     ok, failures = ray.util.inspect_serializability(f, name="f")
     assert ok is False
     [failure] = failures
-    assert (failure.name if BACKEND == "mobula" else failure.path[-1], failure.obj) == ("lock", lock)  # Ray has dropped the name.
+    # Ray has dropped the name.
+    assert (failure.name if BACKEND == "mobula" else failure.path[-1], failure.obj) == ("lock", lock)
 
 
 def test_protobuf_messages(identity):

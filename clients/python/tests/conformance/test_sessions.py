@@ -1,4 +1,6 @@
-"""Sessions as tests of programs open them: fixtures of every scope, arguments of init, scripts and what is left of them."""
+"""Sessions as tests of programs open them: fixtures of every scope, arguments of init, scripts and what is left of
+them.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +53,13 @@ def test_functions_and_classes_outlive_sessions(started, round_):
 @pytest.mark.parametrize(
     "with_arguments",
     [
-        {"num_cpus": 2, "resources": {"a": 2}, "namespace": "chosen", "object_store_memory": 100 << 20, "_memory": 1 << 30},
+        {
+            "num_cpus": 2,
+            "resources": {"a": 2},
+            "namespace": "chosen",
+            "object_store_memory": 100 << 20,
+            "_memory": 1 << 30,
+        },
         {
             "num_cpus": 2,
             "ignore_reinit_error": True,
@@ -84,7 +92,11 @@ def test_arguments_of_init(with_arguments, request):
         ({"num_gpus": -1}, ValueError, "Resource quantities must be nonnegative"),
         ({"resources": {"x": -1}}, ValueError, "Resource quantities must be nonnegative. Violated by resource 'x'"),
         ({"resources": {"CPU": 1}}, (ValueError, AssertionError), "num_cpus"),
-        ({"object_store_memory": 1000}, ValueError, "Attempting to cap object store memory usage at 1000 bytes, but the minimum allowed is"),
+        (
+            {"object_store_memory": 1000},
+            ValueError,
+            "Attempting to cap object store memory usage at 1000 bytes, but the minimum allowed is",
+        ),
         ({"_system_config": [1]}, TypeError, "The _system_config must be a dict"),
         ({"_temp_dir": "relative"}, ValueError, "temp_dir must be absolute path or None"),
         ({"namespace": 1}, TypeError, "namespace must be None or a string"),
@@ -153,7 +165,11 @@ def test_what_was_registered_before_init_still_has_a_session(program):
         ("raise KeyError('from the driver')", 1, "KeyError: 'from the driver'"),
         ("import sys; sys.exit(3)", 3, ""),
         ("ray.get(fail.remote())", 1, "ValueError: of the task"),
-        ("import threading; t = threading.Thread(target=lambda: ray.get(fail.remote())); t.start(); t.join()", 0, "ValueError: of the task"),
+        (
+            "import threading; t = threading.Thread(target=lambda: ray.get(fail.remote())); t.start(); t.join()",
+            0,
+            "ValueError: of the task",
+        ),
         ("ray.get(fail.remote(), timeout=0) if False else ray.wait([fail.remote()])", 0, ""),
     ],
     ids=["raises", "exits", "a task raises", "in a thread", "nobody looks"],

@@ -40,7 +40,11 @@ def test_a_call_means_the_method_of_the_class():
 def test_a_failed_argument_is_a_task_error_of_its_own_class_too():
     waits = same.options(resources={"token": 2}).remote(same.options(resources={"nothing": 1}).remote(1))
     ray.cancel(waits)
-    for argument, kind in ((Counter.remote().end.remote(), ActorDiedError), (die.remote(), WorkerCrashedError), (waits, TaskCancelledError)):
+    for argument, kind in (
+        (Counter.remote().end.remote(), ActorDiedError),
+        (die.remote(), WorkerCrashedError),
+        (waits, TaskCancelledError),
+    ):
         for ref in (same.remote(argument), same.remote(same.remote(argument))):
             with pytest.raises(kind) as raised:
                 ray.get(ref, timeout=60)

@@ -103,7 +103,9 @@ def test_objects():
 def test_placement_groups():
     group = ray.util.placement_group([{"CPU": 1}], name="listed group")
     group.wait(60)
-    eventually(lambda: [row.state for row in state.list_placement_groups() if row.name == "listed group"] == ["CREATED"])
+    eventually(
+        lambda: [row.state for row in state.list_placement_groups() if row.name == "listed group"] == ["CREATED"]
+    )
     ray.util.remove_placement_group(group)
 
 
@@ -137,7 +139,9 @@ def test_tasks_are_remembered_without_their_refs():
         return 1
 
     ray.get([forgotten.remote() for _ in range(3)])
-    eventually(lambda: [row.state for row in state.list_tasks(limit=1000) if row.name == "forgotten"] == ["FINISHED"] * 3)
+    eventually(
+        lambda: [row.state for row in state.list_tasks(limit=1000) if row.name == "forgotten"] == ["FINISHED"] * 3
+    )
     assert any(event["ph"] == "X" and event["dur"] > 0 for event in ray.timeline())
 
 

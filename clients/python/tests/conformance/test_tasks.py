@@ -135,7 +135,10 @@ def test_results_that_are_too_few_or_none_are_an_error_of_each():
     def same(x):
         return x
 
-    for value, error, words in (((1, 2), ValueError, "Task returned 2 objects, but num_returns=3"), (1, TypeError, "has no len")):
+    for value, error, words in (
+        ((1, 2), ValueError, "Task returned 2 objects, but num_returns=3"),
+        (1, TypeError, "has no len"),
+    ):
         for ref in same.remote(value):
             with pytest.raises(error, match=words):
                 ray.get(ref)
@@ -241,7 +244,9 @@ def test_max_calls_ends_the_worker(most):
     assert max(pids.count(pid) for pid in pids) <= most
 
 
-@pytest.mark.parametrize("way", ["remote", pytest.param("bind", marks=pytest.mark.mobula_only("Ray's bind takes self for its own"))])
+@pytest.mark.parametrize(
+    "way", ["remote", pytest.param("bind", marks=pytest.mark.mobula_only("Ray's bind takes self for its own"))]
+)
 def test_parameters_may_have_any_name(way):
     @ray.remote
     def call(self, args=None, kwargs=None, **others):

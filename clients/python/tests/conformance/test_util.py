@@ -66,7 +66,13 @@ def test_pool_gives_the_results_that_are_ready(worker, signal):
 
 
 @pytest.mark.parametrize(
-    "take", ["get_next", pytest.param("get_next_unordered", marks=pytest.mark.mobula_only("Ray raises UnboundLocalError where it is to ignore"))]
+    "take",
+    [
+        "get_next",
+        pytest.param(
+            "get_next_unordered", marks=pytest.mark.mobula_only("Ray raises UnboundLocalError where it is to ignore")
+        ),
+    ],
 )
 def test_pool_that_takes_too_long(worker, signal, take):
     gate = signal()
@@ -158,7 +164,9 @@ def test_queue_gives_what_it_got_in_order(queue):
 
 
 @pytest.mark.parametrize(
-    "take", [lambda q: q.get_nowait(), lambda q: q.get(block=False), lambda q: q.get(timeout=0.01)], ids=["nowait", "block", "timeout"]
+    "take",
+    [lambda q: q.get_nowait(), lambda q: q.get(block=False), lambda q: q.get(timeout=0.01)],
+    ids=["nowait", "block", "timeout"],
 )
 def test_queue_that_is_empty(queue, take):
     with pytest.raises(Empty) as raised:
@@ -167,7 +175,9 @@ def test_queue_that_is_empty(queue, take):
 
 
 @pytest.mark.parametrize(
-    "put", [lambda q: q.put_nowait(0), lambda q: q.put(0, block=False), lambda q: q.put(0, timeout=0.01)], ids=["nowait", "block", "timeout"]
+    "put",
+    [lambda q: q.put_nowait(0), lambda q: q.put(0, block=False), lambda q: q.put(0, timeout=0.01)],
+    ids=["nowait", "block", "timeout"],
 )
 def test_queue_that_is_full(queue, put):
     queue.put_nowait_batch([1, 2, 3])
@@ -289,7 +299,9 @@ def test_as_completed_raises_in_its_turn():
         next(results)
 
 
-@pytest.mark.parametrize("options", [{}, {"chunk_size": 1}, {"backpressure_size": 2, "chunk_size": 1}, {"backpressure_size": None}])
+@pytest.mark.parametrize(
+    "options", [{}, {"chunk_size": 1}, {"backpressure_size": 2, "chunk_size": 1}, {"backpressure_size": None}]
+)
 def test_map_unordered_yields_every_result(options):
     assert sorted(ray.util.map_unordered(odd, [5, 1, 7, 3], **options)) == [1, 3, 5, 7]
 
@@ -330,13 +342,29 @@ def test_a_chunk_has_at_least_one():
         (lambda: Counter("a").inc("1"), TypeError, "value must be int or float, got <class 'str'>"),
         (lambda: Counter("a", tag_keys=("x",)).inc(1), ValueError, r"Missing value for tag key\(s\): x"),
         (lambda: Counter("a", tag_keys=("x",)).set_default_tags({"z": "y"}), ValueError, "Unrecognized tag key z"),
-        (lambda: Counter("a", tag_keys=("x",)).set_default_tags({"x": 1}), TypeError, "Tag values must be str, got <class 'int'>"),
-        (lambda: Counter("a", tag_keys=("x",)).inc(tags={"x": 5}), TypeError, "Tag values must be str, got <class 'int'>"),
+        (
+            lambda: Counter("a", tag_keys=("x",)).set_default_tags({"x": 1}),
+            TypeError,
+            "Tag values must be str, got <class 'int'>",
+        ),
+        (
+            lambda: Counter("a", tag_keys=("x",)).inc(tags={"x": 5}),
+            TypeError,
+            "Tag values must be str, got <class 'int'>",
+        ),
         (lambda: Gauge("a").set("1"), TypeError, "value must be int or float, got <class 'str'>"),
         (lambda: Histogram("a"), ValueError, "boundaries argument should be provided when using the Histogram class"),
         (lambda: Histogram("a", boundaries=[]), ValueError, "boundaries argument should be provided"),
-        (lambda: Histogram("a", boundaries=[-1, 1]), ValueError, "Invalid `boundaries` argument at index 0.*Use positive values"),
-        (lambda: Histogram("a", boundaries=[1]).observe("1"), TypeError, "value must be int or float, got <class 'str'>"),
+        (
+            lambda: Histogram("a", boundaries=[-1, 1]),
+            ValueError,
+            "Invalid `boundaries` argument at index 0.*Use positive values",
+        ),
+        (
+            lambda: Histogram("a", boundaries=[1]).observe("1"),
+            TypeError,
+            "value must be int or float, got <class 'str'>",
+        ),
     ],
 )
 def test_metrics_refuse(use, error, words):

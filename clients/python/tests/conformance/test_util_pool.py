@@ -61,7 +61,12 @@ def test_processes(processes, use, result):
 
 @pytest.mark.parametrize(
     "use",
-    [lambda p: p.map(bad, [1]), lambda p: p.apply(bad, (1,)), lambda p: p.map_async(bad, [1]).get(), lambda p: p.starmap(bad, [(1,)])],
+    [
+        lambda p: p.map(bad, [1]),
+        lambda p: p.apply(bad, (1,)),
+        lambda p: p.map_async(bad, [1]).get(),
+        lambda p: p.starmap(bad, [(1,)]),
+    ],
     ids=["map", "apply", "map_async", "starmap"],
 )
 def test_processes_raise_what_the_function_raised(processes, use):

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 import ray
-from ray.util.scheduling_strategies import DoesNotExist, Exists, In, NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, NotIn
+from ray.util.scheduling_strategies import (
+    DoesNotExist,
+    Exists,
+    In,
+    NodeAffinitySchedulingStrategy,
+    NodeLabelSchedulingStrategy,
+    NotIn,
+)
 from support.eventually import eventually
 
 
@@ -34,7 +41,14 @@ FITS = [
     {"team/owner": "in(b-1,c.d_e)"},
     {},
 ]
-FITS_NOT = [{"zone": "b"}, {"zone": "!a"}, {"zone": "!in(a)"}, {"zone": "in(b,c)"}, {"nosuch": "a"}, {"zone": "a", "nosuch": "a"}]
+FITS_NOT = [
+    {"zone": "b"},
+    {"zone": "!a"},
+    {"zone": "!in(a)"},
+    {"zone": "in(b,c)"},
+    {"nosuch": "a"},
+    {"zone": "a", "nosuch": "a"},
+]
 MALFORMED = [
     {"zone": "in()"},
     {"zone": "in(b"},
@@ -56,7 +70,9 @@ MALFORMED = [
 
 @pytest.mark.parametrize("selector", FITS, ids=str)
 def test_labels_that_the_node_has(where, selector):
-    assert ray.get(where.options(label_selector=selector).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
+    assert (
+        ray.get(where.options(label_selector=selector).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
+    )
 
 
 def test_tasks_that_the_node_is_not_for_wait_for_another(where):
@@ -79,7 +95,9 @@ def test_selectors_that_cannot_be_read(where, selector):
 
 
 @pytest.mark.parametrize(
-    "hard", [{"zone": In("a", "b")}, {"zone": NotIn("b")}, {"zone": Exists()}, {"nosuch": DoesNotExist()}], ids=["in", "not in", "exists", "does not"]
+    "hard",
+    [{"zone": In("a", "b")}, {"zone": NotIn("b")}, {"zone": Exists()}, {"nosuch": DoesNotExist()}],
+    ids=["in", "not in", "exists", "does not"],
 )
 def test_label_strategy(where, hard):
     assert ray.get(where.options(scheduling_strategy=NodeLabelSchedulingStrategy(hard)).remote(), timeout=60)
@@ -87,8 +105,13 @@ def test_label_strategy(where, hard):
 
 def test_labels_that_are_only_wished_for(where):
     wish = NodeLabelSchedulingStrategy({}, soft={"zone": In("b")})
-    assert ray.get(where.options(scheduling_strategy=wish).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
-    assert ray.get(where.options(label_selector={"zone": "b"}, fallback_strategy=[{"label_selector": {"zone": "a"}}]).remote(), timeout=60)
+    assert (
+        ray.get(where.options(scheduling_strategy=wish).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
+    )
+    assert ray.get(
+        where.options(label_selector={"zone": "b"}, fallback_strategy=[{"label_selector": {"zone": "a"}}]).remote(),
+        timeout=60,
+    )
 
 
 def test_an_actor_by_labels(where):
@@ -111,7 +134,10 @@ def test_labels_are_known(where):
 @pytest.mark.parametrize("quantity", [0.001, 0.01, 1])
 def test_a_node_by_its_address(where, quantity):
     name = f"node:{ray.util.get_node_ip_address()}"
-    assert ray.get(where.options(resources={name: quantity}).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
+    assert (
+        ray.get(where.options(resources={name: quantity}).remote(), timeout=60)
+        == ray.get_runtime_context().get_node_id()
+    )
 
 
 def test_the_head_by_its_name(where):
@@ -136,11 +162,14 @@ def test_addresses_of_nodes(where):
     (node,) = ray.nodes()
     address = ray.util.get_node_ip_address()
     eventually(lambda: ray.available_resources().get(f"node:{address}") == 1)
-    eventually(lambda: ray.available_resources().get("node:__internal_head__") == 1)  # an actor of an earlier test may still hold some
+    # an actor of an earlier test may still hold some
+    eventually(lambda: ray.available_resources().get("node:__internal_head__") == 1)
     assert node["NodeManagerAddress"] == address == ray._private.services.get_node_ip_address()
     for resources in (node["Resources"], ray.cluster_resources(), ray.available_resources()):
         assert resources[f"node:{address}"] == 1.0
-        assert [name for name in resources if name.startswith("node:") and name != "node:__internal_head__"] == [f"node:{address}"]
+        assert [name for name in resources if name.startswith("node:") and name != "node:__internal_head__"] == [
+            f"node:{address}"
+        ]
         assert resources["node:__internal_head__"] == 1.0
 
 
@@ -171,8 +200,19 @@ def test_fields_of_nodes(where, field):
 
 def test_a_node_by_its_id(where):
     node = ray.get_runtime_context().get_node_id()
-    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(), timeout=60) == node
-    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy("0" * len(node), soft=True)).remote(), timeout=60) == node
+    assert (
+        ray.get(
+            where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(), timeout=60
+        )
+        == node
+    )
+    assert (
+        ray.get(
+            where.options(scheduling_strategy=NodeAffinitySchedulingStrategy("0" * len(node), soft=True)).remote(),
+            timeout=60,
+        )
+        == node
+    )
     assert ray.get(where.options(label_selector={"ray.io/node-id": node}).remote(), timeout=60) == node
 
 
@@ -193,7 +233,10 @@ def test_tables_of_the_private_state(where):
     assert row["ActorClassName"].endswith("Actor")
     assert actor._actor_id.hex() in state.actors()
     assert actor._actor_id.hex() in state.actors(actor_state_name="ALIVE")
-    with pytest.raises(ValueError, match='"XX" is not a valid actor state name, it must be one of the following: "DEPENDENCIES_UNREADY"'):
+    with pytest.raises(
+        ValueError,
+        match='"XX" is not a valid actor state name, it must be one of the following: "DEPENDENCIES_UNREADY"',
+    ):
         state.actors(actor_state_name="XX")
     assert [job["IsDead"] for job in state.jobs() if job["JobID"] == ray.get_runtime_context().get_job_id()] == [False]
     assert state.node_ids() == [f"node:{ray.util.get_node_ip_address()}"]

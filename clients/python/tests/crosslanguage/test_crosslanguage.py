@@ -1,4 +1,7 @@
-"""Functions and actors of Go, called from Python. Those of Python, called from Go, are in tests/integration/python_test.go."""
+"""Functions and actors of Go, called from Python.
+
+Those of Python, called from Go, are in tests/integration/python_test.go.
+"""
 
 from __future__ import annotations
 
@@ -78,12 +81,33 @@ class Person:
 @pytest.mark.parametrize(
     "value",
     [
-        None, True, 0, -1, 2**63 - 1, -(2**63), 2**64 - 1, 3 << 100, 0.1, 1e300, 1.5 - 2j, "", "größer \0 🦀", "ü" * 5000, b"", b"\0\xff",
-        b"x" * (1 << 20), [], [1, "two", None, [True]], {}, {"a": 1, "b": {"c": [2.5]}}, {1: "one", -2: "minus two"},
-        datetime.datetime(2026, 2, 3, 4, 5, 6, 789, tzinfo=datetime.UTC), datetime.timedelta(minutes=90, microseconds=1),
+        None,
+        True,
+        0,
+        -1,
+        2**63 - 1,
+        -(2**63),
+        2**64 - 1,
+        3 << 100,
+        0.1,
+        1e300,
+        1.5 - 2j,
+        "",
+        "größer \0 🦀",
+        "ü" * 5000,
+        b"",
+        b"\0\xff",
+        b"x" * (1 << 20),
+        [],
+        [1, "two", None, [True]],
+        {},
+        {"a": 1, "b": {"c": [2.5]}},
+        {1: "one", -2: "minus two"},
+        datetime.datetime(2026, 2, 3, 4, 5, 6, 789, tzinfo=datetime.UTC),
+        datetime.timedelta(minutes=90, microseconds=1),
     ],
     ids=lambda v: f"{type(v).__name__}-{str(v)[:12]!a}",
-)  # fmt: skip
+)
 def test_values_come_back_from_go_as_they_were(go: Any, value: object) -> None:
     back = get(go("Echo").remote(value))
     assert back == value
@@ -93,12 +117,22 @@ def test_values_come_back_from_go_as_they_were(go: Any, value: object) -> None:
 @pytest.mark.parametrize(
     ("value", "kind"),
     [
-        (None, "<nil>"), (7, "int64"), (2**64 - 1, "uint64"), (1 << 70, "*big.Int"), (0.5, "float64"), ("s", "string"), (b"b", "[]uint8"),
-        ([1], "[]interface {}"), ({"a": 1}, "map[string]interface {}"), (np.zeros(3, np.int16), "[]int16"), (1j, "complex128"),
-        (datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), "time.Time"), (datetime.timedelta(1), "time.Duration"),
+        (None, "<nil>"),
+        (7, "int64"),
+        (2**64 - 1, "uint64"),
+        (1 << 70, "*big.Int"),
+        (0.5, "float64"),
+        ("s", "string"),
+        (b"b", "[]uint8"),
+        ([1], "[]interface {}"),
+        ({"a": 1}, "map[string]interface {}"),
+        (np.zeros(3, np.int16), "[]int16"),
+        (1j, "complex128"),
+        (datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), "time.Time"),
+        (datetime.timedelta(1), "time.Duration"),
     ],
     ids=lambda v: v if isinstance(v, str) else "",
-)  # fmt: skip
+)
 def test_values_have_the_types_of_go_there(go: Any, value: object, kind: str) -> None:
     assert get(go("Kind").remote(value)) == kind
 
@@ -125,7 +159,10 @@ def test_a_dataclass_or_map_is_a_struct(go: Any) -> None:
 
 def test_a_function_may_have_several_results_or_none(go: Any) -> None:
     noon = datetime.datetime(2026, 1, 1, 12, tzinfo=datetime.UTC)
-    assert get(go("Later", num_returns=2).remote(noon)) == [noon + datetime.timedelta(hours=1), datetime.timedelta(hours=1)]
+    assert get(go("Later", num_returns=2).remote(noon)) == [
+        noon + datetime.timedelta(hours=1),
+        datetime.timedelta(hours=1),
+    ]
     assert get(go("Nothing").remote()) is None
     e = fails(go("Later").remote(noon), InvalidArgumentError)
     assert "Later has 2 results, and the call wants 1: give it num_returns=2" in str(e)
@@ -142,8 +179,14 @@ def test_a_function_of_go_may_give_a_stream(go: Any, program: str) -> None:
     assert [get(ref) for ref in broken[:2]] == [1, 2]
     assert str(fails(broken[2], RayTaskError).cause) == "the box numbers is empty"
     assert 'give the call num_returns="streaming"' in str(fails(go("Count").remote(3), InvalidArgumentError))
-    assert "Add returns no stream" in str(fails(next(go("Add", num_returns="streaming").remote(1, 2)), InvalidArgumentError))
-    assert [get(ref) for ref in counter(program).remote(5).Steps.options(num_returns="streaming").remote(3)] == [6, 7, 8]
+    assert "Add returns no stream" in str(
+        fails(next(go("Add", num_returns="streaming").remote(1, 2)), InvalidArgumentError)
+    )
+    assert [get(ref) for ref in counter(program).remote(5).Steps.options(num_returns="streaming").remote(3)] == [
+        6,
+        7,
+        8,
+    ]
 
 
 @mobula.remote
@@ -188,7 +231,9 @@ def unsendable() -> object:
 
 
 def test_a_portable_task_must_return_what_every_language_reads(go: Any) -> None:
-    assert "the result['parts'][1]: a builtins.set has no portable form; send a list" in str(fails(unsendable.remote(), BadValueError))
+    assert "the result['parts'][1]: a builtins.set has no portable form; send a list" in str(
+        fails(unsendable.remote(), BadValueError)
+    )
 
 
 def test_a_task_may_call_go(go: Any) -> None:
@@ -230,7 +275,10 @@ def test_the_error_of_an_argument_goes_through_go(go: Any) -> None:
 
 def test_what_is_not_portable_is_refused_with_its_path(go: Any) -> None:
     echo = go("Echo")
-    with pytest.raises(TypeError, match=r"argument \[0\]\['a'\]\[1\] of .*goside\.Echo: a builtins\.set has no portable form; send a list"):
+    with pytest.raises(
+        TypeError,
+        match=r"argument \[0\]\['a'\]\[1\] of .*goside\.Echo: a builtins\.set has no portable form; send a list",
+    ):
         echo.remote({"a": [1, {2}]})
     with pytest.raises(TypeError, match="no portable form"):
         echo.remote(object())
@@ -255,7 +303,9 @@ def test_an_unknown_function_is_not_found(go: Any) -> None:
 def test_a_program_that_is_none_is_refused(go: Any, tmp_path: Path) -> None:
     missing = mobula.go_function(f"{PACKAGE}.Add", executable=tmp_path / "missing")
     assert "is not the absolute path of a program" in str(fails(missing.remote(1, 1), InvalidArgumentError))
-    assert "does not name the program" in str(fails(mobula.go_function(f"{PACKAGE}.Add").remote(1, 1), InvalidArgumentError))
+    assert "does not name the program" in str(
+        fails(mobula.go_function(f"{PACKAGE}.Add").remote(1, 1), InvalidArgumentError)
+    )
     other = mobula.go_function(f"{PACKAGE}.Add", executable=shutil.which("true") or "/bin/true", max_retries=0)
     assert "Add" in str(fails(other.remote(1, 1), WorkerStartError))
 
@@ -343,5 +393,7 @@ def test_the_snippets_of_the_page_work(binary: str, program: str, tmp_path: Path
     page = (ROOT / "docs" / "concepts" / "calls-between-languages.md").read_text()
     blocks = re.findall(r"^```python notest\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (code,) = [b for b in blocks if f'"./{example}"' in b]
-    done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
+    )
     assert (done.returncode, done.stdout.strip()) == (0, output), done.stderr

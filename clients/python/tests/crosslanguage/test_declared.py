@@ -1,4 +1,6 @@
-"""Plain data from other languages becomes what an annotation declares. tests/languages sends random types through real programs."""
+"""Plain data from other languages becomes what an annotation declares. tests/languages sends random types through real
+programs.
+"""
 
 from __future__ import annotations
 

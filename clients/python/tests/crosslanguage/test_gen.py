@@ -28,7 +28,9 @@ def _folder(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(*args: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([sys.executable, "-m", "mobula.gen", *args], capture_output=True, text=True, check=False, timeout=60)
+    return subprocess.run(
+        [sys.executable, "-m", "mobula.gen", *args], capture_output=True, text=True, check=False, timeout=60
+    )
 
 
 def golden(name: str, text: str) -> None:
@@ -94,12 +96,18 @@ def test_functions_without_annotations_get_what_came() -> None:
 
 
 @pytest.mark.extended
-def test_generated_packages_call_python_with_keywords(binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generated_packages_call_python_with_keywords(
+    binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     go = shutil.which("go")
     if go is None:
         pytest.skip("there is no Go to generate the package with")
     root = FOLDER.parents[3]
-    subprocess.run([go, "run", "./codegen/cmd/mobula-gen", "-python", str(tmp_path / "typed"), str(FOLDER / "model.json")], cwd=root, check=True)
+    subprocess.run(
+        [go, "run", "./codegen/cmd/mobula-gen", "-python", str(tmp_path / "typed"), str(FOLDER / "model.json")],
+        cwd=root,
+        check=True,
+    )
     monkeypatch.syspath_prepend(str(tmp_path))
     from typed import model
 
@@ -143,12 +151,17 @@ class Wrapped:
 """
 
 
-def test_a_worker_describes_all_that_can_be_called_as_far_as_it_can(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_worker_describes_all_that_can_be_called_as_far_as_it_can(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "elsewhere.py").write_text("import mobula\n@mobula.remote\ndef moved(x: str) -> None: ...")
     (tmp_path / "untidy.py").write_text(UNTIDY)
     monkeypatch.syspath_prepend(str(tmp_path))
     schema = as_served("untidy")
-    assert {f["id"]: [p["type"]["kind"] for p in f["parameters"]] for f in schema["functions"] + schema["actors"][0]["methods"]} == {
+    assert {
+        f["id"]: [p["type"]["kind"] for p in f["parameters"]]
+        for f in schema["functions"] + schema["actors"][0]["methods"]
+    } == {
         "moved": ["KIND_STRING"],
         "odd": ["KIND_LIST", "KIND_ANY", "KIND_DECLARED", "KIND_ANY"],
         "prose": ["KIND_ANY"],

@@ -139,5 +139,7 @@ def test_the_libraries_take_such_functions(tmp_path: Path) -> None:
     run = tune.RunConfig(storage_path=str(tmp_path), verbose=0)
     results = tune.Tuner(tune.with_parameters(objective, factor=3), param_space={"x": 2}, run_config=run).fit()
     assert results[0].metrics["score"] == 6
-    trainer = train.DataParallelTrainer(loop, train_loop_config={"x": 5}, run_config=train.RunConfig(storage_path=str(tmp_path)))
+    trainer = train.DataParallelTrainer(
+        loop, train_loop_config={"x": 5}, run_config=train.RunConfig(storage_path=str(tmp_path))
+    )
     assert trainer.fit().metrics["score"] == 5

@@ -1,4 +1,7 @@
-"""What generated packages stand on: how values are read, and calls before they are sent. The tests of mobula-gen call programs."""
+"""What generated packages stand on: how values are read, and calls before they are sent.
+
+The tests of mobula-gen call programs.
+"""
 
 from __future__ import annotations
 
@@ -52,13 +55,27 @@ def read(value: Any) -> Any:
 def test_values_are_read_as_they_were_declared() -> None:
     inner = {"Name": "b", "Mood": "good", "Levels": None, "Data": None, "Next": None, "ByName": None, "Photo": None}
     order = read(
-        {**inner, "Name": "a", "Levels": [1, 7], "Data": [1, 2], "Next": inner, "ByName": {"x": inner}, "Photo": b"1", "note": ["n"], "Later": 1}
+        {
+            **inner,
+            "Name": "a",
+            "Levels": [1, 7],
+            "Data": [1, 2],
+            "Next": inner,
+            "ByName": {"x": inner},
+            "Photo": b"1",
+            "note": ["n"],
+            "Later": 1,
+        }
     )
     assert order.mood is Mood.GOOD and order.levels[0] is Level.LOW and order.note == ["n"] and order.photo == b"1"
     assert order.data.dtype == "float32" and order.data.tolist() == [1, 2]
     assert type(order.next) is Order and type(order.by_name["x"]) is Order
     assert (
-        order.next.levels == [] and order.next.data.shape == (0,) and order.next.by_name == {} and order.next.photo == b"" and order.next.note == []
+        order.next.levels == []
+        and order.next.data.shape == (0,)
+        and order.next.by_name == {}
+        and order.next.photo == b""
+        and order.next.note == []
     )
 
 
@@ -112,7 +129,9 @@ def test_programs_are_found_by_package(tmp_path: Path, monkeypatch: pytest.Monke
     other = tmp_path / "other"
     one.touch()
     other.touch()
-    shop = stubs.Source("go", "example.com/shop", "Buy(item Item)\nItem{Name text, Kind Kind}\nKind{Id int}\nSell()\nName()")
+    shop = stubs.Source(
+        "go", "example.com/shop", "Buy(item Item)\nItem{Name text, Kind Kind}\nKind{Id int}\nSell()\nName()"
+    )
 
     @shop.function("Buy")
     def buy(item: Arg[str]) -> None: ...

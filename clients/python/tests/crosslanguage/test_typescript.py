@@ -59,7 +59,9 @@ def tools(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 def test_a_function_of_typescript_is_called(tools: Path) -> None:
     square = mobula.typescript_function("./tools.mjs#square")
     assert mobula.get(square.remote(square.remote(3)), timeout=WAIT_S) == 81
-    assert mobula.get(mobula.typescript_function("./tools.mjs#length").remote(np.zeros(3, np.int32)), timeout=WAIT_S) == ["Int32Array", 3]
+    assert mobula.get(
+        mobula.typescript_function("./tools.mjs#length").remote(np.zeros(3, np.int32)), timeout=WAIT_S
+    ) == ["Int32Array", 3]
 
 
 def test_it_calls_python(tools: Path) -> None:

@@ -36,7 +36,9 @@ def run(args: list[str]) -> str:
     """Runs a program to its end and returns its output; it must succeed."""
     env = {**os.environ, "PYTHONUNBUFFERED": "1"}
     env.pop("MOBULA_ADDRESS", None)
-    done = subprocess.run([sys.executable, *args], capture_output=True, text=True, timeout=TIMEOUT_S, env=env, check=False)
+    done = subprocess.run(
+        [sys.executable, *args], capture_output=True, text=True, timeout=TIMEOUT_S, env=env, check=False
+    )
     assert done.returncode == 0, f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
     return done.stdout
 
@@ -74,7 +76,10 @@ def run_code(tmp_path: Path, code: str, *options: str) -> str:
 
 @pytest.mark.parametrize("name", ["ray-program.md", "first-cluster.md"])
 def test_tutorial_can_be_followed(name: str, binary: str, tmp_path: Path) -> None:
-    env = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(binary), os.path.dirname(sys.executable), os.environ["PATH"]])}
+    env = {
+        **os.environ,
+        "PATH": os.pathsep.join([os.path.dirname(binary), os.path.dirname(sys.executable), os.environ["PATH"]]),
+    }
     follow((ROOT / "docs" / "start" / name).read_text(), tmp_path, env, TIMEOUT_S)
 
 
@@ -118,7 +123,12 @@ def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_pat
     (tmp_path / "first.py").write_text("red green red")
     (tmp_path / "second.py").write_text("red green blue")
     output = run([str(ROOT / "examples" / "python" / "map_reduce.py"), "--directory", str(tmp_path), "--parts", parts])
-    assert [line.strip() for line in output.splitlines()] == ["3 red", "2 green", "1 blue", "2 files, 3 words, 6 in all"]
+    assert [line.strip() for line in output.splitlines()] == [
+        "3 red",
+        "2 green",
+        "1 blue",
+        "2 files, 3 words, 6 in all",
+    ]
 
 
 @pytest.mark.quick_cases("pi.py---tasks")

@@ -1,4 +1,6 @@
-"""Names and parameters that earlier versions offered still do what they did. tools/api checks that none of them is missing."""
+"""Names and parameters that earlier versions offered still do what they did. tools/api checks that none of them is
+missing.
+"""
 
 import multiprocessing
 import os

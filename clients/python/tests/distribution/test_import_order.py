@@ -1,4 +1,7 @@
-"""The folders of the package are layers: a module imports only from its own layer and from lower layers. `_calls` has no import cycle."""
+"""The folders of the package are layers: a module imports only from its own layer and from lower layers.
+
+`_calls` has no import cycle.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,26 @@ import mobula
 
 PACKAGE = Path(mobula.__file__).parent
 
-# The lowest layer comes first. Public modules are above all of these layers, and the entry points of processes are above everything.
-ORDER = ("_storage", "_wire", "_values", "_session", "_runtime_env", "_calls", "_schema", "_worker", "_program", "_debug")
+# The lowest layer comes first. Public modules are above all of these layers, and the entry points of processes are
+# above everything.
+ORDER = (
+    "_storage",
+    "_wire",
+    "_values",
+    "_session",
+    "_runtime_env",
+    "_calls",
+    "_schema",
+    "_worker",
+    "_program",
+    "_debug",
+)
 BOTTOM = (
-    "_annotations", "_cloudpickle", "_extras", "_fast", "_gen", "_machine", "_moved", "_names", "_notebook", "_platform", "_syntax", "_task_error",
-    "_version", "exceptions",
+    "_annotations", "_cloudpickle", "_extras", "_fast", "_gen", "_machine", "_moved", "_names", "_notebook",
+    "_platform", "_syntax", "_task_error", "_version", "exceptions",
 )  # fmt: skip
-BESIDE_PUBLIC = ("_documents", "_options", "_torch_store")  # The libraries use them, and the table of options names their classes.
+# The libraries use them, and the table of options names their classes.
+BESIDE_PUBLIC = ("_documents", "_options", "_torch_store")
 ENTRY = ("__main__", "_bench_process", "_cli", "_compare", "_debug_command", "_gpu_check", "_worker_process", "_zygote")
 
 # Graphs call remote functions and actors, whose ``.bind()`` creates graph nodes. This import is inside functions.
@@ -41,7 +57,10 @@ def height(module: str) -> int:
 
 
 def imported(node: ast.AST) -> Iterator[str]:
-    """Yields the modules of this package that the code imports. Imports inside functions count, and imports for type checkers do not."""
+    """Yields the modules of this package that the code imports.
+
+    Imports inside functions count, and imports for type checkers do not.
+    """
     if isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING":
         for child in node.orelse:
             yield from imported(child)
@@ -73,7 +92,12 @@ def cycle_in(graph: dict[str, set[str]]) -> list[str]:
 
 
 def test_a_module_imports_from_its_own_folder_and_from_those_below() -> None:
-    above = [f"{name} imports {other}" for name in MODULES for other in sorted(imports_of(name)) if height(other) > height(name)]
+    above = [
+        f"{name} imports {other}"
+        for name in MODULES
+        for other in sorted(imports_of(name))
+        if height(other) > height(name)
+    ]
     assert not above, "\n".join(["these imports are from a higher layer:", *above])
 
 
@@ -86,5 +110,9 @@ def test_calls_has_no_import_cycle_except_through_the_late_import_for_bind() -> 
 
 
 def test_every_private_module_has_a_place_in_the_order() -> None:
-    private = {path.stem for path in PACKAGE.iterdir() if path.stem.startswith("_") and (path.suffix == ".py" or (path / "__init__.py").exists())}
+    private = {
+        path.stem
+        for path in PACKAGE.iterdir()
+        if path.stem.startswith("_") and (path.suffix == ".py" or (path / "__init__.py").exists())
+    }
     assert private - {"__init__", "__pycache__"} <= {*ORDER, *BOTTOM, *BESIDE_PUBLIC, *ENTRY}

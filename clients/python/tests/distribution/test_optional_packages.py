@@ -22,7 +22,9 @@ def without(package: str, program: str, **variables: str) -> subprocess.Complete
 
 @pytest.mark.parametrize("change", ["copyreg.pickle(type('Point', (), {}), repr)", "sys.modules['pyarrow.lib'] = sys"])
 def test_pickling_needs_no_pyarrow(change: str) -> None:
-    done = without("pyarrow", f"import copyreg; from mobula._values.pickling import dumps; dumps(1); {change}; dumps(2)")
+    done = without(
+        "pyarrow", f"import copyreg; from mobula._values.pickling import dumps; dumps(1); {change}; dumps(2)"
+    )
     assert done.returncode == 0, done.stderr
 
 

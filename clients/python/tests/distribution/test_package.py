@@ -27,7 +27,9 @@ BUILD_S = 600
 
 
 def python(*args: str, **environment: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([sys.executable, *args], capture_output=True, text=True, timeout=100, env={**os.environ, **environment})
+    return subprocess.run(
+        [sys.executable, *args], capture_output=True, text=True, timeout=100, env={**os.environ, **environment}
+    )
 
 
 def build(project: Path, target: str, out: Path, **environment: str) -> Path:
@@ -84,7 +86,17 @@ def test_import_is_quick() -> None:
 
 
 def test_import_brings_in_no_heavy_module() -> None:
-    heavy = ["asyncio", "concurrent.futures.thread", "multiprocessing", "numpy", "pandas", "pyarrow", "torch", "opentelemetry", "ray"]
+    heavy = [
+        "asyncio",
+        "concurrent.futures.thread",
+        "multiprocessing",
+        "numpy",
+        "pandas",
+        "pyarrow",
+        "torch",
+        "opentelemetry",
+        "ray",
+    ]
     done = python("-c", f"import sys, mobula; print([m for m in {heavy} if m in sys.modules])")
     assert done.stdout.strip() == "[]", done.stderr
 
@@ -110,7 +122,13 @@ def test_wheel_carries_the_binary_and_the_extension_and_runs_on_later_pythons(pr
     binary = tmp_path / "mobula"
     binary.write_bytes(b"\x7fELF of a test")
     (tmp_path / "out").mkdir()
-    wheel = build(project, "wheel", tmp_path / "out", MOBULA_BUILD_BINARY=str(binary), MOBULA_BUILD_PLATFORM="manylinux_2_17_x86_64")
+    wheel = build(
+        project,
+        "wheel",
+        tmp_path / "out",
+        MOBULA_BUILD_BINARY=str(binary),
+        MOBULA_BUILD_PLATFORM="manylinux_2_17_x86_64",
+    )
     tag = f"cp3{sys.version_info.minor}-abi3" if can_compile() else "py3-none"
     assert wheel.name == f"mobula-{_version.__version__}-{tag}-manylinux_2_17_x86_64.whl"
     with zipfile.ZipFile(wheel) as files:
@@ -128,9 +146,17 @@ def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(proje
     (project / "src" / "mobula" / "_fast.abi3.so").write_bytes(b"of an earlier build")
     done = subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")],
-        cwd=project, capture_output=True, text=True, timeout=100,
-        env={**os.environ, "CC": "no-such-compiler", "MOBULA_BUILD_BINARY": "/bin/true", "MOBULA_BUILD_PLATFORM": "linux_x86_64"},
-    )  # fmt: skip
+        cwd=project,
+        capture_output=True,
+        text=True,
+        timeout=100,
+        env={
+            **os.environ,
+            "CC": "no-such-compiler",
+            "MOBULA_BUILD_BINARY": "/bin/true",
+            "MOBULA_BUILD_PLATFORM": "linux_x86_64",
+        },
+    )
     assert done.returncode == 0, done.stderr
     assert (done.stdout + done.stderr).count("without its extension in C") == 1
     (wheel,) = (tmp_path / "out").iterdir()
@@ -143,9 +169,17 @@ def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(proje
 def test_build_fails_if_the_compiler_for_the_wheels_platform_fails(project: Path, tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")],
-        cwd=project, capture_output=True, text=True, timeout=100,
-        env={**os.environ, "MOBULA_BUILD_CC": "false", "MOBULA_BUILD_BINARY": "/bin/true", "MOBULA_BUILD_PLATFORM": "linux_aarch64"},
-    )  # fmt: skip
+        cwd=project,
+        capture_output=True,
+        text=True,
+        timeout=100,
+        env={
+            **os.environ,
+            "MOBULA_BUILD_CC": "false",
+            "MOBULA_BUILD_BINARY": "/bin/true",
+            "MOBULA_BUILD_PLATFORM": "linux_aarch64",
+        },
+    )
     assert done.returncode != 0
     assert "the extension cannot be built" in done.stderr
 

@@ -1,4 +1,7 @@
-"""Provokes each symptom of docs/troubleshooting.md, and compares the real message with the words that the page quotes."""
+"""Provokes each symptom of docs/troubleshooting.md.
+
+It compares the real message with the words that the page quotes.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,14 @@ class Setting:
     def refused_join(self, words: str, *flags: str, address: str = "", token: str = "") -> None:
         """Checks that ``mobula join`` fails with the words. By default, it uses the head's address and token."""
         _, own_address, _, own_token = self.head.join_arguments()
-        done = self.head.run("join", address or own_address, f"--token={token or own_token}", f"--dir={self.directory}", "--cpus=0", *flags)
+        done = self.head.run(
+            "join",
+            address or own_address,
+            f"--token={token or own_token}",
+            f"--dir={self.directory}",
+            "--cpus=0",
+            *flags,
+        )
         assert done.returncode == 1
         assert words in done.stderr
 
@@ -122,7 +132,9 @@ def crash_a_worker(setting: Setting, words: str) -> None:
     with pytest.raises(getattr(mobula.exceptions, words)):
         mobula.get(ref, timeout=SECONDS)
     (file,) = re.findall(r"run: mobula logs (\S+)", setting.head.run("logs", "--task", ref.task_id().hex()).stderr)
-    eventually(lambda: "native output" in setting.head.run("logs", file).stdout, lambda: "the worker's log lacks its last line")
+    eventually(
+        lambda: "native output" in setting.head.run("logs", file).stdout, lambda: "the worker's log lacks its last line"
+    )
 
 
 @symptom("ActorDiedError")
@@ -144,7 +156,9 @@ def exceed_the_memory_threshold(setting: Setting, words: str) -> None:
 @symptom("StoreFull")
 def overfill_a_store_without_spilling(_: Setting, words: str) -> None:
     mobula.shutdown()
-    mobula.init("local", num_cpus=1, object_store_memory=1 << 20, _system_config={"automatic_object_spilling_enabled": False})
+    mobula.init(
+        "local", num_cpus=1, object_store_memory=1 << 20, _system_config={"automatic_object_spilling_enabled": False}
+    )
     with fails_with(words):
         mobula.put(bytes(2 << 20))
 
@@ -210,7 +224,9 @@ def join_with_a_wrong_token(setting: Setting, words: str) -> None:
 
 @symptom("belongs to another cluster")
 def join_with_the_token_of_another_cluster(setting: Setting, words: str) -> None:
-    setting.refused_join(words, token=setting.group.start("other", "up", f"--listen={loopback_host()}").join_arguments()[-1])
+    setting.refused_join(
+        words, token=setting.group.start("other", "up", f"--listen={loopback_host()}").join_arguments()[-1]
+    )
 
 
 @symptom("is already running on")

@@ -1,4 +1,6 @@
-"""Nothing in the repository leads pip, npm or npx to one of Mobula's names in a registry, where others own those names or could take them."""
+"""Nothing in the repository leads pip, npm or npx to one of Mobula's names in a registry, where others own those names
+or could take them.
+"""
 
 from __future__ import annotations
 
@@ -29,19 +31,35 @@ _ADVICE = re.compile(
 def files() -> dict[Path, str]:
     """The text of the repository's files, except this one."""
     names = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
-    contents = {Path(name): path.read_bytes() for name in names if (path := ROOT / name).is_file() and not path.samefile(__file__)}
+    contents = {
+        Path(name): path.read_bytes()
+        for name in names
+        if (path := ROOT / name).is_file() and not path.samefile(__file__)
+    }
     return {path: data.decode(errors="replace") for path, data in contents.items() if b"\0" not in data}
 
 
 def test_the_pattern_tells_names_from_paths() -> None:
     unsafe = [
-        "pip install mobula", "pip install -U numpy 'mobula[data]'", "uv add mobula==0.1.0", "pip install --no-deps mobula-ray\\n",
-        "npm i mobula-linux-x64", "npm install mobula@1", "npx -y mobula-gen x.ts", "Install the package mobula with pip", "needs mobula[otel].",
-    ]  # fmt: skip
+        "pip install mobula",
+        "pip install -U numpy 'mobula[data]'",
+        "uv add mobula==0.1.0",
+        "pip install --no-deps mobula-ray\\n",
+        "npm i mobula-linux-x64",
+        "npm install mobula@1",
+        "npx -y mobula-gen x.ts",
+        "Install the package mobula with pip",
+        "needs mobula[otel].",
+    ]
     safe = [
-        "pip install './mobula/clients/python[serve]'", "pip install mobula_ray-*.whl", "npm install mobula-0.1.0.tgz", "pip uninstall mobula-ray",
-        "pip install 'mobula[data] @ git+https://HOST/mobula.git'", "node_modules/.bin/mobula-gen x.ts", "pip install . && mobula up",
-    ]  # fmt: skip
+        ("pip install './mobula/clients/python[serve]'"),
+        "pip install mobula_ray-*.whl",
+        "npm install mobula-0.1.0.tgz",
+        "pip uninstall mobula-ray",
+        ("pip install 'mobula[data] @ git+https://HOST/mobula.git'"),
+        "node_modules/.bin/mobula-gen x.ts",
+        "pip install . && mobula up",
+    ]
     assert [text for text in unsafe + safe if _ADVICE.search(text)] == unsafe
 
 
@@ -68,4 +86,9 @@ def _dependencies(path: Path, text: str) -> list[str]:
 
 
 def test_no_package_depends_on_a_name(files: dict[Path, str]) -> None:
-    assert [f"{path}: {entry}" for path, text in files.items() for entry in _dependencies(path, text) if re.match(_NAME, entry)] == []
+    assert [
+        f"{path}: {entry}"
+        for path, text in files.items()
+        for entry in _dependencies(path, text)
+        if re.match(_NAME, entry)
+    ] == []

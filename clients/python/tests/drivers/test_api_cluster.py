@@ -27,7 +27,14 @@ def cluster(binary: str) -> Iterator[str]:
 def run(tmp_path: Path) -> Callable[..., str]:
     def run(program: str, **env: str) -> str:
         environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), **env}
-        done = subprocess.run([sys.executable, "-c", textwrap.dedent(program)], capture_output=True, text=True, env=environ, cwd=tmp_path, timeout=60)
+        done = subprocess.run(
+            [sys.executable, "-c", textwrap.dedent(program)],
+            capture_output=True,
+            text=True,
+            env=environ,
+            cwd=tmp_path,
+            timeout=60,
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout
 

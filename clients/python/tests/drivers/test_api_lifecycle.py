@@ -21,7 +21,12 @@ def run(binary: str, tmp_path: Path):  # type: ignore[no-untyped-def]
     def start(program: str, **env: str) -> subprocess.Popen[str]:
         script = tmp_path / "program.py"
         script.write_text(textwrap.dedent(program))
-        environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), "MOBULA_BINARY": binary, **env}
+        environ = {
+            **os.environ,
+            "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]),
+            "MOBULA_BINARY": binary,
+            **env,
+        }
         return subprocess.Popen(
             [sys.executable, str(script)],
             stdout=subprocess.PIPE,
@@ -197,5 +202,7 @@ def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> Non
 
 
 def test_import_is_light(run) -> None:  # type: ignore[no-untyped-def]
-    out, _ = run("import sys, mobula; print([m for m in ('numpy', 'asyncio', 'inspect', 'logging', 'json') if m in sys.modules])")
+    out, _ = run(
+        "import sys, mobula; print([m for m in ('numpy', 'asyncio', 'inspect', 'logging', 'json') if m in sys.modules])"
+    )
     assert out == "[]\n"

@@ -36,9 +36,16 @@ def test_a_child_joins_and_the_node_outlives_it() -> None:
 
 @pytest.mark.extended
 def test_a_child_prefers_its_parents_node_to_a_newer_one(state: Path) -> None:
-    program = "import mobula, sys; mobula.init(num_cpus=1); print('parent' in mobula.cluster_resources(), flush=True); sys.stdin.read()"
-    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as other:
-        assert other.stdout is not None and other.stdout.readline() == "False\n", "init without an address must start its own node"
+    program = (
+        "import mobula, sys; mobula.init(num_cpus=1); print('parent' in mobula.cluster_resources(), flush=True); "
+        "sys.stdin.read()"
+    )
+    with subprocess.Popen(
+        [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as other:
+        assert other.stdout is not None and other.stdout.readline() == "False\n", (
+            "init without an address must start its own node"
+        )
         assert len(list(state.rglob("*.json"))) == 2
         assert child(JOIN) == "True"
     assert len(list(state.rglob("*.json"))) == 1

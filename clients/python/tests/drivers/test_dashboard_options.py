@@ -35,7 +35,9 @@ def test_a_program_gets_a_dashboard_and_leaves_a_record(tmp_path: Path, capsys: 
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         env = {"env_vars": {"PASSWORD": "open sesame"}}
-        with mobula.init("local", num_cpus=1, include_dashboard=True, dashboard_port=port, history_dir=tmp_path, runtime_env=env) as context:
+        with mobula.init(
+            "local", num_cpus=1, include_dashboard=True, dashboard_port=port, history_dir=tmp_path, runtime_env=env
+        ) as context:
             printed = capsys.readouterr().err
             assert f"Port {port} is taken" in printed
             [(address, code)] = re.findall(r"http://(\S+)/#code=(\S+)", printed)
@@ -46,7 +48,9 @@ def test_a_program_gets_a_dashboard_and_leaves_a_record(tmp_path: Path, capsys: 
                 mobula.get(failed, timeout=60)
             assert post(address, "/api/rpc/ListRuntimeEnvs", {})[0]["code"] == "unauthenticated"
             _, cookie = post(address, "/api/login", {"code": code})
-            shown = json.dumps([post(address, f"/api/rpc/{method}", {}, cookie)[0] for method in ("ListRuntimeEnvs", "ListTasks")])
+            shown = json.dumps(
+                [post(address, f"/api/rpc/{method}", {}, cookie)[0] for method in ("ListRuntimeEnvs", "ListTasks")]
+            )
             assert "PASSWORD" in shown and "OTHER" in shown and "sesame" not in shown
 
     [record] = tmp_path.iterdir()
@@ -56,7 +60,9 @@ def test_a_program_gets_a_dashboard_and_leaves_a_record(tmp_path: Path, capsys: 
     assert "<script>no luck</script>" in text and "sesame" not in text
 
 
-def test_a_running_node_keeps_its_own_dashboard(binary: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_running_node_keeps_its_own_dashboard(
+    binary: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     with nodes(binary) as group:
         node = group.start("node", "up")
         [address] = re.findall(r"Dashboard: +http://(\S+)", node.log())

@@ -37,6 +37,8 @@ PROGRAMS = {
 def test_the_status_is_right_or_unknown(program: str, status: int | None, tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROLOGUE + program)
     how = ["-m", "program"] if "finally" in program else ["program.py"]
-    done = subprocess.run([sys.executable, *how], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [sys.executable, *how], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.stdout == f"{status}\n", done.stderr
     assert status in (None, done.returncode)

@@ -13,16 +13,21 @@ import pytest
 
 import mobula
 
-pytestmark = [pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only"), pytest.mark.usefixtures("binary")]
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only"),
+    pytest.mark.usefixtures("binary"),
+]
 
 README = Path(__file__).resolve().parents[4] / "README.md"
 
-# Makes the system calls of Linux 5.3 and later fail, for this process and all its descendants. Their numbers are the same on all architectures.
+# Makes the system calls of Linux 5.3 and later fail, for this process and all its descendants. Their numbers are the
+# same on all architectures.
 OLD_KERNEL = """
 import ctypes, errno, struct
 PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
 LOAD_NUMBER, JUMP_IF_AT_LEAST, RETURN, ALLOW, FAIL = 0x20, 0x35, 0x06, 0x7FFF0000, 0x00050000
-steps = [(LOAD_NUMBER, 0, 0, 0), (JUMP_IF_AT_LEAST, 0, 1, PIDFD_SEND_SIGNAL), (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW)]
+steps = [(LOAD_NUMBER, 0, 0, 0), (JUMP_IF_AT_LEAST, 0, 1, PIDFD_SEND_SIGNAL), (RETURN, 0, 0, FAIL | errno.ENOSYS),
+    (RETURN, 0, 0, ALLOW)]
 code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
 PR_SET_NO_NEW_PRIVS, PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 38, 22, 2
 libc = ctypes.CDLL(None, use_errno=True)
@@ -75,7 +80,13 @@ def run(directory: Path, program: str, *, at_start: str = "") -> str:
     (directory / "site" / "sitecustomize.py").write_text(textwrap.dedent(at_start))
     (directory / "program.py").write_text(program)
     path = os.pathsep.join(filter(None, [str(directory / "site"), os.environ.get("PYTHONPATH")]))
-    done = subprocess.run([sys.executable, "program.py"], cwd=directory, env=os.environ | {"PYTHONPATH": path}, capture_output=True, text=True)
+    done = subprocess.run(
+        [sys.executable, "program.py"],
+        cwd=directory,
+        env=os.environ | {"PYTHONPATH": path},
+        capture_output=True,
+        text=True,
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -111,14 +122,19 @@ def test_the_package_uses_no_function_that_this_python_lacks() -> None:
     import ast
     import importlib
 
-    modules = {name: importlib.import_module(name) for name in ("errno", "fcntl", "mmap", "os", "resource", "select", "signal", "socket", "time")}
+    modules = {
+        name: importlib.import_module(name)
+        for name in ("errno", "fcntl", "mmap", "os", "resource", "select", "signal", "socket", "time")
+    }
     lacking = set()
     for path in Path(mobula.__file__).parent.rglob("*.py"):
         text = path.read_text()
         if all(hasattr(modules[module], name) for module, name in re.findall(rf"\b({'|'.join(modules)})\.(\w+)", text)):
             continue  # Parsing takes much longer than this search.
         nodes = list(ast.walk(ast.parse(text)))
-        imported = {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names} & modules.keys()
+        imported = {
+            alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names
+        } & modules.keys()
         for node in nodes:
             if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in imported:
                 if not hasattr(modules[node.value.id], node.attr):
@@ -161,13 +177,16 @@ except mobula.exceptions.WorkerStartError as e:
     print(e)
 """
     error = run(tmp_path, program, at_start=FAILS_IN.format(sabotage))
-    assert re.search(r"Traceback \(most recent call last\):.*in outermost_frame.*LookupError: the cause", error, re.DOTALL), error
+    assert re.search(
+        r"Traceback \(most recent call last\):.*in outermost_frame.*LookupError: the cause", error, re.DOTALL
+    ), error
 
 
 def test_a_programs_own_node_has_the_version_of_its_binary(binary) -> None:
     program = """
 import subprocess, sys, mobula
-subprocess.run([sys.argv[1], "list", "nodes", "--address", mobula.init(num_cpus=1).address_info["session_dir"]], check=True)
+subprocess.run([sys.argv[1], "list", "nodes", "--address", mobula.init(num_cpus=1).address_info["session_dir"]],
+    check=True)
 """
     nodes = subprocess.check_output([sys.executable, "-c", program, binary], text=True, timeout=120)
     assert subprocess.check_output([binary, "version"], text=True).split()[1] in nodes.split()

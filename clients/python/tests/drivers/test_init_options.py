@@ -26,7 +26,9 @@ def test_an_option_that_cannot_be_honoured_is_refused(options, named):
 @pytest.mark.usefixtures("binary")
 def test_the_other_options_are_applied():
     config = JobConfig.from_json({"code_search_path": sys.path, "ray_namespace": "shop", "metadata": None})
-    with mobula.init("local", num_cpus=1, enable_resource_isolation=False, cgroup_path=None, _node_name="first", job_config=config):
+    with mobula.init(
+        "local", num_cpus=1, enable_resource_isolation=False, cgroup_path=None, _node_name="first", job_config=config
+    ):
         (node,) = mobula.nodes()
         assert (node["NodeName"], mobula.get_runtime_context().namespace) == ("first", "shop")
         impatient = NodeAffinitySchedulingStrategy(node["NodeID"], soft=False, _fail_on_unavailable=True)

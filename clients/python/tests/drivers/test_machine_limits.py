@@ -16,7 +16,9 @@ MACHINES = json.loads((Path(__file__).parents[4] / "internal/machine/testdata/ma
 
 
 @pytest.mark.parametrize("machine", MACHINES, ids=[machine["name"] for machine in MACHINES])
-def test_the_figures_are_those_of_the_node(machine: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_figures_are_those_of_the_node(
+    machine: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name, text in machine["files"].items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)

@@ -32,7 +32,9 @@ TOKEN = "a-token-that-all-nodes-of-this-test-accept"
 
 
 def define() -> tuple[Any, Any]:
-    """Returns a function and a class that are sent by value, because the workers of a remote driver cannot import this module."""
+    """Returns a function and a class that are sent by value, because the workers of a remote driver cannot import this
+    module.
+    """
 
     class Sequence:
         def __init__(self) -> None:
@@ -65,8 +67,10 @@ def get(refs: Any) -> Any:
 
 @pytest.fixture
 def group(binary: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
-    mobula.shutdown()  # The session of an earlier test may still be reconnecting, and its end would count as a change of state.
-    monkeypatch.setattr("mobula._program.dial._HANDSHAKE_SECONDS", SECONDS)  # A stall must not send the driver to its second address.
+    # The session of an earlier test may still be reconnecting, and its end would count as a change of state.
+    mobula.shutdown()
+    # A stall must not send the driver to its second address.
+    monkeypatch.setattr("mobula._program.dial._HANDSHAKE_SECONDS", SECONDS)
     for name in os.environ.keys() - environment().keys():
         monkeypatch.delenv(name)
     with nodes(binary) as group:
@@ -91,8 +95,14 @@ def start(group: Nodes, name: str, *arguments: str) -> Node:
     """Starts a node that keeps its addresses across restarts."""
     host = loopback_host()
     with socket.create_server((host, 0)) as one, socket.create_server((host, 0)) as other:
-        ports = [f"--dashboard-host={host}", f"--dashboard-port={one.getsockname()[1]}", f"--listen={host}:{other.getsockname()[1]}"]
-    return group.start(name, *arguments, *ports, f"--secret-file={group.directory}/secret", env={"MOBULA_PYTHON": sys.executable})
+        ports = [
+            f"--dashboard-host={host}",
+            f"--dashboard-port={one.getsockname()[1]}",
+            f"--listen={host}:{other.getsockname()[1]}",
+        ]
+    return group.start(
+        name, *arguments, *ports, f"--secret-file={group.directory}/secret", env={"MOBULA_PYTHON": sys.executable}
+    )
 
 
 def address(node: Node, remote: bool = False) -> str:
@@ -102,7 +112,9 @@ def address(node: Node, remote: bool = False) -> str:
 def pair(group: Nodes, remote: bool) -> tuple[Node, Node]:
     """Starts a head and another node, and connects to the other node."""
     head = start(group, "head", "up", "--resource=head=10")
-    other = start(group, "other", "join", next(a for a in head.arguments if a.startswith("--listen=")).partition("=")[2])
+    other = start(
+        group, "other", "join", next(a for a in head.arguments if a.startswith("--listen=")).partition("=")[2]
+    )
     assert mobula.init([address(other, remote), address(head, remote)])["node_id"] == other.id
     return head, other
 
@@ -124,15 +136,27 @@ def restart(node: Node) -> None:
 
 @BOTH
 def test_a_driver_recovers_from_a_restart_of_its_node(
-    group: Nodes, remote: bool, states: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    group: Nodes,
+    remote: bool,
+    states: list[str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     node = start(group, "head", "up")
     (tmp_path / "app").mkdir()
     (tmp_path / "app" / "notes").write_text("shipped")
     monkeypatch.chdir(tmp_path)
-    mobula.init(address(node, remote), reconnect=True, log_to_driver=False, runtime_env={"working_dir": "app", "env_vars": {"A": "a"}})
+    mobula.init(
+        address(node, remote),
+        reconnect=True,
+        log_to_driver=False,
+        runtime_env={"working_dir": "app", "env_vars": {"A": "a"}},
+    )
     monkeypatch.chdir("/")
-    look = mobula.remote(runtime_env={"env_vars": {"B": "b"}})(lambda: (Path("notes").read_text(), os.environ["A"], os.environ["B"]))
+    look = mobula.remote(runtime_env={"env_vars": {"B": "b"}})(
+        lambda: (Path("notes").read_text(), os.environ["A"], os.environ["B"])
+    )
     kept = Sequence.options(name="kept", lifetime="detached", max_restarts=-1).remote()
     own = Sequence.options(name="own").remote()
     get([look.remote(), kept.follow.remote(0, 1), own.follow.remote(0, 1)])
@@ -163,7 +187,13 @@ def test_a_driver_recovers_from_a_restart_of_its_node(
         with pytest.raises(ActorDiedError):
             get(own.follow.remote(0, 2))
     fresh = replacement.follow.remote(0, 1)
-    for use in (get, lambda r: get([fresh, r]), lambda r: mobula.put([r]), lambda r: apply.remote(abs, r), lambda r: kept.follow.remote(0, r)):
+    for use in (
+        get,
+        lambda r: get([fresh, r]),
+        lambda r: mobula.put([r]),
+        lambda r: apply.remote(abs, r),
+        lambda r: kept.follow.remote(0, r),
+    ):
         with pytest.raises(NodeDiedError):
             use(value)
     assert mobula.wait([running, fresh], num_returns=2, timeout=SECONDS) == ([running, fresh], [])
@@ -171,14 +201,22 @@ def test_a_driver_recovers_from_a_restart_of_its_node(
     mobula.shutdown()
     eventually(lambda: len(states) >= 4)
     assert states == ["connected", "reconnecting", "connected", "closed"]
-    assert (caplog.text.count("Reconnecting to"), caplog.text.count("reconnected to"), caplog.text.count("have changed")) == (1, 1, 0)
+    assert (
+        caplog.text.count("Reconnecting to"),
+        caplog.text.count("reconnected to"),
+        caplog.text.count("have changed"),
+    ) == (1, 1, 0)
 
 
 @pytest.mark.parametrize("how", ["option", "variable", "own node", "stopped job"])
 def test_some_drivers_stay_closed(group: Nodes, how: str, states: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_RECONNECT", "0" if how == "variable" else "1")
     node = None if how == "own node" else group.start("head", "up")
-    mobula.init(address(node) if node else "local", reconnect=None if how == "variable" else how != "option", log_to_driver=False)
+    mobula.init(
+        address(node) if node else "local",
+        reconnect=None if how == "variable" else how != "option",
+        log_to_driver=False,
+    )
     if node and how == "stopped job":
         node.must("stop", mobula.get_runtime_context().get_job_id())
     else:
@@ -223,7 +261,10 @@ def test_bad_lists_of_addresses_are_refused(given: Any, error: type[Exception]) 
 
 @contextlib.contextmanager
 def load(*requests: Callable[[int], None]) -> Iterator[None]:
-    """Repeats each request on its own thread, with rising numbers, from before the block until after it. No request may fail."""
+    """Repeats each request on its own thread, with rising numbers, from before the block until after it.
+
+    No request may fail.
+    """
     done = threading.Event()
     counts = [0] * len(requests)
 
@@ -234,7 +275,11 @@ def load(*requests: Callable[[int], None]) -> Iterator[None]:
 
     def progress() -> None:
         before = counts.copy()
-        eventually(lambda: any(f.done() for f in futures) or all(now > then + 1 for now, then in zip(counts, before, strict=True)))
+        eventually(
+            lambda: (
+                any(f.done() for f in futures) or all(now > then + 1 for now, then in zip(counts, before, strict=True))
+            )
+        )
 
     with ThreadPoolExecutor(len(requests)) as pool:
         futures = [pool.submit(repeat, at) for at in range(len(requests))]
@@ -271,7 +316,12 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
     async def awaited(n: int) -> None:
         assert await asyncio.gather(apply.remote(abs, -n), actor.follow.remote(3, n + 1)) == [n, n]
 
-    with load(in_order(1, lambda: actor), in_order(2, lambda: mobula.get_actor("kept")), chain, lambda n: asyncio.run(awaited(n))):
+    with load(
+        in_order(1, lambda: actor),
+        in_order(2, lambda: mobula.get_actor("kept")),
+        chain,
+        lambda n: asyncio.run(awaited(n)),
+    ):
         head.must("drain", other.id, "--timeout=1m")
         await_node(head)
     eventually(lambda: len(states) >= 3)
@@ -352,7 +402,11 @@ def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote:
     for _ in range(5):
         assert len(get(apply.remote(bytes, mobula.put(bytes(1 << 20))))) == 1 << 20
         sessions.append(weakref.ref(process.session))
-        eventually(lambda: (gc.collect(), all(old() is None for old in sessions[:-1]))[1], "the release of old sessions", pause=0.2)
+        eventually(
+            lambda: (gc.collect(), all(old() is None for old in sessions[:-1]))[1],
+            "the release of old sessions",
+            pause=0.2,
+        )
         usage.append(len(os.listdir("/dev/fd")) + threading.active_count())
         restart(node)
     assert usage[-1] <= usage[0] + 2, usage
@@ -365,7 +419,8 @@ def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
 
     head, other = pair(group, False)
     program = (
-        "import mobula, sys, time; from mobula import serve; mobula.init(sys.argv[1]); serve.start(http_options={'port': 0})\n"
+        "import mobula, sys, time; from mobula import serve; mobula.init(sys.argv[1]); "
+        "serve.start(http_options={'port': 0})\n"
         "@serve.deployment(max_ongoing_requests=1, ray_actor_options={'num_cpus': 0, 'resources': {'head': 1}})\n"
         "def double(x): time.sleep(0.01); return 2 * x\n"
         "serve.run(double.bind())"

@@ -1,4 +1,6 @@
-"""What docs/clusters/services.md says, with services in each language that are installed in a new folder for each release."""
+"""What docs/clusters/services.md says, with services in each language that are installed in a new folder for each
+release.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,8 @@ import { createInterface } from "node:readline";
 import * as mobula from "mobula";
 const Model = CLASS;
 await mobula.init({ namespace: "search" });
-const model = Model.options({ name: `model-${process.env.RELEASE}`, getIfExists: true, lifetime: "detached", maxRestarts: -1 }).remote();
+const model = Model.options({ name: `model-${process.env.RELEASE}`, getIfExists: true, lifetime: "detached",
+    maxRestarts: -1 }).remote();
 for await (const _ of createInterface({ input: process.stdin })) console.log(await mobula.get(model.answer.remote()));
 await mobula.shutdown();
 """
@@ -38,7 +41,8 @@ func main() {
     ctx, stop, err := mobula.Init(context.Background(), mobula.WithNamespace("search"))
     if err != nil { panic(err) }
     defer stop()
-    model := NewCounterRemote(ctx, 0, mobula.Name("model-"+os.Getenv("RELEASE")), mobula.GetIfExists(), mobula.Detached(), mobula.MaxRestarts(-1))
+    model := NewCounterRemote(ctx, 0, mobula.Name("model-"+os.Getenv("RELEASE")), mobula.GetIfExists(),
+        mobula.Detached(), mobula.MaxRestarts(-1))
     for requests := bufio.NewScanner(os.Stdin); requests.Scan(); {
         n, err := model.AddRemote(ctx, 0).Get(ctx)
         if err != nil { panic(err) }
@@ -46,10 +50,15 @@ func main() {
     }
 }
 """
-MODULES = {"lib.py": "class Model:\n    def answer(self):\n        return 1\n", "lib.mjs": "export class Model { answer() { return 1 } }"}
+MODULES = {
+    "lib.py": "class Model:\n    def answer(self):\n        return 1\n",
+    "lib.mjs": "export class Model { answer() { return 1 } }",
+}
 SERVICES = {
     "python": PYTHON,
-    "python-module": PYTHON.replace("name = ", "import lib\nModel = mobula.remote(type('Model', (lib.Model,), {}))\nname = "),
+    "python-module": PYTHON.replace(
+        "name = ", "import lib\nModel = mobula.remote(type('Model', (lib.Model,), {}))\nname = "
+    ),
     "python-typescript": PYTHON.replace("Model.options", "mobula.typescript_actor('./lib.mjs#Model').options"),
     "typescript": TYPESCRIPT.replace("CLASS", 'mobula.actor("Model", class { answer() { return 1 } })'),
     "typescript-python": TYPESCRIPT.replace("CLASS", 'mobula.pythonClass("lib", "Model")'),
@@ -68,8 +77,12 @@ def install(kind: str, folder: Path, answer: int) -> Path:
     if kind != "go":
         return folder / service
     for file in (ROOT / "tests" / "integration" / "goside").glob("*.go"):
-        (folder / file.name).write_text(file.read_text().replace("func main() {}", "").replace("{n: start}", f"{{n: {answer}}}"))
-    subprocess.run(["go", "build", "-trimpath", "-o", folder / "service", *sorted(folder.glob("*.go"))], cwd=ROOT, check=True)
+        (folder / file.name).write_text(
+            file.read_text().replace("func main() {}", "").replace("{n: start}", f"{{n: {answer}}}")
+        )
+    subprocess.run(
+        ["go", "build", "-trimpath", "-o", folder / "service", *sorted(folder.glob("*.go"))], cwd=ROOT, check=True
+    )
     return folder / "service"
 
 
@@ -78,7 +91,9 @@ def running(service: Path, node: Node, release: int, warnings: int = 0) -> Itera
     command = [*{".py": [sys.executable], ".mjs": ["node"], "": []}[service.suffix], service]
     env = environment(MOBULA_ADDRESS=str(node.directory), RELEASE=str(release), PYTHONHASHSEED="random")
     pipe = subprocess.PIPE
-    with subprocess.Popen(command, cwd=service.parent, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
+    with subprocess.Popen(
+        command, cwd=service.parent, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True
+    ) as process:
         try:
             yield process
         finally:
@@ -91,14 +106,29 @@ def ask(service: subprocess.Popen[str]) -> int:
     return int(service.stdout.readline())
 
 
-@pytest.mark.parametrize("kind", [pytest.param(kind, marks=() if kind == "python" else pytest.mark.slow) for kind in SERVICES])
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=() if kind == "python" else pytest.mark.slow) for kind in SERVICES]
+)
 def test_a_service_and_its_actor_are_replaced(binary: str, tmp_path: Path, kind: str) -> None:
-    first, copy, second = (install(kind, tmp_path / name, answer) for name, answer in (("v1", 1), ("a-copy-of-v1", 1), ("v2", 2)))
-    with nodes(binary) as group, mobula.init(str((node := group.start("head", "up", f"--listen={loopback_host()}")).directory), namespace="search"):
-        other = node if kind == "python" else group.start("other", *node.join_arguments(), f"--listen={loopback_host()}")
+    first, copy, second = (
+        install(kind, tmp_path / name, answer) for name, answer in (("v1", 1), ("a-copy-of-v1", 1), ("v2", 2))
+    )
+    with (
+        nodes(binary) as group,
+        mobula.init(
+            str((node := group.start("head", "up", f"--listen={loopback_host()}")).directory), namespace="search"
+        ),
+    ):
+        other = (
+            node if kind == "python" else group.start("other", *node.join_arguments(), f"--listen={loopback_host()}")
+        )
         with running(first, node, 1) as old:
             assert ask(old) == 1
-            with running(copy, other, 1) as same, running(second, other, 1, warnings=1) as forgetful, running(second, node, 2) as new:
+            with (
+                running(copy, other, 1) as same,
+                running(second, other, 1, warnings=1) as forgetful,
+                running(second, node, 2) as new,
+            ):
                 assert [ask(same), ask(forgetful), ask(new), ask(old)] == [1, 1, 2, 1]
         listed = next(line for line in node.must("list", "actors").splitlines() if "model-1" in line)
         node.must("kill", listed.split()[0])
@@ -149,8 +179,13 @@ def test_the_digest_of_a_class_depends_on_its_code_alone(tmp_path: Path) -> None
         (folder := tmp_path / str(seed)).mkdir()
         for i, edit in enumerate(edits):
             (folder / f"m{i}.py").write_text(CLASS.replace(*edit))
-        program = f"from mobula._calls.code_digest import *\nfor i in range({len(edits)}): print(digests_of(__import__(f'm{{i}}').Model))"
-        return subprocess.check_output([sys.executable, "-c", program], cwd=folder, env=environment(PYTHONHASHSEED=str(seed)), text=True).splitlines()
+        program = (
+            f"from mobula._calls.code_digest import *\nfor i in range({len(edits)}): "
+            f"print(digests_of(__import__(f'm{{i}}').Model))"
+        )
+        return subprocess.check_output(
+            [sys.executable, "-c", program], cwd=folder, env=environment(PYTHONHASHSEED=str(seed)), text=True
+        ).splitlines()
 
     first = digests(1, same)[0]
     assert [differ(first, digest) for digest in digests(2, same + other)] == [False] * len(same) + [True] * len(other)

@@ -68,14 +68,25 @@ def address(head: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 def run(directory: Path, program: str, *runner: str, **variables: str) -> str:
     (directory / "main.py").write_text(textwrap.dedent(program))
     command = [sys.executable, *runner, "main.py"]
-    done = subprocess.run(command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, timeout=3 * SECONDS, check=False)
+    done = subprocess.run(
+        command,
+        cwd=directory,
+        env=os.environ | variables,
+        capture_output=True,
+        text=True,
+        timeout=3 * SECONDS,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
 def await_downloads() -> None:
     """Waits for the threads of finished downloads, which keep their copies alive until they exit."""
-    eventually(lambda: all(thread.name != "mobula-download" for thread in threading.enumerate()), "the exit of the threads that download")
+    eventually(
+        lambda: all(thread.name != "mobula-download" for thread in threading.enumerate()),
+        "the exit of the threads that download",
+    )
 
 
 def test_a_program_runs_with_its_own_modules_and_without_anything_of_linux(address: str, tmp_path: Path) -> None:
@@ -89,7 +100,8 @@ def test_a_program_runs_with_its_own_modules_and_without_anything_of_linux(addre
         def surroundings():
             import library, shipped
             print("from a worker")
-            return shipped.X, library.X, open("notes.txt").read(), *map(os.environ.get, ("ON_THE_NODE", "ON_THE_LAPTOP", "GIVEN", "MORE"))
+            return shipped.X, library.X, open("notes.txt").read(), *map(os.environ.get,
+                ("ON_THE_NODE", "ON_THE_LAPTOP", "GIVEN", "MORE"))
 
         @mobula.remote(num_cpus=0)
         class Doubler:
@@ -100,17 +112,22 @@ def test_a_program_runs_with_its_own_modules_and_without_anything_of_linux(addre
         print(mobula.get(mobula.remote(surroundings).options(runtime_env={"env_vars": {"MORE": "b"}}).remote()))
         array, actor = numpy.arange(300_000), Doubler.options(name="doubler").remote()
         large, small = mobula.get(list(mobula.get_actor("doubler").each.remote(array)))
-        assert (large == array * 2).all() and not large.flags.writeable and large.ctypes.data % 64 == 0 and list(small) == [0, 2]
+        assert (large == array * 2).all() and not large.flags.writeable
+        assert large.ctypes.data % 64 == 0 and list(small) == [0, 2]
         mobula.get(placement_group([{"CPU": 1}]).ready())
         assert [row.name for row in state.list_actors(filters=[("state", "=", "ALIVE")])] == ["doubler"]
         assert mobula.nodes()[0]["NodeManagerAddress"] == "127.0.0.1"
     """
-    output = run(tmp_path / "app", WITHOUT_LINUX + textwrap.dedent(program), MOBULA_ADDRESS=address, ON_THE_LAPTOP="yes")
+    output = run(
+        tmp_path / "app", WITHOUT_LINUX + textwrap.dedent(program), MOBULA_ADDRESS=address, ON_THE_LAPTOP="yes"
+    )
     assert "(1, 2, 'read', 'yes', None, 'a', 'b')" in output
     assert "from a worker" in output
 
 
-def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did_not_send(address: str, tmp_path: Path) -> None:
+def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did_not_send(
+    address: str, tmp_path: Path
+) -> None:
     (tmp_path / "unsent.py").write_text("class Thing: pass")
     program = """
         import importlib.util, ray, unsent
@@ -121,21 +138,26 @@ def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did
             return ray.__commit__, importlib.util.find_spec("unsent")
 
         print(ray.get(finds.remote()))
-        in_code, in_argument = ray.remote(lambda: unsent.Thing()).remote(), ray.remote(lambda _: None).remote(unsent.Thing())
+        in_code = ray.remote(lambda: unsent.Thing()).remote()
+        in_argument = ray.remote(lambda _: None).remote(unsent.Thing())
         for ref in (in_code, in_argument, ray.remote(lambda: __import__("unsent")).remote()):
             try:
                 ray.get(ref)
             except Exception as error:
                 print(str(error).count("'working_dir'") or error)
     """
-    assert run(tmp_path, program, "-m", "mobula.ray", RAY_ADDRESS=address.replace("mobula", "ray")) == "('mobula', None)\n1\n1\n1\n"
+    assert (
+        run(tmp_path, program, "-m", "mobula.ray", RAY_ADDRESS=address.replace("mobula", "ray"))
+        == "('mobula', None)\n1\n1\n1\n"
+    )
 
 
 def test_large_values_pass_through_a_small_store_and_its_disk(address: str) -> None:
     with mobula.init(address):
         refs = [mobula.put(numpy.full(6 * MIB, i, "uint8")) for i in range(3)]
         assert [int(array[-1]) for array in mobula.get([*refs, refs[0]])] == [0, 1, 2, 0]
-        refs += [mobula.put(numpy.full(6 * MIB, i, "uint8")) for i in range(3, 7)]  # The node must spill what this driver has pinned.
+        # The node must spill what this driver has pinned.
+        refs += [mobula.put(numpy.full(6 * MIB, i, "uint8")) for i in range(3, 7)]
         assert [int(mobula.get(ref)[-1]) for ref in refs] == list(range(7))
         assert mobula.get(mobula.put(bytes(40 * MIB))) == bytes(40 * MIB)
         inner = mobula.get(mobula.put([bytes(MIB), mobula.put("inside")]))[1]
@@ -183,7 +205,10 @@ def test_init_says_why_it_cannot_connect(address: str, monkeypatch: pytest.Monke
     with monkeypatch.context() as patch, pytest.raises(ConnectionError, match="token"):
         patch.setenv("RAY_AUTH_TOKEN", "wrong" * 8)
         mobula.init(address)
-    with monkeypatch.context() as patch, pytest.raises(ConnectionError, match=rf"Python 3\.99.* is Python 3\.{sys.version_info[1]}"):
+    with (
+        monkeypatch.context() as patch,
+        pytest.raises(ConnectionError, match=rf"Python 3\.99.* is Python 3\.{sys.version_info[1]}"),
+    ):
         patch.setattr(opening, "sys", SimpleNamespace(version_info=(3, 99, 0)))
         mobula.init(address)
     assert not mobula.is_initialized()
@@ -191,7 +216,14 @@ def test_init_says_why_it_cannot_connect(address: str, monkeypatch: pytest.Monke
 
 @pytest.mark.parametrize(
     "option",
-    [{"num_cpus": 0}, {"labels": {"a": "b"}}, {"_temp_dir": "/"}, {"dashboard_port": 0}, {"_metrics_export_port": 0}, {"allow_multiple": True}],
+    [
+        {"num_cpus": 0},
+        {"labels": {"a": "b"}},
+        {"_temp_dir": "/"},
+        {"dashboard_port": 0},
+        {"_metrics_export_port": 0},
+        {"allow_multiple": True},
+    ],
     ids=lambda option: next(iter(option)),
 )
 def test_an_option_for_a_node_is_refused(address: str, option: dict[str, Any]) -> None:

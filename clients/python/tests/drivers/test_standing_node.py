@@ -24,7 +24,10 @@ NODE_ENV = {
 @contextlib.contextmanager
 def standing(binary: str, *flags: str) -> Iterator[str]:
     """Runs the only node of a user, and yields its host:port."""
-    with nodes(binary) as group, mock.patch.dict(os.environ, XDG_STATE_HOME=str(group.directory), TMPDIR=str(group.directory)):
+    with (
+        nodes(binary) as group,
+        mock.patch.dict(os.environ, XDG_STATE_HOME=str(group.directory), TMPDIR=str(group.directory)),
+    ):
         node = group.start("node", "up", "--listen", "127.0.0.1", "--resource", "mark=1", *flags, env=NODE_ENV)
         try:
             yield node.join_arguments()[1]
@@ -35,16 +38,27 @@ def standing(binary: str, *flags: str) -> Iterator[str]:
 
 def seen_by_a_task() -> dict[str, str]:
     names = list(NODE_ENV)
-    return mobula.get(mobula.remote(lambda: {name: os.environ[name] for name in names if name in os.environ}).remote(), timeout=60)
+    return mobula.get(
+        mobula.remote(lambda: {name: os.environ[name] for name in names if name in os.environ}).remote(), timeout=60
+    )
 
 
 def test_init_finds_the_node_by_host_and_port_or_auto(binary: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with standing(binary) as address:
-        for given, variable in [(address, ""), (address.replace("127.0.0.1", "localhost"), ""), ("auto", ""), (None, address), (None, "auto")]:
+        for given, variable in [
+            (address, ""),
+            (address.replace("127.0.0.1", "localhost"), ""),
+            ("auto", ""),
+            (None, address),
+            (None, "auto"),
+        ]:
             monkeypatch.setenv("RAY_ADDRESS", variable)
             with mobula.init(given):
                 assert mobula.cluster_resources()["mark"] == 1
-        with pytest.raises(ConnectionError, match=rf"(?s)no Mobula node runs at 127.0.0.1:1: .*mobula join 127.0.0.1:1.*cluster at {address}"):
+        with pytest.raises(
+            ConnectionError,
+            match=rf"(?s)no Mobula node runs at 127.0.0.1:1: .*mobula join 127.0.0.1:1.*cluster at {address}",
+        ):
             mobula.init("127.0.0.1:1")
         with pytest.raises(ConnectionError, match="http://"):
             mobula.init(f"http://{address}")

@@ -21,7 +21,9 @@ def run(*args: str, cwd: Path | None = None, **environment: str) -> subprocess.C
     command = [sys.executable, *args]
     if "PYTHONPATH" in environment and "PYTHONPATH" in os.environ:
         environment["PYTHONPATH"] += os.pathsep + os.environ["PYTHONPATH"]
-    return subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=60, env={**os.environ, **environment})
+    return subprocess.run(
+        command, cwd=cwd, capture_output=True, text=True, timeout=60, env={**os.environ, **environment}
+    )
 
 
 def on_mobula(program: str, tmp_path: Path, *args: str) -> str:
@@ -60,14 +62,16 @@ print(ray.__version__)
     "module",
     [
         "ray._common.test_utils", "ray._private.ray_client_microbenchmark", "ray._private.ray_constants",
-        "ray._private.ray_microbenchmark_helpers", "ray._private.services", "ray._private.test_utils", "ray._private.utils",
-        "ray._private.worker", "ray._raylet", "ray.actor", "ray.cloudpickle", "ray.cluster_utils", "ray.cross_language", "ray.dag",
-        "ray.dag.class_node", "ray.dag.compiled_dag_node", "ray.dag.dag_node", "ray.dag.function_node", "ray.dag.input_node",
-        "ray.dag.output_node", "ray.exceptions", "ray.experimental", "ray.experimental.compiled_dag_ref",
-        "ray.experimental.internal_kv", "ray.experimental.tqdm_ray", "ray.job_config", "ray.remote_function", "ray.runtime_context",
-        "ray.runtime_env", "ray.types", "ray.util", "ray.util.accelerators", "ray.util.actor_pool", "ray.util.annotations",
-        "ray.util.check_serialize", "ray.util.collective", "ray.util.collective.types", "ray.util.debug", "ray.util.joblib",
-        "ray.util.metrics", "ray.util.multiprocessing", "ray.util.multiprocessing.pool", "ray.util.pdb", "ray.util.placement_group",
+        "ray._private.ray_microbenchmark_helpers", "ray._private.services", "ray._private.test_utils",
+        "ray._private.utils", "ray._private.worker", "ray._raylet", "ray.actor", "ray.cloudpickle", "ray.cluster_utils",
+        "ray.cross_language", "ray.dag", "ray.dag.class_node", "ray.dag.compiled_dag_node", "ray.dag.dag_node",
+        "ray.dag.function_node", "ray.dag.input_node", "ray.dag.output_node", "ray.exceptions", "ray.experimental",
+        "ray.experimental.compiled_dag_ref",
+        "ray.experimental.internal_kv", "ray.experimental.tqdm_ray", "ray.job_config", "ray.remote_function",
+        "ray.runtime_context", "ray.runtime_env", "ray.types", "ray.util", "ray.util.accelerators",
+        "ray.util.actor_pool", "ray.util.annotations", "ray.util.check_serialize", "ray.util.collective",
+        "ray.util.collective.types", "ray.util.debug", "ray.util.joblib", "ray.util.metrics",
+        "ray.util.multiprocessing", "ray.util.multiprocessing.pool", "ray.util.pdb", "ray.util.placement_group",
         "ray.util.queue", "ray.util.rpdb", "ray.util.scheduling_strategies", "ray.util.serialization", "ray.util.state",
         "ray.util.state.api", "ray.util.state.common", "ray.util.state.exception",
     ],
@@ -108,9 +112,11 @@ assert ray.get(ray.remote(lambda: accelerators.NVIDIA_H100).remote()) == "H100"
 assert "Plasma memory usage" in memory_summary(stats_only=True, num_entries=5)
 [node] = ray.state.total_resources_per_node()
 address = ray.get(ray.remote(lambda: ray._private.worker.global_worker.gcs_client.address).remote())
-subprocess.run([sys.executable, "-c", f"import ray; ray.init({address!r}); assert ray.nodes()[0]['NodeID'] == {node!r}"], check=True)
+subprocess.run([sys.executable, "-c",
+                f"import ray; ray.init({address!r}); assert ray.nodes()[0]['NodeID'] == {node!r}"], check=True)
 
-assert prometheus.get_prometheus_download_url("linux", "arm64", "3.1.0").endswith("/v3.1.0/prometheus-3.1.0.linux-arm64.tar.gz")
+assert prometheus.get_prometheus_download_url("linux", "arm64",
+    "3.1.0").endswith("/v3.1.0/prometheus-3.1.0.linux-arm64.tar.gz")
 source, copy = pathlib.Path(__file__).with_name("source"), pathlib.Path(__file__).with_name("copy")
 assert not prometheus.download_file(source.as_uri(), str(copy)) and not copy.exists()
 source.write_text("content")
@@ -155,7 +161,10 @@ def test_nothing_is_hijacked_without_the_runner(tmp_path: Path) -> None:
 
 
 def test_the_hook_imports_little_beyond_what_a_forked_worker_has() -> None:
-    program = "import sys, mobula._zygote as z; z.prepare(); had = set(sys.modules); import mobula.ray._hook; print(*set(sys.modules) - had)"
+    program = (
+        "import sys, mobula._zygote as z; z.prepare(); had = set(sys.modules); import mobula.ray._hook; "
+        "print(*set(sys.modules) - had)"
+    )
     added = run("-c", program).stdout.split()
     assert "mobula.ray._hook" in added and len(added) < 10, added
 
@@ -167,7 +176,10 @@ def test_hook_refuses_when_ray_was_imported_before(tmp_path: Path) -> None:
 
 
 def test_script_sees_what_python_would_show_it(tmp_path: Path) -> None:
-    program = "import sys, os, __main__\nprint(sys.argv[1:], sys.path[0] == os.path.dirname(__file__), __name__, __main__.__file__ == __file__)\n"
+    program = (
+        "import sys, os, __main__\nprint(sys.argv[1:], sys.path[0] == os.path.dirname(__file__), __name__, "
+        "__main__.__file__ == __file__)\n"
+    )
     assert on_mobula(program, tmp_path, "a", "-m", "--b") == "['a', '-m', '--b'] True __main__ True\n"
 
 
@@ -267,7 +279,9 @@ def test_script_of_ray_microbenchmark_is_taken_from_an_installed_ray(tmp_path: P
 
 @pytest.mark.extended
 def test_python_processes_of_the_program_resolve_ray_too(tmp_path: Path) -> None:
-    (tmp_path / "child.py").write_text("import ray.util.queue\nimport ray\nprint(ray.__name__, ray.util.queue.Queue.__module__)\n")
+    (tmp_path / "child.py").write_text(
+        "import ray.util.queue\nimport ray\nprint(ray.__name__, ray.util.queue.Queue.__module__)\n"
+    )
     program = """
 import multiprocessing, os, subprocess, sys
 import ray
@@ -283,7 +297,10 @@ if __name__ == "__main__":
     child = os.path.join(os.path.dirname(os.path.abspath(__file__)), "child.py")
     print(subprocess.run([sys.executable, child], capture_output=True, text=True, check=True).stdout.strip())
 """
-    assert on_mobula(program, tmp_path).splitlines() == ["[('mobula.ray', 'mobula.exceptions')]", "mobula.ray mobula.util.queue"]
+    assert on_mobula(program, tmp_path).splitlines() == [
+        "[('mobula.ray', 'mobula.exceptions')]",
+        "mobula.ray mobula.util.queue",
+    ]
 
 
 @pytest.mark.extended
@@ -308,7 +325,8 @@ import ray, ray.util, ray.dag, ray.experimental
 from ray import exceptions
 @ray.remote
 def names():
-    return ray.util.ActorPool.__name__, ray.dag.InputNode.__name__, exceptions.RayError.__name__, ray.experimental.internal_kv.__name__
+    return (ray.util.ActorPool.__name__, ray.dag.InputNode.__name__, exceptions.RayError.__name__,
+            ray.experimental.internal_kv.__name__)
 util = ray.util
 @ray.remote
 def function():
@@ -316,7 +334,13 @@ def function():
 ray.init(num_cpus=1)
 print(*ray.get(names.remote()), ray.get(function.remote()))
 """
-    assert on_mobula(program, tmp_path).split() == ["ActorPool", "InputNode", "RayError", "mobula.ray.experimental.internal_kv", "placement_group"]
+    assert on_mobula(program, tmp_path).split() == [
+        "ActorPool",
+        "InputNode",
+        "RayError",
+        "mobula.ray.experimental.internal_kv",
+        "placement_group",
+    ]
 
 
 @pytest.mark.extended

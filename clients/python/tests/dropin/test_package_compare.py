@@ -20,7 +20,16 @@ def test_runner_goes_before_the_program_and_after_pythons_options() -> None:
         return _compare.mobula_command(command)[1:]
 
     assert mobula("python", "script.py", "-x") == ["-m", "mobula.ray", "script.py", "-x"]
-    assert mobula("python3.12", "-u", "-X", "dev", "-m", "pkg", "a") == ["-u", "-X", "dev", "-m", "mobula.ray", "-m", "pkg", "a"]
+    assert mobula("python3.12", "-u", "-X", "dev", "-m", "pkg", "a") == [
+        "-u",
+        "-X",
+        "dev",
+        "-m",
+        "mobula.ray",
+        "-m",
+        "pkg",
+        "a",
+    ]
     for bad in (["bash", "x"], ["python"], ["python", "-u"]):
         with pytest.raises(ValueError, match="command"):
             mobula(*bad)
@@ -92,7 +101,14 @@ def test_the_command_runs_a_program_on_both_systems(binary: str, tmp_path: Path)
     (tmp_path / "ray-2.60.0.dist-info" / "METADATA").write_text("Name: ray\nVersion: 2.60.0\n")
     (tmp_path / "script.py").write_text("import ray\nprint(ray.__name__)\n")
     command = [str(Path(sys.executable).with_name("mobula")), "compare", "--", sys.executable, "script.py"]
-    done = subprocess.run(command, cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        command,
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        timeout=120,
+    )
     assert {"-ray", "+mobula.ray"} <= set(done.stdout.splitlines()), done.stdout + done.stderr
 
 

@@ -82,5 +82,8 @@ def test_objects_say_where_they_lie(node: None) -> None:
     pending = mobula.remote(lambda: time.sleep(600)).remote()
     found = get_object_locations([large, small, pending])
     mobula.cancel(pending, force=True)
-    assert found[large]["node_ids"] == [mobula.get_runtime_context().get_node_id()] and found[large]["object_size"] >= 1_000_000
+    assert (
+        found[large]["node_ids"] == [mobula.get_runtime_context().get_node_id()]
+        and found[large]["object_size"] >= 1_000_000
+    )
     assert found[small]["node_ids"] == [] and found[pending]["object_size"] is None

@@ -19,7 +19,9 @@ def test_the_table_of_objects_says_who_holds_them_and_where_they_were_made(node:
     assert text.index(large.hex()) < text.index(small.hex())
     assert "Aggregate object store stats" in text
     assert large.hex() not in memory_summary(stats_only=True)
-    assert f"Summary for stack trace: {__file__}" in memory_summary(group_by="STACK_TRACE", sort_by="PID", num_entries=1)
+    assert f"Summary for stack trace: {__file__}" in memory_summary(
+        group_by="STACK_TRACE", sort_by="PID", num_entries=1
+    )
     with pytest.raises(ValueError, match="group_by"):
         memory_summary(group_by="COLOUR")
 

@@ -21,7 +21,13 @@ import mobula
 
 PROJECT = Path(__file__).parents[3] / "python-ray"
 SITE = sysconfig.get_path("purelib")
-SMALL = ["--node-ip-address=127.0.0.2", "--include-dashboard=false", "--dashboard-agent-listen-port=0", "--num-cpus=1", "--num-gpus=0"]
+SMALL = [
+    "--node-ip-address=127.0.0.2",
+    "--include-dashboard=false",
+    "--dashboard-agent-listen-port=0",
+    "--num-cpus=1",
+    "--num-gpus=0",
+]
 
 pytestmark = pytest.mark.skipif(Path(SITE, "ray").exists(), reason="Ray is installed")
 
@@ -29,7 +35,12 @@ pytestmark = pytest.mark.skipif(Path(SITE, "ray").exists(), reason="Ray is insta
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     out = tmp_path_factory.mktemp("wheel")
-    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out], cwd=PROJECT, check=True, capture_output=True)
+    subprocess.run(
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out],
+        cwd=PROJECT,
+        check=True,
+        capture_output=True,
+    )
     (built,) = out.iterdir()
     return built
 
@@ -40,7 +51,12 @@ class Machine:
     def __init__(self, home: Path, wheel: Path, binary: str) -> None:
         self.home = home
         self.site = Path(sysconfig.get_path("purelib", "venv", vars={"base": home / "venv"}))
-        self._env = {"HOME": str(home), "TMPDIR": str(home), "MOBULA_BINARY": binary, "PATH": f"{home}/venv/bin:/usr/bin:/bin"}
+        self._env = {
+            "HOME": str(home),
+            "TMPDIR": str(home),
+            "MOBULA_BINARY": binary,
+            "PATH": f"{home}/venv/bin:/usr/bin:/bin",
+        }
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", home / "venv"], check=True)
         (self.site / "outer.pth").write_text(f"import site; site.addsitedir({SITE!r})\n")
         with zipfile.ZipFile(wheel) as files:
@@ -54,7 +70,14 @@ class Machine:
         if command != "python":
             module, function = self._scripts[command].split(":")
             arguments = ("-c", f"import {module}; {module}.{function}()", *arguments)
-        return subprocess.run(["python", *arguments], env=self._env | variables, cwd=self.home, capture_output=True, text=True, timeout=120)
+        return subprocess.run(
+            ["python", *arguments],
+            env=self._env | variables,
+            cwd=self.home,
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
 
     def bash(self, script: str) -> str:
         """Runs a script that may use the package's commands, and returns its output."""
@@ -63,7 +86,14 @@ class Machine:
             path = self.home / "venv" / "bin" / command
             path.write_text(f'#!/bin/sh\nexec python -c "import {module}; {module}.{function}()" "$@"\n')
             path.chmod(0o755)
-        done = subprocess.run(["bash", "-euo", "pipefail", "-c", script], env=self._env, cwd=self.home, capture_output=True, text=True, timeout=240)
+        done = subprocess.run(
+            ["bash", "-euo", "pipefail", "-c", script],
+            env=self._env,
+            cwd=self.home,
+            capture_output=True,
+            text=True,
+            timeout=240,
+        )
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
@@ -77,12 +107,19 @@ class Machine:
 def machine(wheel: Path, binary: str) -> Iterator[Machine]:
     with tempfile.TemporaryDirectory() as home:
         yield Machine(Path(home), wheel, binary)
-        subprocess.run([binary, "ray", "stop", "--force"], env={"HOME": home, "TMPDIR": home}, check=True, capture_output=True)
+        subprocess.run(
+            [binary, "ray", "stop", "--force"], env={"HOME": home, "TMPDIR": home}, check=True, capture_output=True
+        )
 
 
 def test_wheel_has_no_file_of_rays_package_and_no_dependency(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as files:
-        assert {name for name in files.namelist() if ".dist-info/" not in name} == {"ray.py", "mobula_ray.py", "mobula_ray.pth", "mobula_ray.start"}
+        assert {name for name in files.namelist() if ".dist-info/" not in name} == {
+            "ray.py",
+            "mobula_ray.py",
+            "mobula_ray.pth",
+            "mobula_ray.start",
+        }
         assert "Requires-Dist" not in files.read(f"mobula_ray-{mobula.__version__}.dist-info/METADATA").decode()
 
 
@@ -102,14 +139,21 @@ from ray.util.state import list_nodes
 
 (node,) = ray.nodes()
 names = [node["NodeName"], list_nodes()[0].node_name]
-print(json.dumps({"version": ray.__version__, "task": ray.get(look.remote()), "names": names, "labels": node["Labels"]}))
+print(json.dumps({"version": ray.__version__, "task": ray.get(look.remote()), "names": names,
+    "labels": node["Labels"]}))
 """
 
 
 def test_script_that_imports_ray_runs_on_the_node_of_ray_start(machine: Machine) -> None:
     (machine.home / "labels.yaml").write_text("zone: a\nrack: 7\n")
     (machine.home / "script.py").write_text(PROGRAM)
-    flags = ["--node-name=first", "--labels-file=labels.yaml", "--labels=zone=b", "--temp-dir=elsewhere", "--metrics-export-port=0"]
+    flags = [
+        "--node-name=first",
+        "--labels-file=labels.yaml",
+        "--labels=zone=b",
+        "--temp-dir=elsewhere",
+        "--metrics-export-port=0",
+    ]
     variables = {"HF_TOKEN": "of the node", "RAY_AUTH_TOKEN": "a secret of enough length", "RAY_NODE_TYPE_NAME": "gpus"}
     banner = machine.must("ray", "start", "--head", "--port=0", *SMALL, *flags, **variables)
     seen = json.loads(machine.must("python", "script.py"))
@@ -119,7 +163,9 @@ def test_script_that_imports_ray_runs_on_the_node_of_ray_start(machine: Machine)
     assert machine.must("ray", "--version") == f"ray, version {seen['version']}\n"
 
     port = Path(re.findall(r"files in (.*)", banner)[0], "metrics", "port").read_text()
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.2:{port}/metrics", timeout=60) as metrics:
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+        f"http://127.0.0.2:{port}/metrics", timeout=60
+    ) as metrics:
         assert metrics.status == 200
 
 
@@ -130,10 +176,14 @@ def test_programs_of_a_slurm_job_use_the_node_of_that_job(machine: Machine) -> N
     program = "import ray; ray.init({}); print(ray.nodes()[0]['NodeName'])"
     assert machine.must("python", "-c", program.format("'auto'"), SLURM_JOB_ID="1") == "job 1\n"
     assert machine.must("python", "-c", program.format(""), SLURM_JOB_ID="2") == "job 2\n"
-    assert machine.must("python", "-c", program.format("num_cpus=1, include_dashboard=False"), SLURM_JOB_ID="3") == os.uname().nodename + "\n"
+    assert (
+        machine.must("python", "-c", program.format("num_cpus=1, include_dashboard=False"), SLURM_JOB_ID="3")
+        == os.uname().nodename + "\n"
+    )
 
 
-# The page's commands, with the flags that keep a node small and on free ports. Slurm's commands describe a job with one node.
+# The page's commands, with the flags that keep a node small and on free ports. Slurm's commands describe a job with one
+# node.
 STAND_INS = f"""
 ray() {{
     case "$*" in
@@ -152,12 +202,16 @@ SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
 
 @pytest.mark.extended
 def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
-    blocks = re.findall(r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL)
+    blocks = re.findall(
+        r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL
+    )
     script = "".join(blocks).replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
     script = script.replace("10.0.0.1:6379", "$(sed -n \"s/.*--address='\\(.*\\)'.*/\\1/p\" banner)")
     assert "6379" not in script
     for name in ("script.py", "train.py"):
-        (machine.home / name).write_text("import ray\nray.init()\nprint(ray.get(ray.remote(lambda: 'nodes:').remote()), len(ray.nodes()))\n")
+        (machine.home / name).write_text(
+            "import ray\nray.init()\nprint(ray.get(ray.remote(lambda: 'nodes:').remote()), len(ray.nodes()))\n"
+        )
     (machine.home / "venv" / "bin" / "mobula").symlink_to(binary)
     output = machine.bash(STAND_INS + script)
     assert re.findall(r"nodes: (\d)", output) == ["2", "1"] and "<lambda>" in output and "Stopped 2 nodes." in output
@@ -167,7 +221,9 @@ def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
     echo = machine.home / "echo"
     echo.write_text('#!/bin/sh\necho "$MOBULA_PYTHON $*"\n')
     echo.chmod(0o755)
-    assert machine.must("serve", "status", MOBULA_BINARY=str(echo)) == f"{machine.home}/venv/bin/python ray serve status\n"
+    assert (
+        machine.must("serve", "status", MOBULA_BINARY=str(echo)) == f"{machine.home}/venv/bin/python ray serve status\n"
+    )
 
 
 def add_ray(machine: Machine, version: str = "2.57.1") -> None:
@@ -202,11 +258,14 @@ WHOSE = "from ray import air; print(air.__name__)"
         ("2.40.0", "", "mobula.ray.air", "2.40.0 is installed"),
     ],
 )
-def test_driver_and_workers_get_the_chosen_libraries(machine: Machine, version: str, libraries: str, module: str, line: str) -> None:
+def test_driver_and_workers_get_the_chosen_libraries(
+    machine: Machine, version: str, libraries: str, module: str, line: str
+) -> None:
     add_ray(machine, version)
     program = """
 import importlib.metadata, sys, ray
-look = lambda: (ray.air.__name__, ray.__version__, importlib.metadata.version("ray"), ray.__commit__, "ray.air" in sys.modules)
+look = lambda: (ray.air.__name__, ray.__version__, importlib.metadata.version("ray"), ray.__commit__,
+    "ray.air" in sys.modules)
 ray.init(num_cpus=1, include_dashboard=False)
 assert ray.get(ray.remote(look).remote()) == look()
 print(*look())
@@ -222,9 +281,15 @@ def test_precedence_of_the_choices(machine: Machine) -> None:
     child = f"import subprocess; subprocess.run(['python', '-c', {WHOSE!r}])"
     assert machine.must("python", "-m", "mobula.ray", "-c", child) == "mobula.ray.air\n"
     assert machine.must("python", "-m", "mobula.ray", "-c", WHOSE, MOBULA_RAY_LIBRARIES="ray") == "ray.air\n"
-    assert machine.must("python", "-m", "mobula.ray", "--libraries=mobula", "-c", child, MOBULA_RAY_LIBRARIES="ray") == "mobula.ray.air\n"
+    assert (
+        machine.must("python", "-m", "mobula.ray", "--libraries=mobula", "-c", child, MOBULA_RAY_LIBRARIES="ray")
+        == "mobula.ray.air\n"
+    )
     assert machine.must("python", "-c", "import mobula.air; " + WHOSE) == "mobula.ray.air\n"
-    assert machine.must("python", "-c", WHOSE + "; import ray; assert not hasattr(ray, 'serve')", MOBULA_RAY="1") == "ray.air\n"
+    assert (
+        machine.must("python", "-c", WHOSE + "; import ray; assert not hasattr(ray, 'serve')", MOBULA_RAY="1")
+        == "ray.air\n"
+    )
     assert "must be mobula or ray" in machine.run("python", "-c", WHOSE, MOBULA_RAY_LIBRARIES="both").stderr
     (machine.home / "ray.py").write_text("print('a ray tracer')")
     assert machine.must("python", "-c", "import ray") == "a ray tracer\n"
@@ -236,7 +301,10 @@ def test_variable_selects_ray_itself(machine: Machine) -> None:
     add_ray(machine)
     assert machine.must("ray", MOBULA_RAY="0") == "the command of Ray\n"
     for path in ("", f"{mobula.__path__[0]}/ray/_path", str(PROJECT / "src")):
-        assert machine.must("python", "-c", "import ray; print(ray.__file__)", MOBULA_RAY="0", PYTHONPATH=path) == f"{machine.site}/ray/__init__.py\n"
+        assert (
+            machine.must("python", "-c", "import ray; print(ray.__file__)", MOBULA_RAY="0", PYTHONPATH=path)
+            == f"{machine.site}/ray/__init__.py\n"
+        )
 
 
 @pytest.mark.extended
@@ -257,7 +325,8 @@ import sys
 from importlib import metadata, util
 assert util.find_spec("ray").submodule_search_locations
 assert not list(metadata.distributions(name="ray", path=sys.path[:]))
-print(metadata.version("ray"), *(package.version for package in metadata.distributions() if package.name == "ray"), "mobula" in sys.modules)
+print(metadata.version("ray"), *(package.version for package in metadata.distributions() if package.name == "ray"),
+    "mobula" in sys.modules)
 """
     assert machine.must("python", "-c", program) == "2.60.0 2.60.0 False\n"
 

@@ -73,7 +73,11 @@ def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, mon
     async def gather() -> list[bytes]:
         return list(await asyncio.gather(*refs[200:]))
 
-    assert asyncio.run(gather()) == [future.result() for future in [ref.future() for ref in refs[200:]]] == list(images(300))[200:]
+    assert (
+        asyncio.run(gather())
+        == [future.result() for future in [ref.future() for ref in refs[200:]]]
+        == list(images(300))[200:]
+    )
     assert sum(ref._session.has_value(ref._id) for ref in refs) < 150
 
 
@@ -89,7 +93,9 @@ def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, mo
 
 
 @pytest.mark.extended
-def test_a_wait_for_the_worker_limit_prints_its_flag(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_wait_for_the_worker_limit_prints_its_flag(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setenv("MOBULA_MAX_WORKERS", "1")
     mobula.init(num_cpus=1, log_to_driver=False)
     first: Any = mobula.remote(Camera).remote()
@@ -124,7 +130,9 @@ def keep_five_gigabytes(kind: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind: str) -> None:
     program = f"import endurance.test_node_limits as t; t.keep_five_gigabytes({kind!r})"
-    driver, node = map(int, subprocess.check_output([sys.executable, "-c", program], cwd=Path(__file__).parents[1]).split())
+    driver, node = map(
+        int, subprocess.check_output([sys.executable, "-c", program], cwd=Path(__file__).parents[1]).split()
+    )
     print(f"{kind}: the driver used {driver} MB, and the node {node} MB with its store")
     assert driver < 800
     assert node < 2200

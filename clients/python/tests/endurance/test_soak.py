@@ -1,7 +1,7 @@
 """A day's mixed work, over and over: what nobody holds any more costs nothing, in the driver, the node or the workers.
 
-The short form asserts what is exact: no object, template, process or descriptor is left of any round. With MOBULA_SOAK, a number of rounds, memory is
-watched as well.
+The short form asserts what is exact: no object, template, process or descriptor is left of any round. With MOBULA_SOAK,
+a number of rounds, memory is watched as well.
 """
 
 from __future__ import annotations
@@ -183,9 +183,16 @@ def test_nothing_is_left_of_a_days_work(keeper: Any) -> None:
     templates = len(session().registry._templates)
     work(3)
     eventually(lambda: _left() == _KEPT, "that only the keeper and the code of this module are left")
-    eventually(lambda: len(session().registry._templates) <= templates, "that no more templates are registered than before")
-    eventually(lambda: _descriptors(os.getpid()) <= open_before[0] + 2, "that the driver has no more descriptors than before")
-    eventually(lambda: _descriptors(node) <= open_before[1] + 2 * os.cpu_count(), "that the node has no more descriptors than before")  # type: ignore[operator]
+    eventually(
+        lambda: len(session().registry._templates) <= templates, "that no more templates are registered than before"
+    )
+    eventually(
+        lambda: _descriptors(os.getpid()) <= open_before[0] + 2, "that the driver has no more descriptors than before"
+    )
+    eventually(
+        lambda: _descriptors(node) <= open_before[1] + 2 * os.cpu_count(),
+        "that the node has no more descriptors than before",
+    )  # type: ignore[operator]
     if not _ROUNDS:
         return
     work(_ROUNDS // 2)

@@ -1,4 +1,7 @@
-"""Mobula works in a gVisor sandbox, whose /proc and system calls differ from those of Linux. The tests need root, and runsc on PATH."""
+"""Mobula works in a gVisor sandbox, whose /proc and system calls differ from those of Linux.
+
+The tests need root, and runsc on PATH.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +14,22 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.skipif(not shutil.which("runsc"), reason="runsc is not on PATH")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not shutil.which("runsc"), reason="runsc is not on PATH"),
+]
 
 
 @pytest.mark.usefixtures("binary")
-@pytest.mark.parametrize("program", sorted(Path(__file__).with_name("programs").glob("*.py")), ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "program", sorted(Path(__file__).with_name("programs").glob("*.py")), ids=lambda path: path.stem
+)
 def test_program_runs_in_the_sandbox(program: Path) -> None:
     with tempfile.TemporaryDirectory() as state:
         command = ["runsc", f"--root={state}", "--network=none", "--ignore-cgroups", "do", sys.executable, str(program)]
         variables = {name: value for name, value in os.environ.items() if name != "MOBULA_PRELOAD"}
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=800, env=variables)
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=800, env=variables
+        )
     assert (done.returncode, done.stdout.splitlines()[-1:]) == (0, ["ok"]), done.stdout + done.stderr

@@ -19,7 +19,9 @@ def test_nodes_that_listen_on_their_own_names_can_be_reached(hosts):
     join = banner.splitlines()[-1]
     assert "advertises 10.77.0.2:6380" in member.must(f"{join} --detach --cpus 1 --listen member")
     assert head.must(f"MOBULA_ADDRESS=head:6380 {_TASK}").strip() == "member"
-    assert "other machines cannot reach" in head.must(f"{join.replace(head.address, 'head')} --detach --cpus 0 --dir second")
+    assert "other machines cannot reach" in head.must(
+        f"{join.replace(head.address, 'head')} --detach --cpus 0 --dir second"
+    )
 
 
 @pytest.mark.parametrize("role", ["", "--control"])
@@ -44,11 +46,19 @@ def test_servers_return_at_new_addresses(hosts):
     third.must(as_server)
     member.must(f"{join} --detach --cpus 1")
     # Each move needs the vote of the server that has moved before it.
-    for host, command in ((third, as_server), (first, "mobula up --detach --cpus 0 --listen first"), (second, as_server)):
+    for host, command in (
+        (third, as_server),
+        (first, "mobula up --detach --cpus 0 --listen first"),
+        (second, as_server),
+    ):
         host.power_off()
         host.address += "0"
         host.power_on()
         assert host.address in host.must(command)
         row = [f"{host.address}:6380", "voting"]
-        eventually(lambda row=row: row in [line.split()[1:3] for line in member.run("mobula controlplane servers").stdout.splitlines()])
+        eventually(
+            lambda row=row: (
+                row in [line.split()[1:3] for line in member.run("mobula controlplane servers").stdout.splitlines()]
+            )
+        )
         assert host.must(_TASK).strip() == "member"

@@ -18,8 +18,14 @@ def test_hosts_share_only_one_directory(hosts):
     one = hosts.add("one")
     two = hosts.add("two", environment="/home/team/venv")
     one.must(f"touch file /tmp/file /dev/shm/file {hosts.shared}/file")
-    assert two.run(f"ls file /tmp/file /dev/shm/file {one.path('file')} {hosts.shared}/file").stdout.split() == [f"{hosts.shared}/file"]
-    assert two.must("hostname; whoami; python -c 'import mobula, sys; print(sys.prefix)'").split() == ["two", "team", "/home/team/venv"]
+    assert two.run(f"ls file /tmp/file /dev/shm/file {one.path('file')} {hosts.shared}/file").stdout.split() == [
+        f"{hosts.shared}/file"
+    ]
+    assert two.must("hostname; whoami; python -c 'import mobula, sys; print(sys.prefix)'").split() == [
+        "two",
+        "team",
+        "/home/team/venv",
+    ]
     assert two.must("ip route").split()[0] == "10.77.0.0/24"
 
 

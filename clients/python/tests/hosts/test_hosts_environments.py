@@ -25,7 +25,9 @@ def start(hosts, variables=""):
     head = hosts.add("head")
     member = hosts.add("member", environment=VENV)
     path = f"PATH=$PATH:{hosts.shared}"
-    join = head.must(f"mkdir start; cd start; {path} mobula up --detach --listen {head.address} --cpus 0").splitlines()[-1]
+    join = head.must(f"mkdir start; cd start; {path} mobula up --detach --listen {head.address} --cpus 0").splitlines()[
+        -1
+    ]
     member.must(f"{path} {variables} {join} --detach --cpus 2")
     return head, member
 
@@ -57,7 +59,8 @@ def test_a_durable_actor_restarts_with_another_interpreter(hosts):
     head, member = start(hosts)
     program = """
 import mobula, sys
-@mobula.remote(name="kept", namespace="test", lifetime="detached", get_if_exists=True, max_restarts=-1, max_task_retries=-1, num_cpus=0)
+@mobula.remote(name="kept", namespace="test", lifetime="detached", get_if_exists=True, max_restarts=-1,
+    max_task_retries=-1, num_cpus=0)
 class Kept:
     def prefix(self): return sys.prefix
 mobula.get(Kept.remote().prefix.remote())
@@ -70,9 +73,12 @@ mobula.get(Kept.remote().prefix.remote())
 
 def test_tasks_and_entrypoints_get_scratch_directories(hosts):
     head, member = start(hosts)
-    task = """python -c 'import mobula, os; print(mobula.get(mobula.remote(lambda: os.popen("echo > token; pwd").read()).remote()))'"""
+    task = """python -c 'import mobula, os; \
+print(mobula.get(mobula.remote(lambda: os.popen("echo > token; pwd").read()).remote()))'"""
     for command in (task, REMOTE + task, "mobula submit --entrypoint-num-cpus 1 -- sh -c 'echo > token; pwd'"):
-        (scratch,) = [member.path(line) for line in head.must(f"cd start; {command}").splitlines() if line.startswith("/")]
+        (scratch,) = [
+            member.path(line) for line in head.must(f"cd start; {command}").splitlines() if line.startswith("/")
+        ]
         eventually(lambda scratch=scratch: not scratch.exists(), f"the removal of {scratch}")
     member.must("mobula status")
 
@@ -109,13 +115,20 @@ def test_libraries_read_the_members_copy_and_never_write_to_it(hosts, driver):
 
     head, member = start(hosts)
     head.write("project/main.py" if driver == "remote" else "project/src/main.py", LIBRARIES)
-    head.write("project/helper.py" if driver == "remote" else "project/src/helper.py", "def double(row): return {'price': 2 * row['price']}")
+    head.write(
+        "project/helper.py" if driver == "remote" else "project/src/helper.py",
+        "def double(row): return {'price': 2 * row['price']}",
+    )
     head.write("project/prices.csv", "price\n1\n2\n")
     member.write("project/prices.csv", "price\n8\n9\n")  # An old checkout must not be used.
     member.write("project/src/helper.py", "def double(row): return row")
     head.must("mkdir -p project/table/year=2024")
     pandas.DataFrame({"price": [1, 2]}).to_parquet(head.path("project/table/year=2024/part.parquet"))
-    command = {"local": "python src/", "submitted": "mobula submit --working-dir . -- python src/", "remote": f"{REMOTE} python "}[driver]
+    command = {
+        "local": "python src/",
+        "submitted": "mobula submit --working-dir . -- python src/",
+        "remote": f"{REMOTE} python ",
+    }[driver]
     said = head.must(f"cd project; {command}main.py {driver} 2>&1")
     for output in ("out", "runs"):
         assert bool(re.search(rf"/{output}\S* is in the job's temporary directory", said)) == (driver == "submitted")
@@ -145,7 +158,8 @@ PACKAGES = """
 import importlib.util, os, sys, mobula
 def found():
     import shop
-    return [name for name in ("helper", "locked", "optional", "added", "pytest") if importlib.util.find_spec(name)], os.path.exists(".env")
+    return [name for name in ("helper", "locked", "optional", "added", "pytest")
+        if importlib.util.find_spec(name)], os.path.exists(".env")
 print(*mobula.get(mobula.remote(runtime_env={"uv": sys.argv[1:]})(found).remote()))
 """
 
@@ -153,9 +167,21 @@ print(*mobula.get(mobula.remote(runtime_env={"uv": sys.argv[1:]})(found).remote(
 def test_workers_get_the_locked_packages_of_uv_run(hosts):
     shutil.copy(ROOT / ".bin/uv", hosts.shared)
     head, _ = start(hosts)
-    for name, text in {"pyproject.toml": PROJECT, "main.py": PACKAGES, "helper.py": "", "src/shop/__init__.py": "", ".env": ""}.items():
+    for name, text in {
+        "pyproject.toml": PROJECT,
+        "main.py": PACKAGES,
+        "helper.py": "",
+        "src/shop/__init__.py": "",
+        ".env": "",
+    }.items():
         head.write(f"project/{name}", text)
-    wheel(head.path("."), "mobula", "0.1", f"import site; site.addsitedir('/opt/mobula/lib/python{VERSION}/site-packages')", suffix=".pth")
+    wheel(
+        head.path("."),
+        "mobula",
+        "0.1",
+        f"import site; site.addsitedir('/opt/mobula/lib/python{VERSION}/site-packages')",
+        suffix=".pth",
+    )
     wheel(head.path("project"), "locked", "1.0", "")
     wheel(head.path("project"), "optional", "1.0", "")
     inside, shared = (wheel(place, "added", "1.0", "") for place in (head.path("project"), hosts.shared))
@@ -168,4 +194,6 @@ def test_workers_get_the_locked_packages_of_uv_run(hosts):
         "rm .env; mobula submit --working-dir . -- uv run main.py": [],
         "echo uv.lock > .gitignore; uv run main.py": [],
     }.items():
-        assert f"{['helper', 'locked', *more]} False" in head.must(f"PATH=$PATH:{hosts.shared}; cd project; {command}"), command
+        assert f"{['helper', 'locked', *more]} False" in head.must(
+            f"PATH=$PATH:{hosts.shared}; cd project; {command}"
+        ), command

@@ -6,7 +6,8 @@ from support.eventually import eventually
 pytestmark = pytest.mark.slow
 
 _FLAGS = "--detach --dir /tmp/node --metrics-port 9000"
-_SCRAPE = """python -c 'import urllib.request as u; print(u.urlopen("http://127.0.0.1:9000/metrics", timeout=5).read().decode())'"""
+_SCRAPE = """python -c 'import urllib.request as u; \
+print(u.urlopen("http://127.0.0.1:9000/metrics", timeout=5).read().decode())'"""
 _PROGRAM = """
 import sys, time, mobula
 
@@ -41,7 +42,12 @@ def _start_driver(host, actors=1):
 
 
 def _await_metric(host, kind, value):
-    eventually(lambda: [line.split()[-1] for line in host.run(_SCRAPE).stdout.splitlines() if f'Kind="{kind}"' in line] == [str(value)])
+    eventually(
+        lambda: (
+            [line.split()[-1] for line in host.run(_SCRAPE).stdout.splitlines() if f'Kind="{kind}"' in line]
+            == [str(value)]
+        )
+    )
 
 
 def test_a_firewall_that_closes_later_is_reported_until_it_opens(hosts):

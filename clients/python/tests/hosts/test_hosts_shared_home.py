@@ -18,7 +18,9 @@ def test_each_host_has_its_own_default_node(hosts, old_data):
         head.must(f"{home} mobula up --detach --dir {cache}; mobula down; rm {cache}/host")
     join = head.must(f"{home} mobula up --detach --cpus 0 --listen 10.77.0.1").splitlines()[-1]
     member.must(f"{home} {join} --detach --cpus 0")
-    assert head.must(f"{home} mobula address; {_DIRECTORY}").split() == [cache if old_data else f"{cache}/host-head"] * 2
+    assert (
+        head.must(f"{home} mobula address; {_DIRECTORY}").split() == [cache if old_data else f"{cache}/host-head"] * 2
+    )
     by_command, by_python = member.must(f"{home} mobula address; {_DIRECTORY}").split()
     assert by_command == by_python and by_command.startswith(f"{cache}/host-")
     member.must(f"{home} mobula down; mobula down")
@@ -29,7 +31,8 @@ def test_down_signals_no_process_of_another_host_or_boot(hosts):
     one = hosts.add("one")
     two = hosts.add("two")
     node = hosts.shared / "node"
-    start = f"mobula up --detach --dir {node}; rm {node}/api.sock"  # On a network file system, the socket of another host does not answer.
+    # On a network file system, the socket of another host does not answer.
+    start = f"mobula up --detach --dir {node}; rm {node}/api.sock"
     bystander = f"sleep 600 >/dev/null 2>&1 & echo $! >{node}/pid"
     down = f"mobula down --address {node} --force --timeout 1s"
     sleeps = f"grep -q sleeping /proc/$(cat {node}/pid)/status"

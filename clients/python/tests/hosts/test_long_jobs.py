@@ -1,4 +1,7 @@
-"""Submissions on three servers with a lease of ten seconds, under partitions and power cuts. ``make long-jobs-test`` runs them."""
+"""Submissions on three servers with a lease of ten seconds, under partitions and power cuts.
+
+``make long-jobs-test`` runs them.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,12 @@ class Cluster:
     def alive(self) -> dict[str, Host]:
         """Returns the hosts of the live nodes, by the ids of the nodes."""
         nodes = [node for node in json.loads(self.ask("list nodes --json"))["nodes"] if node["state"] == "alive"]
-        return {node["node_id"]: host for node in nodes for host in self._commands if node["address"].startswith(f"{host.address}:")}
+        return {
+            node["node_id"]: host
+            for node in nodes
+            for host in self._commands
+            if node["address"].startswith(f"{host.address}:")
+        }
 
     def finish(self) -> Any:
         wait(lambda: self.details()["end_time"], "the end of the submission")
@@ -98,11 +106,16 @@ until test -e finish; do sleep 0.5; done
 
 def submit_locking(hosts: Hosts, server: Host, flags: str) -> None:
     server.write("project/run.sh", _LOCKING)
-    server.must(f"mobula submit --no-wait --submission-id job --working-dir project {flags} -- sh run.sh {hosts.shared}")
+    server.must(
+        f"mobula submit --no-wait --submission-id job --working-dir project {flags} -- sh run.sh {hosts.shared}"
+    )
 
 
 def await_attempt(cluster: Cluster, attempt: int) -> tuple[Host, Host]:
-    """Waits until that attempt or a later one runs under a live owner. Returns the hosts of the owner and of the entrypoint."""
+    """Waits until that attempt or a later one runs under a live owner.
+
+    Returns the hosts of the owner and of the entrypoint.
+    """
 
     def find() -> tuple[Host, Host] | None:
         details = cluster.details()
@@ -120,7 +133,9 @@ def await_takeover(cluster: Cluster, old: Host) -> None:
     wait(lambda: await_attempt(cluster, 1)[0] is not old, "another owner")
 
 
-@pytest.mark.parametrize(("seed", "flags"), [(1, ""), (2, _ON_A_MEMBER), (3, _ON_A_MEMBER)], ids=["server", "member", "member again"])
+@pytest.mark.parametrize(
+    ("seed", "flags"), [(1, ""), (2, _ON_A_MEMBER), (3, _ON_A_MEMBER)], ids=["server", "member", "member again"]
+)
 def test_two_attempts_never_run_at_once(hosts, seed, flags):
     cluster = Cluster(hosts, members=2 if flags else 0)
     chance = random.Random(seed)
@@ -184,7 +199,8 @@ def square(row):
     return {"id": row["id"], "square": row["id"] ** 2}
 
 mobula.data.DataContext.get_current().checkpoint_config = CheckpointConfig("id", f"{shared}/checkpoint")
-mobula.data.read_parquet(f"{shared}/in", override_num_blocks=int(sys.argv[2])).map(square).write_parquet(f"{shared}/out")
+read = mobula.data.read_parquet(f"{shared}/in", override_num_blocks=int(sys.argv[2]))
+read.map(square).write_parquet(f"{shared}/out")
 """
 
 
@@ -202,12 +218,18 @@ def test_a_pipeline_has_the_right_output_although_each_host_loses_power(hosts):
     def advance(rows: int) -> None:
         before = len(list(shared.glob("checkpoint/*/*.record")))
         (shared / "allowed").write_text(str(rows))
-        wait(lambda: len(list(shared.glob("checkpoint/*/*.record"))) > before or cluster.details()["end_time"], "the next commit")
+        wait(
+            lambda: len(list(shared.glob("checkpoint/*/*.record"))) > before or cluster.details()["end_time"],
+            "the next commit",
+        )
         assert not cluster.details()["end_time"], cluster.ask("submission logs job")
 
     (shared / "allowed").write_text("0")
     cluster.servers[0].write("project/main.py", _PIPELINE)
-    cluster.servers[0].must(f"mobula submit --no-wait --submission-id job --max-retries 4 --working-dir project -- python main.py {shared} {_FILES}")
+    cluster.servers[0].must(
+        "mobula submit --no-wait --submission-id job --max-retries 4 --working-dir project -- python main.py "
+        f"{shared} {_FILES}"
+    )
     for turn, host in enumerate([*cluster.servers, *cluster.members], 1):
         advance(total * turn // 5)
         with cluster.without(host, "power"):

@@ -1,4 +1,7 @@
-"""Outages, stalls and restarts of hosts. The clusters have the default lease unless a test says otherwise. ``-s`` shows the times to recover."""
+"""Outages, stalls and restarts of hosts.
+
+The clusters have the default lease unless a test says otherwise. ``-s`` shows the times to recover.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,8 @@ with ThreadPoolExecutor(len(checks)) as pool:
 assert mobula.get(idle.add.remote()) == 2
 """
 
-# Each incarnation holds a lock in the shared directory, so the constructor fails if the previous incarnation still runs.
+# Each incarnation holds a lock in the shared directory, so the constructor fails if the previous incarnation still
+# runs.
 _RESTARTING = """
 import fcntl, socket, sys
 import mobula
@@ -93,7 +97,10 @@ assert mobula.get(actor.host.remote()) == "spare"
 
 def up(head: Host, flags: str = "") -> str:
     """Starts the head, and returns the command that starts a member."""
-    return head.must(f"mobula up --listen {head.address} {_FLAGS} {flags}").splitlines()[-1] + f" {_FLAGS} --resource member=1"
+    return (
+        head.must(f"mobula up --listen {head.address} {_FLAGS} {flags}").splitlines()[-1]
+        + f" {_FLAGS} --resource member=1"
+    )
 
 
 @contextlib.contextmanager
@@ -120,7 +127,9 @@ def states(host: Host) -> list[str]:
     return [node["state"] for node in json.loads(host.run("mobula list nodes --json").stdout or "{}").get("nodes", [])]
 
 
-@pytest.mark.parametrize(("name", "fault"), [("head", "cable"), ("head", "link"), ("member", "link"), ("head", "stall"), ("member", "stall")])
+@pytest.mark.parametrize(
+    ("name", "fault"), [("head", "cable"), ("head", "link"), ("member", "link"), ("head", "stall"), ("member", "stall")]
+)
 def test_actors_survive_twenty_seconds(hosts, name, fault):
     head = hosts.add("head")
     member = hosts.add("member")
@@ -165,7 +174,8 @@ def test_a_refused_connection_does_not_restart_an_actor_that_still_runs(hosts):
         spare = hosts.add("spare")
         spare.must(join)
         member.cable.pull()
-        spare.must(f"ip address add {member.address}/32 dev eth0", root=True)  # It resets the member's connections, as a firewall would.
+        # It resets the member's connections, as a firewall would.
+        spare.must(f"ip address add {member.address}/32 dev eth0", root=True)
         head.must("ip neighbour flush all", root=True)
 
 

@@ -1,4 +1,7 @@
-"""Two random programs on separate hosts. ``make hosts-programs`` runs any range of seeds, also with outages that outlast the lease."""
+"""Two random programs on separate hosts.
+
+``make hosts-programs`` runs any range of seeds, also with outages that outlast the lease.
+"""
 
 import tempfile
 from contextlib import closing
@@ -22,6 +25,9 @@ def test_programs_give_the_results_of_a_sequential_run_despite_outages(binary):
     programs = {seed: generate(seed, ["long_faults", "restart"], HOST_FAULTS) for seed in _SEEDS}
     assert {step.op for steps in programs.values() for step in steps} >= {"cable", "power", "delay"}
     binaries = dict.fromkeys((SERVERS[0], HOME, *SLOTS), binary)
-    with tempfile.TemporaryDirectory(dir="/tmp") as directory, closing(HostCluster(Path(directory), binaries)) as cluster:
+    with (
+        tempfile.TemporaryDirectory(dir="/tmp") as directory,
+        closing(HostCluster(Path(directory), binaries)) as cluster,
+    ):
         for seed, steps in programs.items():
             assert run_round(cluster, f"seed {seed}", steps, last=seed == _SEEDS[-1])["correct"] > 20

@@ -1,7 +1,8 @@
 """What ``import pytest`` finds in the workers of tests.
 
-A worker imports a test module to find its functions and classes. Importing pytest would take longer than starting the node and the worker together.
-Marks and fixtures mean nothing in a worker, so they do nothing here. Any other name imports the real pytest.
+A worker imports a test module to find its functions and classes. Importing pytest would take longer than starting the
+node and the worker together. Marks and fixtures mean nothing in a worker, so they do nothing here. Any other name
+imports the real pytest.
 """
 
 from __future__ import annotations

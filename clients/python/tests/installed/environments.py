@@ -27,23 +27,38 @@ PYTEST = same_versions("pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdi
 
 
 def pins() -> str:
-    """Returns the versions that the libraries' tests use, as constraints, so that a new release of a package cannot fail CI."""
+    """Returns the versions that the libraries' tests use, as constraints, so that a new release of a package cannot
+    fail CI.
+    """
     files = ("requirements-dev.txt", "requirements-libraries.txt", "constraints-libraries.txt")
-    return "\n".join(pin for name in files for pin in re.findall(r"^[\w.-]+==[^#\\\n]+", (PROJECT / name).read_text(), re.MULTILINE))
+    return "\n".join(
+        pin for name in files for pin in re.findall(r"^[\w.-]+==[^#\\\n]+", (PROJECT / name).read_text(), re.MULTILINE)
+    )
 
 
 def run(*command: str | Path, cwd: Path, **variables: str) -> str:
     """Runs a command that must succeed, and returns its output."""
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_XDIST_", "MOBULA_BINARY", "MOBULA_PRELOAD"))}
-    done = subprocess.run(command, cwd=cwd, env=inherited | variables, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    inherited = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith(("PYTEST_XDIST_", "MOBULA_BINARY", "MOBULA_PRELOAD"))
+    }
+    done = subprocess.run(
+        command, cwd=cwd, env=inherited | variables, stdin=subprocess.DEVNULL, capture_output=True, text=True
+    )
     assert done.returncode == 0, f"{command} has failed:\n{done.stdout[-20_000:]}{done.stderr[-8000:]}"
     return done.stdout
 
 
 def copy_project(root: Path) -> Path:
-    """Copies what a build needs if it is given the binary, and returns the copy of the project. A build writes into its source tree."""
+    """Copies what a build needs if it is given the binary, and returns the copy of the project.
+
+    A build writes into its source tree.
+    """
     project = root / "clients" / "python"
-    shutil.copytree(PROJECT, project, ignore=shutil.ignore_patterns("_bin", "*.so", "__pycache__", ".*", "dist", "tests"))
+    shutil.copytree(
+        PROJECT, project, ignore=shutil.ignore_patterns("_bin", "*.so", "__pycache__", ".*", "dist", "tests")
+    )
     for name in ("LICENSE", "cmd/mobula/main.go"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, root / name)
@@ -52,7 +67,18 @@ def copy_project(root: Path) -> Path:
 
 def build_wheel(directory: Path, binary: str, python: str | Path = sys.executable) -> Path:
     """Builds the wheel into a directory."""
-    run(python, "-m", "hatchling", "build", "-t", "wheel", "-d", directory, cwd=copy_project(directory / "source"), MOBULA_BUILD_BINARY=binary)
+    run(
+        python,
+        "-m",
+        "hatchling",
+        "build",
+        "-t",
+        "wheel",
+        "-d",
+        directory,
+        cwd=copy_project(directory / "source"),
+        MOBULA_BUILD_BINARY=binary,
+    )
     (wheel,) = directory.glob("*.whl")
     return wheel
 
@@ -65,7 +91,17 @@ class Environment:
         self.python = directory / "venv" / "bin" / "python"
         (directory / "constraints.txt").write_text(constraints)
         run("uv", "venv", "--quiet", "--python", sys.executable, "venv", cwd=directory)
-        run("uv", "pip", "install", "--python", self.python, "--constraint", "constraints.txt", *requirements, cwd=directory)
+        run(
+            "uv",
+            "pip",
+            "install",
+            "--python",
+            self.python,
+            "--constraint",
+            "constraints.txt",
+            *requirements,
+            cwd=directory,
+        )
 
     def run(self, *arguments: str | Path, **variables: str) -> str:
         """Runs Python as in the activated environment."""
@@ -87,4 +123,12 @@ class Environment:
         flags += ("-q", "-m", "not slow", "-p", "no:cacheprovider", f"--numprocesses={jobs}", "--dist=loadfile")
         if reports := os.environ.get("MOBULA_TEST_REPORTS"):
             flags += (f"--junitxml={reports}/{self.directory.name}",)
-        print(self.run("-m", "pytest", *flags, *(PROJECT / "tests" / path for path in paths), MOBULA_BINARY=str(package / "_bin" / "mobula")))
+        print(
+            self.run(
+                "-m",
+                "pytest",
+                *flags,
+                *(PROJECT / "tests" / path for path in paths),
+                MOBULA_BINARY=str(package / "_bin" / "mobula"),
+            )
+        )

@@ -8,10 +8,15 @@ import pytest
 
 from .environments import PYTEST, Environment, pins
 
-_BASICS = [f"conformance/test_{name}.py" for name in ("actors", "errors", "generators", "objects", "serialization", "state", "tasks", "util")]
+_BASICS = [
+    f"conformance/test_{name}.py"
+    for name in ("actors", "errors", "generators", "objects", "serialization", "state", "tasks", "util")
+]
 
 
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("paths", [pytest.param(_BASICS, id="basics"), pytest.param(["conformance"], id="all", marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "paths", [pytest.param(_BASICS, id="basics"), pytest.param(["conformance"], id="all", marks=pytest.mark.extended)]
+)
 def test_the_wheel_conforms_beside_only_numpy_and_joblib(wheel: Path, tmp_path: Path, paths: list[str]) -> None:
     Environment(tmp_path, wheel, "numpy", "joblib", *PYTEST, constraints=pins()).run_tests(*paths)

@@ -23,7 +23,12 @@ def at(bound: str, ranges: list[str]) -> list[str]:
     """Returns the requirements for one end of each range."""
     if bound == "newest":
         return ranges
-    lowest = [f"{r.name}=={limit.version}" for r in map(Requirement, ranges) for limit in r.specifier if limit.operator == ">="]
+    lowest = [
+        f"{r.name}=={limit.version}"
+        for r in map(Requirement, ranges)
+        for limit in r.specifier
+        if limit.operator == ">="
+    ]
     assert len(lowest) == len(ranges), f"each of {ranges} must declare its lowest version"
     return lowest
 

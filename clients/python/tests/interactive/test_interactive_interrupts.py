@@ -8,7 +8,9 @@ from collections.abc import Iterator
 import pytest
 from support.terminal import Place, Terminal, place
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them")
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them"
+)
 
 
 @pytest.fixture
@@ -32,10 +34,20 @@ _WAITS = {
     "wait": "mobula.wait([slow.remote()])",
     "future": "slow.remote().future().result()",
     "await": "import asyncio\nasync def main(): await slow.remote()\nasyncio.run(main())",
-    "stream": "@mobula.remote\ndef items():\n    print('it began', flush=True); time.sleep(60); yield 1\nfor r in items.remote(): pass",
-    # The first put imports modules. If Ctrl-C arrives while Python's import system handles a KeyError of its own, it prints two tracebacks.
-    "put": "held = [mobula.put(bytearray(5 << 20))]\nprint('it began', flush=True)\nwhile True: held.append(mobula.put(bytearray(5 << 20)))",
-    "pool": "from mobula.util.multiprocessing import Pool\nPool(2).map(lambda x: (print('it began', flush=True), time.sleep(60)), range(4))",
+    "stream": (
+        "@mobula.remote\ndef items():\n    print('it began', flush=True); time.sleep(60); yield 1\n"
+        "for r in items.remote(): pass"
+    ),
+    # The first put imports modules. If Ctrl-C arrives while Python's import system handles a KeyError of its own, it
+    # prints two tracebacks.
+    "put": (
+        "held = [mobula.put(bytearray(5 << 20))]\nprint('it began', flush=True)\nwhile True: "
+        "held.append(mobula.put(bytearray(5 << 20)))"
+    ),
+    "pool": (
+        "from mobula.util.multiprocessing import Pool\nPool(2).map(lambda x: (print('it began', flush=True), "
+        "time.sleep(60)), range(4))"
+    ),
     "as_completed": "from mobula.util import as_completed\nfor x in as_completed([slow.remote(), slow.remote()]): pass",
     "nested": "outer = mobula.remote(lambda: mobula.get(slow.remote()))\nmobula.get(outer.remote())",
 }
@@ -69,7 +81,8 @@ except KeyboardInterrupt:
     print("interrupted")
 mobula.shutdown()
 mobula.init(num_cpus=1)
-print(mobula.get(mobula.put(1)), len([name for name in os.listdir({here.directory!r}) if name.startswith("mobula-node-")]))
+print(mobula.get(mobula.put(1)), len([name for name in os.listdir({here.directory!r})
+    if name.startswith("mobula-node-")]))
 """
     assert here.run("-c", program) == "it began\ninterrupted\n1 1\n"
 

@@ -15,7 +15,9 @@ import pytest
 from support.eventually import eventually
 from support.terminal import SECONDS, Place, place
 
-jupyter_client = pytest.importorskip("jupyter_client", reason="jupyter_client is not installed: pip install jupyter_client ipykernel")
+jupyter_client = pytest.importorskip(
+    "jupyter_client", reason="jupyter_client is not installed: pip install jupyter_client ipykernel"
+)
 pytest.importorskip("ipykernel", reason="ipykernel is not installed: pip install jupyter_client ipykernel")
 
 pytestmark = pytest.mark.check
@@ -39,9 +41,14 @@ class Notebook:
     """Someone who runs cells one after another."""
 
     def __init__(self, here: Place) -> None:
-        self._manager = jupyter_client.KernelManager(kernel_name="python3", transport="ipc", ip=os.path.join(here.directory, "kernel"))
+        self._manager = jupyter_client.KernelManager(
+            kernel_name="python3", transport="ipc", ip=os.path.join(here.directory, "kernel")
+        )
         self._manager.connection_file = os.path.join(here.directory, "kernel.json")
-        self._manager.start_kernel(cwd=here.directory, env={**here.environ, "IPYTHONDIR": here.directory, "JUPYTER_RUNTIME_DIR": here.directory})
+        self._manager.start_kernel(
+            cwd=here.directory,
+            env={**here.environ, "IPYTHONDIR": here.directory, "JUPYTER_RUNTIME_DIR": here.directory},
+        )
         self._client = self._manager.client()
         self._client.start_channels()
         self._client.wait_for_ready(timeout=SECONDS)
@@ -116,13 +123,24 @@ def test_cells_define_call_redefine_and_await(notebook: Notebook) -> None:
     assert run("await f.remote(4)").value == "400"
     assert run("await asyncio.gather(*[f.remote(i) for i in range(3)])").value == "[0, 100, 200]"
     assert run("await asyncio.wait_for(f.remote(1), 60)").value == "100"
-    assert run("@mobula.remote\nclass A:\n    async def v(self):\n        return 'old'\na = A.remote()\nawait a.v.remote()").value == "'old'"
-    again = run("@mobula.remote\nclass A:\n    async def v(self):\n        return 'new'\nb = A.remote()\nawait a.v.remote(), await b.v.remote()")
+    assert (
+        run(
+            "@mobula.remote\nclass A:\n    async def v(self):\n        return 'old'\na = A.remote()\nawait a.v.remote()"
+        ).value
+        == "'old'"
+    )
+    again = run(
+        "@mobula.remote\nclass A:\n    async def v(self):\n        return 'new'\nb = A.remote()\nawait a.v.remote(), "
+        "await b.v.remote()"
+    )
     assert again.value == "('old', 'new')"
     assert re.fullmatch(r"ObjectRef\(\w+\)", run("f.remote(1)").value)
     assert re.fullmatch(r"Actor\(A, \w+\)", run("b").value)
     assert run("f").value == "RemoteFunction(__main__.f)"
-    assert run("@mobula.remote\ndef g():\n    yield 'item'\nasync for ref in g.remote():\n    print(await ref)").out == "item\n"
+    assert (
+        run("@mobula.remote\ndef g():\n    yield 'item'\nasync for ref in g.remote():\n    print(await ref)").out
+        == "item\n"
+    )
 
 
 def test_a_remote_function_keeps_its_helper_until_it_is_defined_again(notebook: Notebook) -> None:
@@ -167,7 +185,10 @@ def test_a_library_updates_one_table(notebook: Notebook, code: str, tmp_path: Pa
     assert kinds[0] == "display_data" and set(kinds[1:]) == {"update_display_data"}
     assert "&lt;b&gt;" in tables[-1] and "<b>" not in tables[-1] and "<td>0.5</td>" in tables[-1]
     if code == _SEARCH:
-        assert all(f"{table.count('TERMINATED')} of 2 trials ended" in table for table in tables) and "2 of 2" in tables[-1]
+        assert (
+            all(f"{table.count('TERMINATED')} of 2 trials ended" in table for table in tables)
+            and "2 of 2" in tables[-1]
+        )
 
 
 def test_what_workers_print_comes_with_the_cell_that_waits(notebook: Notebook) -> None:
@@ -178,10 +199,16 @@ def test_what_workers_print_comes_with_the_cell_that_waits(notebook: Notebook) -
     assert "one" not in second.out
 
 
-@pytest.mark.parametrize("wait", ["mobula.get(r)", "mobula.wait([r])", "mobula.get([r], timeout=50)", "await r", "await asyncio.gather(r, r)"])
+@pytest.mark.parametrize(
+    "wait",
+    ["mobula.get(r)", "mobula.wait([r])", "mobula.get([r], timeout=50)", "await r", "await asyncio.gather(r, r)"],
+)
 def test_an_interrupt_ends_the_cell_that_waits_and_nothing_else(notebook: Notebook, wait: str) -> None:
     run = notebook.run
-    run("@mobula.remote\ndef slow():\n    print('it began', flush=True)\n    while not os.path.exists('go'): time.sleep(0.01)\n    return 'whole'")
+    run(
+        "@mobula.remote\ndef slow():\n    print('it began', flush=True)\n    while not os.path.exists('go'): "
+        "time.sleep(0.01)\n    return 'whole'"
+    )
     cell = run(f"r = slow.remote()\n{wait}", interrupt_at="it began")
     assert cell.error in ("KeyboardInterrupt", "CancelledError")
     assert run("open('go', 'w').close()\nmobula.get(r)").value == "'whole'"
@@ -207,12 +234,18 @@ def test_an_error_shows_the_lines_of_the_cell_where_it_arose(notebook: Notebook)
 def test_a_kernel_that_is_restarted_or_killed_leaves_nothing(here: Place) -> None:
     notebook = Notebook(here)
     try:
-        begin = "import mobula, time\nmobula.init(num_cpus=1)\nr = mobula.remote(lambda: time.sleep(60)).remote()\nmobula.get(mobula.put(1))"
+        begin = (
+            "import mobula, time\nmobula.init(num_cpus=1)\nr = mobula.remote(lambda: time.sleep(60)).remote()\n"
+            "mobula.get(mobula.put(1))"
+        )
         assert notebook.run(begin).value == "1"
         notebook.restart()
         assert notebook.run("mobula").error == "NameError"
         assert notebook.run(begin).value == "1"
-        eventually(lambda: len([name for name in here.left() if name.startswith("mobula-node-")]) == 1, "the removal of the first node")
+        eventually(
+            lambda: len([name for name in here.left() if name.startswith("mobula-node-")]) == 1,
+            "the removal of the first node",
+        )
         notebook.kill()
     finally:
         notebook.close(now=True)

@@ -1,4 +1,7 @@
-"""Programs in all the ways in which people start them, and how they end: with children, with threads, at the very end."""
+"""Programs in all the ways in which people start them, and how they end.
+
+They end with children, with threads, or at the very end.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,9 @@ from collections.abc import Iterator
 import pytest
 from support.terminal import Place, place
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them")
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them"
+)
 
 
 @pytest.fixture
@@ -180,7 +185,8 @@ def test_a_forked_child_is_told_that_it_has_no_session(here: Place) -> None:
         f = mobula.remote(lambda: 1)
         r = f.remote()
         if os.fork() == 0:
-            for use in (lambda: mobula.get(r), lambda: f.remote(), lambda: mobula.put(1), lambda: mobula.wait([r]), lambda: mobula.nodes()):
+            for use in (lambda: mobula.get(r), lambda: f.remote(), lambda: mobula.put(1), lambda: mobula.wait([r]),
+                lambda: mobula.nodes()):
                 try:
                     use()
                 except mobula.exceptions.SessionClosedError as e:
@@ -223,7 +229,8 @@ def test_a_finaliser_that_runs_too_late_is_told_so(here: Place) -> None:
         class Late:
             def __init__(self): self.r = mobula.put(1)
             def __del__(self):
-                for use in (lambda: mobula.get(self.r), lambda: mobula.put(1), lambda: mobula.wait([self.r]), lambda: f.remote(), mobula.init):
+                for use in (lambda: mobula.get(self.r), lambda: mobula.put(1), lambda: mobula.wait([self.r]),
+                    lambda: f.remote(), mobula.init):
                     try:
                         use()
                     except SessionClosedError as e:
@@ -255,7 +262,8 @@ def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> No
             return open(f"/proc/{pid}/task/{thread}/stat").read().rpartition(")")[2].split()[0] == "T"
 
         def freeze():
-            while process.session.queries._watchdog.asked:  # the next warning comes only after the node has answered the last probe
+            # the next warning comes only after the node has answered the last probe
+            while process.session.queries._watchdog.asked:
                 mobula.get(f.remote(0))
             os.kill(pid, signal.SIGSTOP)
             while not all(map(stopped, os.listdir(f"/proc/{pid}/task"))):

@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 from support.terminal import Place, Terminal, place
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them")
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them"
+)
 
 _NEW = sys.version_info >= (3, 13)
 
@@ -57,8 +59,12 @@ def test_functions_and_actors_are_redefined_and_a_get_is_interrupted(here: Place
         p.run("b = A.remote(); print('actors', mobula.get([a.v.remote(), b.v.remote()]))", r"actors \['old', 'new'\]")
         p.run("a; f; A", r"Actor\(A, \w+\)\s+RemoteFunction\(__main__.f\)\s+ActorClass\(A\)")
         p.run(f"done = {done!r}")
-        p.run("@mobula.remote\ndef slow():\n    print('it began', flush=True)\n    while not os.path.exists(done): time.sleep(0.01)\n    return 8\n")
-        t.type("ref = slow.remote(); mobula.get(ref)\n")  # In one line, so that the task cannot print while the prompt waits.
+        p.run(
+            "@mobula.remote\ndef slow():\n    print('it began', flush=True)\n    while not os.path.exists(done): "
+            "time.sleep(0.01)\n    return 8\n"
+        )
+        # In one line, so that the task cannot print while the prompt waits.
+        t.type("ref = slow.remote(); mobula.get(ref)\n")
         t.expect("it began")
         t.interrupt()
         t.expect("KeyboardInterrupt")
@@ -66,7 +72,10 @@ def test_functions_and_actors_are_redefined_and_a_get_is_interrupted(here: Place
         Path(done).touch()
         p.run("print('after it', mobula.get(ref))", "after it 8")
         p.run("@mobula.remote\ndef bad(d):\n    return d['k']\n")
-        p.run("mobula.get(bad.remote({}))", r"RayTaskError\(KeyError\): mobula::bad\(\) \(pid=\d+\)\n  File .*in bad\n(.*\n)?KeyError: 'k'")
+        p.run(
+            "mobula.get(bad.remote({}))",
+            r"RayTaskError\(KeyError\): mobula::bad\(\) \(pid=\d+\)\n  File .*in bad\n(.*\n)?KeyError: 'k'",
+        )
         t.type("exit()\n")
         assert t.wait() == 0
     assert t.text.count("Traceback") == 2
@@ -79,7 +88,10 @@ def test_what_workers_print_comes_above_the_prompt_with_what_is_typed_there(here
         p = Prompt(t, r">>> $")
         go = os.path.join(here.directory, "go")
         p.run("import mobula, os, time; _ = mobula.init(num_cpus=1)")
-        p.run(f"f = mobula.remote(lambda: ([time.sleep(0.01) for _ in iter(lambda: os.path.exists({go!r}), True)], print('hello', 'you')))")
+        p.run(
+            f"f = mobula.remote(lambda: ([time.sleep(0.01) for _ in iter(lambda: os.path.exists({go!r}), True)], "
+            "print('hello', 'you')))"
+        )
         p.run("r = f.remote()")
         t.type("answer = 20 + 2")
         t.expect(r"answer = 20 \+ 2$")
@@ -92,7 +104,9 @@ def test_what_workers_print_comes_above_the_prompt_with_what_is_typed_there(here
 
 
 @pytest.mark.extended
-@pytest.mark.skipif(importlib.util.find_spec("IPython") is None, reason="IPython is not installed: pip install ipykernel")
+@pytest.mark.skipif(
+    importlib.util.find_spec("IPython") is None, reason="IPython is not installed: pip install ipykernel"
+)
 def test_ipython_redefines_awaits_and_interrupts(here: Place) -> None:
     with Terminal([sys.executable, "-m", "IPython", "--no-banner", "--no-confirm-exit", "--simple-prompt"], here) as t:
         p = Prompt(t, r"In \[\d+\]: $")
@@ -131,7 +145,9 @@ def test_a_traceback_gets_the_lines_that_only_this_process_knows() -> None:
     linecache.cache["<cell 7>"] = (0, None, source, "<cell 7>")
     try:
         bare = 'mobula::f()\n  File "<cell 7>", line 2, in f\nZeroDivisionError: no'
-        assert with_lines(bare) == 'mobula::f()\n  File "<cell 7>", line 2, in f\n    return 1 / 0\nZeroDivisionError: no'
+        assert (
+            with_lines(bare) == 'mobula::f()\n  File "<cell 7>", line 2, in f\n    return 1 / 0\nZeroDivisionError: no'
+        )
         assert with_lines(with_lines(bare)) == with_lines(bare)
         unknown = bare.replace("cell 7", "cell 8")
         assert with_lines(unknown) == unknown

@@ -67,7 +67,10 @@ def exports(table):
 
 
 def options(table):
-    """Returns the options that need an entry, by owner. An inherited option belongs to the public base class that has it."""
+    """Returns the options that need an entry, by owner.
+
+    An inherited option belongs to the public base class that has it.
+    """
     packages = tuple(f"{package}." for package in table.packages.split())
     public = exports(table)
     found = defaultdict(list)
@@ -141,7 +144,11 @@ def _is_hook(function):
 def _parameters(function, may_ignore=False):
     """Returns the parameters that need an entry. A method that overrides another may ignore required parameters."""
     node = _definition(function)
-    read = {name.id for name in ast.walk(node) if isinstance(name, ast.Name) and isinstance(name.ctx, ast.Load)} if node else None
+    read = (
+        {name.id for name in ast.walk(node) if isinstance(name, ast.Name) and isinstance(name.ctx, ast.Load)}
+        if node
+        else None
+    )
     found = []
     for name, parameter in inspect.signature(function).parameters.items():
         if parameter.kind is parameter.VAR_KEYWORD:
@@ -156,7 +163,9 @@ def _parameters(function, may_ignore=False):
 def missing(table):
     """Returns the options without an entry, by owner."""
     listed = {(owner, option) for owner, option, _ in rows(table)}
-    lacking = {owner: [name for name in names if (owner, name) not in listed] for owner, names in options(table).items()}
+    lacking = {
+        owner: [name for name in names if (owner, name) not in listed] for owner, names in options(table).items()
+    }
     return {owner: names for owner, names in lacking.items() if names}
 
 
@@ -192,11 +201,14 @@ def _top_level(file):
 
 @functools.cache
 def mentions(test, folder=TESTS):
-    """Returns the words in the code of a test and of the helpers and tables that it uses, or None if there is no such test.
+    """Returns the words in the code of a test and of the helpers and tables that it uses, or None if there is no such
+    test.
 
     Comments, docstrings and the name of the test do not count.
     """
-    files = [file for file in folder.rglob("test_*.py") if f"def {test}(" in file.read_text() and test in _top_level(file)]
+    files = [
+        file for file in folder.rglob("test_*.py") if f"def {test}(" in file.read_text() and test in _top_level(file)
+    ]
     if not test.startswith("test_") or not files:
         return None
     words = set()

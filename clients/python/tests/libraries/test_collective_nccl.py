@@ -25,7 +25,9 @@ class Rank:
         self.torch = torch
         self.opened = 0
         self.real = torch.distributed.ProcessGroupNCCL
-        torch.distributed.ProcessGroupNCCL = mock.Mock(side_effect=self.gloo, Options=self.real.Options, __name__=self.real.__name__)
+        torch.distributed.ProcessGroupNCCL = mock.Mock(
+            side_effect=self.gloo, Options=self.real.Options, __name__=self.real.__name__
+        )
         collective._nccl.DEVICE_TYPE = "cpu"
 
     def gloo(self, store, rank, size, options, *device):
@@ -58,7 +60,9 @@ def test_every_operation_agrees_with_numpy(ranks):
         collective.init_collective_group(SIZE, rank, "NCCL", "model")
         random = np.random.default_rng(1)
         for op, model in [*MODEL.items()] * 3:
-            data = random.integers(-9, 9, (SIZE, SIZE, random.integers(1, 50))).astype(random.choice(["int64", "float32"]))
+            data = random.integers(-9, 9, (SIZE, SIZE, random.integers(1, 50))).astype(
+                random.choice(["int64", "float32"])
+            )
             root = int(random.integers(SIZE))
             reduced = model(data, axis=0)
             collective.allreduce(tensor := torch.tensor(data[rank]), "model", op)

@@ -13,7 +13,9 @@ from mobula import data, rl, serve, tune
 def first_devices(binary, monkeypatch):
     def read():
         """Returns the variable as the kernel gave it to the interpreter."""
-        variables = dict(entry.partition("=")[::2] for entry in Path(f"{PROC}/self/environ").read_text(errors="replace").split("\0"))
+        variables = dict(
+            entry.partition("=")[::2] for entry in Path(f"{PROC}/self/environ").read_text(errors="replace").split("\0")
+        )
         assert [variables["CUDA_VISIBLE_DEVICES"]] == mobula.get_gpu_ids()
         return variables["CUDA_VISIBLE_DEVICES"]
 
@@ -30,7 +32,9 @@ def test_data(first_devices):
 
 def test_tune(first_devices, tmp_path):
     trial = tune.with_resources(lambda config: {"device": first_devices()}, {"gpu": 1})
-    results = tune.Tuner(trial, tune_config=tune.TuneConfig(num_samples=2), run_config=tune.RunConfig(storage_path=str(tmp_path))).fit()
+    results = tune.Tuner(
+        trial, tune_config=tune.TuneConfig(num_samples=2), run_config=tune.RunConfig(storage_path=str(tmp_path))
+    ).fit()
     assert len(results) == 2 and {result.metrics["device"] for result in results} <= {"5", "7"}
 
 
@@ -48,8 +52,12 @@ def test_serve(first_devices):
 
 
 def test_rl(first_devices):
-    algorithm = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=2, num_gpus_per_env_runner=1).build()
+    algorithm = (
+        rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=2, num_gpus_per_env_runner=1).build()
+    )
     try:
-        assert set(algorithm.env_runner_group.foreach_env_runner(lambda _: first_devices(), local_env_runner=False)) == {"5", "7"}
+        assert set(
+            algorithm.env_runner_group.foreach_env_runner(lambda _: first_devices(), local_env_runner=False)
+        ) == {"5", "7"}
     finally:
         algorithm.stop()

@@ -1,4 +1,7 @@
-"""No option, config key or hook of Data, Tune, Train or RL is accepted and then ignored. mobula/_options has the table."""
+"""No option, config key or hook of Data, Tune, Train or RL is accepted and then ignored.
+
+mobula/_options has the table.
+"""
 
 import string
 import subprocess
@@ -118,12 +121,19 @@ def test_the_checks_find_each_kind_of_mistake(tmp_path, monkeypatch, request):
         packages="mobula.sample",
         config_keys=lambda: {"Sink": ["key"]},
         entries={
-            "read": {"limit cache": entries.Tested("test_read"), "fast old vague": entries.Refused("$owner(1, 2, $option=True)")},
+            "read": {
+                "limit cache": entries.Tested("test_read"),
+                "fast old vague": entries.Refused("$owner(1, 2, $option=True)"),
+            },
             "Sink": {"mode": entries.Tested("test_absent"), "gone": entries.Hint("It was removed."), "path": "ignored"},
             "Sink.write": {"rows": entries.Hint("")},
         },
     )
-    assert option_search.missing(table) == {"read": ["unread", "**more"], "Sink": ["flush()", "key"], "Sink.write": ["retries"]}
+    assert option_search.missing(table) == {
+        "read": ["unread", "**more"],
+        "Sink": ["flush()", "key"],
+        "Sink.write": ["retries"],
+    }
     assert entry_problems(table, tmp_path) == [
         "read cache: test_read does not mention cache",
         "Sink mode: there is no test_absent",

@@ -18,7 +18,8 @@ def snippets():
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
             line = text.count("\n", 0, match.start()) + 2
-            marks = [pytest.mark.extended] if re.search("torch|xgboost", match.group(1)) else []  # They take the longest.
+            # They take the longest.
+            marks = [pytest.mark.extended] if re.search("torch|xgboost", match.group(1)) else []
             yield pytest.param(match.group(1), id=f"{page.name}:{line}", marks=marks)
 
 
@@ -26,7 +27,15 @@ def run(script, home):
     """Runs a program in a home of its own; one that imports ray runs on the drop-in."""
     runner = ["-m", "mobula.ray"] if re.search(r"^(from|import) ray\b", script.read_text(), re.MULTILINE) else []
     env = {**os.environ, "HOME": str(home)}
-    done = subprocess.run([sys.executable, *runner, str(script)], cwd=home, env=env, capture_output=True, text=True, timeout=300, check=False)
+    done = subprocess.run(
+        [sys.executable, *runner, str(script)],
+        cwd=home,
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert done.returncode == 0, f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
 
 

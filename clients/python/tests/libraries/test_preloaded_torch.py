@@ -51,7 +51,9 @@ def test_workers_share_the_imports_but_not_cuda_seeds_or_thread_counts(binary, t
     env = {**os.environ, **cuda.stand_in(tmp_path, 8), "MOBULA_BINARY": binary, "CUDA_VISIBLE_DEVICES": "7,5"}
     env.update(PYTHONPATH=str(site), MOBULA_PRELOAD="transformers,starts,asks")
     env.pop("OMP_NUM_THREADS", None)
-    done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=240, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", PROGRAM], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=240, check=False
+    )
     assert done.returncode == 0, done.stderr
 
 
@@ -61,5 +63,7 @@ def test_the_workers_of_a_torch_trainer_share_one_import(binary, tmp_path):
         mobula.train.report({"checked": True})
 
     with mobula.init(num_cpus=2):
-        result = TorchTrainer(train, scaling_config=ScalingConfig(2), run_config=RunConfig(storage_path=str(tmp_path))).fit()
+        result = TorchTrainer(
+            train, scaling_config=ScalingConfig(2), run_config=RunConfig(storage_path=str(tmp_path))
+        ).fit()
     assert result.metrics["checked"]

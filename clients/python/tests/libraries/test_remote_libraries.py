@@ -1,4 +1,7 @@
-"""The libraries with a remote driver. Paths below /proc/self/cwd stand for the driver's own disk, because the node has another working directory."""
+"""The libraries with a remote driver.
+
+Paths below /proc/self/cwd stand for the driver's own disk, because the node has another working directory.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,9 @@ def _remote(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[N
 
 def test_a_dataset_uses_shared_folders_and_refuses_others(tmp_path: Path) -> None:
     data.range(50_000, override_num_blocks=2).write_parquet(tmp_path)
-    assert sum(int(batch["id"].sum()) for batch in data.read_parquet(tmp_path).iter_batches(batch_size=None)) == sum(range(50_000))
+    assert sum(int(batch["id"].sum()) for batch in data.read_parquet(tmp_path).iter_batches(batch_size=None)) == sum(
+        range(50_000)
+    )
     Path("rows.csv").write_text("a\n1\n")
     with pytest.raises(FileNotFoundError, match=f"does not have this machine's file {UNSHARED}/rows.csv"):
         data.read_csv(f"{UNSHARED}/rows.csv")
@@ -44,10 +49,14 @@ def test_a_dataset_uses_shared_folders_and_refuses_others(tmp_path: Path) -> Non
 
 def test_tune_and_train_need_shared_storage(tmp_path: Path) -> None:
     def tuner(storage: str) -> tune.Tuner:
-        return tune.Tuner(lambda config: {"y": config["x"] + 1}, param_space={"x": 1}, run_config=tune.RunConfig(storage_path=storage))
+        return tune.Tuner(
+            lambda config: {"y": config["x"] + 1}, param_space={"x": 1}, run_config=tune.RunConfig(storage_path=storage)
+        )
 
     def trainer(storage: str) -> train.DataParallelTrainer:
-        return train.DataParallelTrainer(lambda: train.report({"y": 3}), run_config=train.RunConfig(storage_path=storage))
+        return train.DataParallelTrainer(
+            lambda: train.report({"y": 3}), run_config=train.RunConfig(storage_path=storage)
+        )
 
     assert tuner(str(tmp_path)).fit()[0].metrics["y"] == 2
     assert trainer(str(tmp_path)).fit().metrics["y"] == 3
@@ -57,7 +66,9 @@ def test_tune_and_train_need_shared_storage(tmp_path: Path) -> None:
 
 
 def test_serve_runs_an_application_from_a_directory_of_the_driver(tmp_path: Path) -> None:
-    (tmp_path / "greeter.py").write_text("from mobula import serve\n\napp = serve.deployment(lambda request: 'hello', name='greet').bind()\n")
+    (tmp_path / "greeter.py").write_text(
+        "from mobula import serve\n\napp = serve.deployment(lambda request: 'hello', name='greet').bind()\n"
+    )
     application = {"name": "greeter", "import_path": "greeter:app", "runtime_env": {"working_dir": str(tmp_path)}}
     try:
         deploy_config({"http_options": {"port": 0}, "applications": [application]})

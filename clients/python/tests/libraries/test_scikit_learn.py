@@ -17,7 +17,11 @@ def test_a_search_gives_the_same_scores_on_a_cluster(node):
     def scores():
         search = GridSearchCV(LogisticRegression(), {"C": [0.1, 1.0, 10.0]}, cv=3).fit(x, y)
         forest = RandomForestClassifier(n_estimators=8, random_state=0).fit(x, y)
-        return [*search.cv_results_["mean_test_score"], forest.score(x, y), *cross_val_score(LogisticRegression(), x, y, cv=4)]
+        return [
+            *search.cv_results_["mean_test_score"],
+            forest.score(x, y),
+            *cross_val_score(LogisticRegression(), x, y, cv=4),
+        ]
 
     alone = scores()
     register_mobula()

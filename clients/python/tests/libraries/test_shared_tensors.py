@@ -20,8 +20,23 @@ from mobula.util import state
 
 MIB = 1 << 20
 STORE = 64 * MIB
-PICKLED = ["bool", "uint8", "int8", "int16", "int32", "int64", "float16", "bfloat16", "float32", "float64", "complex64", "complex128"]
-ALL_DTYPES = sorted({d for d in vars(torch).values() if isinstance(d, torch.dtype) and not str(d).startswith("torch.q")}, key=str)
+PICKLED = [
+    "bool",
+    "uint8",
+    "int8",
+    "int16",
+    "int32",
+    "int64",
+    "float16",
+    "bfloat16",
+    "float32",
+    "float64",
+    "complex64",
+    "complex128",
+]
+ALL_DTYPES = sorted(
+    {d for d in vars(torch).values() if isinstance(d, torch.dtype) and not str(d).startswith("torch.q")}, key=str
+)
 
 
 @pytest.fixture(autouse=True)
@@ -115,7 +130,13 @@ def test_every_dtype_is_shared():
 @pytest.mark.filterwarnings("ignore")
 def test_other_layouts_arrive_as_with_pickle():
     dense = torch.rand(600, 600)
-    sent = [dense.to_sparse(), dense.to_sparse_csr(), torch.quantize_per_tensor(dense, 0.1, 3, torch.quint8), dense.to("meta"), torch.tensor(2.5)]
+    sent = [
+        dense.to_sparse(),
+        dense.to_sparse_csr(),
+        torch.quantize_per_tensor(dense, 0.1, 3, torch.quint8),
+        dense.to("meta"),
+        torch.tensor(2.5),
+    ]
     assert repr(through_store(sent)) == repr(pickle.loads(pickle.dumps(sent)))
 
 
@@ -189,12 +210,21 @@ def test_code_that_gets_tensors_only_later_starts_with_torch():
     actor = mobula.remote(Actor)
     mobula.get([direct.remote(0), by_ref.remote(0), actor.remote(0).get.remote()])
     tensor = torch.ones(2)
-    assert mobula.get([direct.remote([tensor]), by_ref.remote(mobula.put(tensor)), actor.remote(tensor).get.remote()]) == [True] * 3
+    assert (
+        mobula.get([direct.remote([tensor]), by_ref.remote(mobula.put(tensor)), actor.remote(tensor).get.remote()])
+        == [True] * 3
+    )
 
 
 @pytest.mark.parametrize(
     ("views", "storages"),
-    [(list, 1), (lambda t: list(t.T), 1), (lambda t: t.chunk(7, 1), 1), (lambda t: [t[i : i + 3] for i in range(300)], 3), (lambda t: [t, t[:]], 2)],
+    [
+        (list, 1),
+        (lambda t: list(t.T), 1),
+        (lambda t: t.chunk(7, 1), 1),
+        (lambda t: [t[i : i + 3] for i in range(300)], 3),
+        (lambda t: [t, t[:]], 2),
+    ],
     ids=["rows", "columns", "chunks", "windows", "tied"],
 )
 def test_views_share_a_mapping_unless_they_overlap(views, storages):
@@ -267,7 +297,11 @@ def test_a_generator_may_change_the_results_that_it_has_yielded():
             tensor.resize_(2 * len(tensor)).fill_(int(array[0]) + 1)
             array += 1
 
-    assert [(tensor.unique().item(), array.max()) for tensor, array in mobula.get(count.remote())] == [(0, 0), (1, 1), (2, 2)]
+    assert [(tensor.unique().item(), array.max()) for tensor, array in mobula.get(count.remote())] == [
+        (0, 0),
+        (1, 1),
+        (2, 2),
+    ]
 
 
 def test_a_value_with_refs_is_copied():
@@ -305,5 +339,7 @@ def test_a_tensor_is_independent_of_the_store_after_shutdown():
 
 def test_a_stored_pickle_with_every_loader_opens():
     """Serve stores such pickles. Never write this sample again."""
-    settings, plain, labelled = pickle.loads(base64.decodebytes(Path(__file__).with_name("stored_pickle.txt").read_bytes()))
+    settings, plain, labelled = pickle.loads(
+        base64.decodebytes(Path(__file__).with_name("stored_pickle.txt").read_bytes())
+    )
     assert (settings.rate, plain.tolist(), labelled.tolist(), labelled.label) == (0.5, [1.5, 2.5], [3, 4], "a")

@@ -58,6 +58,8 @@ def test_spans_name_the_operator_the_trial_and_the_deployment(traced_workers: No
     serve.start(proxy_location="Disabled")
     model = serve.run(Model.bind(), name="shop")
     assert model.predict.remote().result() == {"span": "run shop:Model.call", "name": "shop:Model.predict"}
-    assert list(model.options(stream=True).generate.remote()) == [{"span": "run shop:Model.stream", "name": "shop:Model.generate"}]
+    assert list(model.options(stream=True).generate.remote()) == [
+        {"span": "run shop:Model.stream", "name": "shop:Model.generate"}
+    ]
     with pytest.raises(TypeError, match=r"shop:Model\.predict\(\)"):
         model.predict.remote("unexpected").result()

@@ -35,7 +35,11 @@ def latest(module_cluster: Cluster, binary: str) -> Latest:
     command = [binary, "list", "libraries", "--json", "--address", module_cluster.head_node.directory]
 
     def newest(library: str, state: str) -> dict[str, Any]:
-        rows = [row["status"] for row in json.loads(subprocess.check_output(command))["libraries"] if row["library"] == library]
+        rows = [
+            row["status"]
+            for row in json.loads(subprocess.check_output(command))["libraries"]
+            if row["library"] == library
+        ]
         return rows[0] if rows and rows[0]["state"] == state else {}
 
     return lambda library, state: eventually(lambda: newest(library, state))
@@ -63,7 +67,9 @@ def test_tune_lists_the_best_trial_first(latest: Latest, tmp_path: Path) -> None
     ).fit()
     document = latest("tune", "FINISHED")
     assert (document["name"], document["counts"]) == ("search", {"TERMINATED": 3})
-    assert [(trial["config"], trial["metrics"]["loss"]) for trial in document["trials"]] == [({"x": x}, x) for x in (1, 2, 3)]
+    assert [(trial["config"], trial["metrics"]["loss"]) for trial in document["trials"]] == [
+        ({"x": x}, x) for x in (1, 2, 3)
+    ]
     assert document["total"] == 3 and document["trials"][0]["curves"] == {"loss": [[1, 1]]}
 
 
@@ -110,22 +116,33 @@ def test_serve_lists_its_deployments(latest: Latest) -> None:
         serve.run(hello.bind(), route_prefix="/hi")
         fields = "route", "name", "status", "replicas"
         eventually(
-            lambda: [[d[f] for f in fields] for d in latest("serve", "RUNNING")["deployments"]] == [["/hi", "hello", "HEALTHY", {"RUNNING": 1}]]
+            lambda: (
+                [[d[f] for f in fields] for d in latest("serve", "RUNNING")["deployments"]]
+                == [["/hi", "hello", "HEALTHY", {"RUNNING": 1}]]
+            )
         )
         urllib.request.urlopen(f"{url}/hi").close()
         with pytest.raises(Exception, match="no method"):
             serve.get_app_handle("default").missing.remote().result()
-        eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_minute") == {"requests": 2, "errors": 1})
-        assert "no method" in eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_error"))["summary"]
+        eventually(
+            lambda: latest("serve", "RUNNING")["deployments"][0].get("last_minute") == {"requests": 2, "errors": 1}
+        )
+        assert (
+            "no method" in eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_error"))["summary"]
+        )
         assert {"default:hello.http", "default:hello.call"} <= {function for function, _ in task_names()}
     finally:
         serve.shutdown()
 
 
-def test_a_burst_of_changes_is_published_twice_and_a_broken_description_is_harmless(latest: Latest, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_burst_of_changes_is_published_twice_and_a_broken_description_is_harmless(
+    latest: Latest, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(status, "INTERVAL_S", 3600)
     described: list[int] = []
-    with status.StatusPublisher("train", lambda: {"name": "burst", "n": described.append(1) or len(described)}) as publisher:
+    with status.StatusPublisher(
+        "train", lambda: {"name": "burst", "n": described.append(1) or len(described)}
+    ) as publisher:
         for _ in range(1000):
             publisher.changed()
     with status.StatusPublisher("train", lambda: {"n": 1 / 0}) as broken:
@@ -140,7 +157,9 @@ def test_a_finalizer_that_runs_under_the_sessions_lock_does_not_deadlock(latest:
 
 
 def test_a_document_is_cut_to_its_limit_and_counts_what_is_missing() -> None:
-    text = status.encode({"name": "\ud800" * 10**6, "rows": ({"text": "é" * 10**4, "value": object()} for _ in range(500))}, "rows")
+    text = status.encode(
+        {"name": "\ud800" * 10**6, "rows": ({"text": "é" * 10**4, "value": object()} for _ in range(500))}, "rows"
+    )
     document = json.loads(text)
     assert status.BYTES_MAX // 2 < len(text.encode()) <= status.BYTES_MAX
     assert len(document["rows"]) + document["omitted"] == 500 and document["rows"][0]["value"] == "<object>"

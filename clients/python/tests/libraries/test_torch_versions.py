@@ -21,7 +21,8 @@ def node(binary):
 
 
 @pytest.mark.parametrize(
-    ("version", "avoids_libuv"), [("2.3.1", False), ("2.4.0a0+git", True), ("2.7.1+cpu", True), ("2.8.0", False), ("2.16.0", False)]
+    ("version", "avoids_libuv"),
+    [("2.3.1", False), ("2.4.0a0+git", True), ("2.7.1+cpu", True), ("2.8.0", False), ("2.16.0", False)],
 )
 def test_libuv_is_avoided_where_it_takes_no_socket(monkeypatch, version, avoids_libuv):
     monkeypatch.setattr(torch, "__version__", version)
@@ -29,7 +30,9 @@ def test_libuv_is_avoided_where_it_takes_no_socket(monkeypatch, version, avoids_
 
 
 def test_the_store_of_nccl_starts():
-    store = _nccl.Communicators._serve(mock.Mock(_torch=torch.distributed, _timeout=torch.distributed.default_pg_timeout))
+    store = _nccl.Communicators._serve(
+        mock.Mock(_torch=torch.distributed, _timeout=torch.distributed.default_pg_timeout)
+    )
     socket.create_connection((store.host, store.port)).close()
 
 
@@ -40,7 +43,9 @@ def test_a_training_averages_its_gradients(node, tmp_path):
         model(torch.tensor([2.0 * train.get_context().get_world_rank()])).backward()
         return next(model.parameters()).grad.item()
 
-    trainer = TorchTrainer(loop, scaling_config=train.ScalingConfig(num_workers=2), run_config=train.RunConfig(storage_path=tmp_path))
+    trainer = TorchTrainer(
+        loop, scaling_config=train.ScalingConfig(num_workers=2), run_config=train.RunConfig(storage_path=tmp_path)
+    )
     assert trainer.fit().return_value == 1
 
 
@@ -54,4 +59,6 @@ def test_a_collective_sums_tensors(node):
             return tensor
 
     ranks = [Rank.remote() for _ in range(2)]
-    assert [tensor.tolist() for tensor in mobula.get([actor.total.remote(rank) for rank, actor in enumerate(ranks)])] == [[2, 2]] * 2
+    assert [
+        tensor.tolist() for tensor in mobula.get([actor.total.remote(rank) for rank, actor in enumerate(ranks)])
+    ] == [[2, 2]] * 2

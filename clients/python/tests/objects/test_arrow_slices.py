@@ -34,7 +34,9 @@ def nulls(r: random.Random, count: int) -> Any:
 
 
 def dictionary(values: Any, r: random.Random) -> Any:
-    return pa.DictionaryArray.from_arrays(pa.array([r.randrange(len(values)) for _ in values], pa.uint16(), mask=nulls(r, len(values))), values)
+    return pa.DictionaryArray.from_arrays(
+        pa.array([r.randrange(len(values)) for _ in values], pa.uint16(), mask=nulls(r, len(values))), values
+    )
 
 
 def offsets(r: random.Random, count: int) -> list[int]:
@@ -45,18 +47,24 @@ def offsets(r: random.Random, count: int) -> list[int]:
 def list_view(cls: Any) -> Callable[[Any, random.Random], Any]:
     def make(values: Any, r: random.Random) -> Any:
         n = len(values)
-        return cls.from_arrays([r.randrange(n - 2) for _ in range(n)], [r.randrange(3) for _ in range(n)], values, mask=nulls(r, n))
+        return cls.from_arrays(
+            [r.randrange(n - 2) for _ in range(n)], [r.randrange(3) for _ in range(n)], values, mask=nulls(r, n)
+        )
 
     return make
 
 
 def dense_union(values: Any, r: random.Random) -> Any:
     codes = pa.array([r.choice([3, 7]) for _ in range(len(values))], pa.int8())
-    return pa.UnionArray.from_dense(codes, pa.array(range(len(values)), pa.int32()), [values, pa.array(range(len(values)))], ["a", "b"], [3, 7])
+    return pa.UnionArray.from_dense(
+        codes, pa.array(range(len(values)), pa.int32()), [values, pa.array(range(len(values)))], ["a", "b"], [3, 7]
+    )
 
 
 def sparse_union(values: Any, r: random.Random) -> Any:
-    return pa.UnionArray.from_sparse(pa.array([r.randrange(2) for _ in range(len(values))], pa.int8()), [values, pa.array(range(len(values)))])
+    return pa.UnionArray.from_sparse(
+        pa.array([r.randrange(2) for _ in range(len(values))], pa.int8()), [values, pa.array(range(len(values)))]
+    )
 
 
 LEAVES: dict[str, Callable[[random.Random], Any]] = {
@@ -69,7 +77,9 @@ LEAVES: dict[str, Callable[[random.Random], Any]] = {
 NESTINGS: dict[str, Callable[[Any, random.Random], Any]] = {
     "alone": lambda a, r: a,
     "list": lambda a, r: pa.ListArray.from_arrays(offsets(r, len(a)), a, mask=nulls(r, len(a))),
-    "large list": lambda a, r: pa.LargeListArray.from_arrays(offsets(r, len(a)), a, type=pa.large_list(pa.field("named", a.type))),
+    "large list": lambda a, r: pa.LargeListArray.from_arrays(
+        offsets(r, len(a)), a, type=pa.large_list(pa.field("named", a.type))
+    ),
     "fixed list": lambda a, r: pa.FixedSizeListArray.from_arrays(a[: len(a) // 2 * 2], 2, mask=nulls(r, len(a) // 2)),
     "map": lambda a, r: pa.MapArray.from_arrays(offsets(r, len(a)), pa.array(range(len(a))), a),
     "struct": lambda a, r: pa.StructArray.from_arrays([a, pa.array(range(len(a)))], ["a", "b"], mask=nulls(r, len(a))),
@@ -101,7 +111,11 @@ def test_a_slice_costs_its_own_size(leaf: str) -> None:
         check_slices(array, r)
         for part in (array, array[len(array) // 2 :]):
             arrived, size = send(part)
-            assert (arrived.type, arrived[-100:].to_pylist(), len(arrived)) == (part.type, part[-100:].to_pylist(), len(part))
+            assert (arrived.type, arrived[-100:].to_pylist(), len(arrived)) == (
+                part.type,
+                part[-100:].to_pylist(),
+                len(part),
+            )
             assert size <= part.get_total_buffer_size() + 2000
 
 
@@ -126,7 +140,9 @@ def test_extensions_that_store_views_arrive_intact() -> None:
 
 @pytest.mark.parametrize("outer", ["list view", "dense union"])
 @pytest.mark.parametrize("inner", [dictionary, NESTINGS["list view"]], ids=["dictionary", "list view"])
-def test_shared_extensions_that_store_views_arrive_intact(inner: Callable[[Any, random.Random], Any], outer: str) -> None:
+def test_shared_extensions_that_store_views_arrive_intact(
+    inner: Callable[[Any, random.Random], Any], outer: str
+) -> None:
     r = random.Random(0)
     array = NESTINGS["extension"](LEAVES["string view"](r), r)
     part = NESTINGS[outer](inner(array, r), r)[100:110]
@@ -149,7 +165,9 @@ def test_slices_of_chunks_tables_and_batches() -> None:
 def test_small_and_ordered_dictionaries_keep_their_entries_and_indices() -> None:
     for entries, ordered in ((500, False), (ROWS, True)):
         values = pa.array([f"category {i}" for i in range(entries)])
-        part = pa.DictionaryArray.from_arrays(pa.array([i % entries for i in range(100_000)]), values, ordered=ordered)[7:17]
+        part = pa.DictionaryArray.from_arrays(pa.array([i % entries for i in range(100_000)]), values, ordered=ordered)[
+            7:17
+        ]
         arrived, size = send(part)
         assert arrived.equals(part)
         assert size < values.nbytes + 2000

@@ -1,4 +1,6 @@
-"""More small values than a connection can buffer, which is 256 MiB. nodemanager/service/answers_test.go tests the same with small limits."""
+"""More small values than a connection can buffer, which is 256 MiB. nodemanager/service/answers_test.go tests the same
+with small limits.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,9 @@ def group(binary: str) -> Iterator[Nodes]:
 
 def run(program: str, **variables: str) -> str:
     command = [sys.executable, "-c", PRELUDE + textwrap.dedent(program)]
-    done = subprocess.run(command, env=environment(**variables), capture_output=True, text=True, timeout=4 * SECONDS, check=False)
+    done = subprocess.run(
+        command, env=environment(**variables), capture_output=True, text=True, timeout=4 * SECONDS, check=False
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -52,7 +56,9 @@ def test_a_task_gets_them() -> None:
 def test_a_remote_driver_gets_them(group: Nodes) -> None:
     head = group.start("head", "up")
     address = head.url.replace("http", "mobula")
-    assert run("print(read(mobula.get(put_many.remote())))", MOBULA_ADDRESS=address, RAY_AUTH_TOKEN=head.token) == "True\n"
+    assert (
+        run("print(read(mobula.get(put_many.remote())))", MOBULA_ADDRESS=address, RAY_AUTH_TOKEN=head.token) == "True\n"
+    )
 
 
 def test_a_driver_gets_them_from_another_node(group: Nodes) -> None:

@@ -72,7 +72,15 @@ def script(source=SCRIPT):
 def observe(c):
     cls = type(c)
     extras = [getattr(part, "extra", None) for part in (c, c.point, c.mode)]
-    return c.total, c.limit, c.captured(), extras, cls.__dataclass_fields__["steps"].default, cls.__annotations__["steps"], c.mode is cls.mode
+    return (
+        c.total,
+        c.limit,
+        c.captured(),
+        extras,
+        cls.__dataclass_fields__["steps"].default,
+        cls.__annotations__["steps"],
+        c.mode is cls.mode,
+    )
 
 
 @mobula.remote(num_cpus=0)
@@ -93,7 +101,11 @@ def test_a_class_is_pickled_and_loaded_once(receiver, monkeypatch):
     s = script()
 
     def send():
-        return mobula.get(receiver.evaluate.remote("value, vars(self).setdefault('f', type(value).total) is type(value).total", config))
+        return mobula.get(
+            receiver.evaluate.remote(
+                "value, vars(self).setdefault('f', type(value).total) is type(value).total", config
+            )
+        )
 
     config = s["Config"](point=s["Point"]())
     for _ in range(3):  # the first calls import modules, which the class might use
@@ -128,17 +140,25 @@ def test_an_old_result_does_not_hide_a_new_attribute(receiver):
     [("object()", "=="), ("'not given'", "is"), ("(1, 2)", "is"), ("lambda: 1", "=="), ("[]", ".append(1) or []!=")],
 )
 def test_an_instance_still_shares_objects_with_its_class(receiver, shared, test):
-    s = script(f"SHARED = {shared}\nclass C:\n def shares(self): return self.part {test} SHARED\nc = C()\nc.part = SHARED")
+    s = script(
+        f"SHARED = {shared}\nclass C:\n def shares(self): return self.part {test} SHARED\nc = C()\nc.part = SHARED"
+    )
     assert mobula.get([receiver.evaluate.remote("value.shares()", s["c"]) for _ in range(2)]) == [True, True]
 
 
 @pytest.mark.parametrize(
     ("source", "test"),
     [
-        ("def f(): pass\nclass A:\n def g(self): return f\nclass B:\n def g(self): return f\nv = A(), B()", "value[0].g() is value[1].g()"),
+        (
+            "def f(): pass\nclass A:\n def g(self): return f\nclass B:\n def g(self): return f\nv = A(), B()",
+            "value[0].g() is value[1].g()",
+        ),
         ("class A:\n def g(self): pass\nclass B(A):\n h = A.g\nv = B()", "value.g == value.h"),
         ("class A:\n __known__ = {}\nv = A(), A.__known__", "value[0].__known__ is value[1]"),
-        ("class A:\n def __getstate__(self): return {'n': next(self.n)}\nv = A(), lambda: 0\nv[0].n = iter([1, 2])", "value[0].n == 1"),
+        (
+            "class A:\n def __getstate__(self): return {'n': next(self.n)}\nv = A(), lambda: 0\nv[0].n = iter([1, 2])",
+            "value[0].n == 1",
+        ),
     ],
     ids=["helper", "method", "attribute", "hook"],
 )

@@ -1,4 +1,6 @@
-"""A data frame arrives as it does through plain pickle, and its Arrow-backed columns are not copied before they are stored."""
+"""A data frame arrives as it does through plain pickle, and its Arrow-backed columns are not copied before they are
+stored.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +63,15 @@ def test_a_frame_arrives_as_it_does_through_plain_pickle(seed: int) -> None:
     r = random.Random(seed)
     whole = random_frame(r)
     cut = r.randrange(2, ROWS - 2)
-    for frame in (whole, whole[:-1], whole[:cut], whole[cut:], whole[::2], whole[:0], pd.concat([whole[cut:], whole[:cut]])):
+    for frame in (
+        whole,
+        whole[:-1],
+        whole[:cut],
+        whole[cut:],
+        whole[::2],
+        whole[:0],
+        pd.concat([whole[cut:], whole[:cut]]),
+    ):
         packed = _values.pack(frame)
         buffers = list[pickle.PickleBuffer]()
         meta = pickle.dumps(frame, 5, buffer_callback=buffers.append)
@@ -80,7 +90,9 @@ def test_a_frame_arrives_as_it_does_through_plain_pickle(seed: int) -> None:
 def test_a_column_is_sent_from_its_own_memory(dtype: str) -> None:
     column = pd.array(range(ROWS)).astype(dtype)
     packed = _values.pack(pd.DataFrame({"column": column}))
-    assert column.__arrow_array__().chunk(0).buffers()[-1].address in {pa.py_buffer(buffer).address for buffer in packed.buffers}
+    assert column.__arrow_array__().chunk(0).buffers()[-1].address in {
+        pa.py_buffer(buffer).address for buffer in packed.buffers
+    }
     assert len(packed.meta) < 2000 and len(column) == ROWS
 
 

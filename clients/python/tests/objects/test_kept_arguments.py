@@ -1,4 +1,6 @@
-"""What becomes of a large argument that a worker keeps beyond its task: it stays where it is, for as long as it is kept."""
+"""What becomes of a large argument that a worker keeps beyond its task: it stays where it is, for as long as it is
+kept.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +63,11 @@ def ones() -> Any:
     return np.ones(_SIZE // 8)
 
 
-@pytest.mark.parametrize(("cls", "options"), [(Keeper, {}), (Keeper, {"max_concurrency": 4}), (AsyncKeeper, {})], ids=["plain", "threaded", "async"])
+@pytest.mark.parametrize(
+    ("cls", "options"),
+    [(Keeper, {}), (Keeper, {"max_concurrency": 4}), (AsyncKeeper, {})],
+    ids=["plain", "threaded", "async"],
+)
 def test_a_kept_argument_is_no_copy_and_goes_when_it_is_dropped(cls: type[Keeper], options: dict[str, Any]) -> None:
     actor = mobula.remote(num_cpus=0)(cls).options(**options).remote()
     before = mobula.get(actor.own_bytes.remote())

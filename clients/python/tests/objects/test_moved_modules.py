@@ -15,7 +15,14 @@ from mobula.dag import InputNode, MultiOutputNode
 from mobula.util.own import Own
 from mobula.util.writable_copy import WritableCopy
 
-OF_3CC0805 = ("_api:get", "_refs:NodeID", "_actor:_load_handle", "_remote:_blank_function", "_msgpack.forms:nano_duration", "dag.nodes:DAGInputData")
+OF_3CC0805 = (
+    "_api:get",
+    "_refs:NodeID",
+    "_actor:_load_handle",
+    "_remote:_blank_function",
+    "_msgpack.forms:nano_duration",
+    "dag.nodes:DAGInputData",
+)
 OF_688C983 = (
     "_calls.verbs:get",
     "_calls.nodes:InputNode",

@@ -23,7 +23,9 @@ from mobula._values.msgpack import FormatError, NotPortableError, decode, encode
 from mobula._wire.hot import split_ids
 from mobula.exceptions import RaySystemError
 
-VECTORS: dict[str, list[dict[str, Any]]] = json.loads((Path(__file__).parents[4] / "tests" / "vectors" / "values.json").read_text(encoding="utf-8"))
+VECTORS: dict[str, list[dict[str, Any]]] = json.loads(
+    (Path(__file__).parents[4] / "tests" / "vectors" / "values.json").read_text(encoding="utf-8")
+)
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
@@ -336,7 +338,9 @@ def random_value(r: random.Random, depth: int = 0) -> Any:
         lambda: datetime.timedelta(microseconds=r.randrange(-(10**15), 10**15)),
         lambda: complex(r.random(), r.random()),
         lambda: Ref(r.randbytes(20), r.choice((None, "m.C"))),
-        lambda: np.frombuffer(r.randbytes(r.choice((0, 8, 1016, 1024, 4096))), dtype=r.choice(("<i4", "<u8", "<f4", "|i1"))),
+        lambda: np.frombuffer(
+            r.randbytes(r.choice((0, 8, 1016, 1024, 4096))), dtype=r.choice(("<i4", "<u8", "<f4", "|i1"))
+        ),
         lambda: np.frombuffer(r.randbytes(240), dtype="<i2").reshape(r.choice(((2, 60), (5, 4, 6), (120, 1)))),
     ]
     if depth < 4:
@@ -383,7 +387,9 @@ def mutations(r: random.Random, meta: bytes) -> Iterator[bytes]:
                 case 1:
                     b[at:at] = r.randbytes(r.randrange(1, 6))
                 case _:
-                    b[at : at + 1] = bytes([r.choice((0xC7, 0xC9, 0xD6, 0xDC, 0xDD, 0xDF, 0x91, 0x81, r.randrange(256)))])
+                    b[at : at + 1] = bytes(
+                        [r.choice((0xC7, 0xC9, 0xD6, 0xDC, 0xDD, 0xDF, 0x91, 0x81, r.randrange(256)))]
+                    )
         yield bytes(b)
 
 

@@ -35,7 +35,10 @@ class Box:
 @pytest.mark.parametrize(("count", "size"), [(60, 20_000), (3, 90_000), (100, 99_000), (5_000, 1_000), (10_000, 20)])
 def test_arguments_and_results_of_any_size_go_together(count: int, size: int) -> None:
     assert mobula.get(total.remote(*[bytes(size)] * count)) == count * size
-    assert mobula.get(total.remote(b"", **{f"part_{i}": bytes(size) for i in range(min(count, 1000))})) == min(count, 1000) * size
+    assert (
+        mobula.get(total.remote(b"", **{f"part_{i}": bytes(size) for i in range(min(count, 1000))}))
+        == min(count, 1000) * size
+    )
     got = mobula.get(many.options(num_returns=count).remote(count, size))
     assert len(got) == count
     assert {len(x) for x in got} == {size}
@@ -52,8 +55,14 @@ def test_refs_whose_values_are_many_go_together() -> None:
 @pytest.mark.parametrize(
     ("call", "named"),
     [
-        (lambda: total.options(runtime_env={"env_vars": {"X": "y" * 10_000_000}}).remote(), "runtime_env of .*total has 10,000,0"),
-        (lambda: total.options(runtime_env={"env_vars": {"LONG": "y" * 200_000}}).remote(), "variable LONG has 200000 bytes"),
+        (
+            lambda: total.options(runtime_env={"env_vars": {"X": "y" * 10_000_000}}).remote(),
+            "runtime_env of .*total has 10,000,0",
+        ),
+        (
+            lambda: total.options(runtime_env={"env_vars": {"LONG": "y" * 200_000}}).remote(),
+            "variable LONG has 200000 bytes",
+        ),
         (lambda: Box.options(name="é" * 200).remote(), "name of the actor has 400 bytes; the limit is 256"),
     ],
 )

@@ -17,7 +17,9 @@ SIZE = 4 << 20
 
 @pytest.fixture(autouse=True)
 def session(tmp_path):
-    mobula.init(num_cpus=2, object_store_memory=STORE, object_spilling_directory=str(tmp_path / "values"), log_to_driver=False)
+    mobula.init(
+        num_cpus=2, object_store_memory=STORE, object_spilling_directory=str(tmp_path / "values"), log_to_driver=False
+    )
     yield
     mobula.shutdown()
 
@@ -110,14 +112,18 @@ def test_a_value_that_is_larger_than_the_store_goes_to_disk():
 def test_without_a_place_on_disk_a_full_store_is_an_error_that_says_who_holds_what():
     mobula.shutdown()
     mobula.init(num_cpus=1, object_store_memory=STORE, _system_config={"automatic_object_spilling_enabled": False})
-    with pytest.raises(mobula.exceptions.ObjectStoreFullError, match=r"session \d: holds 2\d\.\d MiB(.|\n)*put at .*test_spilling.py"):
+    with pytest.raises(
+        mobula.exceptions.ObjectStoreFullError, match=r"session \d: holds 2\d\.\d MiB(.|\n)*put at .*test_spilling.py"
+    ):
         [mobula.put(numbered(i)) for i in range(12)]
 
 
 def test_a_place_that_values_cannot_go_to_is_refused():
     mobula.shutdown()
     with pytest.raises(ValueError, match="file system"):
-        mobula.init(_system_config={"object_spilling_config": '{"type": "smart_open", "params": {"uri": "s3://bucket"}}'})
+        mobula.init(
+            _system_config={"object_spilling_config": '{"type": "smart_open", "params": {"uri": "s3://bucket"}}'}
+        )
 
 
 def test_a_dropped_ref_frees_its_object_without_the_garbage_collector():

@@ -60,7 +60,8 @@ def test_threads_that_need_the_store_at_once_have_the_same(session):
         sys.setswitchinterval(interval)
 
 
-# --- layout ---------------------------------------------------------------------------------------------------------------------------
+# --- layout
+# ----------------------------------------------------------------------------------------------------------------------
 
 values = st.builds(
     lambda meta, buffers, refs: packed(meta, *buffers, refs=tuple(refs)),
@@ -88,7 +89,12 @@ def test_a_stored_value_is_read_as_it_was_written(value):
 def test_the_stored_layout_is_that_of_docs_values():
     memory = stored(packed(b"meta", b"b" * 10, b"c", refs=(b"r" * 20,)))
     head = (
-        b"MOBULAV\x01" + (193).to_bytes(8, "little") + (4).to_bytes(8, "little") + (2).to_bytes(4, "little") + (1).to_bytes(4, "little") + bytes(32)
+        b"MOBULAV\x01"
+        + (193).to_bytes(8, "little")
+        + (4).to_bytes(8, "little")
+        + (2).to_bytes(4, "little")
+        + (1).to_bytes(4, "little")
+        + bytes(32)
     )
     assert memory[:64] == head
     lengths = (10).to_bytes(8, "little") + (1).to_bytes(8, "little")
@@ -116,7 +122,8 @@ def test_garbage_is_no_stored_value(garbage):
         _store.read_stored(memoryview(garbage))
 
 
-# --- allocation -----------------------------------------------------------------------------------------------------------------------
+# --- allocation
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @given(st.lists(st.integers(-20, 8), max_size=80))
@@ -152,7 +159,8 @@ def test_long_copies_are_whole():
     assert target == source
 
 
-# --- writing --------------------------------------------------------------------------------------------------------------------------
+# --- writing
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def big(n: int = 200_000, byte: bytes = b"x") -> object:
@@ -291,7 +299,9 @@ def test_results_and_items_of_streams_go_through_the_store(node, worker):
     node.template()
     node.execute(3)
     running = worker.work.next_execute()
-    giving = Background(lambda: (worker.work.items.yield_item(running, 1, big()), worker.work.done(running, [big()], 1), worker.flush()))
+    giving = Background(
+        lambda: (worker.work.items.yield_item(running, 1, big()), worker.work.done(running, [big()], 1), worker.flush())
+    )
     grant(node)
     kinds = []
     while _wire.DONE not in kinds:
@@ -304,7 +314,8 @@ def test_results_and_items_of_streams_go_through_the_store(node, worker):
     assert value_pb2.Value.FromString(done.results[0]).block.segment == 1
 
 
-# --- reading --------------------------------------------------------------------------------------------------------------------------
+# --- reading
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 class Segment:
@@ -386,7 +397,10 @@ def test_a_value_that_is_not_held_is_unpinned(node, session):
 
 
 def argument(node, worker, segment, data, offset=0):
-    """Has the worker take a task with an argument that lies in a segment; returns the task and the argument's buffer."""
+    """Has the worker take a task with an argument that lies in a segment.
+
+    It returns the task and the argument's buffer.
+    """
     value = segment.write(packed(b"m", data), offset=offset)
     node.execute(1, resolved=[task_pb2.ResolvedArg(position=0, value=value, object_id=b"a" * 20)])
     task = worker.work.next_execute()

@@ -603,7 +603,15 @@ def test_a_slice_is_sent_without_what_it_was_cut_out_of() -> None:
     pd = pytest.importorskip("pandas")
     table = pa.table({"n": np.arange(100_000), "text": [str(i) for i in range(100_000)]})
     frame = pd.DataFrame({"n": np.arange(100_000), "text": [str(i) for i in range(100_000)]})
-    for whole in (table, table.to_batches()[0], table["text"], table["text"].chunk(0), frame, frame["text"], np.arange(100_000)):
+    for whole in (
+        table,
+        table.to_batches()[0],
+        table["text"],
+        table["text"].chunk(0),
+        frame,
+        frame["text"],
+        np.arange(100_000),
+    ):
         part = whole[500:600]
         packed = _values.pack(part)
         assert packed.size < 10_000, type(whole)

@@ -36,7 +36,22 @@ def work(n):
             breakpoint()
     return total
 """
-COMMANDS = ["next", "step", "continue", "list", "ll", "args", "p total", "pp n", "!total = 7", "print('é', i)", "display total", "1/0", "", "down"]
+COMMANDS = [
+    "next",
+    "step",
+    "continue",
+    "list",
+    "ll",
+    "args",
+    "p total",
+    "pp n",
+    "!total = 7",
+    "print('é', i)",
+    "display total",
+    "1/0",
+    "",
+    "down",
+]
 POST_MORTEM = {"env_vars": {"RAY_DEBUG_POST_MORTEM": "1"}}
 
 
@@ -105,7 +120,10 @@ def test_pdb_answers_as_in_a_direct_call(project: Path, seed: int) -> None:
     path.write_text(SOURCE)
     script = "\n".join([*random.Random(seed).choices(COMMANDS, k=40), *["continue"] * 21, ""])
     # The same debugger serves each breakpoint of a task.
-    hook = "d = pdb.Pdb(readrc=False); sys.breakpointhook = lambda header='': (header and d.message(header), d.set_trace(sys._getframe(1)))"
+    hook = (
+        "d = pdb.Pdb(readrc=False); sys.breakpointhook = lambda header='': (header and d.message(header), "
+        "d.set_trace(sys._getframe(1)))"
+    )
     program = f"import pdb, runpy, sys; {hook}; print(runpy.run_path({str(path)!r})['work'](60), end='')"
     direct = run(sys.executable, "-c", program, commands=script)
     module: dict[str, Any] = {"__name__": "__main__"}

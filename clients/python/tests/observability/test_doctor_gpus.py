@@ -1,4 +1,6 @@
-"""`mobula doctor --gpus` on nodes with declared GPUs and a stand-in for torch. tests/libraries runs its all-reduce with real torch."""
+"""`mobula doctor --gpus` on nodes with declared GPUs and a stand-in for torch. tests/libraries runs its all-reduce with
+real torch.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,8 @@ from types import SimpleNamespace
 __version__ = "0"
 visible = os.environ["CUDA_VISIBLE_DEVICES"]  # As in CUDA, later changes have no effect.
 device = SimpleNamespace(uuid=os.environ["MACHINE"] + visible, name="Stand-in")
-cuda = SimpleNamespace(is_available=lambda: True, device_count=lambda: len(visible.split(",")), get_device_properties=lambda _: device)
+cuda = SimpleNamespace(is_available=lambda: True, device_count=lambda: len(visible.split(",")),
+    get_device_properties=lambda _: device)
 error = 0
 
 def full(shape, value, device):
@@ -49,7 +52,14 @@ def doctor(binary: str, directory: Path, *flags: str, change: str = "", **variab
     (directory / "torch/__init__.py").write_text(TORCH + change)
     (directory / "torch/distributed.py").write_text("is_available = is_nccl_available = lambda: True")
     env = environment(MOBULA_PYTHON=sys.executable, PYTHONPATH=str(directory)) | variables
-    done = subprocess.run([binary, "doctor", "--gpus", "--json", *flags], env=env, capture_output=True, text=True, timeout=200, check=False)
+    done = subprocess.run(
+        [binary, "doctor", "--gpus", "--json", *flags],
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=200,
+        check=False,
+    )
     findings = json.loads(done.stdout)["findings"]
     assert done.returncode == any(f["status"] == "error" for f in findings)
     assert all(f["fix"] or f["status"] == "ok" for f in findings)
@@ -70,7 +80,9 @@ def doctor(binary: str, directory: Path, *flags: str, change: str = "", **variab
         ("if device.uuid == 'b0': full = lambda *_, **__: os._exit(1)", "all-reduce", "error", "failed"),
     ],
 )
-def test_the_findings_describe_the_devices(binary: str, tmp_path: Path, change: str, check: str, status: str, text: str) -> None:
+def test_the_findings_describe_the_devices(
+    binary: str, tmp_path: Path, change: str, check: str, status: str, text: str
+) -> None:
     found = doctor(binary, tmp_path, change=change)
     await_free(3)
     assert list(found)[-1] == check and found[check].startswith(status) and text in found[check], found
@@ -88,7 +100,10 @@ def test_a_stuck_actor_is_named_and_stopped(binary: str, tmp_path: Path) -> None
 @pytest.mark.usefixtures("cluster")
 def test_busy_gpus_are_not_waited_for(binary: str, tmp_path: Path) -> None:
     groups = []
-    for taken, free, text in [(2, 1, "warning: Some GPUs are in use, so the check covers only 1 of 3"), (1, 0, "error: No GPU is free")]:
+    for taken, free, text in [
+        (2, 1, "warning: Some GPUs are in use, so the check covers only 1 of 3"),
+        (1, 0, "error: No GPU is free"),
+    ]:
         groups.append(mobula.util.placement_group([{"GPU": taken}]))
         await_free(free)
         assert doctor(binary, tmp_path)["gpus"].startswith(text)
@@ -105,9 +120,15 @@ def test_missing_gpus_and_a_missing_cluster_are_errors(binary: str, tmp_path: Pa
 
 @pytest.mark.parametrize(
     ("script", "timeout", "text"),
-    [("exec sleep 600", "50ms", "within 200ms"), ("exit 0", "1m", "no result"), ("echo No module >&2; exit 1", "1m", "No module")],
+    [
+        ("exec sleep 600", "50ms", "within 200ms"),
+        ("exit 0", "1m", "no result"),
+        ("echo No module >&2; exit 1", "1m", "No module"),
+    ],
 )
-def test_a_driver_without_a_result_is_an_error(binary: str, tmp_path: Path, script: str, timeout: str, text: str) -> None:
+def test_a_driver_without_a_result_is_an_error(
+    binary: str, tmp_path: Path, script: str, timeout: str, text: str
+) -> None:
     python = tmp_path / "python"
     python.write_text(f"#!/bin/sh\n{script}\n")
     os.chmod(python, 0o755)
@@ -115,12 +136,18 @@ def test_a_driver_without_a_result_is_an_error(binary: str, tmp_path: Path, scri
     assert finding.startswith("error") and text in finding
 
 
-@pytest.mark.parametrize("flags", ["--address=local", "--timeout=1s", "--gpus --port=1", "--gpus --dir=x", "--gpus --timeout=0"])
+@pytest.mark.parametrize(
+    "flags", ["--address=local", "--timeout=1s", "--gpus --port=1", "--gpus --dir=x", "--gpus --timeout=0"]
+)
 def test_flags_that_would_have_no_effect_are_refused(binary: str, flags: str) -> None:
-    assert subprocess.run([binary, "doctor", *flags.split()], capture_output=True, timeout=60, check=False).returncode == 2
+    assert (
+        subprocess.run([binary, "doctor", *flags.split()], capture_output=True, timeout=60, check=False).returncode == 2
+    )
 
 
 def test_a_machine_without_what_nccl_needs_gets_warnings(capsys: pytest.CaptureFixture[str]) -> None:
-    _gpu_check._judge_devices({"small": _gpu_check.Device("a", "", 64 << 20, False), "limited": _gpu_check.Device("b", "", 1 << 30, True)})
+    _gpu_check._judge_devices(
+        {"small": _gpu_check.Device("a", "", 64 << 20, False), "limited": _gpu_check.Device("b", "", 1 << 30, True)}
+    )
     output = capsys.readouterr().out
     assert "less than 1 GB for small." in output and "is limited for limited." in output

@@ -47,7 +47,10 @@ class Commands:
         return json.loads(self.text(*args, "--json", far=far))
 
     def stacks(self, task: str) -> Any:
-        """Returns the stacks of the task's worker. A worker that gets no CPU time can miss a request, so this asks until it answers."""
+        """Returns the stacks of the task's worker.
+
+        A worker that gets no CPU time can miss a request, so this asks until it answers.
+        """
 
         def answer() -> Any:
             done = self.run("stack", task, "--json")
@@ -107,7 +110,12 @@ def test_a_search_finds_the_lines_of_all_nodes_in_order(cli: Commands) -> None:
     assert cli.lines("--job", job(), "--function", "say") == wanted
     assert cli.lines("--grep", "needle", "--tail", "3") == wanted[1:]
     assert cli.lines("--job", job(), "--task", refs[1].task_id().hex()) == wanted[1:2]
-    assert cli.lines("--grep", "needle", "--stream", "err") == cli.lines("--job", "0" * 32) == cli.lines("--function", "other") == []
+    assert (
+        cli.lines("--grep", "needle", "--stream", "err")
+        == cli.lines("--job", "0" * 32)
+        == cli.lines("--function", "other")
+        == []
+    )
 
 
 def test_a_killed_actor_names_who_killed_it_and_keeps_its_logs(cli: Commands) -> None:
@@ -120,7 +128,11 @@ def test_a_killed_actor_names_who_killed_it_and_keeps_its_logs(cli: Commands) ->
     assert cli.json("kill", actor_id)["name"].endswith("Talker")
     with pytest.raises(ActorDiedError, match=r"@.* \(mobula kill\) killed it"):
         mobula.get(actor.pid.remote(), timeout=60)
-    eventually(lambda: cli.lines("--job", job(), "--actor", actor_id) == [f"talker is in process {pid}" for pid in (first, second)])
+    eventually(
+        lambda: (
+            cli.lines("--job", job(), "--actor", actor_id) == [f"talker is in process {pid}" for pid in (first, second)]
+        )
+    )
     assert len(cli.lines("--function", "test_inspect.Talker.__init__")) == 2
     assert "no such worker, task or actor" in cli.run("stack", actor_id).stderr
     assert f"no actor {actor_id} is alive" in cli.run("kill", actor_id).stderr
@@ -149,7 +161,10 @@ def test_a_busy_task_gives_its_stack_and_a_profile_and_can_be_cancelled(cli: Com
     (stack,) = cli.stacks(task)
     assert stack["task_id"] == task and stack["frames"][0].startswith(f"spin ({__file__}:")
     folded = f"spin ({__file__});spin_until ({__file__})"
-    eventually(lambda: folded in cli.run("stack", "--function", "spin", "--duration", "300ms", "--folded").stdout, "a sample of the task")
+    eventually(
+        lambda: folded in cli.run("stack", "--function", "spin", "--duration", "300ms", "--folded").stdout,
+        "a sample of the task",
+    )
     cli.text("cancel", task, far=True)
     with pytest.raises(TaskCancelledError, match=r"was cancelled by .*@.* \(mobula cancel\)"):
         mobula.get(ref, timeout=60)
@@ -174,7 +189,9 @@ def test_a_suspended_call_of_an_async_actor_has_a_stack(cli: Commands) -> None:
 
 @pytest.mark.quick_cases("lock held")
 @pytest.mark.parametrize("library", [ctypes.CDLL, ctypes.PyDLL], ids=["lock released", "lock held"])
-def test_a_blocking_native_call_shows_and_is_not_interrupted(cli: Commands, tmp_path: Path, library: type[ctypes.CDLL]) -> None:
+def test_a_blocking_native_call_shows_and_is_not_interrupted(
+    cli: Commands, tmp_path: Path, library: type[ctypes.CDLL]
+) -> None:
     @mobula.remote(num_cpus=0, max_calls=1)
     def native(fifo: Path) -> tuple[int, list[int], list[str]]:
         caught: list[int] = []
@@ -182,7 +199,8 @@ def test_a_blocking_native_call_shows_and_is_not_interrupted(cli: Commands, tmp_
             signal.signal(number, lambda number, _: caught.append(number))
         poll = library(None).poll
         readable = (ctypes.c_int * 2)(os.open(fifo, os.O_RDWR), 1)
-        return poll(readable, 1, 120_000), caught, [t.name for t in threading.enumerate() if "stack" in t.name]  # any signal makes poll fail
+        # any signal makes poll fail
+        return poll(readable, 1, 120_000), caught, [t.name for t in threading.enumerate() if "stack" in t.name]
 
     os.mkfifo(fifo := tmp_path / "fifo")
     ref = native.remote(fifo)
@@ -213,7 +231,11 @@ def test_a_forked_child_writes_no_stacks_into_its_files(cli: Commands, tmp_path:
 def test_reading_frames_leaves_the_collector_as_it_was_and_never_runs_it() -> None:
     collecting_inside: list[bool] = []
     listening = [True]
-    sys.addaudithook(lambda event, _: collecting_inside.append(gc.isenabled()) if event == "sys._current_frames" and listening else None)
+    sys.addaudithook(
+        lambda event, _: (
+            collecting_inside.append(gc.isenabled()) if event == "sys._current_frames" and listening else None
+        )
+    )
     try:
         for switch in gc.disable, gc.enable:
             switch()
@@ -241,17 +263,28 @@ except mobula.exceptions.SessionClosedError as e:
 @pytest.mark.parametrize("doing", ["waiting", "sleeping"])
 def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing: str) -> None:
     with subprocess.Popen(
-        [sys.executable, "-c", DRIVER, f"unix:{cli.head}", doing], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", DRIVER, f"unix:{cli.head}", doing],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
     ) as driver:
         assert driver.stdout is not None
         job_id = driver.stdout.readline().strip()
-        eventually(lambda: job_id in [row["job_id"] for row in cli.json("list", "jobs", far=True)["jobs"]], "the record of the job")
+        eventually(
+            lambda: job_id in [row["job_id"] for row in cli.json("list", "jobs", far=True)["jobs"]],
+            "the record of the job",
+        )
         if doing == "waiting":
             eventually(lambda: cli.json("list", "tasks", "--job", job_id)["tasks"], "the task")
         cli.text("stop", job_id, far=True)
         if doing == "waiting":
-            eventually(lambda: "was stopped by " in cli.text("summary", job_id, "--json").partition('"failures"')[2], "the task's error")
-        eventually(lambda: [row["job_id"] for row in cli.json("list", "jobs", "--state", "stopped")["jobs"]].count(job_id) == 1)
+            eventually(
+                lambda: "was stopped by " in cli.text("summary", job_id, "--json").partition('"failures"')[2],
+                "the task's error",
+            )
+        eventually(
+            lambda: [row["job_id"] for row in cli.json("list", "jobs", "--state", "stopped")["jobs"]].count(job_id) == 1
+        )
         said, _ = driver.communicate("\n", timeout=60)
     assert f"job {job_id} was stopped by " in said and "(mobula stop)" in said
     assert f"no job {job_id} is running" in cli.run("stop", job_id).stderr
@@ -260,22 +293,36 @@ def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing:
 NO_ERROR = "the driver closed its session without an error"
 UNKNOWN = "the driver's exit status is not known, so it may have failed"
 FAILING_DRIVERS = {
-    "mobula.init(); mobula.get(mobula.remote(lambda: 1 / 0).remote())": "the driver raised ZeroDivisionError: division by zero",
+    (
+        "mobula.init(); mobula.get(mobula.remote(lambda: 1 / 0).remote())"
+    ): "the driver raised ZeroDivisionError: division by zero",
     "with mobula.init(): sys.exit(3)": "the driver exited with status 3",
-    "mobula.init()\ntry: raise KeyError('\\udc80')\nfinally: mobula.shutdown()": "the driver raised KeyError: '\\udc80'",
-    "mobula.init()\ntry: 1 / 0\nexcept Exception as e: sys.last_value, sys.last_traceback = e, None\nsys.exit()": NO_ERROR,
+    (
+        "mobula.init()\ntry: raise KeyError('\\udc80')\nfinally: mobula.shutdown()"
+    ): "the driver raised KeyError: '\\udc80'",
+    (
+        "mobula.init()\ntry: 1 / 0\nexcept Exception as e: sys.last_value, sys.last_traceback = e, None\nsys.exit()"
+    ): NO_ERROR,
     "def main(): mobula.init(); return 4\nsys.exit(main())": "the driver exited with status 4",
     "mobula.init()\ntry: sys.exit(1)\nexcept SystemExit: pass\nraise SystemExit(0)": UNKNOWN,
 }
 
 
 @pytest.mark.quick_cases("uncaught")
-@pytest.mark.parametrize(("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled", "sys.exit", "unknown"])
+@pytest.mark.parametrize(
+    ("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled", "sys.exit", "unknown"]
+)
 def test_a_job_fails_with_the_exception_of_its_driver(cli: Commands, program: str, cause: str) -> None:
     env = {**os.environ, "MOBULA_ADDRESS": cli.head}
-    with subprocess.Popen([sys.executable, "-c", f"import sys, mobula\n{program}"], env=env, stderr=subprocess.DEVNULL) as driver:
+    with subprocess.Popen(
+        [sys.executable, "-c", f"import sys, mobula\n{program}"], env=env, stderr=subprocess.DEVNULL
+    ) as driver:
         driver.wait(120)
-    [job] = eventually(lambda: [job for job in cli.json("list", "jobs")["jobs"] if job["pid"] == driver.pid and job["state"] != "running"])
+    [job] = eventually(
+        lambda: [
+            job for job in cli.json("list", "jobs")["jobs"] if job["pid"] == driver.pid and job["state"] != "running"
+        ]
+    )
     assert (job["state"], job["cause"]) == ("failed" if driver.returncode else "succeeded", cause)
     [row] = [row.split() for row in cli.text("list", "jobs").splitlines() if row.startswith(job["job_id"])]
     assert (row[1], job["exit_status_unknown"]) == (("exited", True) if cause == UNKNOWN else (job["state"], False))
@@ -289,7 +336,11 @@ def test_a_generator_that_raises_after_its_first_result_counts_as_failed(cli: Co
     first, second = mobula.remote(num_returns=2)(raises_late).options(**FAR).remote()
     mobula.wait([first, second], num_returns=2, timeout=60)
     job = mobula.get_runtime_context().get_job_id()
-    eventually(lambda: [row["failed"] for row in cli.json("summary", job)["functions"] if "raises_late" in row["function"]] == [1])
+    eventually(
+        lambda: (
+            [row["failed"] for row in cli.json("summary", job)["functions"] if "raises_late" in row["function"]] == [1]
+        )
+    )
 
 
 @mobula.remote(num_cpus=0)

@@ -46,7 +46,8 @@ PROGRAM = """
 import logging, sys
 import mobula.ray as ray
 
-ray.init(num_cpus=1, logging_config=ray.LoggingConfig(encoding=sys.argv[1], log_level="INFO", additional_log_standard_attrs=["name"]))
+ray.init(num_cpus=1, logging_config=ray.LoggingConfig(encoding=sys.argv[1], log_level="INFO",
+    additional_log_standard_attrs=["name"]))
 
 @ray.remote
 class Shop:
@@ -73,7 +74,12 @@ def test_loggers_of_driver_and_workers_write_as_the_program_says(encoding: str, 
         assert "task_func_name=__main__.Shop.sell actor_name=corner timestamp_ns=" in sold
     else:
         record = json.loads(sold)
-        assert (record["message"], record["levelname"], record["name"], record["price"]) == ('sold a "book"', "INFO", "shop", 5)
+        assert (record["message"], record["levelname"], record["name"], record["price"]) == (
+            'sold a "book"',
+            "INFO",
+            "shop",
+            5,
+        )
         assert record["actor_name"] == "corner" and record["job_id"] == json.loads(opened)["job_id"]
 
 

@@ -50,9 +50,13 @@ class Server:
     """Serves."""
 
     def __init__(self, name: str) -> None:
-        self.requests = Counter("num_requests", description='How\nmany "requests"', tag_keys=("server",)).set_default_tags({"server": name})
+        self.requests = Counter(
+            "num_requests", description='How\nmany "requests"', tag_keys=("server",)
+        ).set_default_tags({"server": name})
         self.depth = Gauge("depth")
-        self.seconds = Histogram("seconds", boundaries=[0.1, 1], tag_keys=("server",)).set_default_tags({"server": name})
+        self.seconds = Histogram("seconds", boundaries=[0.1, 1], tag_keys=("server",)).set_default_tags(
+            {"server": name}
+        )
 
     def serve(self, seconds: float) -> None:
         self.requests.inc()
@@ -71,7 +75,9 @@ def test_the_node_tells_what_it_does(port: int) -> None:
     eventually(lambda: total(port, "ray_tasks", State="FINISHED") >= 1)
     assert total(port, "ray_object_store_available_memory") > 0
     assert total(port, "ray_workers") >= 1
-    assert {s.labels["SessionName"] for s in samples(port)["ray_resources"]} == {mobula.get_runtime_context().get_session_name()}
+    assert {s.labels["SessionName"] for s in samples(port)["ray_resources"]} == {
+        mobula.get_runtime_context().get_session_name()
+    }
 
 
 def test_the_node_reports_the_memory_of_its_machine(port: int) -> None:
@@ -83,10 +89,15 @@ def test_what_programs_count_is_added_up_also_when_they_have_ended(port: int) ->
     for server in servers:
         mobula.get([server.serve.remote(x) for x in (0.05, 0.5, 5.0)])
     eventually(lambda: total(port, "ray_num_requests_total", server="one") == 6)
-    eventually(lambda: total(port, "ray_seconds_count", server="one") == 6)  # A report may be made in the middle of a call.
+    # A report may be made in the middle of a call.
+    eventually(lambda: total(port, "ray_seconds_count", server="one") == 6)
     eventually(lambda: len([s for s in samples(port)["ray_depth"] if s.value == 5]) == 2)  # one for each process
     assert total(port, "ray_num_requests", server="one") == 6  # by the name that older dashboards have
-    assert {s.labels["le"]: s.value for s in samples(port)["ray_seconds_bucket"] if s.labels["server"] == "one"} == {"0.1": 2, "1": 4, "+Inf": 6}
+    assert {s.labels["le"]: s.value for s in samples(port)["ray_seconds_bucket"] if s.labels["server"] == "one"} == {
+        "0.1": 2,
+        "1": 4,
+        "+Inf": 6,
+    }
     assert total(port, "ray_seconds_sum", server="one") == pytest.approx(11.1)
     servers[0].end.remote()
     eventually(lambda: len([s for s in samples(port)["ray_depth"] if s.value == 5]) == 1)
@@ -159,5 +170,10 @@ for _ in range(2):
 
 def test_a_host_for_metrics_without_a_port_is_refused(binary: str, tmp_path: Path) -> None:
 
-    done = subprocess.run([binary, "up", "--dir", str(tmp_path), "--metrics-host", "127.0.0.1"], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [binary, "up", "--dir", str(tmp_path), "--metrics-host", "127.0.0.1"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert done.returncode != 0 and "--metrics-host needs --metrics-port" in done.stderr

@@ -64,7 +64,9 @@ def test_a_replay_gets_the_arguments_of_the_failed_attempt(directory: Path) -> N
         data = bytearray(rng.randbytes(4 ** rng.randrange(10)))
         with pytest.raises(ValueError) as direct:
             digest(copy.copy(items), array, data=copy.copy(data))
-        first, second, third = (mobula.put(value) if rng.random() < 0.5 else value for value in (items, array.copy(), data))
+        first, second, third = (
+            mobula.put(value) if rng.random() < 0.5 else value for value in (items, array.copy(), data)
+        )
         ref = remote.remote(first, second, data=third)
         assert str(direct.value) in error_of(ref)
         expected[file_of(ref)] = str(direct.value)
@@ -117,7 +119,9 @@ def test_a_task_that_passes_on_a_time_limit_or_a_crash_is_not_saved(directory: P
 
 def test_the_tasks_of_the_runtime_are_not_saved(directory: Path) -> None:
     assert "No module named 'missing'" in error_of(Source("python", "missing", "f()").connect())
-    assert "no_such_option" in error_of(mobula.remote(helper_actors._create).remote(type("Helper", (), {}), {"no_such_option": 1}, ()))
+    assert "no_such_option" in error_of(
+        mobula.remote(helper_actors._create).remote(type("Helper", (), {}), {"no_such_option": 1}, ())
+    )
     assert not directory.exists()
 
 
@@ -134,11 +138,16 @@ def test_an_unsuitable_file_is_refused(tmp_path: Path) -> None:
         with pytest.raises(InvalidArgumentError, match=f"in a {language} program"):
             mobula.replay(SAMPLES / f"{language.lower()}-1.task")
     with pytest.raises(InvalidArgumentError, match=r"bytecode of Python 3\.9"):
-        mobula.replay(task_file.write(str(tmp_path), dataclasses.replace(task_file.read(SAMPLE), python={"version": "3.9"})))
+        mobula.replay(
+            task_file.write(str(tmp_path), dataclasses.replace(task_file.read(SAMPLE), python={"version": "3.9"}))
+        )
     data = SAMPLE.read_bytes()
     for i in range(0, len(data), 7):
         changed = data[:i] + bytes([data[i] ^ 3]) + data[i + 1 :]
-        for content, problem in ((data[:i], "truncated"), (changed, {0: "not a saved task", 7: "format 2", 14: "truncated"}.get(i, "checksum"))):
+        for content, problem in (
+            (data[:i], "truncated"),
+            (changed, {0: "not a saved task", 7: "format 2", 14: "truncated"}.get(i, "checksum")),
+        ):
             (path := tmp_path / f"{i}-{len(content)}").write_bytes(content)
             with pytest.raises(InvalidArgumentError, match=problem):
                 mobula.replay(path)
@@ -168,7 +177,16 @@ ray.get(next(shares.remote(43, 0)))
 def test_pdb_stops_inside_the_function_and_at_its_exception(binary: str, tmp_path: Path) -> None:
     def run(*command: str, commands: str = "") -> subprocess.CompletedProcess[str]:
         env = environment(MOBULA_SAVE_FAILED_TASKS="saved")
-        return subprocess.run(command, input=commands, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=2 * SECONDS, check=False)
+        return subprocess.run(
+            command,
+            input=commands,
+            cwd=tmp_path,
+            env=env,
+            capture_output=True,
+            text=True,
+            timeout=2 * SECONDS,
+            check=False,
+        )
 
     (tmp_path / "app").mkdir()
     (tmp_path / "app" / "main.py").write_text(PROGRAM)
@@ -179,4 +197,6 @@ def test_pdb_stops_inside_the_function_and_at_its_exception(binary: str, tmp_pat
     (tmp_path / "app" / "main.py").unlink()
     done = run(binary, "debug", str(path), commands="args\ncontinue\np left\nquit\n")
     assert done.returncode == 1 and "ZeroDivisionError" in done.stderr, done.stderr
-    assert re.search(r"-> left = total.*total = 43\npeople = 0.*-> yield left / people\n\(Pdb\) 42", done.stdout, re.DOTALL), done.stdout
+    assert re.search(
+        r"-> left = total.*total = 43\npeople = 0.*-> yield left / people\n\(Pdb\) 42", done.stdout, re.DOTALL
+    ), done.stdout

@@ -53,7 +53,9 @@ def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[Collector]:
     with Collector() as made:
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000")
-        monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", f"http://me:s3cret%2F@127.0.0.1:{made.server_port}/base/?token=s3cret")
+        monkeypatch.setenv(
+            "OTEL_EXPORTER_OTLP_ENDPOINT", f"http://me:s3cret%2F@127.0.0.1:{made.server_port}/base/?token=s3cret"
+        )
         yield made
         if made.thread.is_alive():
             made.shutdown()
@@ -67,7 +69,9 @@ def export_span() -> None:
 
     own = SpanContext(0xAB, 1, is_remote=False)
     parent = SpanContext(0xAB, 2, is_remote=True)
-    span = ReadableSpan("run f", own, parent, links=[Link(parent)], kind=SpanKind.SERVER, start_time=1, end_time=1 << 60)
+    span = ReadableSpan(
+        "run f", own, parent, links=[Link(parent)], kind=SpanKind.SERVER, start_time=1, end_time=1 << 60
+    )
     exporter = tracing._exporter()
     try:
         assert exporter.export([span]) is SpanExportResult.SUCCESS
@@ -75,7 +79,9 @@ def export_span() -> None:
         exporter.shutdown()
 
 
-def test_the_user_and_the_query_of_the_endpoint_reach_the_collector(collector: Collector, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_user_and_the_query_of_the_endpoint_reach_the_collector(
+    collector: Collector, monkeypatch: pytest.MonkeyPatch
+) -> None:
     collector.start()
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-key=1")
     export_span()
@@ -89,19 +95,25 @@ def test_the_user_and_the_query_of_the_endpoint_reach_the_collector(collector: C
 
 
 @pytest.mark.parametrize("compression", ["none", "gzip"])
-def test_json_has_hexadecimal_ids_and_numbers_for_enums(collector: Collector, monkeypatch: pytest.MonkeyPatch, compression: str) -> None:
+def test_json_has_hexadecimal_ids_and_numbers_for_enums(
+    collector: Collector, monkeypatch: pytest.MonkeyPatch, compression: str
+) -> None:
     collector.start()
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_COMPRESSION", compression)
     export_span()
     [(_, headers, body)] = collector.requests
     assert headers["Content-Type"] == "application/json"
-    [span] = json.loads(gzip.decompress(body) if compression == "gzip" else body)["resourceSpans"][0]["scopeSpans"][0]["spans"]
+    [span] = json.loads(gzip.decompress(body) if compression == "gzip" else body)["resourceSpans"][0]["scopeSpans"][0][
+        "spans"
+    ]
     assert (span["traceId"], span["spanId"], span["parentSpanId"]) == (f"{0xAB:032x}", f"{1:016x}", f"{2:016x}")
     assert (span["links"][0]["spanId"], span["kind"], span["endTimeUnixNano"]) == (f"{2:016x}", 2, str(1 << 60))
 
 
-def test_a_refused_connection_is_retried_and_logged_without_secrets(collector: Collector, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_refused_connection_is_retried_and_logged_without_secrets(
+    collector: Collector, caplog: pytest.LogCaptureFixture
+) -> None:
     def start_collector(_: logging.LogRecord) -> bool:
         collector.start()
         return True

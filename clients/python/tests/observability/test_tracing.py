@@ -71,7 +71,9 @@ class Collector:
         deadline = time.monotonic() + 100
         with self.changed:
             while len(found := [span for span, _ in self.spans if span.name == name]) < count:
-                assert self.changed.wait(deadline - time.monotonic()), f"no {count} spans {name!r} among {sorted({s.name for s, _ in self.spans})}"
+                assert self.changed.wait(deadline - time.monotonic()), (
+                    f"no {count} spans {name!r} among {sorted({s.name for s, _ in self.spans})}"
+                )
         return found
 
     def resource(self, span: Any) -> dict[str, str]:
@@ -94,14 +96,26 @@ def collector() -> Iterator[Collector]:
     made.close()
 
 
-def run(program: str, tmp_path: Path, binary: str, meanwhile: Callable[[], object] = lambda: None, **variables: str) -> str:
-    """Runs a program to its end and returns what it prints. The program's standard input stays open until ``meanwhile`` has returned."""
+def run(
+    program: str, tmp_path: Path, binary: str, meanwhile: Callable[[], object] = lambda: None, **variables: str
+) -> str:
+    """Runs a program to its end and returns what it prints.
+
+    The program's standard input stays open until ``meanwhile`` has returned.
+    """
     script = tmp_path / "program.py"
     script.write_text(program)
     env = {k: v for k, v in os.environ.items() if not k.startswith("OTEL_")}
     # An export that timed out would be sent again, and the collector would have its spans twice.
-    env |= {"MOBULA_BINARY": binary, "OTEL_BSP_SCHEDULE_DELAY": "50", "OTEL_EXPORTER_OTLP_TIMEOUT": "3600000", **variables}
-    with subprocess.Popen([sys.executable, str(script)], stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True, env=env) as process:
+    env |= {
+        "MOBULA_BINARY": binary,
+        "OTEL_BSP_SCHEDULE_DELAY": "50",
+        "OTEL_EXPORTER_OTLP_TIMEOUT": "3600000",
+        **variables,
+    }
+    with subprocess.Popen(
+        [sys.executable, str(script)], stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True, env=env
+    ) as process:
         try:
             meanwhile()
             output, _ = process.communicate(timeout=100)
@@ -112,7 +126,8 @@ def run(program: str, tmp_path: Path, binary: str, meanwhile: Callable[[], objec
 
 
 def trace(program: str, collector: Collector, tmp_path: Path, binary: str, calls: list[str]) -> None:
-    """Runs a program that ends by reading its standard input, and lets it exit when the collector has the spans of these calls.
+    """Runs a program that ends by reading its standard input, and lets it exit when the collector has the spans of
+    these calls.
 
     A process that exits waits only briefly for its last spans.
     """
@@ -121,7 +136,14 @@ def trace(program: str, collector: Collector, tmp_path: Path, binary: str, calls
         for what, name in itertools.product(("submit", "queue", "run"), calls):
             collector.named(f"{what} __main__.{name}", calls.count(name))
 
-    run(program, tmp_path, binary, collect, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+    run(
+        program,
+        tmp_path,
+        binary,
+        collect,
+        OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint,
+        OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf",
+    )
 
 
 def attributes(span: Any) -> dict[str, Any]:
@@ -200,14 +222,20 @@ def traced(tmp_path_factory: pytest.TempPathFactory, binary: str) -> Iterator[tu
 def test_a_trace_goes_from_the_call_through_the_node_to_the_run(traced: tuple[Collector, Path]) -> None:
     collector, directory = traced
     for function in ("outer", "inner"):
-        (submit,), (queue,), (ran,) = (collector.named(f"{what} __main__.{function}") for what in ("submit", "queue", "run"))
+        (submit,), (queue,), (ran,) = (
+            collector.named(f"{what} __main__.{function}") for what in ("submit", "queue", "run")
+        )
         assert queue.parent_span_id == submit.span_id
         assert ran.parent_span_id == queue.span_id
         assert submit.trace_id == queue.trace_id == ran.trace_id
         assert (submit.kind, ran.kind) == (CLIENT, SERVER)
         assert submit.start_time_unix_nano <= ran.start_time_unix_nano <= ran.end_time_unix_nano
         assert attributes(ran)["mobula.function"] == attributes(submit)["mobula.function"] == f"__main__.{function}"
-        assert attributes(ran)["mobula.task.id"] == attributes(submit)["mobula.task.id"] == attributes(queue)["mobula.task.id"]
+        assert (
+            attributes(ran)["mobula.task.id"]
+            == attributes(submit)["mobula.task.id"]
+            == attributes(queue)["mobula.task.id"]
+        )
         assert attributes(ran)["mobula.attempt"] == 1
         assert attributes(ran)["mobula.node.id"] == attributes(queue)["mobula.node.id"]
         assert attributes(queue)["mobula.call_site"] == attributes(submit)["mobula.call_site"]
@@ -216,7 +244,9 @@ def test_a_trace_goes_from_the_call_through_the_node_to_the_run(traced: tuple[Co
             assert len(attributes(submit)[key]) == 32
             assert attributes(submit)[key] == attributes(queue)[key] == attributes(ran)[key]
         assert attributes(ran)["mobula.worker.id"] == attributes(queue)["mobula.worker.id"]
-        assert 0 < attributes(ran)["mobula.queue_ns"] <= queue.end_time_unix_nano - queue.start_time_unix_nano + 1_000_000
+        assert (
+            0 < attributes(ran)["mobula.queue_ns"] <= queue.end_time_unix_nano - queue.start_time_unix_nano + 1_000_000
+        )
         assert attributes(queue)["mobula.queue_ns"] == attributes(ran)["mobula.queue_ns"]
         assert not submit.events and not ran.events
         assert collector.resource(ran)["mobula.role"] == "worker"
@@ -247,7 +277,11 @@ def test_actors_and_failures_have_spans_too(traced: tuple[Collector, Path]) -> N
     assert about["exception.stacktrace"].endswith(" in fails\n")
     assert attributes(call)["mobula.incarnation"] == 1
     (named,) = collector.named("run __main__.named")
-    assert attributes(named)["mobula.name"] == attributes(collector.named("queue __main__.named")[0])["mobula.name"] == "the one"
+    assert (
+        attributes(named)["mobula.name"]
+        == attributes(collector.named("queue __main__.named")[0])["mobula.name"]
+        == "the one"
+    )
     for what in ("submit", "queue", "run"):
         assert attributes(collector.named(f"{what} __main__.Counter")[0])["mobula.name"] == "counter"
     assert attributes(collector.named("queue __main__.Counter.add")[0])["mobula.name"] == "counter"
@@ -275,7 +309,9 @@ mobula.get(work.remote())
 sys.stdin.read()
 """
     trace(program, collector, tmp_path, binary, ["work", "inner"])
-    (ran,), (step,), (submit,) = (collector.named(name) for name in ("run __main__.work", "my step", "submit __main__.inner"))
+    (ran,), (step,), (submit,) = (
+        collector.named(name) for name in ("run __main__.work", "my step", "submit __main__.inner")
+    )
     assert step.parent_span_id == ran.span_id
     assert submit.parent_span_id == step.span_id
 
@@ -341,30 +377,50 @@ def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path,
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
     assert "result 5" in (output := run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="zipkin"))
     assert "OTEL_TRACES_EXPORTER" in output
-    output = run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1", OTEL_EXPORTER_OTLP_PROTOCOL="thrift")
+    output = run(
+        program,
+        tmp_path,
+        binary,
+        OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1",
+        OTEL_EXPORTER_OTLP_PROTOCOL="thrift",
+    )
     assert "result 5" in output
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("is_listening", [False, True], ids=["refuses", "silent"])
-def test_a_collector_that_does_not_answer_keeps_no_program_from_ending(tmp_path: Path, binary: str, is_listening: bool) -> None:
+def test_a_collector_that_does_not_answer_keeps_no_program_from_ending(
+    tmp_path: Path, binary: str, is_listening: bool
+) -> None:
     """An export may take an hour here, so a process that waited for it would exceed the time limit of ``run``."""
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
         if is_listening:
             server.listen()
-        otlp = {"ENDPOINT": f"http://127.0.0.1:{server.getsockname()[1]}", "PROTOCOL": "http/protobuf", "TIMEOUT": "3600000"}
-        assert "result 5" in run(program, tmp_path, binary, **{f"OTEL_EXPORTER_OTLP_{name}": value for name, value in otlp.items()})
+        otlp = {
+            "ENDPOINT": f"http://127.0.0.1:{server.getsockname()[1]}",
+            "PROTOCOL": "http/protobuf",
+            "TIMEOUT": "3600000",
+        }
+        assert "result 5" in run(
+            program, tmp_path, binary, **{f"OTEL_EXPORTER_OTLP_{name}": value for name, value in otlp.items()}
+        )
 
 
 @pytest.mark.parametrize(
     ("endpoint", "port"),
     [
-        ("http://localhost:4318", 4318), ("http://collector:4318/", 4318), ("http://collector:4318/v1/traces", 4318), ("collector:4318", 4318),
-        ("http://collector:4317/v1/4318", 4317), ("unix:/run/collector:4318", None), ("http://collector", None), ("", None),
+        ("http://localhost:4318", 4318),
+        ("http://collector:4318/", 4318),
+        ("http://collector:4318/v1/traces", 4318),
+        ("collector:4318", 4318),
+        ("http://collector:4317/v1/4318", 4317),
+        ("unix:/run/collector:4318", None),
+        ("http://collector", None),
+        ("", None),
     ],
-)  # fmt: skip
+)
 def test_the_port_of_a_collector_is_found_wherever_it_stands(endpoint: str, port: int | None) -> None:
     assert _tracing._port(endpoint) == port
 
@@ -377,7 +433,8 @@ from opentelemetry.sdk.trace.export import ConsoleSpanExporter, SimpleSpanProces
 
 def setup():
     provider = TracerProvider()
-    provider.add_span_processor(SimpleSpanProcessor(ConsoleSpanExporter(out=sys.stdout, formatter=lambda span: span.name + "\\n")))
+    provider.add_span_processor(SimpleSpanProcessor(ConsoleSpanExporter(out=sys.stdout,
+        formatter=lambda span: span.name + "\\n")))
     trace.set_tracer_provider(provider)
 """
 
@@ -399,7 +456,10 @@ mobula.get(hooked.remote())  # The worker has ended its first span before it run
     output = run(program, tmp_path, binary)
     assert "submit __main__.hooked" in output
     assert "run __main__.hooked" in output
-    failing = "import mobula\ntry:\n    mobula.init(_tracing_startup_hook={!r})\nexcept {}:\n    assert not mobula.is_initialized()\n"
+    failing = (
+        "import mobula\ntry:\n    mobula.init(_tracing_startup_hook={!r})\nexcept {}:\n"
+        "    assert not mobula.is_initialized()\n"
+    )
     run(failing.format("no_such_module:f", "ImportError"), tmp_path, binary)
     run(failing.format("nonsense", "ValueError"), tmp_path, binary)
 
@@ -456,11 +516,19 @@ cluster.shutdown()
 def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Path, binary: str) -> None:
     trace(TWO_NODES, collector, tmp_path, binary, ["far", "near"])
     (submit,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "run"))
-    queue, at_owner = sorted(collector.named("queue __main__.far", 2), key=lambda span: "mobula.sent_to" in attributes(span))
+    queue, at_owner = sorted(
+        collector.named("queue __main__.far", 2), key=lambda span: "mobula.sent_to" in attributes(span)
+    )
     (inner,) = collector.named("run __main__.near")
     assert submit.trace_id == queue.trace_id == ran.trace_id == inner.trace_id
-    assert (at_owner.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (submit.span_id, at_owner.span_id, queue.span_id)
-    assert attributes(submit)["mobula.node.id"] != attributes(queue)["mobula.node.id"] == attributes(ran)["mobula.node.id"]
+    assert (at_owner.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (
+        submit.span_id,
+        at_owner.span_id,
+        queue.span_id,
+    )
+    assert (
+        attributes(submit)["mobula.node.id"] != attributes(queue)["mobula.node.id"] == attributes(ran)["mobula.node.id"]
+    )
 
 
 BUSY = """
@@ -533,7 +601,9 @@ sys.stdin.read()
 
 
 @pytest.mark.extended
-def test_serve_continues_the_trace_and_the_baggage_of_a_request(collector: Collector, tmp_path: Path, binary: str) -> None:
+def test_serve_continues_the_trace_and_the_baggage_of_a_request(
+    collector: Collector, tmp_path: Path, binary: str
+) -> None:
     def check() -> None:
         (request,) = collector.named("GET /ask")
         assert request.parent_span_id.hex() == "cd" * 8
@@ -541,13 +611,23 @@ def test_serve_continues_the_trace_and_the_baggage_of_a_request(collector: Colle
         spans = [request, *collector.named("run __main__.leaf", 2), *collector.named("wait for a replica")]
         assert {span.trace_id.hex() for span in spans} == {"ab" * 16}
 
-    output = run(SERVED, tmp_path, binary, check, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+    output = run(
+        SERVED,
+        tmp_path,
+        binary,
+        check,
+        OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint,
+        OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf",
+    )
     assert repr([{"tenant": "a b+c"}] * 4) in output
 
 
 def test_baggage_loses_only_the_entries_that_cannot_travel() -> None:
     from mobula._calls.baggage import decode, encode
 
-    assert decode(encode({"large": "x" * 9000, "a b": "1", "text": " ,;=%+ü", "number": 3})) == {"text": " ,;=%+ü", "number": "3"}
+    assert decode(encode({"large": "x" * 9000, "a b": "1", "text": " ,;=%+ü", "number": 3})) == {
+        "text": " ,;=%+ü",
+        "number": "3",
+    }
     assert len(decode(encode({f"k{i}": "" for i in range(100)}))) == 64
     assert decode("a=1;property,,=2,b") == {"a": "1"}

@@ -1,6 +1,9 @@
-"""Runs random programs with concurrent actors and streams, and prints what each has observed as a line of JSON. It runs on Ray and on Mobula.
+"""Runs random programs with concurrent actors and streams, and prints what each has observed as a line of JSON.
 
-The arguments are the first seed and the number of seeds. Calls wait for files and not for times, so a seed always observes the same.
+It runs on Ray and on Mobula.
+
+The arguments are the first seed and the number of seeds. Calls wait for files and not for times, so a seed always
+observes the same.
 """
 
 import asyncio
@@ -119,7 +122,12 @@ def actor_program(r, folder):
     seen.append(outcome(call(actor, "fail", free, r.choice([1, 300_000, 3_000_000]))))
     if is_async:
         seen.append([outcome(ref) for ref in [call(actor, "relabel", free, n) for n in range(r.randint(1, 6))]])
-    endings = ["none", "leave", "leave_and_catch", *(["cancel", "leave_in_gather", "leave_later", "sigterm"] if is_async else [])]
+    endings = [
+        "none",
+        "leave",
+        "leave_and_catch",
+        *(["cancel", "leave_in_gather", "leave_later", "sigterm"] if is_async else []),
+    ]
     ending = r.choice(endings)
     seen.append(ending)
     if ending == "cancel":
@@ -189,7 +197,8 @@ def stream_program(r, folder, producers):
     """Reads a generator whose attempts yield different numbers of items, and may raise."""
     retries = r.randrange(3)
     retried = r.choice([False, True, True, [KeyError]])
-    counts = sorted(r.randrange(5) for _ in range(retries + 1))  # which items of a longer, earlier attempt arrive depends on timing
+    # which items of a longer, earlier attempt arrive depends on timing
+    counts = sorted(r.randrange(5) for _ in range(retries + 1))
     plan = [(count, r.choice([None, KeyError, KeyError, ValueError])) for count in counts]
     kind = r.choice(["task", "dynamic", "actor", "async actor"])
     seen = [f"{kind} retries={retries} retried={retried} plan={plan}"]
@@ -205,7 +214,8 @@ def stream_program(r, folder, producers):
         stream = function.remote(folder / "attempts", plan)
         read = r.choice([iter, read_with_wait, read_async, read_on_a_thread])
         seen += [read.__name__, items := [outcome(ref) for ref in read(stream)]]
-        if not any(isinstance(item, str) for item in items):  # Ray's completed() has an error only if retry_exceptions covers it
+        # Ray's completed() has an error only if retry_exceptions covers it
+        if not any(isinstance(item, str) for item in items):
             seen.append(outcome(stream.completed()))
         seen += [len(ray.wait([stream], timeout=PATIENCE)[0]), stream.next_ready(), next(stream, "end")]
     return [*seen, (folder / "attempts").stat().st_size]
@@ -213,7 +223,10 @@ def stream_program(r, folder, producers):
 
 def main(first, count):
     ray.init(num_cpus=1, include_dashboard=False, log_to_driver=False)
-    producers = {"actor": ray.remote(num_cpus=0)(Producer).remote(), "async actor": ray.remote(num_cpus=0)(AsyncProducer).remote()}
+    producers = {
+        "actor": ray.remote(num_cpus=0)(Producer).remote(),
+        "async actor": ray.remote(num_cpus=0)(AsyncProducer).remote(),
+    }
     for seed in range(first, first + count):
         r = random.Random(seed)
         with tempfile.TemporaryDirectory() as folder:

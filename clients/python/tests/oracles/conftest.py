@@ -1,4 +1,7 @@
-"""Random programs whose observations must equal those of an independent implementation. `make oracles-test` runs the long ones."""
+"""Random programs whose observations must equal those of an independent implementation.
+
+`make oracles-test` runs the long ones.
+"""
 
 import os
 import random

@@ -1,6 +1,7 @@
 """Runs random functions in forked workers and in fresh interpreters, and fails if they observe something different.
 
-The arguments are the first seed and the number of seeds. The packages are those that test_like_fresh_processes.py installs.
+The arguments are the first seed and the number of seeds. The packages are those that test_like_fresh_processes.py
+installs.
 """
 
 import importlib
@@ -15,7 +16,17 @@ from support.eventually import eventually
 import mobula
 
 PACKAGES = ("large", "other", "torch")
-DRAWS = ("python", "python_seeded", "python_reseeded", "numpy", "numpy_seeded", "numpy_legacy", "numpy_legacy_seeded", "numpy_spawned", "globals")
+DRAWS = (
+    "python",
+    "python_seeded",
+    "python_reseeded",
+    "numpy",
+    "numpy_seeded",
+    "numpy_legacy",
+    "numpy_legacy_seeded",
+    "numpy_spawned",
+    "globals",
+)
 
 
 def source_of(r):
@@ -26,7 +37,11 @@ def source_of(r):
         load = r.choice([f"import {package}", f"import {package}", f"from imports_{package} import {package}"])
         lines += r.choice(
             [
-                [r.choice([f"os.environ['SETTING'] = '{step}'", f"os.environ.update(SETTING='{step}')", "import sets_it"])],
+                [
+                    r.choice(
+                        [f"os.environ['SETTING'] = '{step}'", f"os.environ.update(SETTING='{step}')", "import sets_it"]
+                    )
+                ],
                 [load, f"seen.append({package}.SETTING)"],
                 [load, f"seen.append({package}.draw({r.choice(DRAWS)!r}))"],
                 [load, f"seen.append({package}.threads({r.choice(['here', 'thread', 'pool', 'timer', 'nested'])!r}))"],
@@ -44,7 +59,9 @@ def in_workers(source, cpus):
 
 def in_interpreters(source, cpus):
     command = [sys.executable, "-c", f"{source}\nimport json; print(json.dumps(observe()))"]
-    return [json.loads(subprocess.check_output(command, env={**os.environ, "OMP_NUM_THREADS": str(cpus)})) for _ in range(2)]
+    return [
+        json.loads(subprocess.check_output(command, env={**os.environ, "OMP_NUM_THREADS": str(cpus)})) for _ in range(2)
+    ]
 
 
 def stable(runs):
@@ -66,7 +83,9 @@ def main(first, count):
         expected = stable(in_interpreters(source, cpus))
         if found != expected:
             failed = True
-            print(f"seed {seed} with {cpus} CPUs has observed {found} instead of {expected}:\n{source}", file=sys.stderr)
+            print(
+                f"seed {seed} with {cpus} CPUs has observed {found} instead of {expected}:\n{source}", file=sys.stderr
+            )
     sys.exit(failed)
 
 

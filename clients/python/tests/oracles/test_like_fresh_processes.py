@@ -1,4 +1,7 @@
-"""A forked worker behaves like a fresh interpreter. Small packages stand in for the large ones, with the real NumPy and OpenMP."""
+"""A forked worker behaves like a fresh interpreter.
+
+Small packages stand in for the large ones, with the real NumPy and OpenMP.
+"""
 
 import os
 import subprocess
@@ -59,15 +62,23 @@ def run(home, *arguments):
         (home / f"imports_{name}.py").write_text(f"import {name}")
     (home / "sets_it.py").write_text("import os\nos.environ['SETTING'] = 'module'\ndef hook(): pass")
     env = {name: value for name, value in os.environ.items() if name not in ("MOBULA_PRELOAD", "OMP_NUM_THREADS")}
-    env.update(PYTHONPATH=os.pathsep.join([str(site), str(home), *sys.path]), MOBULA_CHURN="1")  # A busy machine has no idle time for imports.
-    done = subprocess.run([sys.executable, *arguments], cwd=home, env=env, capture_output=True, text=True, timeout=840, check=False)
+    # A busy machine has no idle time for imports.
+    env.update(PYTHONPATH=os.pathsep.join([str(site), str(home), *sys.path]), MOBULA_CHURN="1")
+    done = subprocess.run(
+        [sys.executable, *arguments], cwd=home, env=env, capture_output=True, text=True, timeout=840, check=False
+    )
     assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_random_functions_observe_the_same(binary, tmp_path, first_seed):
-    run(tmp_path, str(Path(__file__).with_name("forked_workers.py")), str(first_seed), os.environ.get("ORACLE_SEEDS", "150"))
+    run(
+        tmp_path,
+        str(Path(__file__).with_name("forked_workers.py")),
+        str(first_seed),
+        os.environ.get("ORACLE_SEEDS", "150"),
+    )
 
 
 def test_preloaded_packages_have_their_settings_threads_and_generators(binary, tmp_path):
@@ -85,7 +96,8 @@ def sets_first():
     return large.SETTING
 assert mobula.get(sets_first.remote()) == "task"
 
-assert mobula.get(once(lambda: large.SETTING).options(runtime_env={"worker_process_setup_hook": "sets_it.hook"}).remote()) == "module"
+with_hook = once(lambda: large.SETTING).options(runtime_env={"worker_process_setup_hook": "sets_it.hook"})
+assert mobula.get(with_hook.remote()) == "module"
 
 look = once(lambda: (large.threads("thread"), {name: large.draw(name) for name in large.DRAWS}))
 (threads, first), (_, second) = mobula.get([look.remote(), look.remote()])

@@ -14,9 +14,18 @@ SEEDS = int(os.environ.get("ORACLE_SEEDS", "120"))
 
 
 def observe(command, env, first_seed):
-    done = subprocess.run([*command, PROGRAM, str(first_seed), str(SEEDS)], env=env, capture_output=True, text=True, timeout=420, check=False)
+    done = subprocess.run(
+        [*command, PROGRAM, str(first_seed), str(SEEDS)],
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=420,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
-    return [json.loads(line.removeprefix("observed ")) for line in done.stdout.splitlines() if line.startswith("observed ")]
+    return [
+        json.loads(line.removeprefix("observed ")) for line in done.stdout.splitlines() if line.startswith("observed ")
+    ]
 
 
 @pytest.mark.slow
@@ -24,8 +33,11 @@ def observe(command, env, first_seed):
 def test_random_programs_observe_the_same(binary, tmp_path, first_seed):
     python = os.environ.get("MOBULA_RAY_PYTHON")
     assert python, "MOBULA_RAY_PYTHON names no Python that has Ray: run make oracles-test"
-    (tmp_path / "ray_bootstrap_config.yaml").write_text("{}")  # With this file, Ray does not ask the metadata addresses of clouds.
-    env = environment(HOME=str(tmp_path), RAY_ADDRESS="local", RAY_USAGE_STATS_ENABLED="0", RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0")
+    # With this file, Ray does not ask the metadata addresses of clouds.
+    (tmp_path / "ray_bootstrap_config.yaml").write_text("{}")
+    env = environment(
+        HOME=str(tmp_path), RAY_ADDRESS="local", RAY_USAGE_STATS_ENABLED="0", RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0"
+    )
     env["RAY_raylet_start_wait_time_s"] = "120"  # The default is too short for a busy machine.
     for name in ("PYTHONPATH", "MOBULA_RAY"):
         env.pop(name, None)

@@ -1,4 +1,7 @@
-"""Runs a range of seeds: ``python -m tests.random_programs FIRST COUNT``. MOBULA_BINARY names the program of the nodes."""
+"""Runs a range of seeds: ``python -m tests.random_programs FIRST COUNT``.
+
+MOBULA_BINARY names the program of the nodes.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +35,16 @@ def main() -> int:
     parser.add_argument("count", type=int, help="the number of seeds")
     parser.add_argument("--clusters", type=int, default=1, help="how many clusters share the seeds")
     parser.add_argument(
-        "--without", nargs="+", default=[], choices=[*OPERATIONS, *FAULTS | HOST_FAULTS, *OPTIONAL], help="what the programs leave out"
+        "--without",
+        nargs="+",
+        default=[],
+        choices=[*OPERATIONS, *FAULTS | HOST_FAULTS, *OPTIONAL],
+        help="what the programs leave out",
     )
     parser.add_argument("--patience", type=float, default=TIMEOUT_S, help="the seconds after which a step has hung")
-    parser.add_argument("--hosts", action="store_true", help="use separate hosts, with pulled cables, power cuts and delay")
+    parser.add_argument(
+        "--hosts", action="store_true", help="use separate hosts, with pulled cables, power cuts and delay"
+    )
     parser.add_argument("--share", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--routed", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -58,7 +67,10 @@ def main() -> int:
 
 
 def _run(seeds: range, network: Loopback | None, without: list[str], patience: float) -> int:
-    """Runs the seeds on one cluster, which has separate hosts if there is no network. After a failure it keeps the logs, and starts again."""
+    """Runs the seeds on one cluster, which has separate hosts if there is no network.
+
+    After a failure it keeps the logs, and starts again.
+    """
     remaining = list(seeds)
     status = 0
     while remaining:
@@ -71,7 +83,9 @@ def _run(seeds: range, network: Loopback | None, without: list[str], patience: f
                 seed = remaining.pop(0)
                 start = time.monotonic()
                 steps = generate(seed, without, FAULTS if network else HOST_FAULTS)
-                outcomes = run_round(cluster, f"seed {seed}", steps, last=len(remaining) % _ROUNDS_PER_JOB == 0, patience=patience)
+                outcomes = run_round(
+                    cluster, f"seed {seed}", steps, last=len(remaining) % _ROUNDS_PER_JOB == 0, patience=patience
+                )
                 print(f"seed {seed} passed in {time.monotonic() - start:.1f} s: {dict(outcomes)}", flush=True)
         except RoundFailed as failure:
             print(f"{failure}\nThe logs of seed {seed} are in {directory}.\n", flush=True)

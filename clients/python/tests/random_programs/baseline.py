@@ -33,9 +33,13 @@ def _left_on(node: Node) -> Iterator[str]:
     status = node.query("status")
     counts = {name: status[name] for name in ("jobs", "actors", "objects")}
     counts |= {f"{state} {name}": count for name in ("tasks", "workers") for state, count in status[name].items()}
-    counts |= {f"{name} in its store": status["store"][name] for name in ("objects", "pinned_bytes", "disk_bytes", "waiting")}
+    counts |= {
+        f"{name} in its store": status["store"][name] for name in ("objects", "pinned_bytes", "disk_bytes", "waiting")
+    }
     counts |= {f"{name} in use": amount["total"] - amount["free"] for name, amount in status["resources"].items()}
-    counts["bytes of spill files"] = sum(path.stat().st_size for path in (node.directory / "spill").rglob("*") if path.is_file())
+    counts["bytes of spill files"] = sum(
+        path.stat().st_size for path in (node.directory / "spill").rglob("*") if path.is_file()
+    )
     yield from (f"{count} {name}" for name, count in counts.items() if count)
     # A node keeps the empty segments of its store for reuse. The capacity of the store limits them.
     if status["store"]["used_bytes"] > status["store"]["capacity_bytes"]:

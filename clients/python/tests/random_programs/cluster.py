@@ -40,14 +40,17 @@ class Node(nodes.Node):
         """Returns what the open descriptors of the process refer to."""
         targets = []
         for path in Path(f"/proc/{self.pid}/fd").iterdir():
-            with contextlib.suppress(FileNotFoundError):  # The process may have closed the descriptor since the listing.
+            # The process may have closed the descriptor since the listing.
+            with contextlib.suppress(FileNotFoundError):
                 targets.append(os.readlink(path))
         return targets
 
     def await_rejoin(self) -> None:
         """Waits until the node, which has lost its lease, has joined again."""
         self._rejoins += 1
-        eventually(lambda: self.log().count("node is ready") > self._rejoins, f"{self.directory.name} to join again", pause=0.1)
+        eventually(
+            lambda: self.log().count("node is ready") > self._rejoins, f"{self.directory.name} to join again", pause=0.1
+        )
 
     def stopped_by_itself(self) -> bool:
         """Reports whether the node has exited, or has lost its lease more often than the faults explain."""
@@ -69,7 +72,9 @@ class Cluster:
 
     node_type = Node
 
-    def __init__(self, directory: Path, network: Loopback, binaries: Mapping[str, str], driver: DriverProcess | None = None) -> None:
+    def __init__(
+        self, directory: Path, network: Loopback, binaries: Mapping[str, str], driver: DriverProcess | None = None
+    ) -> None:
         self.driver = driver or Driver()
         self.directory = directory
         self.network = network
@@ -91,7 +96,9 @@ class Cluster:
         flags += [f"--spill-dir={directory / 'spill'}"]
         flags += ["--cpus=0"] if slot in SERVERS else ["--cpus=2", f"--resource={slot}=100"]
         flags += ["--resource=bundle=4"] if slot in SLOTS else []
-        node = self.node_type(slot, self.binaries[slot], directory, *self._command(slot), *flags, prefix=self.network.prefix(slot))
+        node = self.node_type(
+            slot, self.binaries[slot], directory, *self._command(slot), *flags, prefix=self.network.prefix(slot)
+        )
         self.started.append(node)
         self.nodes[slot] = node
         return node
@@ -103,7 +110,9 @@ class Cluster:
     def _command(self, slot: str) -> list[str]:
         if slot == SERVERS[0]:
             return ["up"]
-        addresses = ",".join(self.network.hosts[server] for server in SERVERS if server in self.nodes and server != slot)
+        addresses = ",".join(
+            self.network.hosts[server] for server in SERVERS if server in self.nodes and server != slot
+        )
         token = (self.nodes[SERVERS[0]].directory / "join-token").read_text().strip()
         return ["join", addresses, f"--token={token}", *(["--control"] if slot in SERVERS else [])]
 

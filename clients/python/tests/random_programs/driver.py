@@ -32,7 +32,10 @@ class Driver:
     """Runs one program after the other. They belong to one job until ``shutdown``."""
 
     def begin(self, node: Path, steps: list[Step], directory: Path, patience: float) -> None:
-        """Begins a program whose tasks share a directory. A step that takes more than ``patience`` seconds raises Hang."""
+        """Begins a program whose tasks share a directory.
+
+        A step that takes more than ``patience`` seconds raises Hang.
+        """
         self._run = RemoteRun(steps, directory, (directory / NODE_LOST).exists)
         self._patience = patience
         if not mobula.is_initialized():
@@ -83,7 +86,9 @@ class DriverProcess:
     def __init__(self, prefix: list[str]) -> None:
         root = Path(__file__).resolve().parents[__name__.count(".")]
         program = f"import sys; sys.path.insert(0, {str(root)!r}); import {__name__} as driver; driver.serve()"
-        self._process = subprocess.Popen([*prefix, "python", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self._process = subprocess.Popen(
+            [*prefix, "python", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
 
     def __getattr__(self, method: str) -> Callable[..., Any]:
         def call(*arguments: Any) -> Any:
@@ -111,6 +116,10 @@ def serve() -> None:
             try:
                 result = getattr(driver, method)(*arguments)
             except Exception as error:
-                result = error if isinstance(error, Violation) else Violation("".join(traceback.format_exception_only(error)).strip())
+                result = (
+                    error
+                    if isinstance(error, Violation)
+                    else Violation("".join(traceback.format_exception_only(error)).strip())
+                )
             pickle.dump(result, answers)
             answers.flush()

@@ -44,7 +44,8 @@ class Faults:
     def _note(self, node: Node, event: str) -> None:
         now = time.time()
         self.history.append(
-            f"{time.strftime('%H:%M:%S', time.localtime(now))}.{int(now % 1 * 1000):03} {node.directory.name} ({node.id[:8]}): {event}"
+            f"{time.strftime('%H:%M:%S', time.localtime(now))}.{int(now % 1 * 1000):03} {node.directory.name} "
+            f"({node.id[:8]}): {event}"
         )
 
     def _inject(self, step: Step) -> None:
@@ -61,7 +62,10 @@ class Faults:
         self._cluster.start(node.slot, node.directory if step.flag == "same_directory" else None)
 
     def _drain(self, step: Step, node: Node) -> None:
-        """Drains a node. A paused stream or an actor without restarts keeps it from leaving, so it is stopped after a while."""
+        """Drains a node.
+
+        A paused stream or an actor without restarts keeps it from leaving, so it is stopped after a while.
+        """
         drain = self._cluster.start(node.slot).run("drain", node.id, f"--timeout={_DRAIN_S}s")
         if drain.returncode:
             self._note(node, f"stopped, because the drain has not finished: {drain.stderr.strip()}")

@@ -1,8 +1,9 @@
 """The errors that the documentation allows in place of a value. Every other error is a failure of the test.
 
-A node counts as lost if it was killed, paused beyond its lease, stopped before its drain had finished, or cut off for more than a moment.
-So does a node whose power was cut, or whose cable was pulled for longer than its lease.
-Delay, a short outage, a quick restart of the server, a short pause, a short partition and a complete drain allow no error.
+A node counts as lost if it was killed, paused beyond its lease, stopped before its drain had finished, or cut off for
+more than a moment. So does a node whose power was cut, or whose cable was pulled for longer than its lease.
+Delay, a short outage, a quick restart of the server, a short pause, a short partition and a complete drain allow no
+error.
 """
 
 from __future__ import annotations
@@ -29,7 +30,9 @@ class Rule:
 RAISES = Rule("the task raises", (IntendedError,), needs_loss=False)
 CANCELLED = Rule("the task was cancelled", (exceptions.TaskCancelledError,), needs_loss=False)
 # docs/clusters/failures.md, "When something is lost"
-NO_RETRIES = Rule("the task has no retries", (exceptions.NodeDiedError, exceptions.WorkerCrashedError, exceptions.ObjectLostError))
+NO_RETRIES = Rule(
+    "the task has no retries", (exceptions.NodeDiedError, exceptions.WorkerCrashedError, exceptions.ObjectLostError)
+)
 NO_RESTARTS = Rule("the actor has no restarts", (exceptions.ActorDiedError, exceptions.ObjectLostError))
 # docs/clusters/failures.md, "What a lost node has owned"
 LARGE_PUT = Rule("a large put is lost with its owner", (exceptions.ObjectLostError,))
@@ -37,7 +40,10 @@ FREED_ARGUMENT = Rule("a task whose argument was freed is lost with its owner", 
 
 
 def rules_of(step: Step, known: Mapping[str, frozenset[Rule]]) -> dict[str, frozenset[Rule]]:
-    """Returns the rules for each output of a step. An output inherits the rules of the step's inputs and of its target."""
+    """Returns the rules for each output of a step.
+
+    An output inherits the rules of the step's inputs and of its target.
+    """
     inherited = frozenset[Rule]().union(*(known.get(name, ()) for name in (step.target, *step.inputs)))
     rules = dict.fromkeys(step.outputs, inherited)
     for name in step.outputs:
@@ -57,7 +63,10 @@ def rules_of(step: Step, known: Mapping[str, frozenset[Rule]]) -> dict[str, froz
 
 
 def excuse(error: BaseException, rules: Iterable[Rule], node_lost: bool) -> Rule | None:
-    """Returns a rule that allows an error, or None. A task that gets a failed ref itself raises an error with that cause."""
+    """Returns a rule that allows an error, or None.
+
+    A task that gets a failed ref itself raises an error with that cause.
+    """
     while isinstance(error, exceptions.RayTaskError) and isinstance(error.cause, BaseException):
         error = error.cause
     return next((rule for rule in rules if isinstance(error, rule.errors) and (node_lost or not rule.needs_loss)), None)

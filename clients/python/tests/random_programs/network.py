@@ -7,8 +7,23 @@ from collections.abc import Iterable
 
 from support.nodes import loopback_host
 
-UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc", "bash", "-euc", '"$@"; exit', "bash"]
-"""Runs a command in namespaces of its own. The shell stays as process 1, so that it reaps the workers of killed nodes."""
+UNSHARE = [
+    "unshare",
+    "--map-root-user",
+    "--net",
+    "--mount",
+    "--pid",
+    "--kill-child",
+    "--mount-proc",
+    "bash",
+    "-euc",
+    '"$@"; exit',
+    "bash",
+]
+"""Runs a command in namespaces of its own.
+
+The shell stays as process 1, so that it reaps the workers of killed nodes.
+"""
 
 _ROUTER = """
 mount -t tmpfs none /run
@@ -21,14 +36,20 @@ ip link add to-{slot} type veth peer name wire netns {slot}
 ip addr add 10.77.{number}.1/24 dev to-{slot}
 ip link set to-{slot} up
 nsenter --net=/run/netns/{slot} sh -ec '
-  ip addr add 10.77.{number}.2/24 dev wire; ip link set lo up; ip link set wire up; ip route add default via 10.77.{number}.1'
+  ip addr add 10.77.{number}.2/24 dev wire; ip link set lo up; ip link set wire up
+  ip route add default via 10.77.{number}.1'
 """
 
 
 def namespaces_available() -> bool:
     """Reports whether the system allows the namespaces that ``Routed`` needs."""
     try:
-        return subprocess.run([*UNSHARE, "bash", "-euc", _ROUTER + _HOST.format(slot="probe", number=1)], capture_output=True).returncode == 0
+        return (
+            subprocess.run(
+                [*UNSHARE, "bash", "-euc", _ROUTER + _HOST.format(slot="probe", number=1)], capture_output=True
+            ).returncode
+            == 0
+        )
     except OSError:
         return False
 
@@ -57,7 +78,10 @@ class Routed(Loopback):
     def __init__(self, slots: Iterable[str]) -> None:
         numbers = {slot: number for number, slot in enumerate(slots, 1)}
         self.hosts = {slot: f"10.77.{number}.2" for slot, number in numbers.items()}
-        subprocess.run(["bash", "-euc", _ROUTER + "".join(_HOST.format(slot=slot, number=n) for slot, n in numbers.items())], check=True)
+        subprocess.run(
+            ["bash", "-euc", _ROUTER + "".join(_HOST.format(slot=slot, number=n) for slot, n in numbers.items())],
+            check=True,
+        )
 
     def prefix(self, slot: str) -> list[str]:
         """Returns the words that run a command on the host of a slot."""

@@ -26,7 +26,10 @@ class _Network:
 
     def __init__(self, group: Hosts, slots: Mapping[str, str]) -> None:
         self._group = group
-        self.hosts = {slot: group.add(slot, environment="/home/team/venv" if slot == SLOTS[0] else "/opt/mobula").address for slot in slots}
+        self.hosts = {
+            slot: group.add(slot, environment="/home/team/venv" if slot == SLOTS[0] else "/opt/mobula").address
+            for slot in slots
+        }
 
     def prefix(self, slot: str) -> list[str]:
         return self._group.added[slot].prefix(MOBULA_LEASE=f"{_LEASE_S}s")
@@ -56,7 +59,9 @@ class HostCluster(Cluster):
     def __init__(self, directory: Path, binaries: Mapping[str, str]) -> None:
         self.group = Hosts(directory, binaries[HOME])
         network = _Network(self.group, binaries)
-        super().__init__(self.group.shared, network, binaries, DriverProcess(self.group.added[HOME].prefix(**VARIABLES)))
+        super().__init__(
+            self.group.shared, network, binaries, DriverProcess(self.group.added[HOME].prefix(**VARIABLES))
+        )
 
     def directory_of(self, slot: str) -> Path:
         """Returns the home directory on the slot's host."""

@@ -12,9 +12,25 @@ from .steps import HOME, SERVERS, SLOTS, Step
 from .work import SMALL
 
 OPERATIONS = {
-    "put": 4, "task": 16, "split": 4, "fail": 1, "crash": 1, "gather": 4, "scatter": 6, "unpack": 8, "stream": 5, "read": 10,
-    "actor": 4, "nested_actor": 2, "call": 12, "restart": 1, "group": 2, "drop": 8, "check": 4, "settle": 3,
-}  # fmt: skip
+    "put": 4,
+    "task": 16,
+    "split": 4,
+    "fail": 1,
+    "crash": 1,
+    "gather": 4,
+    "scatter": 6,
+    "unpack": 8,
+    "stream": 5,
+    "read": 10,
+    "actor": 4,
+    "nested_actor": 2,
+    "call": 12,
+    "restart": 1,
+    "group": 2,
+    "drop": 8,
+    "check": 4,
+    "settle": 3,
+}
 """How often each operation is chosen."""
 FAULTS = {"kill": 9, "drain": 4, "pause": 3, "partition": 4}
 """How often each fault is chosen."""
@@ -82,7 +98,9 @@ class _Generator:
         outputs = (name,) if parts == 1 else tuple(f"{name}.{i}" for i in range(parts))
         if prefix == "v":
             self.values += outputs
-        return self.add(Step(op, outputs, key=self.random.randrange(1, 1000), size=self.random.choice(_SIZES), **details))
+        return self.add(
+            Step(op, outputs, key=self.random.randrange(1, 1000), size=self.random.choice(_SIZES), **details)
+        )
 
     def inputs(self, certain: bool = False) -> tuple[str, ...]:
         """Chooses arguments. With ``certain``, it chooses only values that cannot be errors."""
@@ -109,7 +127,11 @@ class _Generator:
             if step.op == "partition":
                 step = replace(step, other=self.random.choice([HOME, HOME, *(s for s in SLOTS if s != slot)]))
             if step.op == "delay":
-                step = replace(step, target=self.random.choice((slot, HOME, SERVERS[0])), seconds=self.random.choice((0.002, 0.01, 0.05)))
+                step = replace(
+                    step,
+                    target=self.random.choice((slot, HOME, SERVERS[0])),
+                    seconds=self.random.choice((0.002, 0.01, 0.05)),
+                )
             if step.op in ("cable", "power") and step.seconds != LONG_S and self.chance(0.5):
                 step = replace(step, target=HOME if step.op == "cable" and self.chance(0.4) else SERVERS[0])
             if step.op == "kill" and self.chance(0.3):
@@ -144,12 +166,15 @@ class _Generator:
     def unpack(self) -> None:
         if self.packs:
             name = self.random.choice(list(self.packs))
-            self.values += self.add(Step("unpack", tuple(f"{name}.{i}" for i in range(4)), name, size=self.packs.pop(name).size)).outputs
+            self.values += self.add(
+                Step("unpack", tuple(f"{name}.{i}" for i in range(4)), name, size=self.packs.pop(name).size)
+            ).outputs
 
     def stream(self) -> None:
         if len(self.streams) == _STREAMS_MAX:
             return
-        # A paused stream would block the later calls of its actor, so an actor with back pressure serves only that stream.
+        # A paused stream would block the later calls of its actor, so an actor with back pressure serves only that
+        # stream.
         ahead = self.random.randint(1, 2) if self.chance(0.5, "back_pressure") else 0
         actors = [name for name in self.actors if not self.rules[name]]
         target = self.random.choice(actors) if actors and not ahead and self.chance(0.6) else ""
@@ -158,7 +183,14 @@ class _Generator:
         count = self.random.randint(2, 6)
         where = "" if target else self.slot()
         step = self.define(
-            "stream", "s", target=target, inputs=self.inputs(certain=True), where=where, seconds=self.seconds() / 3, count=count, ahead=ahead
+            "stream",
+            "s",
+            target=target,
+            inputs=self.inputs(certain=True),
+            where=where,
+            seconds=self.seconds() / 3,
+            count=count,
+            ahead=ahead,
         )
         self.streams[step.outputs[0]] = range(count)
 
@@ -168,7 +200,9 @@ class _Generator:
         name = self.random.choice(list(self.streams))
         count = self.random.randint(1, 4)
         unread = self.streams.pop(name)
-        self.values += self.add(Step("read", tuple(f"{name}.{i}" for i in unread[:count]), name, flag="" if unread[count:] else "last")).outputs
+        self.values += self.add(
+            Step("read", tuple(f"{name}.{i}" for i in unread[:count]), name, flag="" if unread[count:] else "last")
+        ).outputs
         if unread[count:]:
             self.streams[name] = unread[count:]
 
@@ -183,7 +217,9 @@ class _Generator:
         if len(self.actors) < _ACTORS_MAX:
             where = self.random.choice(SLOTS)
             other = where if self.chance(0.6) else self.random.choice(SLOTS)
-            step = self.define("nested_actor", "a", where=where, other=other, flag="detached" if self.chance(0.4, "detached") else "")
+            step = self.define(
+                "nested_actor", "a", where=where, other=other, flag="detached" if self.chance(0.4, "detached") else ""
+            )
             self.actors[step.outputs[0]] = step
 
     def call(self) -> None:
@@ -207,7 +243,9 @@ class _Generator:
 
     def group(self) -> None:
         if len(self.groups) < _GROUPS_MAX:
-            self.groups += self.add(Step("group", (f"g{len(self.steps)}",), flag=self.random.choice(("PACK", "SPREAD", "STRICT_SPREAD")))).outputs
+            self.groups += self.add(
+                Step("group", (f"g{len(self.steps)}",), flag=self.random.choice(("PACK", "SPREAD", "STRICT_SPREAD")))
+            ).outputs
 
     def drop(self) -> None:
         if self.streams and self.chance(0.1):

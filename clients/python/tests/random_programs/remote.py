@@ -24,7 +24,9 @@ class Violation(Exception):
 
 
 class RemoteRun:
-    """Has a method for each operation. The method returns the value of the step's output, or a list if the step has several.
+    """Has a method for each operation.
+
+    The method returns the value of the step's output, or a list if the step has several.
 
     Attributes:
         outcomes: how many values were correct, and how many errors each rule has allowed.
@@ -94,7 +96,9 @@ class RemoteRun:
         return mobula.put(work.combine(step.key, step.size))
 
     def _task(self, step: Step, *inputs: Any) -> Any:
-        ref = self._remote(work.compute, step, max_retries=0 if step.flag == "once" else -1)(step.key, step.size, step.seconds, *inputs)
+        ref = self._remote(work.compute, step, max_retries=0 if step.flag == "once" else -1)(
+            step.key, step.size, step.seconds, *inputs
+        )
         if step.flag == "cancelled":
             mobula.wait([ref], timeout=step.seconds / 2, fetch_local=False)
             mobula.cancel(ref, force=step.key % 2 == 0)
@@ -142,10 +146,16 @@ class RemoteRun:
         return refs
 
     def _actor(self, step: Step, *inputs: Any) -> Any:
-        return work.Service.options(**self._placement(step), **self._actor_options(step)).remote(self._file(step), step.key, *inputs)
+        return work.Service.options(**self._placement(step), **self._actor_options(step)).remote(
+            self._file(step), step.key, *inputs
+        )
 
     def _nested_actor(self, step: Step) -> Any:
-        return self._get(self._remote(work.create_actor, step)(work.placed(step.other, **self._actor_options(step)), self._file(step), step.key))
+        return self._get(
+            self._remote(work.create_actor, step)(
+                work.placed(step.other, **self._actor_options(step)), self._file(step), step.key
+            )
+        )
 
     def _call(self, step: Step, *inputs: Any) -> Any:
         actor = mobula.get_actor(self._name(step.target)) if step.flag == "by_name" else self._variables[step.target]
@@ -170,7 +180,10 @@ class RemoteRun:
         del self._variables[step.target]
 
     def _settle(self, step: Step) -> None:
-        """Gives the work some time to finish, without fetching the results. A later fault then destroys results instead of tasks."""
+        """Gives the work some time to finish, without fetching the results.
+
+        A later fault then destroys results instead of tasks.
+        """
         refs = [self._variables[name] for name in self.values()]
         if refs:
             mobula.wait(refs, num_returns=len(refs), timeout=_SETTLE_S, fetch_local=False)
@@ -185,5 +198,8 @@ class RemoteRun:
             self.outcomes[rule.reason] += 1
             return
         if value != self._expected[step.target]:
-            raise Violation(f"{step.target} differs from the sequential run: {value!r:.80}, expected {self._expected[step.target]!r:.80}")
+            raise Violation(
+                f"{step.target} differs from the sequential run: {value!r:.80}, "
+                f"expected {self._expected[step.target]!r:.80}"
+            )
         self.outcomes["correct"] += 1

@@ -28,12 +28,19 @@ class RoundFailed(Exception):
 
 
 def run_round(
-    cluster: Cluster, title: str, steps: list[Step], *, last: bool = True, patience: float = TIMEOUT_S, meanwhile: Future[None] | None = None
+    cluster: Cluster,
+    title: str,
+    steps: list[Step],
+    *,
+    last: bool = True,
+    patience: float = TIMEOUT_S,
+    meanwhile: Future[None] | None = None,
 ) -> Counter[str]:
     """Runs a program and returns how its values turned out.
 
-    Starting a job costs as much as running a program, so the job continues with the next round unless this one is the ``last``.
-    A step or a cleanup that takes more than ``patience`` seconds has hung. The cleanup first waits for ``meanwhile``.
+    Starting a job costs as much as running a program, so the job continues with the next round unless this one is the
+    ``last``. A step or a cleanup that takes more than
+    ``patience`` seconds has hung. The cleanup first waits for ``meanwhile``.
     """
     directory = Path(tempfile.mkdtemp(prefix="round-", dir=cluster.directory))
     directory.chmod(0o777)  # On separate hosts, the tasks belong to another user.
@@ -59,7 +66,10 @@ def run_round(
         _check_logs(cluster)
     except Exception as error:
         reason = str(error) if isinstance(error, Violation) else "".join(traceback.format_exception_only(error)).strip()
-        lines = [f"{title} failed at `{doing}`: {reason}", *_diagnosis(cluster, driver.awaited() if isinstance(error, Hang) else "")]
+        lines = [
+            f"{title} failed at `{doing}`: {reason}",
+            *_diagnosis(cluster, driver.awaited() if isinstance(error, Hang) else ""),
+        ]
         driver.shutdown()
         with suppress(Exception):  # The first failure is the one to report.
             faults.finish()
@@ -73,7 +83,9 @@ def _with_final_checks(steps: list[Step], driver: Driver) -> Iterator[Step]:
 
 
 def _await_nothing(left: Callable[[], Iterator[str]], patience: float) -> None:
-    eventually(lambda: not list(left()), lambda: "the release of what has leaked:\n" + "\n".join(left()), patience, pause=0.5)
+    eventually(
+        lambda: not list(left()), lambda: "the release of what has leaked:\n" + "\n".join(left()), patience, pause=0.5
+    )
 
 
 def _check_nodes_run(cluster: Cluster) -> None:
@@ -83,11 +95,17 @@ def _check_nodes_run(cluster: Cluster) -> None:
 
 
 def _check_incarnations(directory: Path, killed: set[str]) -> None:
-    """Fails if two incarnations of an actor have overlapped. The workers of a killed node may outlive it for a moment."""
+    """Fails if two incarnations of an actor have overlapped.
+
+    The workers of a killed node may outlive it for a moment.
+    """
     for path in directory.glob("*.overlaps"):
         for overlap in map(json.loads, path.read_text().splitlines()):
             if overlap["old"] not in killed:
-                raise Violation(f"the actor {path.stem} started on node {overlap['new']} while it still ran on node {overlap['old']}")
+                raise Violation(
+                    f"the actor {path.stem} started on node {overlap['new']} while it still ran on node "
+                    f"{overlap['old']}"
+                )
 
 
 def _check_logs(cluster: Cluster) -> None:

@@ -9,12 +9,17 @@ from .steps import Step
 
 
 def evaluate(steps: list[Step]) -> dict[str, Any]:
-    """Returns the value of each variable. It is None if the variable is the result of a task that raises, or depends on such a result."""
+    """Returns the value of each variable.
+
+    It is None if the variable is the result of a task that raises, or depends on such a result.
+    """
     variables: dict[str, Any] = {}
     for step in steps:
         inputs = [variables[name] for name in step.inputs]
         if step.outputs:
-            results = [None] * len(step.outputs) if None in inputs else _results(step, variables.get(step.target), inputs)
+            results = (
+                [None] * len(step.outputs) if None in inputs else _results(step, variables.get(step.target), inputs)
+            )
             variables.update(zip(step.outputs, results, strict=True))
     return variables
 

@@ -9,7 +9,10 @@ SERVERS = ("s1", "s2", "s3")
 HOME = "home"
 """The slot of the driver's node, which never fails."""
 SLOTS = ("a", "b", "c")
-"""The slots of the nodes that fail. A node has the resource that is named after its slot, and so has the node that replaces it."""
+"""The slots of the nodes that fail.
+
+A node has the resource that is named after its slot, and so has the node that replaces it.
+"""
 NODE_LOST = "node-lost"
 """The file in a round's directory that exists once a fault has begun that counts as the loss of a node."""
 INLINE_MAX = 4 << 10

@@ -23,7 +23,8 @@ _ONE_SERVER = (SERVERS[0], HOME, *SLOTS)
 _CHECKED_SEEDS = (1, 2, 7)
 """The seeds that ``make check`` runs, as one job."""
 
-pytestmark = [pytest.mark.short_lease, pytest.mark.timeout(1200, method="thread")]  # A round uses the alarm signal itself.
+# A round uses the alarm signal itself.
+pytestmark = [pytest.mark.short_lease, pytest.mark.timeout(1200, method="thread")]
 
 
 @contextmanager
@@ -55,7 +56,13 @@ def test_a_descriptor_that_closes_during_the_count_is_left_out(monkeypatch, tmp_
 
 def test_the_seeds_cover_every_operation_and_fault() -> None:
     programs = [generate(seed) for seed in range(30)]
-    assert {step.op for steps in programs for step in steps} == {*OPERATIONS, *FAULTS, "relay", "nested_call", "accumulate"}
+    assert {step.op for steps in programs for step in steps} == {
+        *OPERATIONS,
+        *FAULTS,
+        "relay",
+        "nested_call",
+        "accumulate",
+    }
     assert generate(7) == programs[7]
     assert evaluate(programs[7]).keys() == {name for step in programs[7] for name in step.outputs}
 
@@ -73,7 +80,9 @@ def test_an_error_needs_a_rule_and_its_fault() -> None:
 
 @pytest.mark.check
 def test_programs_give_the_results_of_a_sequential_run_while_nodes_are_killed_and_drained(binary: str) -> None:
-    """Has no pauses, because a busy machine can stretch one beyond a lease, and no partitions, because they need network namespaces."""
+    """Has no pauses, because a busy machine can stretch one beyond a lease, and no partitions, because they need
+    network namespaces.
+    """
     programs = {seed: generate(seed, without=["pause", "partition", "restart"]) for seed in _CHECKED_SEEDS}
     assert {step.op for steps in programs.values() for step in steps} >= {"kill", "drain"}
     with _cluster(dict.fromkeys(_ONE_SERVER, binary)) as cluster:

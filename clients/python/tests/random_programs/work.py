@@ -27,7 +27,10 @@ class IntendedError(Exception):
 
 
 def combine(key: int, size: int, *inputs: bytes) -> bytes:
-    """Returns a value of the given size. Its period is a prime, so a piece that arrives at the wrong offset changes it."""
+    """Returns a value of the given size.
+
+    Its period is a prime, so a piece that arrives at the wrong offset changes it.
+    """
     for value in inputs:
         key = zlib.crc32(value, key)
     return (random.Random(key).randbytes(251) * (size // 251 + 1))[:size]
@@ -80,7 +83,9 @@ def gather(key: int, size: int, where: str, refs: list[Any]) -> bytes:
 
 
 def scatter(key: int, size: int, where: str, refs: list[Any]) -> list[Any]:
-    """Returns refs that its own node owns: a task, a task that depends on the first one, a small put and a put of the given size."""
+    """Returns refs that its own node owns: a task, a task that depends on the first one, a small put and a put of the
+    given size.
+    """
     first = task(combine, where).remote(key, size, *refs)
     second = task(combine, "").remote(key, size, first)
     return [first, second, mobula.put(combine(key, SMALL)), mobula.put(combine(key + 1, size))]
@@ -103,7 +108,10 @@ def call_actor(actor: Any, key: int, size: int, *inputs: bytes) -> bytes:
 
 
 class State:
-    """The behaviour of an actor. ``call`` and ``stream`` give the same results after a restart, and ``accumulate`` does not."""
+    """The behaviour of an actor.
+
+    ``call`` and ``stream`` give the same results after a restart, and ``accumulate`` does not.
+    """
 
     def __init__(self, key: int, *inputs: bytes) -> None:
         self.base = self.history = combine(key, SMALL, *inputs)
@@ -124,7 +132,10 @@ class State:
 
 @mobula.remote(num_cpus=0)
 class Service(State):
-    """An actor that holds a file lock while it lives. If an earlier incarnation still has the lock, it records that in a second file."""
+    """An actor that holds a file lock while it lives.
+
+    If an earlier incarnation still has the lock, it records that in a second file.
+    """
 
     def __init__(self, lock: str, key: int, *inputs: bytes) -> None:
         super().__init__(key, *inputs)
@@ -142,7 +153,10 @@ class Service(State):
 
 
 def _dying(pid: int) -> bool:
-    """Reports whether a process has exited, is exiting or has been sent SIGKILL. It then runs no more code, but may still hold its locks."""
+    """Reports whether a process has exited, is exiting or has been sent SIGKILL.
+
+    It then runs no more code, but may still hold its locks.
+    """
     try:
         status = dict(line.split(":", 1) for line in (_PROCESSES / f"{pid}/status").read_text().splitlines())
     except (FileNotFoundError, ProcessLookupError):
@@ -150,4 +164,7 @@ def _dying(pid: int) -> bool:
     return "VmSize" not in status or bool(int(status["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1)
 
 
-_REMOTE = {f: mobula.remote(f) for f in (combine, compute, split, items, fail, crash_once, gather, scatter, relay, create_actor, call_actor)}
+_REMOTE = {
+    f: mobula.remote(f)
+    for f in (combine, compute, split, items, fail, crash_once, gather, scatter, relay, create_actor, call_actor)
+}

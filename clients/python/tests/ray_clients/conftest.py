@@ -1,4 +1,7 @@
-"""Ray's own HTTP clients, from PyPI, against a Mobula node. `make ray-clients-test` runs these tests. They never start a Ray cluster."""
+"""Ray's own HTTP clients, from PyPI, against a Mobula node.
+
+`make ray-clients-test` runs these tests. They never start a Ray cluster.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,8 @@ class Ray:
 
     def __init__(self, python: str, node: Node, home: Path) -> None:
         self._python = python
-        (home / "ray_bootstrap_config.yaml").write_text("{}")  # With this file, Ray does not ask the metadata addresses of clouds.
+        # With this file, Ray does not ask the metadata addresses of clouds.
+        (home / "ray_bootstrap_config.yaml").write_text("{}")
         self._env = environment(
             HOME=str(home),
             RAY_USAGE_STATS_ENABLED="0",
@@ -29,7 +33,9 @@ class Ray:
             self._env.pop(name, None)
 
     def python(self, *arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([self._python, *arguments], env=self._env, cwd=cwd, capture_output=True, text=True, timeout=240, check=False)
+        return subprocess.run(
+            [self._python, *arguments], env=self._env, cwd=cwd, capture_output=True, text=True, timeout=240, check=False
+        )
 
     def command(self, *arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
         """Runs Ray's `ray` command."""

@@ -40,19 +40,22 @@ def refusal(call):
     raise AssertionError("it was not refused")
 
 env = {"working_dir": "work", "py_modules": ["shared"], "env_vars": {"STAGE": "test"}}
-program = client.submit_job(entrypoint="python main.py", runtime_env=env, metadata={"owner": "me"}, entrypoint_memory=1 << 20)
+program = client.submit_job(entrypoint="python main.py", runtime_env=env, metadata={"owner": "me"},
+    entrypoint_memory=1 << 20)
 assert program.startswith("raysubmit_") and len(program) == 26
 log = follow(program)
 assert "result test data shared mobula\n" in log and log == client.get_job_logs(program), log
 info = client.get_job_info(program)
-assert (info.status, info.type, info.driver_exit_code, info.metadata) == (JobStatus.SUCCEEDED, JobType.SUBMISSION, 0, {"owner": "me"}), info
+assert (info.status, info.type, info.driver_exit_code, info.metadata) == (JobStatus.SUCCEEDED, JobType.SUBMISSION, 0,
+    {"owner": "me"}), info
 assert info.job_id == info.driver_info.id and client.get_job_info(info.job_id).submission_id == program
 assert client.stop_job(program) is False
 
 client.submit_job(entrypoint=r"printf 'a\377b'; exit 3", submission_id="bytes")
 assert follow("bytes") == client.get_job_logs("bytes") == "a\ufffdb"
 assert client.get_job_info("bytes").error_type == "JOB_ENTRYPOINT_COMMAND_ERROR"
-assert "Please use a different submission_id" in refusal(lambda: client.submit_job(entrypoint="true", submission_id="bytes"))
+assert "Please use a different submission_id" in refusal(lambda: client.submit_job(entrypoint="true",
+    submission_id="bytes"))
 assert client.delete_job("bytes") is True
 assert "404" in refusal(lambda: client.get_job_status("bytes"))
 
@@ -66,7 +69,11 @@ assert [row.submission_id for row in client.list_jobs()][-2:] == [program, pendi
 
 
 def test_the_client_submits_follows_stops_lists_and_deletes(ray: Any, tmp_path: Path) -> None:
-    for name, text in {"work/main.py": PROGRAM, "work/data.txt": "data", "shared/__init__.py": "NAME = 'shared'"}.items():
+    for name, text in {
+        "work/main.py": PROGRAM,
+        "work/data.txt": "data",
+        "shared/__init__.py": "NAME = 'shared'",
+    }.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
     done = ray.python("-c", CLIENT, cwd=tmp_path)
@@ -84,6 +91,8 @@ def test_the_command_has_its_usual_output_and_exit_codes(ray: Any, tmp_path: Pat
     expect(0, "Job 'bad' failed", "logs", "--follow", "bad")
     expect(0, "deleted successfully", "delete", "bad")
     expect(1, "does not exist", "status", "bad")
-    expect(0, "Job 'long' submitted successfully", "submit", "--no-wait", "--submission-id", "long", "--", "sleep", "1000")
+    expect(
+        0, "Job 'long' submitted successfully", "submit", "--no-wait", "--submission-id", "long", "--", "sleep", "1000"
+    )
     expect(0, "Job 'long' was stopped", "stop", "long")
     expect(0, "submission_id='long'", "list")

@@ -114,7 +114,12 @@ def test_ray_list_get_and_summary(ray, work):
 
 def test_rays_functions_read_a_log_that_is_not_utf8(ray, head, work):
     (actor,) = json.loads(printed(head.run("ray", "list", "actors", "--filter", "name=greeter", "--format", "json")))
-    eventually(lambda: "caf\N{REPLACEMENT CHARACTER}\n" in printed(ray.python("-c", READ_LOGS, actor["node_id"], actor["actor_id"])))
+    eventually(
+        lambda: (
+            "caf\N{REPLACEMENT CHARACTER}\n"
+            in printed(ray.python("-c", READ_LOGS, actor["node_id"], actor["actor_id"]))
+        )
+    )
 
 
 def test_serve_deploy_status_and_shutdown(ray, head, tmp_path):
@@ -122,7 +127,10 @@ def test_serve_deploy_status_and_shutdown(ray, head, tmp_path):
         return printed(ray.python("-c", "from ray.serve.scripts import cli; cli()", *words, cwd=tmp_path))
 
     def deploy(import_path: str) -> dict[str, Any]:
-        config = {"http_options": {"host": "127.0.0.1", "port": 0}, "applications": [{"name": "word", "import_path": import_path}]}
+        config = {
+            "http_options": {"host": "127.0.0.1", "port": 0},
+            "applications": [{"name": "word", "import_path": import_path}],
+        }
         (tmp_path / "config.yaml").write_text(yaml.safe_dump(config))
         serve("deploy", "config.yaml")
         eventually(lambda: details()["applications"]["word"]["status"] != "DEPLOYING")

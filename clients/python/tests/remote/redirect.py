@@ -1,7 +1,8 @@
 """Turns every driver into a remote driver.
 
-A node that a test would start for itself becomes a node of ``mobula up``, and ``init`` connects to its gateway. The node shares the driver's
-variables and import path, as tests expect. drivers/test_remote_driver.py has the tests in which it does not.
+A node that a test would start for itself becomes a node of ``mobula up``, and ``init`` connects to its gateway. The
+node shares the driver's variables and import path, as tests expect. drivers/test_remote_driver.py has the tests in
+which it does not.
 """
 
 from __future__ import annotations
@@ -37,12 +38,20 @@ WAIT_S = 60
 """How long a node may take to start, and a proxy to answer."""
 
 _FLAGS = {
-    "CPUs": "cpus", "GPUs": "gpus", "Memory": "memory", "StoreBytes": "store-bytes", "SpillDir": "spill-dir", "SpillBytes": "spill-bytes",
-    "MetricsPort": "metrics-port", "Listen": "listen",
-}  # fmt: skip
+    "CPUs": "cpus",
+    "GPUs": "gpus",
+    "Memory": "memory",
+    "StoreBytes": "store-bytes",
+    "SpillDir": "spill-dir",
+    "SpillBytes": "spill-bytes",
+    "MetricsPort": "metrics-port",
+    "Listen": "listen",
+}
 
 
-def start_node(binary: str, settings: Mapping[str, Any], *, kept: bool = True, env: Mapping[str, str] | None = None) -> tuple[Any, NodeProcess]:
+def start_node(
+    binary: str, settings: Mapping[str, Any], *, kept: bool = True, env: Mapping[str, str] | None = None
+) -> tuple[Any, NodeProcess]:
     """Starts a node with a gateway. It stops when the returned socket closes."""
     directory = tempfile.mkdtemp(prefix="mobula-node-")
     join = settings.get("Join")
@@ -55,10 +64,13 @@ def start_node(binary: str, settings: Mapping[str, Any], *, kept: bool = True, e
     variables = {name: value for name, value in os.environ.items() if name != NETWORK} | dict(env or {})
     with theirs, tempfile.TemporaryFile() as banner:
         started = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=banner, env=variables, process_group=0)
-        # The watcher outlives a killed driver. It is in the node's process group, which keeps the node's pid from being reused.
+        # The watcher outlives a killed driver. It is in the node's process group, which keeps the node's pid from being
+        # reused.
         stop = 'kill "$0"; while kill -0 "$0"; do sleep 0.1; done; rm -rf "$1"'
         watcher = f"exec 3<&0; (read -r _ <&3; {stop}) >/dev/null 2>&1 &"
-        subprocess.run(["sh", "-c", watcher, str(started.pid), directory], stdin=theirs, process_group=started.pid, check=True)
+        subprocess.run(
+            ["sh", "-c", watcher, str(started.pid), directory], stdin=theirs, process_group=started.pid, check=True
+        )
         deadline = time.monotonic() + WAIT_S
         while not os.fstat(banner.fileno()).st_size:
             if started.poll() is not None:
@@ -90,7 +102,14 @@ def _read_line(pipe: Any) -> str:
 def _through_proxy(target: str, stack: ExitStack) -> str:
     # The network outlasts a killed driver, so that the relay can report the driver's death.
     command = ["sh", "-c", '(cat; sleep 10) | "$@"', "sh", *os.environ[NETWORK].split(), "-target", target]
-    proxy = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, start_new_session=True)
+    proxy = subprocess.Popen(
+        command,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        text=True,
+        start_new_session=True,
+    )
     assert proxy.stdin is not None and proxy.stdout is not None
 
     def stop(stdin: Any = proxy.stdin, stdout: Any = proxy.stdout) -> None:
@@ -126,8 +145,14 @@ def _reach(directory: str, stack: ExitStack) -> str:
 
 @contextmanager
 def _interrupts_postponed() -> Iterator[None]:
-    """Keeps Ctrl-C out of the block, which would leak what it is starting. The signal arrives later instead, as if the block had taken no time."""
-    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+    """Keeps Ctrl-C out of the block, which would leak what it is starting.
+
+    The signal arrives later instead, as if the block had taken no time.
+    """
+    if (
+        threading.current_thread() is not threading.main_thread()
+        or signal.getsignal(signal.SIGINT) is not signal.default_int_handler
+    ):
         yield
         return
 
@@ -143,7 +168,8 @@ def _interrupts_postponed() -> Iterator[None]:
     finally:
         signal.signal(signal.SIGINT, signal.default_int_handler)
         for delay in delays:
-            _thread.start_new_thread(interrupt, (delay,))  # Thread.start waits for the thread, and must not be interrupted then.
+            # Thread.start waits for the thread, and must not be interrupted then.
+            _thread.start_new_thread(interrupt, (delay,))
 
 
 @functools.cache

@@ -1,4 +1,7 @@
-"""Makes the programs that tests start connect through the gateway too. The plug-in puts this folder on their PYTHONPATH."""
+"""Makes the programs that tests start connect through the gateway too.
+
+The plug-in puts this folder on their PYTHONPATH.
+"""
 
 import os
 

@@ -1,4 +1,7 @@
-"""A pytest plug-in that runs the suite with remote drivers. `make remote-test` uses it, and redirect.py says how it works."""
+"""A pytest plug-in that runs the suite with remote drivers.
+
+`make remote-test` uses it, and redirect.py says how it works.
+"""
 
 from __future__ import annotations
 
@@ -21,32 +24,47 @@ _REMOTE = "remote driver"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--network", default="", help="the command of a proxy that cuts and delays the connection, without its -target")
-    parser.addoption("--not-remote", action="store_true", help="redirect nothing, and run only the tests that the remote run leaves out")
+    parser.addoption(
+        "--network", default="", help="the command of a proxy that cuts and delays the connection, without its -target"
+    )
+    parser.addoption(
+        "--not-remote",
+        action="store_true",
+        help="redirect nothing, and run only the tests that the remote run leaves out",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("not_remote"):
         return
     config.pluginmanager.register(_Counter())
-    if hasattr(config, "workerinput"):  # Each process of a parallel run has its own record, in the folder of the main process.
+    # Each process of a parallel run has its own record, in the folder of the main process.
+    if hasattr(config, "workerinput"):
         folder = Path(os.environ[redirect.RECORD]).parent
     else:
         folder = Path(tempfile.mkdtemp(prefix="mobula-records-"))
         config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
     record = folder / str(os.getpid())
     record.touch()
-    os.environ.update({redirect.NETWORK: config.getoption("network"), redirect.RECORD: str(record), "MOBULA_PYTHON": sys.executable})
+    os.environ.update(
+        {redirect.NETWORK: config.getoption("network"), redirect.RECORD: str(record), "MOBULA_PYTHON": sys.executable}
+    )
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(_HERE), os.environ.get("PYTHONPATH")]))
     redirect.install()
 
 
 def _is_listed(name: str) -> bool:
-    return any(fnmatch.fnmatchcase(name, f"tests/{pattern}") for patterns in NOT_REMOTE.values() for pattern in patterns)
+    return any(
+        fnmatch.fnmatchcase(name, f"tests/{pattern}") for patterns in NOT_REMOTE.values() for pattern in patterns
+    )
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    listed = {item for item in items if _is_listed(item.nodeid.partition("::")[0]) or _is_listed(item.nodeid.partition("[")[0])}
+    listed = {
+        item
+        for item in items
+        if _is_listed(item.nodeid.partition("::")[0]) or _is_listed(item.nodeid.partition("[")[0])
+    }
     left_out = listed
     if config.getoption("not_remote"):
         left_out = {item for item in items if item not in listed and not item.get_closest_marker("check")}
@@ -55,7 +73,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 class _Counter:
-    """Counts the tests that pass with a remote driver. The run fails if there is none, because the redirection then has no effect."""
+    """Counts the tests that pass with a remote driver.
+
+    The run fails if there is none, because the redirection then has no effect.
+    """
 
     def __init__(self) -> None:
         self._remote_tests: set[str] = set()
@@ -65,7 +86,11 @@ class _Counter:
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         report = yield
         sessions = Path(os.environ[redirect.RECORD]).read_text().split().count("session")
-        if report.when == "call" and report.passed and (sessions > self._sessions_before or getattr(process.session, "gateway", "")):
+        if (
+            report.when == "call"
+            and report.passed
+            and (sessions > self._sessions_before or getattr(process.session, "gateway", ""))
+        ):
             report.user_properties.append((_REMOTE, True))
         if report.when == "teardown":
             self._sessions_before = sessions
@@ -78,11 +103,19 @@ class _Counter:
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if hasattr(session.config, "workerinput"):
             return
-        if session.exitstatus == pytest.ExitCode.OK and not self._remote_tests and not session.config.getoption("collectonly"):
+        if (
+            session.exitstatus == pytest.ExitCode.OK
+            and not self._remote_tests
+            and not session.config.getoption("collectonly")
+        ):
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        lines = [line for record in Path(os.environ[redirect.RECORD]).parent.iterdir() for line in record.read_text().split()]
+        lines = [
+            line for record in Path(os.environ[redirect.RECORD]).parent.iterdir() for line in record.read_text().split()
+        ]
         cuts = sum(int(line) for line in lines if line.isdigit())
         passed = len(self._remote_tests)
-        terminalreporter.write_line(f"{passed} tests passed with a remote driver, in {lines.count('session')} sessions with {cuts} cuts")
+        terminalreporter.write_line(
+            f"{passed} tests passed with a remote driver, in {lines.count('session')} sessions with {cuts} cuts"
+        )

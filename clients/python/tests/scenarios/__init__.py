@@ -1,1 +1,4 @@
-"""What must hold when things go wrong, one named test for each scenario. `make scenarios` runs them and writes README.md."""
+"""What must hold when things go wrong, one named test for each scenario.
+
+`make scenarios` runs them and writes README.md.
+"""

@@ -110,8 +110,16 @@ class Site:
 
     def drive(self, node: Node, code: str) -> subprocess.Popen[bytes]:
         """Starts another driver, and returns when it has run the code. It stays until it is killed."""
-        program = f"import mobula\nmobula.init({str(node.directory)!r}, namespace='scenarios')\n{code}\nprint(flush=True)\ninput()"
-        driver = subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=Path(__file__).parents[1])
+        program = (
+            f"import mobula\nmobula.init({str(node.directory)!r}, namespace='scenarios')\n{code}\nprint(flush=True)\n"
+            "input()"
+        )
+        driver = subprocess.Popen(
+            [sys.executable, "-c", program],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            cwd=Path(__file__).parents[1],
+        )
         self._drivers.append(driver)
         assert driver.stdout is not None and driver.stdout.readline()
         return driver

@@ -27,7 +27,9 @@ def test_g01_restart(served: Site) -> None:
     get(old.add.remote())
     with served.down():
         pass
-    assert get([mobula.get_actor("old").add.remote(), Counter.options(name="new").remote().add.remote(), call.remote(abs, -3)]) == [2, 1, 3]
+    assert get(
+        [mobula.get_actor("old").add.remote(), Counter.options(name="new").remote().add.remote(), call.remote(abs, -3)]
+    ) == [2, 1, 3]
 
 
 def test_g02_restart_during_creation(served: Site, runs: RunLog, gate: RunLog) -> None:
@@ -51,7 +53,7 @@ def test_g03_a_node_dies_meanwhile(served: Site) -> None:
 
 
 def test_g04_an_actor_dies_meanwhile(served: Site) -> None:
-    """If an actor dies while the servers are down, its caller is told at once, and the list shows the death afterwards."""
+    """If an actor dies while the servers are down, its caller is told at once, and the death is listed later."""
     served.start_far()
     counter = Counter.options(name="counter", **FAR).remote()
     pid = get(counter.pid.remote())
@@ -114,7 +116,9 @@ def test_g09_reads_wait(served: Site) -> None:
 
 
 def test_g10_work_goes_on(served: Site) -> None:
-    """While the servers are down, tasks, objects and actors keep working in the same processes, even in a group on another node."""
+    """While the servers are down, tasks, objects and actors keep working in the same processes, even in a group on
+    another node.
+    """
     served.start_far()
     group = placement_group([{"far": 1}])
     counter = Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group), **FAR).remote()
@@ -163,7 +167,10 @@ def test_g15_the_job_of_a_lost_head_fails(served: Site) -> None:
 
 def test_g16_the_right_actors_stay(served: Site) -> None:
     """If a driver dies while the servers are down, only its detached actors are alive afterwards."""
-    code = "from scenarios.work import Counter\nboth = [Counter.options(name=kind, lifetime=kind).remote() for kind in ('detached', 'non_detached')]"
+    code = (
+        "from scenarios.work import Counter\nboth = [Counter.options(name=kind, "
+        "lifetime=kind).remote() for kind in ('detached', 'non_detached')]"
+    )
     driver = served.drive(served.nodes[3], code + "\nmobula.get([actor.add.remote() for actor in both])")
     with served.down():
         kill(driver.pid)

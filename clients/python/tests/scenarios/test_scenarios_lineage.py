@@ -143,8 +143,12 @@ def test_r14_one_run_for_all_results(two: Site, runs: RunLog) -> None:
 
 
 def test_r15_nested_and_spilled(two: Site) -> None:
-    """Results that were spilled on the lost node are reconstructed, also for tasks that put values and call other tasks."""
-    refs = [call.options(**FAR).remote(lambda i: get(call.remote(bytes, mobula.put(large(i)))) * 40, i) for i in range(12)]
+    """Results that were spilled on the lost node are reconstructed, also for tasks that put values and call other
+    tasks.
+    """
+    refs = [
+        call.options(**FAR).remote(lambda i: get(call.remote(bytes, mobula.put(large(i)))) * 40, i) for i in range(12)
+    ]
     finish(*refs)
     assert two.far.status()["store"]["disk_bytes"] > 0
     lose(two, *refs)

@@ -34,7 +34,9 @@ def test_n02_one_event_for_a_death(two: Site) -> None:
     two.start().stop()
     two.far.kill()
     death_of(two.far)
-    assert ["process has died" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
+    assert [
+        "process has died" in event.message for event in state.list_cluster_events() if event.severity != "INFO"
+    ] == [True]
 
 
 def test_n03_draining_may_be_repeated(two: Site) -> None:
@@ -68,7 +70,10 @@ def test_n08_a_draining_node_gets_nothing(two: Site) -> None:
     keeper = Counter.options(**FAR).remote()
     get(keeper.pid.remote())
     two.nodes[0].run("drain", two.far.id, "--timeout=1ms")
-    assert get(call.options(scheduling_strategy=NodeAffinitySchedulingStrategy(two.far.id, soft=True)).remote(here)) == two.nodes[0].id
+    assert (
+        get(call.options(scheduling_strategy=NodeAffinitySchedulingStrategy(two.far.id, soft=True)).remote(here))
+        == two.nodes[0].id
+    )
     with pytest.raises(exceptions.TaskUnschedulableError):
         get(call.options(scheduling_strategy=NodeAffinitySchedulingStrategy(two.far.id, soft=False)).remote(here))
     assert not placement_group([{"far": 0.1}]).wait(1)
@@ -94,7 +99,9 @@ def test_z01_the_list_names_who_was_killed(one: Site) -> None:
     killed = [one.start() for _ in range(4)][::2]
     for node in killed:
         node.kill()
-    eventually(lambda: {node.node_id for node in state.list_nodes() if node.state == "DEAD"} == {node.id for node in killed})
+    eventually(
+        lambda: {node.node_id for node in state.list_nodes() if node.state == "DEAD"} == {node.id for node in killed}
+    )
 
 
 def test_p01_bundles_are_placed_again(site: Site) -> None:
@@ -103,7 +110,10 @@ def test_p01_bundles_are_placed_again(site: Site) -> None:
     nodes = [site.start_far() for _ in range(4)]
     group = placement_group([{"far": 1}] * 4)
     restartable = {"max_restarts": -1, "max_task_retries": -1, **FAR}
-    actors = [Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **restartable).remote() for i in range(4)]
+    actors = [
+        Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **restartable).remote()
+        for i in range(4)
+    ]
     get([actor.pid.remote() for actor in actors])
     for node in nodes[1:]:
         node.kill()
@@ -123,10 +133,20 @@ def test_p03_slow_placing(site: Site) -> None:
 
 @pytest.fixture
 def faulty(site: Site) -> Iterator[Site]:
-    """Two members whose first calls of each kind to the control plane are lost, lose their reply and come twice; so do many later ones."""
+    """Two members whose first calls of each kind to the control plane are lost, lose their reply and come twice; so do
+    many later ones.
+    """
     methods = ("ApplyCommands", "GetRecords", "FindRoom", "PlaceBundles", "WatchEffects")
     kinds = ("lose-request", "lose-reply", "duplicate")
-    head = site.start("--cpus=0", *(f"--fault={method}:{kind},{often}" for method in methods for kind in kinds for often in ("times=1", "rate=0.2")))
+    head = site.start(
+        "--cpus=0",
+        *(
+            f"--fault={method}:{kind},{often}"
+            for method in methods
+            for kind in kinds
+            for often in ("times=1", "rate=0.2")
+        ),
+    )
     site.start("--cpus=2").init()
     site.start_far("--fault=Drain:duplicate")
     yield site
@@ -170,7 +190,9 @@ def test_x04_calls_keep_their_order(faulty: Site) -> None:
 
 
 def test_x05_objects_are_found_and_actors_collected(faulty: Site) -> None:
-    """With lost and repeated RPCs, a borrowed ref resolves on another node, and an actor stops when its handle is dropped."""
+    """With lost and repeated RPCs, a borrowed ref resolves on another node, and an actor stops when its handle is
+    dropped.
+    """
     counter = Counter.options(**FAR).remote()
     assert get(counter.call.remote(get, [call.remote(large, 5)])) == [large(5)]
     del counter

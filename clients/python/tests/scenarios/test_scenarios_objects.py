@@ -54,7 +54,7 @@ def test_o05_a_captured_ref_holds(one: Site) -> None:
 
 
 def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """A ref inside an argument keeps its object through a retry, and releases it when the task has failed permanently."""
+    """A ref inside an argument keeps its object through a retry, and releases it when the task has finally failed."""
 
     def use(refs: list[Any]) -> None:
         assert get(refs[0]) == large()
@@ -106,7 +106,11 @@ def test_o11_a_ref_is_returned_upwards(one: Site) -> None:
 def test_o12_the_middleman_dies(two: Site) -> None:
     """A process dies while it passes a ref on, and the receiver still gets the value."""
     keeper = Counter.options(**FAR).remote()
-    finish(call.options(max_retries=0).remote(lambda refs: (get(keeper.swap.remote(refs)), os._exit(1)), [mobula.put(large())]))
+    finish(
+        call.options(max_retries=0).remote(
+            lambda refs: (get(keeper.swap.remote(refs)), os._exit(1)), [mobula.put(large())]
+        )
+    )
     assert get(get(keeper.swap.remote(None))) == [large()]
 
 
@@ -208,12 +212,19 @@ def test_m09_no_thrashing(one: Site) -> None:
 
 
 def test_m12_a_full_disk_is_an_error(site: Site) -> None:
-    """If the store and the disk are full, puts, results and arguments fail. The actor survives, and they work again when there is room."""
+    """If the store and the disk are full, puts, results and arguments fail.
+
+    The actor survives, and they work again when there is room.
+    """
     site.start("--spill-bytes=1MiB").init()
     counter = Counter.remote()
     size = STORE_BYTES * 2 // 3
     kept = mobula.put(bytes(size))
-    writers = (lambda: mobula.put(bytes(size)), lambda: counter.call.remote(bytes, size), lambda: call.remote(len, bytes(size)))
+    writers = (
+        lambda: mobula.put(bytes(size)),
+        lambda: counter.call.remote(bytes, size),
+        lambda: call.remote(len, bytes(size)),
+    )
     for write in writers:
         with pytest.raises((exceptions.OutOfDiskError, exceptions.ObjectStoreFullError), match="disk"):
             get(write())

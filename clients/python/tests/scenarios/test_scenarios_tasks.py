@@ -31,7 +31,7 @@ def test_t06_a_crash_uses_a_retry(one: Site, runs: RunLog) -> None:
 
 
 def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
-    """An exception in a task is retried only with `retry_exceptions`, and the call's option overrides the function's."""
+    """A task's exception is retried only with `retry_exceptions`, and the call's option overrides the function's."""
 
     @mobula.remote(retry_exceptions=True, max_retries=2, retry_delay=0)
     def fail() -> None:
@@ -44,7 +44,7 @@ def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
 
 
 def test_t08_retries_are_counted_exactly(one: Site, runs: RunLog) -> None:
-    """A task runs at most `max_retries` + 1 times: with the default, with the option, and when another task submits it."""
+    """A task runs at most `max_retries` + 1 times: with the default, with the option, and when a task submits it."""
     for options, total in (({}, 4), ({"max_retries": 1}, 6)):
         with pytest.raises(exceptions.WorkerCrashedError):
             get(call.options(**options).remote(crash, runs, 99))
@@ -55,7 +55,9 @@ def test_t08_retries_are_counted_exactly(one: Site, runs: RunLog) -> None:
 
 
 def test_t10_chains_outlive_their_nodes(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A chain of 1,000 tasks and the sum of its results are correct, although nodes are stopped and killed while it runs."""
+    """A chain of 1,000 tasks and the sum of its results are correct, although nodes are stopped and killed while it
+    runs.
+    """
 
     def step(n: int) -> int:
         if n % 400 == 399:
@@ -193,7 +195,9 @@ def test_e01_crashes_say_how(one: Site) -> None:
 
 
 def test_e02_intended_ends_say_which(one: Site) -> None:
-    """An actor that exits, an actor that is killed and an actor that loses its last handle each have a different cause of death."""
+    """An actor that exits, an actor that is killed and an actor that loses its last handle each have a different cause
+    of death.
+    """
     exits = Counter.remote()
     killed = Counter.remote()
     dropped = Counter.remote()
@@ -215,7 +219,9 @@ def test_e03_ends_by_the_system_say_why(one: Site) -> None:
     finish(Counter.remote(starts="no run log").pid.remote())
     eventually(lambda: all(a.state == "DEAD" for a in state.list_actors()))
     causes = [str(a.death_cause) for a in state.list_actors()]
-    assert [sum(word in cause for cause in causes) for word in ("placement group", "has no attribute")] == [1, 1], causes
+    assert [sum(word in cause for cause in causes) for word in ("placement group", "has no attribute")] == [1, 1], (
+        causes
+    )
 
 
 def test_e04_times_are_set_once(two: Site) -> None:

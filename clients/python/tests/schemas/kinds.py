@@ -8,4 +8,6 @@ from typing import Any
 from model import Box, Judgement, Level, Mood
 
 
-def function(a: Judgement, b: Sequence[Mood], c: Box | None, *rest: Level, d: Any = None, e: dict[str, Judgement]) -> None: ...
+def function(
+    a: Judgement, b: Sequence[Mood], c: Box | None, *rest: Level, d: Any = None, e: dict[str, Judgement]
+) -> None: ...

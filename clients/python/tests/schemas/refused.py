@@ -40,7 +40,9 @@ def two() -> int:
 
 
 @mobula.remote
-def paint(color: Color, how: Literal["fast", 1], what: Order | Color | None, then: Callable[[], None], items: Iterator[int]) -> None: ...
+def paint(
+    color: Color, how: Literal["fast", 1], what: Order | Color | None, then: Callable[[], None], items: Iterator[int]
+) -> None: ...
 
 
 @dataclasses.dataclass

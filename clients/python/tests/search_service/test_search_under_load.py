@@ -1,4 +1,7 @@
-"""Keeps examples/search under load while each node is drained, killed and restarted. `make search-test` builds the example first."""
+"""Keeps examples/search under load while each node is drained, killed and restarted.
+
+`make search-test` builds the example first.
+"""
 
 import collections
 import contextlib
@@ -51,11 +54,23 @@ def start_servers(group, secret):
     (group.directory / "secret").write_text(secret)
     (group.directory / "server-secret").write_text(secrets.token_hex(32))
     hosts = [loopback_host() for _ in range(3)]
-    flags = ["--servers=" + ",".join(f"{host}:6380" for host in hosts), "--secret-file=secret", "--server-secret-file=server-secret"]
+    flags = [
+        "--servers=" + ",".join(f"{host}:6380" for host in hosts),
+        "--secret-file=secret",
+        "--server-secret-file=server-secret",
+    ]
     models = {"HF_HOME": os.environ.get("HF_HOME", str(Path.home() / ".cache" / "huggingface"))}
 
     def start(i, host):
-        return group.start(f"server{i}", "up", f"--listen={host}:6380", f"--dashboard-host={host}", "--dashboard-port=18265", *flags, env=models)
+        return group.start(
+            f"server{i}",
+            "up",
+            f"--listen={host}:6380",
+            f"--dashboard-host={host}",
+            "--dashboard-port=18265",
+            *flags,
+            env=models,
+        )
 
     with ThreadPoolExecutor(3) as pool:
         return list(pool.map(start, range(3), hosts)), ",".join(f"mobula://{host}:18265" for host in hosts)
@@ -64,16 +79,24 @@ def start_servers(group, secret):
 @contextlib.contextmanager
 def service(**variables):
     command = ["node", ROOT / "examples/search/web/dist/server.js", ROOT / "docs/concepts"]
-    with subprocess.Popen(command, env=environment(PORT="0", **variables), stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        command, env=environment(PORT="0", **variables), stdout=subprocess.PIPE, text=True
+    ) as process:
         try:
-            yield psutil.Process(process.pid), next(line for line in process.stdout if line.startswith("Open ")).split()[1]
+            yield (
+                psutil.Process(process.pid),
+                next(line for line in process.stdout if line.startswith("Open ")).split()[1],
+            )
         finally:
             process.kill()
 
 
 @contextlib.contextmanager
 def load(url, expected):
-    """Yields the list to which the clients append their requests. An answer that differs from the expected one fails the test."""
+    """Yields the list to which the clients append their requests.
+
+    An answer that differs from the expected one fails the test.
+    """
     requests = []
     stop = threading.Event()
 
@@ -100,7 +123,11 @@ def load(url, expected):
 
 def wait_for_success(requests):
     since = time.monotonic()
-    eventually(lambda: sum(r.start > since and not r.failure for r in requests[-20:]) == 20, "20 successful requests in a row", 120)
+    eventually(
+        lambda: sum(r.start > since and not r.failure for r in requests[-20:]) == 20,
+        "20 successful requests in a row",
+        120,
+    )
 
 
 def apply(event, node, other, requests):
@@ -141,19 +168,27 @@ def test_the_service_answers_while_each_node_is_drained_killed_and_restarted(bin
                 counted = 0
                 for number, (event, i) in enumerate(schedule, 1):
                     apply(event, servers[i], servers[i - 1], requests)
-                    time.sleep(max(0, began + SECONDS * number / len(schedule) - time.monotonic()))  # The events are evenly spaced.
+                    # The events are evenly spaced.
+                    time.sleep(max(0, began + SECONDS * number / len(schedule) - time.monotonic()))
                     recent = requests[counted:]
                     counted += len(recent)
                     by_event[event] += recent
                     usages.append(usage(process, servers))
-                    print(f"{event} server{i}: {summary(recent)}; " + "service {:.0f} MiB, {} descriptors; node {:.0f} MiB".format(*usages[-1]))
+                    print(
+                        f"{event} server{i}: {summary(recent)}; "
+                        + "service {:.0f} MiB, {} descriptors; node {:.0f} MiB".format(*usages[-1])
+                    )
         for event in EVENTS:
             print(f"total for {event}: {summary(by_event[event])}")
         assert [r.failure for r in by_event["drain"] if r.failure] == []
-        assert [r.failure for r in requests if r.failure and not r.failure.get("code")] == [], "each failure is a typed error"
+        assert [r.failure for r in requests if r.failure and not r.failure.get("code")] == [], (
+            "each failure is a typed error"
+        )
 
     third = len(usages) // 3  # The first third is left out, because heaps grow to their working size.
-    middle, last = (Usage(*map(statistics.median, zip(*part, strict=True))) for part in (usages[third:-third], usages[-third:]))
+    middle, last = (
+        Usage(*map(statistics.median, zip(*part, strict=True))) for part in (usages[third:-third], usages[-third:])
+    )
     assert last.service_mib < 1.15 * middle.service_mib
     assert last.largest_node_mib < 1.25 * middle.largest_node_mib
     assert last.descriptors <= middle.descriptors + CLIENTS
@@ -162,4 +197,7 @@ def test_the_service_answers_while_each_node_is_drained_killed_and_restarted(bin
 def summary(requests):
     codes = collections.Counter(r.failure.get("code") for r in requests if r.failure)
     seconds = [r.end - r.start for r in requests]
-    return f"{codes.total()} of {len(requests)} failed {dict(codes)}, median {statistics.median(seconds) * 1000:.0f} ms, longest {max(seconds):.1f} s"
+    return (
+        f"{codes.total()} of {len(requests)} failed {dict(codes)}, median {statistics.median(seconds) * 1000:.0f} ms, "
+        f"longest {max(seconds):.1f} s"
+    )

@@ -38,7 +38,8 @@ def test_a_get_of_the_last_calls_pauses_again_after_each_read(monkeypatch: pytes
     sequences = iter(range(1, 51))
     ahead = []
     monkeypatch.setattr(session, "pause_for", lambda expected, _: (ahead.append(expected), 0.001)[1])
-    monkeypatch.setattr(s._batching, "pause", lambda *_: node.result(next(sequences), encoded()))  # one result arrives in each pause
+    # one result arrives in each pause
+    monkeypatch.setattr(s._batching, "pause", lambda *_: node.result(next(sequences), encoded()))
     try:
         assert len(Background(lambda: s.get(ids[48:49])).result()) == 1  # type: ignore[arg-type]
     finally:

@@ -38,7 +38,9 @@ def gate(tmp_path: Path) -> Iterator[Any]:
             """Holds the interpreter lock until the gate opens, and returns False if it does not open in time."""
             libc = ctypes.pythonapi  # Calls through this handle keep the lock.
             fifo = libc.open(bytes(self.path), os.O_RDWR)
-            ready = libc.poll(ctypes.create_string_buffer(struct.pack("ihh", fifo, select.POLLIN, 0)), 1, int(SECONDS * 1000))
+            ready = libc.poll(
+                ctypes.create_string_buffer(struct.pack("ihh", fifo, select.POLLIN, 0)), 1, int(SECONDS * 1000)
+            )
             os.close(fifo)
             return ready == 1
 
@@ -62,7 +64,8 @@ def test_results_arrive_while_a_later_call_holds_the_interpreter_lock(kind: str,
             return blocks and gate.wait()
 
     actor = mobula.remote(Plain if kind == "plain" else Async).remote()
-    refs = [actor.call.remote(i == BURST) for i in range(2 * BURST)]  # They wait for the constructor, and so arrive together.
+    # They wait for the constructor, and so arrive together.
+    refs = [actor.call.remote(i == BURST) for i in range(2 * BURST)]
     mobula.get(refs[:BURST])
     gate.open()
     assert mobula.get(refs[BURST])

@@ -40,8 +40,12 @@ try:
 except ImportError:
     _fast = None  # type: ignore[assignment]
 
-SOURCES = sorted((Path(__file__).resolve().parents[2] / "src" / "mobula" / "_c").glob("*.c"))  # a wheel does not have them
-BOTH = [pytest.param(_pure, id="python"), pytest.param(_fast, id="c", marks=pytest.mark.skipif(_fast is None, reason="the extension was not built"))]
+# a wheel does not have them
+SOURCES = sorted((Path(__file__).resolve().parents[2] / "src" / "mobula" / "_c").glob("*.c"))
+BOTH = [
+    pytest.param(_pure, id="python"),
+    pytest.param(_fast, id="c", marks=pytest.mark.skipif(_fast is None, reason="the extension was not built")),
+]
 needs_c = pytest.mark.skipif(_fast is None, reason="the extension was not built")
 
 
@@ -145,14 +149,28 @@ def state(s: Any) -> Any:
     """Returns all that a session has, for comparing."""
     told = {key: [w.need for w in waiters] for key, waiters in s._parked.items()}
     counts = (s._sequence, s._used_bytes, s._used_count, s._armed)
-    return list(s._values.items()), s._pending, told, s._callbacks, s._released, counts, s._conn.out, s._conn.out_bytes, s._conn.at, s.log
+    return (
+        list(s._values.items()),
+        s._pending,
+        told,
+        s._callbacks,
+        s._released,
+        counts,
+        s._conn.out,
+        s._conn.out_bytes,
+        s._conn.at,
+        s.log,
+    )
 
 
-# --- results ----------------------------------------------------------------------------------------------------------------------
+# --- results
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def outcome(module: ModuleType, data: bytes, at: int = 0) -> Any:
-    """Returns what handling bytes does to a session with calls 1 to 300 pending: every third released, every fifth waited for."""
+    """Returns what handling bytes does to a session with calls 1 to 300 pending: every third released, every fifth
+    waited for.
+    """
     s = make_session(module, data, at)
     waiters = []
     for n in range(1, 301):
@@ -183,7 +201,9 @@ def assert_same(data: bytes, at: int = 0) -> None:
 
 
 def result(sequence: int, value: bytes, index: int = 0, size: int = 0) -> bytes:
-    return _wire.frame(_wire.RESULT, pb.Result(sequence=sequence, index=index, value=value, size=size).SerializeToString())
+    return _wire.frame(
+        _wire.RESULT, pb.Result(sequence=sequence, index=index, value=value, size=size).SerializeToString()
+    )
 
 
 frames = st.one_of(
@@ -215,7 +235,9 @@ def test_both_refuse_the_same_payloads(payload: bytes, kind: int) -> None:
 @needs_c
 def test_both_take_or_refuse_the_same_mutations() -> None:
     rng = random.Random(7)
-    recorded = b"".join(result(n, bytes(rng.randrange(256) for _ in range(rng.choice((5, 5, 9, 130, 20_000))))) for n in range(1, 60))
+    recorded = b"".join(
+        result(n, bytes(rng.randrange(256) for _ in range(rng.choice((5, 5, 9, 130, 20_000))))) for n in range(1, 60)
+    )
     for _ in range(600):
         data = bytearray(recorded[: rng.randrange(600)])
         for _ in range(rng.randrange(1, 4)):
@@ -247,11 +269,16 @@ def test_an_exception_in_a_handler_leaves_its_frame_and_counts_what_came_before(
     assert 1 not in s._pending and 2 in s._pending
 
 
-# --- calls --------------------------------------------------------------------------------------------------------------------------
+# --- calls
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @needs_c
-@given(st.lists(st.tuples(st.binary(max_size=200), st.sampled_from([0, 0, 1, 2, 70])), max_size=20), st.integers(0, 20_000), st.integers(0, 400))
+@given(
+    st.lists(st.tuples(st.binary(max_size=200), st.sampled_from([0, 0, 1, 2, 70])), max_size=20),
+    st.integers(0, 20_000),
+    st.integers(0, 400),
+)
 def test_both_submit_alike(calls: list[tuple[bytes, int]], sequence: int, credit: int) -> None:
     sessions = [make_session(_pure), make_session(_fast)]
     for s in sessions:
@@ -284,7 +311,8 @@ def test_a_burst_is_written_in_parts(module: ModuleType) -> None:
     s = make_session(module)
     for _ in range(70):
         s._last = float("inf") if s._burst else 0.0  # the clock stands still
-        s._conn._tail = b"busy" if s._burst < 2 else None  # C leaves the first writes to _flush only if the connection is busy
+        # C leaves the first writes to _flush only if the connection is busy
+        s._conn._tail = b"busy" if s._burst < 2 else None
         s._kick()
     assert s.log == ["write", "write", *(["arm"] if module is _pure else []), "write", "write"]
     s.log.clear()
@@ -310,7 +338,8 @@ def test_a_session_that_is_not_open_refuses() -> None:
         _fast.Pipe()._receive_now(0)
 
 
-# --- connections -----------------------------------------------------------------------------------------------------------------------
+# --- connections
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -362,7 +391,13 @@ def test_what_is_read_is_put_behind_what_is_there(ends: tuple[socket.socket, soc
     socket.send_fds(ends[1], [b"with"], [r, w])
     assert pipe._receive_now(0) is None
     ((count, ((level, kind, data),), _, _),) = pipe._got
-    assert (count, level, kind, len(data), bytes(pipe._buffer[:4])) == (4, socket.SOL_SOCKET, socket.SCM_RIGHTS, 8, b"with")
+    assert (count, level, kind, len(data), bytes(pipe._buffer[:4])) == (
+        4,
+        socket.SOL_SOCKET,
+        socket.SCM_RIGHTS,
+        8,
+        b"with",
+    )
     for fd in (r, w, *array.array("i", data)):
         os.close(fd)
     pipe._got.clear()
@@ -378,7 +413,9 @@ class Interrupt(Exception):
 
 
 @pytest.mark.parametrize("module", BOTH)
-def test_a_signal_interrupts_who_reads_and_leaves_the_lead(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
+def test_a_signal_interrupts_who_reads_and_leaves_the_lead(
+    module: ModuleType, ends: tuple[socket.socket, socket.socket]
+) -> None:
     def interrupt(*_: object) -> None:
         raise Interrupt
 
@@ -398,7 +435,9 @@ def test_a_signal_interrupts_who_reads_and_leaves_the_lead(module: ModuleType, e
 
 
 @pytest.mark.parametrize("module", BOTH)
-def test_a_read_continues_after_a_signal_handler_has_changed_errno(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
+def test_a_read_continues_after_a_signal_handler_has_changed_errno(
+    module: ModuleType, ends: tuple[socket.socket, socket.socket]
+) -> None:
     def handle(*_: object) -> None:
         ends[1].send(result(1, b"value"))
         assert not os.path.exists("/no such file")
@@ -459,7 +498,9 @@ def leader(module: ModuleType, sock: socket.socket) -> Any:
 
 
 @pytest.mark.parametrize("module", BOTH)
-def test_who_waits_for_a_call_reads_until_its_result_is_there(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
+def test_who_waits_for_a_call_reads_until_its_result_is_there(
+    module: ModuleType, ends: tuple[socket.socket, socket.socket]
+) -> None:
     s = leader(module, ends[0])
     ends[1].send(_wire.frame(77, b"other") + result(2, b"unknown") + result(1, b"value")[:5])
     later = threading.Timer(0.2, ends[1].send, (result(1, b"value")[5:],))
@@ -497,18 +538,28 @@ def test_a_worker_reads_until_there_is_work(module: ModuleType, ends: tuple[sock
 
 
 @needs_c
-@given(st.integers(0, 2**64 - 1), st.integers(1, 3), st.binary(max_size=300) | st.integers(0, 40_000).map(bytes), st.integers(1, 2**63 - 1))
+@given(
+    st.integers(0, 2**64 - 1),
+    st.integers(1, 3),
+    st.binary(max_size=300) | st.integers(0, 40_000).map(bytes),
+    st.integers(1, 2**63 - 1),
+)
 def test_both_encode_the_same_outcome(handle: int, format: int, meta: bytes, run_ns: int) -> None:
     data = _fast.done_frame(handle, format, meta, run_ns)
     assert data == _pure.done_frame(handle, format, meta, run_ns)
     value = value_pb2.Value(format=format, meta=meta)  # type: ignore[arg-type]
     if meta:
-        assert pb.Done.FromString(data[8:]) == pb.Done(handle=handle, results=[value.SerializeToString()], run_ns=run_ns)
+        assert pb.Done.FromString(data[8:]) == pb.Done(
+            handle=handle, results=[value.SerializeToString()], run_ns=run_ns
+        )
 
 
 @pytest.mark.parametrize("module", BOTH)
 def test_the_end_of_the_connection_ends_the_wait(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
-    for data, why in ((b"", "the node closed the connection"), (b"\xff\xff\xff\xff\x12\0\0\0", "a frame of 4294967295 bytes")):
+    for data, why in (
+        (b"", "the node closed the connection"),
+        (b"\xff\xff\xff\xff\x12\0\0\0", "a frame of 4294967295 bytes"),
+    ):
         a, b = socket.socketpair()
         s = leader(module, a)
         b.send(data)
@@ -518,7 +569,8 @@ def test_the_end_of_the_connection_ends_the_wait(module: ModuleType, ends: tuple
         assert why in s.log and s._leader is None and not s._lock.locked()
 
 
-# --- holds --------------------------------------------------------------------------------------------------------------------------
+# --- holds
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("module", BOTH)
@@ -535,7 +587,8 @@ def test_ids_are_held_together_or_not_at_all(module: ModuleType) -> None:
     assert s._released == [] and oid(3) not in s._values and len(s._values) == 98
 
 
-# --- refs ---------------------------------------------------------------------------------------------------------------------------
+# --- refs
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("module", BOTH)
@@ -615,7 +668,11 @@ def test_many_refs_and_their_ids(module: ModuleType) -> None:
     assert module.unique_ids([], Mine) == [] and module.ref_ids([refs[0], None], Mine) is None
     assert module.ref_ids([module.Ref(oid(1), s)], Mine) is None
     mine = module.ref_ids(refs, Mine)
-    assert module.has_ids(refs, Mine, mine) and not module.has_ids(refs[1:], Mine, mine) and not module.has_ids(refs, module.Ref, mine)
+    assert (
+        module.has_ids(refs, Mine, mine)
+        and not module.has_ids(refs[1:], Mine, mine)
+        and not module.has_ids(refs, module.Ref, mine)
+    )
     assert not module.has_ids([refs[1], refs[0]], Mine, mine[:2]) and not module.has_ids([None], Mine, mine[:1])
     assert module.split_ids(b"".join(ids)) == ids and module.split_ids(b"") == []
     del refs, shuffled
@@ -651,7 +708,8 @@ def test_what_is_no_id_is_refused_by_c() -> None:
     assert blank == blank and hash(blank) == hash(blank) and blank != _fast.Ref(oid(1), s)
 
 
-# --- memory ---------------------------------------------------------------------------------------------------------------------------
+# --- memory
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.extended
@@ -713,7 +771,8 @@ def test_nothing_leaks() -> None:
     assert after - before < 50 and grown < 20_000, (after - before, grown)
 
 
-# --- building -------------------------------------------------------------------------------------------------------------------------
+# --- building
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.check
@@ -722,8 +781,20 @@ def test_the_source_compiles_without_a_warning(tmp_path: Path) -> None:
     include = sysconfig.get_path("include")
     if shutil.which(compiler[0]) is None or not Path(include, "Python.h").is_file():
         pytest.skip("no C compiler, or no headers")
-    flags = ["-std=c11", "-O2", "-fPIC", "-Wall", "-Wextra", "-Werror", "-Wno-missing-field-initializers", f"-I{include}", "-c"]
-    done = subprocess.run([*compiler, *flags, *map(str, SOURCES)], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    flags = [
+        "-std=c11",
+        "-O2",
+        "-fPIC",
+        "-Wall",
+        "-Wextra",
+        "-Werror",
+        "-Wno-missing-field-initializers",
+        f"-I{include}",
+        "-c",
+    ]
+    done = subprocess.run(
+        [*compiler, *flags, *map(str, SOURCES)], cwd=tmp_path, capture_output=True, text=True, timeout=60
+    )
     assert done.returncode == 0, done.stderr
 
 
@@ -732,7 +803,9 @@ def test_the_loops_are_those_in_python_when_asked_for() -> None:
 
     def said(value: str) -> str:
         environment = {**os.environ, "MOBULA_PURE_PYTHON": value}
-        return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, env=environment).stdout.strip()
+        return subprocess.run(
+            [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, env=environment
+        ).stdout.strip()
 
     assert said("1") == "mobula._wire.pure mobula._wire.pure"
     assert said("0") == ("mobula._wire.pure mobula._wire.pure" if _fast is None else "mobula._fast mobula._fast")
@@ -748,6 +821,10 @@ def test_the_session_keeps_its_promises_with_the_other_loops() -> None:
     files = [str(here / name) for name in ("test_session.py", "test_wire.py")]
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *files],
-        cwd=here.parents[1], capture_output=True, text=True, timeout=200, env={**os.environ, "MOBULA_PURE_PYTHON": "0" if pure else "1"},
-    )  # fmt: skip
+        cwd=here.parents[1],
+        capture_output=True,
+        text=True,
+        timeout=200,
+        env={**os.environ, "MOBULA_PURE_PYTHON": "0" if pure else "1"},
+    )
     assert done.returncode == 0, done.stdout

@@ -17,9 +17,18 @@ from mobula._wire.frames import NO_ARGUMENTS
 
 _fast = pytest.importorskip("mobula._fast", reason="the extension was not built")
 
-EDGES = [sign * 2**bits + step for bits in (0, 5, 7, 8, 15, 16, 31, 32) for sign in (1, -1) for step in (-1, 0, 1)] + [-(2**63), 2**63 - 1]
+EDGES = [sign * 2**bits + step for bits in (0, 5, 7, 8, 15, 16, 31, 32) for sign in (1, -1) for step in (-1, 0, 1)] + [
+    -(2**63),
+    2**63 - 1,
+]
 scalars = st.one_of(
-    st.none(), st.booleans(), st.sampled_from(EDGES), st.integers(-(2**63), 2**63 - 1), st.floats(), st.text(max_size=63), st.binary(max_size=255)
+    st.none(),
+    st.booleans(),
+    st.sampled_from(EDGES),
+    st.integers(-(2**63), 2**63 - 1),
+    st.floats(),
+    st.text(max_size=63),
+    st.binary(max_size=255),
 )
 ids = st.binary(min_size=20, max_size=20)
 
@@ -69,7 +78,10 @@ def test_every_edge_of_an_integer_form_is_encoded_like_the_general_writer() -> N
     assert [_fast.decode_scalar(general(n)) for n in [*EDGES, 2**64 - 1]] == [*EDGES, 2**64 - 1]
 
 
-@pytest.mark.parametrize("value", [2**63, -(2**63) - 1, "x" * 256, "é" * 128, "\ud800", b"x" * 256, bytearray(1), Color.RED, Name("a"), 1j, (), ...])
+@pytest.mark.parametrize(
+    "value",
+    [2**63, -(2**63) - 1, "x" * 256, "é" * 128, "\ud800", b"x" * 256, bytearray(1), Color.RED, Name("a"), 1j, (), ...],
+)
 def test_other_values_are_declined(value: object) -> None:
     assert _fast.encode_scalar(value) is None
     assert _fast.encode_arguments((1, value), _fast.Ref) is None

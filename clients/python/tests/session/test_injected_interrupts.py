@@ -1,4 +1,7 @@
-"""A signal handler may raise at any point. The exception must propagate unchanged, and the session must keep working."""
+"""A signal handler may raise at any point.
+
+The exception must propagate unchanged, and the session must keep working.
+"""
 
 from __future__ import annotations
 
@@ -105,14 +108,16 @@ def test_whatever_is_raised_in_the_middle_leaves_the_session_whole(name: str) ->
 
     if hot.Ref is pure.Ref:
         return  # in pure Python a ref's constructor can be interrupted, which leaks its hold until the session ends
-    assert eventually(lambda: left() < 12), f"{left()} objects are held for ever"  # interrupts between a hold and its ref leak a few
+    # interrupts between a hold and its ref leak a few
+    assert eventually(lambda: left() < 12), f"{left()} objects are held for ever"
 
 
 def test_an_exception_while_releases_are_sent_loses_at_most_one_of_them() -> None:
     s = process.session
     assert s is not None
     kept = mobula.put(0)
-    twice = mobula.get(mobula.put([kept]))  # With a second hold on some object, the releases are handled one by one in Python.
+    # With a second hold on some object, the releases are handled one by one in Python.
+    twice = mobula.get(mobula.put([kept]))
     number = 0
     where = ""
     while where is not None:

@@ -1,4 +1,6 @@
-"""An interrupt in the thread that handles frames does not affect other threads: every waiter is woken, and each task runs once."""
+"""An interrupt in the thread that handles frames does not affect other threads: every waiter is woken, and each task
+runs once.
+"""
 
 from __future__ import annotations
 

@@ -56,7 +56,11 @@ def unprotected_loops(code):
         return entry is not None and (names[entry.target] == "PUSH_EXC_INFO" or protected(entry.target))
 
     for instruction in bytecode:
-        if instruction.opname == "JUMP_BACKWARD" and protected(instruction.argval) and not protected(instruction.offset):
+        if (
+            instruction.opname == "JUMP_BACKWARD"
+            and protected(instruction.argval)
+            and not protected(instruction.offset)
+        ):
             yield instruction.positions.lineno
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
@@ -67,6 +71,13 @@ def unprotected_loops(code):
 def test_an_interrupt_in_a_loop_never_skips_the_end_of_a_block():
     package = Path(mobula.__file__).parent
     without_shared_state = {"opening.py", "transfers.py"}
-    paths = [path for folder in ("_session", "_wire") for path in (package / folder).rglob("*.py") if path.name not in without_shared_state]
+    paths = [
+        path
+        for folder in ("_session", "_wire")
+        for path in (package / folder).rglob("*.py")
+        if path.name not in without_shared_state
+    ]
     assert paths
-    assert [f"{path}:{line}" for path in paths for line in unprotected_loops(compile(path.read_text(), path, "exec"))] == []
+    assert [
+        f"{path}:{line}" for path in paths for line in unprotected_loops(compile(path.read_text(), path, "exec"))
+    ] == []

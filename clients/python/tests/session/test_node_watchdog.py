@@ -27,7 +27,9 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
     node.close()
 
 
-def test_an_unresponsive_node_is_reported_once_and_the_wait_continues(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unresponsive_node_is_reported_once_and_the_wait_continues(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sys, "stderr", told := io.StringIO())
     session = node.open()
     oid = session.submit(1, packed()) + INDEX_0

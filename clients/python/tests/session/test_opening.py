@@ -9,7 +9,9 @@ import pytest
 from mobula._program.dial import _answers
 from mobula._session import opening
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems report a full backlog as a refused connection")
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="other systems report a full backlog as a refused connection"
+)
 
 
 @pytest.fixture

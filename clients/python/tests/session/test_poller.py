@@ -42,7 +42,10 @@ class Reader:
         self.polled_ns = 0
 
     def wait(self, input_after: int, core_back_after: int = 0) -> bool:
-        """Simulates one wait, and reports whether it has polled. A poll loses the core to another thread for ``core_back_after``."""
+        """Simulates one wait, and reports whether it has polled.
+
+        A poll loses the core to another thread for ``core_back_after``.
+        """
         polls = self.poller.wait_began(self.now)
         spent = 0
         if polls:
@@ -62,7 +65,14 @@ class Reader:
 @both
 def test_a_reader_polls_only_after_a_short_wait(cls: type[Poller]) -> None:
     reader = Reader(cls)
-    assert [reader.wait(ns) for ns in (US, US, SHORT_WAIT_NS, SHORT_WAIT_NS, US, US)] == [False, True, True, False, False, True]
+    assert [reader.wait(ns) for ns in (US, US, SHORT_WAIT_NS, SHORT_WAIT_NS, US, US)] == [
+        False,
+        True,
+        True,
+        False,
+        False,
+        True,
+    ]
 
 
 @both
@@ -72,7 +82,9 @@ def test_a_reader_without_input_polls_once(cls: type[Poller]) -> None:
 
 
 @both
-@pytest.mark.parametrize(("input_after", "core_back_after"), [(100 * US, SLICE), (POLL_NS + US, 0)], ids=["busy core", "late input"])
+@pytest.mark.parametrize(
+    ("input_after", "core_back_after"), [(100 * US, SLICE), (POLL_NS + US, 0)], ids=["busy core", "late input"]
+)
 def test_failed_polls_take_about_one_percent(cls: type[Poller], input_after: int, core_back_after: int) -> None:
     reader = Reader(cls)
     reader.run(10 * SECOND, input_after, core_back_after)
@@ -103,7 +115,11 @@ def test_both_implementations_decide_alike(seed: int) -> None:
     for _ in range(20):
         trouble = draw.choice([0, 0.01, 0.5])
         for _ in range(2000):
-            input_after = draw.choice([POLL_NS, SHORT_WAIT_NS, 20 * MS]) - draw.randrange(2) if draw.random() < trouble else draw.randrange(POLL_NS)
+            input_after = (
+                draw.choice([POLL_NS, SHORT_WAIT_NS, 20 * MS]) - draw.randrange(2)
+                if draw.random() < trouble
+                else draw.randrange(POLL_NS)
+            )
             core_back_after = draw.randrange(15 * MS) if draw.random() < trouble / 4 else 0
             assert reader.wait(input_after, core_back_after) == oracle.wait(input_after, core_back_after)
 
@@ -134,7 +150,9 @@ def test_a_poll_gives_up_or_finds_the_input(cls: type[Poller], ends: tuple[Conn,
 
 
 @any_timeout
-def test_a_polling_read_gets_bytes_descriptors_and_the_end(ends: tuple[Conn, socket.socket], timeout: float | None) -> None:
+def test_a_polling_read_gets_bytes_descriptors_and_the_end(
+    ends: tuple[Conn, socket.socket], timeout: float | None
+) -> None:
     conn, far = ends
     socket.send_fds(far, [b"x"], [far.fileno()])
     assert conn.receive(timeout) and conn.data == b"x"
@@ -149,14 +167,17 @@ def test_a_polling_read_gets_bytes_descriptors_and_the_end(ends: tuple[Conn, soc
 def test_a_quick_read_turns_polling_on(ends: tuple[Conn, socket.socket], timeout: float | None) -> None:
     conn, far = ends
     conn.poller = hot.Poller()
-    assert any(far.send(b"x") and conn.receive(timeout) and conn.poller.wait_began(time.monotonic_ns()) for _ in range(1000))
+    assert any(
+        far.send(b"x") and conn.receive(timeout) and conn.poller.wait_began(time.monotonic_ns()) for _ in range(1000)
+    )
 
 
 def test_ctrl_c_during_a_poll_is_raised_before_the_reader_sleeps(ends: tuple[Conn, socket.socket]) -> None:
     conn, _ = ends
     conn.limit_waits(1)
     returned: list[object] = []
-    with pytest.raises(KeyboardInterrupt):  # no bytecode runs between the two calls, so only the read can notice the signal
+    # no bytecode runs between the two calls, so only the read can notice the signal
+    with pytest.raises(KeyboardInterrupt):
         returned.extend(map(operator.call, [_thread.interrupt_main, partial(conn._receive_now, 0)]))
     assert returned == [None]
 
@@ -181,14 +202,25 @@ def test_other_threads_run_during_a_poll(cls: type[Poller], ends: tuple[Conn, so
 
 @pytest.mark.parametrize(
     ("setting", "cores", "quota", "allowed"),
-    [("", 2, math.inf, True), ("", 1, math.inf, False), ("", 4, 4, True), ("", 64, 4, False), ("1", 64, 4, True), ("0", 2, math.inf, False)],
+    [
+        ("", 2, math.inf, True),
+        ("", 1, math.inf, False),
+        ("", 4, 4, True),
+        ("", 64, 4, False),
+        ("1", 64, 4, True),
+        ("0", 2, math.inf, False),
+    ],
 )
-def test_polling_needs_a_second_core_and_a_quota_for_every_core(setting: str, cores: int, quota: float, allowed: bool) -> None:
+def test_polling_needs_a_second_core_and_a_quota_for_every_core(
+    setting: str, cores: int, quota: float, allowed: bool
+) -> None:
     assert polling.is_allowed(setting, cores, quota) == allowed
 
 
 @pytest.mark.parametrize("setting", ["0", "1"])
-def test_the_setting_applies_to_the_driver_and_its_actors(binary: str, monkeypatch: pytest.MonkeyPatch, setting: str) -> None:
+def test_the_setting_applies_to_the_driver_and_its_actors(
+    binary: str, monkeypatch: pytest.MonkeyPatch, setting: str
+) -> None:
     def polls() -> bool:
         return process.session().conn.poller is not None
 
@@ -202,7 +234,9 @@ def test_the_setting_applies_to_the_driver_and_its_actors(binary: str, monkeypat
         mobula.shutdown()
 
 
-def test_a_driver_does_not_poll_while_it_waits_for_several_calls(binary: str, monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
+def test_a_driver_does_not_poll_while_it_waits_for_several_calls(
+    binary: str, monkeypatch: pytest.MonkeyPatch, tmp_path
+) -> None:
     def release() -> None:
         eventually(lambda: conn.poller is None)
         (tmp_path / "seen").touch()

@@ -59,7 +59,8 @@ def error_of(stored):
     return value_pb2.ErrorValue.FromString(bytes(stored.meta))
 
 
-# --- handshake ------------------------------------------------------------------------------------------------------------------------
+# --- handshake
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_hello_says_who_this_is_and_welcome_who_the_node_is(node, session):
@@ -94,7 +95,8 @@ def test_frames_that_come_together_with_welcome_are_handled(node):
     session.close()
 
 
-# --- submitting -----------------------------------------------------------------------------------------------------------------------
+# --- submitting
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_a_submission_has_what_it_was_given(node, session):
@@ -184,7 +186,8 @@ def test_plain_submissions_wait_for_credit_too(node):
     session.close()
 
 
-# --- results --------------------------------------------------------------------------------------------------------------------------
+# --- results
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_get_returns_values_in_the_order_of_the_ids(node, session):
@@ -425,7 +428,8 @@ def test_the_node_may_push_more_when_half_of_the_window_was_read(node, session):
     assert pb.Credit.FromString(got[1]).bytes == (64 << 20) + 38 * len(value)  # the 38th is the first beyond half
 
 
-# --- credit ---------------------------------------------------------------------------------------------------------------------------
+# --- credit
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_a_submission_waits_for_credit(node):
@@ -451,7 +455,8 @@ def test_credit_is_spent_by_exactly_what_the_node_counts(node, session):
     assert session._used_bytes == total
 
 
-# --- holds ----------------------------------------------------------------------------------------------------------------------------
+# --- holds
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def releases(node, session):
@@ -534,7 +539,8 @@ def test_release_is_safe_in_a_finaliser_that_runs_with_the_lock_held(node, sessi
     assert releases(node, session) == oid
 
 
-# --- streams --------------------------------------------------------------------------------------------------------------------------
+# --- streams
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_items_of_a_stream_come_in_order_until_its_end(node, session):
@@ -611,11 +617,14 @@ def test_the_producer_is_told_how_far_a_stream_was_read(node, session):
     assert node.expect(_wire.CONSUMED, pb.Consumed) == pb.Consumed(object_id=task + INDEX_0, items=7)
 
 
-# --- control --------------------------------------------------------------------------------------------------------------------------
+# --- control
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_queries_are_answered_to_who_asked(node, session):
-    asked = [Background(lambda k=k: session.queries.ask(pb.Query(get_actor=pb.GetActor(name=k)), SECONDS)) for k in "ab"]
+    asked = [
+        Background(lambda k=k: session.queries.ask(pb.Query(get_actor=pb.GetActor(name=k)), SECONDS)) for k in "ab"
+    ]
     queries = [node.expect(_wire.QUERY, pb.Query) for _ in asked]
     for q in reversed(queries):
         node.send(_wire.REPLY, pb.Reply(id=q.id, text=q.get_actor.name))
@@ -629,7 +638,9 @@ def test_cancel_and_kill_are_sent_at_once(node, session):
     session.cancel(b"o" * 20, force=True, recursive=True)
     session.kill_actor(b"a" * 16)
     assert node.expect(_wire.CANCEL, pb.Cancel) == pb.Cancel(object_id=b"o" * 20, force=True, recursive=True)
-    assert node.expect(_wire.KILL_ACTOR, pb.KillActor) == pb.KillActor(actor_id=b"a" * 16, no_restart=True, from_handle=True)
+    assert node.expect(_wire.KILL_ACTOR, pb.KillActor) == pb.KillActor(
+        actor_id=b"a" * 16, no_restart=True, from_handle=True
+    )
 
 
 def test_notices_are_told_to_a_driver_that_does_nothing(node):
@@ -646,7 +657,8 @@ def test_notices_are_told_to_a_driver_that_does_nothing(node):
     session.close()
 
 
-# --- the end --------------------------------------------------------------------------------------------------------------------------
+# --- the end
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_everything_resolves_when_the_node_is_lost(node, session):
@@ -715,7 +727,9 @@ def test_a_goodbye_of_the_node_ends_the_session_with_its_reason(node, session):
     assert "going down" in error_of(session.get([pending], SECONDS)[0]).message
 
 
-@pytest.mark.parametrize("garbage", [b"\xff\xff\xff\xff\x12\0\0\0", b"\x01\0\0\0\x63\0\0\0x", b"\x02\0\0\0\x14\0\0\0\xff\xff"])
+@pytest.mark.parametrize(
+    "garbage", [b"\xff\xff\xff\xff\x12\0\0\0", b"\x01\0\0\0\x63\0\0\0x", b"\x02\0\0\0\x14\0\0\0\xff\xff"]
+)
 def test_garbage_ends_the_session(node, session, garbage):
     pending = submit(session)
     node.sock.sendall(garbage)
@@ -816,7 +830,8 @@ def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
     before = signal.signal(signal.SIGUSR1, interrupt)
     sender = threading.Thread(target=send_signals, daemon=True)
     sender.start()
-    gc.disable()  # A collection runs the callbacks and finalizers of other tests, and Python cannot raise an interrupt from those.
+    # A collection runs the callbacks and finalizers of other tests, and Python cannot raise an interrupt from those.
+    gc.disable()
     try:
         while interrupted < 500:
             oid = b""
@@ -841,7 +856,8 @@ def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
     assert not session._pending
 
 
-# --- worker ---------------------------------------------------------------------------------------------------------------------------
+# --- worker
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def test_a_worker_gets_tasks_in_order_and_gives_outcomes(node, worker):
@@ -855,12 +871,18 @@ def test_a_worker_gets_tasks_in_order_and_gives_outcomes(node, worker):
     assert worker.work.open_value(first.args, first).meta == b"\x90"
     worker.work.done(first, [packed(b"r1"), packed(b"r2")], 17, exit_worker=True)
     error = value_pb2.ErrorValue(message="no").SerializeToString()
-    worker.work.done(second, [], 18, error=error, error_names=["builtins.ValueError", "builtins.Exception"], exit_actor=True)
+    worker.work.done(
+        second, [], 18, error=error, error_names=["builtins.ValueError", "builtins.Exception"], exit_actor=True
+    )
     assert worker.work.next_execute(block=False) is None
     assert worker.work.next_execute(timeout=0.01) is None  # writes what is pending
-    assert node.expect(_wire.DONE, pb.Done) == pb.Done(handle=1 << 33, results=[encoded(b"r1"), encoded(b"r2")], run_ns=17, exit_worker=True)
+    assert node.expect(_wire.DONE, pb.Done) == pb.Done(
+        handle=1 << 33, results=[encoded(b"r1"), encoded(b"r2")], run_ns=17, exit_worker=True
+    )
     failed = node.expect(_wire.DONE, pb.Done)
-    assert value_pb2.Value.FromString(failed.results[0]) == value_pb2.Value(format=value_pb2.VALUE_FORMAT_ERROR, meta=error)
+    assert value_pb2.Value.FromString(failed.results[0]) == value_pb2.Value(
+        format=value_pb2.VALUE_FORMAT_ERROR, meta=error
+    )
     assert (failed.failed, failed.run_ns, failed.exit_actor) == (True, 18, True)
     assert list(failed.error_names) == ["builtins.ValueError", "builtins.Exception"]
 
@@ -883,7 +905,9 @@ def test_a_task_that_waits_releases_its_cpu_and_returns_the_tasks_queued_behind_
     worker.read_ready()
 
     def act_as_node():
-        assert node.expect(_wire.BLOCKED, pb.Blocked) == pb.Blocked(handle=1, returned=[2, 4], asked=pb.Awaited(object_ids=oid))
+        assert node.expect(_wire.BLOCKED, pb.Blocked) == pb.Blocked(
+            handle=1, returned=[2, 4], asked=pb.Awaited(object_ids=oid)
+        )
         node.result(1, encoded(b"v"))
 
     node_side = Background(act_as_node)
@@ -925,7 +949,10 @@ def test_a_task_says_no_more_for_what_it_waits_once_several_threads_wait(node, w
     waits = [Background(lambda oid=oid: get(oid)) for oid in (a, b)]
     frames = [node.receive() for _ in range(4)]
     assert sorted(kind for kind, _ in frames) == [_wire.SUBMIT, _wire.SUBMIT, _wire.BLOCKED, _wire.BLOCKED]
-    assert [pb.Blocked.FromString(payload).HasField("asked") for kind, payload in frames if kind == _wire.BLOCKED] == [True, False]
+    assert [pb.Blocked.FromString(payload).HasField("asked") for kind, payload in frames if kind == _wire.BLOCKED] == [
+        True,
+        False,
+    ]
     node.result(1, encoded())
     waits[0].result()
     node.result(2, encoded())
@@ -1000,7 +1027,9 @@ def test_a_signal_finds_its_frame_behind_more_data_than_one_read_takes(node, wor
     node.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
     seen = []
     worker.work.control = lambda message: seen.append(message.handle) or True
-    signal_when_read(node, worker, *[(_wire.CANCEL_TASK, pb.CancelTask(handle=handle, reason="x" * 40_000)) for handle in (1, 2, 3)])
+    signal_when_read(
+        node, worker, *[(_wire.CANCEL_TASK, pb.CancelTask(handle=handle, reason="x" * 40_000)) for handle in (1, 2, 3)]
+    )
     eventually(lambda: set(seen) == {1, 2, 3}, lambda: f"all cancellations; got {seen}")
 
 

@@ -36,8 +36,12 @@ FOREVER = "sleep 1000"
 def cluster(binary: str) -> Iterator[tuple[Node, Node]]:
     """A head, and a member with the resource "far", a label and a GPU. Both serve the HTTP port."""
     with nodes(binary) as group:
-        head = group.start("head", "up", "--listen", "127.0.0.1", "--gpus", "0", env={"RAY_AUTH_TOKEN": SECRET, "OF_THE_NODE": "yes"})
-        member = group.start("member", *head.join_arguments(), "--resource", "far=1", "--labels", "zone=b", "--gpus", "1")
+        head = group.start(
+            "head", "up", "--listen", "127.0.0.1", "--gpus", "0", env={"RAY_AUTH_TOKEN": SECRET, "OF_THE_NODE": "yes"}
+        )
+        member = group.start(
+            "member", *head.join_arguments(), "--resource", "far=1", "--labels", "zone=b", "--gpus", "1"
+        )
         yield head, member
 
 
@@ -66,13 +70,18 @@ def zipped(files: dict[str, str]) -> bytes:
     return content.getvalue()
 
 
-# --- running ------------------------------------------------------------------------------------------------------------------
+# --- running
+# ------------------------------------------------------------------------------------------------------------------
 
 
 def test_a_failed_command_has_its_exit_code_and_its_last_ten_lines(client: JobSubmissionClient) -> None:
     submission = client.submit_job(entrypoint="seq 11; echo oh >&2; exit 7", metadata={"owner": "me"})
     details = finish(client, submission)
-    assert (details.status, details.driver_exit_code, details.error_type) == (JobStatus.FAILED, 7, JobErrorType.JOB_ENTRYPOINT_COMMAND_ERROR)
+    assert (details.status, details.driver_exit_code, details.error_type) == (
+        JobStatus.FAILED,
+        7,
+        JobErrorType.JOB_ENTRYPOINT_COMMAND_ERROR,
+    )
     assert (details.message or "").splitlines()[1:] == [*map(str, range(3, 12)), "oh"]
     assert (details.type, details.metadata, details.job_id) == (JobType.SUBMISSION, {"owner": "me"}, None)
     assert details.start_time and details.end_time and details.start_time <= details.end_time
@@ -80,7 +89,9 @@ def test_a_failed_command_has_its_exit_code_and_its_last_ten_lines(client: JobSu
     assert client.stop_job(submission) is False
 
 
-def test_an_entrypoint_has_the_environment_of_the_node_and_a_token_of_its_own(client: JobSubmissionClient, head: Node) -> None:
+def test_an_entrypoint_has_the_environment_of_the_node_and_a_token_of_its_own(
+    client: JobSubmissionClient, head: Node
+) -> None:
     entrypoint = f'echo "$OF_THE_NODE $MINE ${{GOMAXPROCS-unset}} $(pwd -P) $RAY_AUTH_TOKEN"; {FOREVER}'
     submission = client.submit_job(entrypoint=entrypoint, runtime_env={"env_vars": {"MINE": "${OF_THE_NODE}!"}})
     *seen, token = first_line(client, submission).split(" ", 4)
@@ -102,10 +113,12 @@ ray.init(runtime_env={"env_vars": {"OF_INIT": "init"}})
 @ray.remote(resources={"far": 1})
 def look():
     print("printed by a task")
-    return os.environ["STAGE"], os.environ["OF_INIT"], pathlib.Path("data.txt").read_text(), beside.NAME, shared.NAME, single.NAME, os.getcwd()
+    data = pathlib.Path("data.txt").read_text()
+    return os.environ["STAGE"], os.environ["OF_INIT"], data, beside.NAME, shared.NAME, single.NAME, os.getcwd()
 
 result, client = ray.get(look.remote()), JobSubmissionClient()
-while "printed by a task" not in client.get_job_logs("program"):  # The output of another node may arrive after the result.
+# The output of another node may arrive after the result.
+while "printed by a task" not in client.get_job_logs("program"):
     time.sleep(0.02)
 print("result", *result)
 print("driver", ray.get_runtime_context().get_job_id(), os.getpid(), *sorted(set(os.listdir()) - {"__pycache__"}))
@@ -113,10 +126,19 @@ print("driver", ray.get_runtime_context().get_job_id(), os.getpid(), *sorted(set
 
 
 @pytest.mark.extended
-def test_the_runtime_environment_reaches_a_ray_program_and_its_tasks_on_another_node(cluster: tuple[Node, Node], tmp_path: Path) -> None:
+def test_the_runtime_environment_reaches_a_ray_program_and_its_tasks_on_another_node(
+    cluster: tuple[Node, Node], tmp_path: Path
+) -> None:
     head, member = cluster
     client = client_of(head)
-    work = {"main.py": RAY_PROGRAM, "data.txt": "data", "beside.py": "NAME = 'beside'", ".gitignore": "*.log", "old.log": "", "large.bin": ""}
+    work = {
+        "main.py": RAY_PROGRAM,
+        "data.txt": "data",
+        "beside.py": "NAME = 'beside'",
+        ".gitignore": "*.log",
+        "old.log": "",
+        "large.bin": "",
+    }
     write(tmp_path, {"shared/__init__.py": "NAME = 'shared'", "single.py": "NAME = 'single'"})
     runtime_env = {
         "working_dir": str(write(tmp_path / "work", work)),
@@ -130,7 +152,11 @@ def test_the_runtime_environment_reaches_a_ray_program_and_its_tasks_on_another_
     assert files == [".gitignore", "beside.py", "data.txt", "main.py"]
     details = client.get_job_info(job)
     assert details.driver_info is not None
-    assert (details.submission_id, details.driver_info.pid, details.driver_info.node_ip_address) == ("program", pid, "127.0.0.1")
+    assert (details.submission_id, details.driver_info.pid, details.driver_info.node_ip_address) == (
+        "program",
+        pid,
+        "127.0.0.1",
+    )
     assert [row.type for row in client.list_jobs() if row.job_id == job] == [JobType.SUBMISSION]
     assert not list((head.directory / "runtime" / ".submissions").glob("*/work"))
 
@@ -155,13 +181,18 @@ def test_init_may_not_set_what_the_submission_has_set_unless_it_overrides(client
 
 def test_a_plain_driver_is_listed_and_has_no_log(client: JobSubmissionClient, head: Node) -> None:
     program = "import mobula; mobula.init(); print(mobula.get_runtime_context().get_job_id())"
-    job = subprocess.check_output([sys.executable, "-c", program], env=environment(MOBULA_ADDRESS=str(head.directory)), text=True).strip()
+    job = subprocess.check_output(
+        [sys.executable, "-c", program], env=environment(MOBULA_ADDRESS=str(head.directory)), text=True
+    ).strip()
     output_of(client, "true")
     assert finish(client, job).status == JobStatus.SUCCEEDED
     drivers = [row for row in client.list_jobs() if row.type == JobType.DRIVER]
     assert job in [row.job_id for row in drivers]
     assert head.binary not in [row.entrypoint for row in drivers], "the jobs of the supervisors are left out"
-    assert [head.call(method, f"/api/jobs/{job}{path}")[0] for method, path in [("GET", "/logs"), ("POST", "/stop"), ("DELETE", "")]] == [400] * 3
+    assert [
+        head.call(method, f"/api/jobs/{job}{path}")[0]
+        for method, path in [("GET", "/logs"), ("POST", "/stop"), ("DELETE", "")]
+    ] == [400] * 3
 
 
 @pytest.mark.extended
@@ -192,7 +223,9 @@ def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, 
 
 @pytest.mark.extended
 def test_priority_also_orders_submissions_with_different_demands(client: JobSubmissionClient, head: Node) -> None:
-    submit = functools.partial(client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"})
+    submit = functools.partial(
+        client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"}
+    )
     holder = submit(entrypoint_num_cpus=1)
     first_line(client, holder)
     low = submit(entrypoint_num_cpus=0.6)
@@ -209,7 +242,9 @@ def test_priority_also_orders_submissions_with_different_demands(client: JobSubm
 
 @pytest.mark.parametrize("priority", ["10", "-10", "high", "1.5", ""])
 def test_an_invalid_priority_is_refused(head: Node, priority: str) -> None:
-    status, text = head.call("POST", "/api/jobs/", {"entrypoint": "true", "metadata": {"mobula.dev/priority": priority}})
+    status, text = head.call(
+        "POST", "/api/jobs/", {"entrypoint": "true", "metadata": {"mobula.dev/priority": priority}}
+    )
     assert status == 400 and "an integer from -9 to 9" in text
 
 
@@ -224,7 +259,9 @@ def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tupl
     gpu, *seen = first_line(client, holder).split(" ")
     assert gpu and seen == [str(member.directory), "500000"]
     stopped, waiting = (client.submit_job(entrypoint="echo ran", entrypoint_num_gpus=1) for _ in range(2))
-    entrypoint = f"echo $MOBULA_ADDRESS $RAY_API_SERVER_ADDRESS; {shlex.quote(head.binary)} ray job status {holder} >/dev/null"
+    entrypoint = (
+        f"echo $MOBULA_ADDRESS $RAY_API_SERVER_ADDRESS; {shlex.quote(head.binary)} ray job status {holder} >/dev/null"
+    )
     assert output_of(client, entrypoint, entrypoint_label_selector={"zone": "b"}) == f"{member.directory} {head.url}\n"
     assert [client.get_job_status(s) for s in (stopped, waiting)] == [JobStatus.PENDING] * 2
     assert client.stop_job(stopped) is True
@@ -241,7 +278,8 @@ def test_a_stop_signals_all_processes_and_kills_those_that_ignore_it(launcher: s
         runtime_env={"env_vars": {"RAY_JOB_STOP_SIGNAL": "SIGINT", "RAY_JOB_STOP_WAIT_TIME_S": "600"}},
     )
     stubborn = owner.submit_job(
-        entrypoint=f"trap '' TERM; ({launcher} {FOREVER} & echo $! $$); {FOREVER}", runtime_env={"env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": "0.1"}}
+        entrypoint=f"trap '' TERM; ({launcher} {FOREVER} & echo $! $$); {FOREVER}",
+        runtime_env={"env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": "0.1"}},
     )
     pids = first_line(other, stubborn).split()
     assert first_line(other, polite) == "ready"
@@ -280,7 +318,8 @@ def test_a_deleted_submission_frees_its_id_and_leaves_no_log_to_the_next(client:
     assert output_of(client, "echo second", submission_id="api") == "second\n"
 
 
-# --- logs ---------------------------------------------------------------------------------------------------------------------
+# --- logs
+# ---------------------------------------------------------------------------------------------------------------------
 
 
 @contextlib.contextmanager
@@ -290,7 +329,10 @@ def tail(node: Node, submission: str) -> Iterator[io.BufferedReader]:
     with socket.create_connection((host, int(port)), SECONDS) as connection, connection.makefile("rb") as stream:
         key = base64.b64encode(os.urandom(16)).decode()
         upgrade = f"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}"
-        request = f"GET /api/jobs/{submission}/logs/tail HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {node.token}\r\n{upgrade}\r\n\r\n"
+        request = (
+            f"GET /api/jobs/{submission}/logs/tail HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {node.token}\r\n"
+            f"{upgrade}\r\n\r\n"
+        )
         connection.sendall(request.encode())
         assert b" 101 " in stream.readline()
         while stream.readline().strip():
@@ -311,7 +353,9 @@ def read_messages(stream: io.BufferedReader) -> tuple[list[str], int]:
             messages.append(payload.decode())
 
 
-def test_every_way_to_read_a_log_gives_the_same_text_whatever_its_bytes(client: JobSubmissionClient, head: Node) -> None:
+def test_every_way_to_read_a_log_gives_the_same_text_whatever_its_bytes(
+    client: JobSubmissionClient, head: Node
+) -> None:
     program = r"import sys; sys.stdout.buffer.write(b'a\xffb\n' + '\u20ac'.encode() * 200_000 + b'\nend \xe2\x82')"
     submission = client.submit_job(entrypoint=f"python -S -c {shlex.quote(program)}")
     expected = "a\ufffdb\n" + "\u20ac" * 200_000 + "\nend \ufffd"
@@ -323,21 +367,30 @@ def test_every_way_to_read_a_log_gives_the_same_text_whatever_its_bytes(client: 
     async def follow() -> str:
         return "".join([text async for text in client.tail_job_logs(submission)])
 
-    assert ["".join(messages) == expected, client.get_job_logs(submission) == expected, asyncio.run(follow()) == expected] == [True] * 3
+    assert [
+        "".join(messages) == expected,
+        client.get_job_logs(submission) == expected,
+        asyncio.run(follow()) == expected,
+    ] == [True] * 3
 
 
 @pytest.mark.extended
-def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end(client: JobSubmissionClient, head: Node, tmp_path: Path) -> None:
+def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end(
+    client: JobSubmissionClient, head: Node, tmp_path: Path
+) -> None:
     os.mkfifo(tmp_path / "go")
     submission = client.submit_job(entrypoint=f"cat {tmp_path}/go; yes {'x' * 999} | head -n 18000; echo the end")
     with tail(head, submission):
         (tmp_path / "go").write_text("")
         assert finish(client, submission).status == JobStatus.SUCCEEDED
         log = client.get_job_logs(submission)
-    assert "bytes of the log were dropped" in log[:100] and log[-8:] == "the end\n" and 8_000_000 < len(log) < 17_000_000
+    assert (
+        "bytes of the log were dropped" in log[:100] and log[-8:] == "the end\n" and 8_000_000 < len(log) < 17_000_000
+    )
 
 
-# --- bad input ----------------------------------------------------------------------------------------------------------------
+# --- bad input
+# ----------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -362,7 +415,9 @@ def test_a_bad_submission_is_refused(head: Node, body: Any, status: int, words: 
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_the_client_reads_a_token_that_was_saved_on_windows(head: Node, encoding: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_client_reads_a_token_that_was_saved_on_windows(
+    head: Node, encoding: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "token").write_text(head.token + "\r\n", encoding=encoding)
     for name in ("RAY_AUTH_TOKEN", "RAY_AUTH_MODE", "http_proxy", "HTTP_PROXY"):
         monkeypatch.delenv(name, raising=False)
@@ -371,7 +426,13 @@ def test_the_client_reads_a_token_that_was_saved_on_windows(head: Node, encoding
 
 
 def test_a_bad_path_is_refused(head: Node) -> None:
-    paths = ["/api/jobs/a%2Fb", "/api/jobs/..%2F..%2Ftoken/logs", "/api/packages/gcs/..%2Ftoken.zip", "/api/jobs/no", "/api/jobs/no/logs/tail"]
+    paths = [
+        "/api/jobs/a%2Fb",
+        "/api/jobs/..%2F..%2Ftoken/logs",
+        "/api/packages/gcs/..%2Ftoken.zip",
+        "/api/jobs/no",
+        "/api/jobs/no/logs/tail",
+    ]
     assert [head.call("GET", path)[0] for path in paths] == [400, 400, 400, 404, 404]
 
 
@@ -381,18 +442,24 @@ def test_a_bad_package_is_refused_and_not_kept(client: JobSubmissionClient, head
         answer = head.call("PUT", path, content)
         assert answer[0] == 400 and words in answer[1]
     with contextlib.closing(head.connect()) as connection:
-        connection.request("PUT", path, headers={"Authorization": f"Bearer {head.token}", "Content-Length": str((100 << 20) + 1)})
+        connection.request(
+            "PUT", path, headers={"Authorization": f"Bearer {head.token}", "Content-Length": str((100 << 20) + 1)}
+        )
         assert connection.getresponse().status == 413
     assert head.call("GET", path)[0] == 404
     details = finish(client, client.submit_job(entrypoint="true", runtime_env={"working_dir": "gcs://bad.zip"}))
-    assert details.error_type == JobErrorType.RUNTIME_ENV_SETUP_FAILURE and "bad.zip is missing" in (details.message or "")
+    assert details.error_type == JobErrorType.RUNTIME_ENV_SETUP_FAILURE and "bad.zip is missing" in (
+        details.message or ""
+    )
 
 
 @pytest.mark.slow
 def test_an_upload_without_a_length_is_cut_off_at_the_limit(head: Node) -> None:
     path = "/api/packages/gcs/endless.zip"
     with contextlib.closing(head.connect()) as connection:
-        connection.request("PUT", path, iter([bytes(1 << 20)] * 100 + [b"x"]), {"Authorization": f"Bearer {head.token}"})
+        connection.request(
+            "PUT", path, iter([bytes(1 << 20)] * 100 + [b"x"]), {"Authorization": f"Bearer {head.token}"}
+        )
         assert connection.getresponse().status == 413
     assert head.call("GET", path)[0] == 404
 
@@ -404,15 +471,29 @@ def test_a_reader_sees_no_values_of_variables_and_cannot_submit(client: JobSubmi
         assert "sesame" in head.call("GET", path)[1]
         status, text = head.call("GET", path, token=reader)
         assert status == 200 and "PASSWORD" in text and "sesame" not in text
-    writes = [("POST", "/api/jobs/"), ("POST", "/api/jobs/private/stop"), ("DELETE", "/api/jobs/private"), ("PUT", "/api/packages/gcs/a.zip")]
+    writes = [
+        ("POST", "/api/jobs/"),
+        ("POST", "/api/jobs/private/stop"),
+        ("DELETE", "/api/jobs/private"),
+        ("PUT", "/api/packages/gcs/a.zip"),
+    ]
     assert [head.call(method, path, {"entrypoint": "true"}, token=reader)[0] for method, path in writes] == [403] * 4
 
 
-# --- commands -----------------------------------------------------------------------------------------------------------------
+# --- commands
+# -----------------------------------------------------------------------------------------------------------------
 
 
-def test_submit_uploads_the_directory_passes_the_words_unchanged_and_exits_with_the_code(head: Node, tmp_path: Path) -> None:
-    write(tmp_path, {"run.sh": "#!/bin/sh\nprintf '%s\\n' \"$@\" $A $B $(ls); exit 5", "env.yaml": "env_vars: {A: a}\nexcludes: ['*.yaml']"})
+def test_submit_uploads_the_directory_passes_the_words_unchanged_and_exits_with_the_code(
+    head: Node, tmp_path: Path
+) -> None:
+    write(
+        tmp_path,
+        {
+            "run.sh": "#!/bin/sh\nprintf '%s\\n' \"$@\" $A $B $(ls); exit 5",
+            "env.yaml": "env_vars: {A: a}\nexcludes: ['*.yaml']",
+        },
+    )
     (tmp_path / "run.sh").chmod(0o700)
     words = ["two words", "$HOME", "a && b", "it's", "", "--no-wait"]
     flags = ["--working-dir", ".", "--runtime-env", "env.yaml", "--env", "B=b", "--submission-id", "words"]
@@ -425,15 +506,30 @@ def test_submit_uploads_the_directory_passes_the_words_unchanged_and_exits_with_
 
 
 def test_a_submission_outlives_the_command_that_submitted_it(head: Node) -> None:
-    command = [head.binary, "submit", "--address", head.url, "--submission-id", "left", "--", "sh", "-c", f"echo $$; {FOREVER}"]
-    with subprocess.Popen(command, env=environment(RAY_AUTH_TOKEN=head.token), stdout=subprocess.PIPE, text=True) as process:
+    command = [
+        head.binary,
+        "submit",
+        "--address",
+        head.url,
+        "--submission-id",
+        "left",
+        "--",
+        "sh",
+        "-c",
+        f"echo $$; {FOREVER}",
+    ]
+    with subprocess.Popen(
+        command, env=environment(RAY_AUTH_TOKEN=head.token), stdout=subprocess.PIPE, text=True
+    ) as process:
         assert process.stdout is not None
         pid = process.stdout.readline().strip()
         process.kill()
     assert (head.run("submission", "logs", "left").stdout, is_gone(pid)) == (f"{pid}\n", False)
     assert "STOPPED" in head.run("submission", "stop", "left").stdout
     assert is_gone(pid)
-    assert [head.run("submission", *words, "left").returncode for words in (["logs", "-f"], ["delete"], ["status"])] == [1, 0, 1]
+    assert [
+        head.run("submission", *words, "left").returncode for words in (["logs", "-f"], ["delete"], ["status"])
+    ] == [1, 0, 1]
 
 
 @pytest.mark.extended
@@ -443,7 +539,16 @@ def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
         assert done.returncode == code and words in done.stdout + done.stderr, done
 
     expect(1, "does not exist", "status", "bad")
-    expect(1, "Job 'bad' submitted successfully", "submit", "--submission-id=bad", "--entrypoint-num-cpus", "1.000000", "--", "a && b")
+    expect(
+        1,
+        "Job 'bad' submitted successfully",
+        "submit",
+        "--submission-id=bad",
+        "--entrypoint-num-cpus",
+        "1.000000",
+        "--",
+        "a && b",
+    )
     expect(0, "Job 'bad' failed", "status", "bad")
     expect(0, "not found", "logs", "-f", "bad")
     expect(0, "Job 'bad' deleted successfully", "delete", "bad")
@@ -455,15 +560,28 @@ def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
     expect(0, "Job 'stopped' was stopped", "submit", "--submission-id", "stopped", "--", "sh", "-c", stops_itself)
 
 
-# --- other languages and packages ---------------------------------------------------------------------------------------------
+# --- other languages and packages
+# ---------------------------------------------------------------------------------------------
 
 
 @pytest.mark.check
 def test_the_runtime_environment_reaches_the_tasks_of_a_go_program(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
-    subprocess.run(["go", "build", "-ldflags=-s -w", "-o", tmp_path / "program", "./tests/submitted"], cwd=ROOT, check=True)
+    subprocess.run(
+        ["go", "build", "-ldflags=-s -w", "-o", tmp_path / "program", "./tests/submitted"], cwd=ROOT, check=True
+    )
     work = write(tmp_path / "work", {"data.txt": "data"})
-    done = head.run("submit", "--working-dir", str(work), "--env", "STAGE=test", "--submission-id", "go", "--", str(tmp_path / "program"))
+    done = head.run(
+        "submit",
+        "--working-dir",
+        str(work),
+        "--env",
+        "STAGE=test",
+        "--submission-id",
+        "go",
+        "--",
+        str(tmp_path / "program"),
+    )
     assert done.stdout.startswith(f"test data {member.directory}/"), done
     assert client_of(head).get_job_info("go").job_id
 
@@ -480,11 +598,16 @@ await shutdown();
 
 
 @pytest.mark.check
-def test_the_runtime_environment_reaches_the_tasks_of_a_typescript_program(client: JobSubmissionClient, tmp_path: Path) -> None:
+def test_the_runtime_environment_reaches_the_tasks_of_a_typescript_program(
+    client: JobSubmissionClient, tmp_path: Path
+) -> None:
     package = ROOT / "clients" / "typescript"
     if shutil.which("node") is None or not (package / "dist" / "worker" / "index.js").exists():
         pytest.skip("there is no Node.js, or the npm package is not built: make typescript")
-    runtime_env = {"working_dir": str(write(tmp_path, {"main.mjs": NODE_PROGRAM, "data.txt": "data"})), "env_vars": {"STAGE": "test"}}
+    runtime_env = {
+        "working_dir": str(write(tmp_path, {"main.mjs": NODE_PROGRAM, "data.txt": "data"})),
+        "env_vars": {"STAGE": "test"},
+    }
     entrypoint = f"mkdir node_modules && ln -s {shlex.quote(str(package))} node_modules/mobula && node main.mjs"
     assert "test data\n" in output_of(client, entrypoint, runtime_env=runtime_env, submission_id="node")
     assert client.get_job_info("node").job_id
@@ -517,14 +640,24 @@ print("driver", sys.prefix)
 
 
 @pytest.mark.slow
-def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(cluster: tuple[Node, Node], tmp_path: Path) -> None:
+def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(
+    cluster: tuple[Node, Node], tmp_path: Path
+) -> None:
     head, member = cluster
     client = client_of(head)
-    skipped = [f"absent{i} ; sys_platform == '{'x' * 7000}'" for i in range(100)]  # too long for a variable, like a list with hashes
+    # too long for a variable, like a list with hashes
+    skipped = [f"absent{i} ; sys_platform == '{'x' * 7000}'" for i in range(100)]
     pip = {"packages": [*skipped, wheel(tmp_path, "installed")], "pip_install_options": ["--no-index"]}
-    log = output_of(client, f"python -c {shlex.quote(PACKAGES_PROGRAM)}", runtime_env={"pip": pip, "py_modules": [wheel(tmp_path, "wheeled")]})
+    log = output_of(
+        client,
+        f"python -c {shlex.quote(PACKAGES_PROGRAM)}",
+        runtime_env={"pip": pip, "py_modules": [wheel(tmp_path, "wheeled")]},
+    )
     same_environment = log.partition("driver ")[2].split()[0].replace(str(head.directory), str(member.directory))
-    assert same_environment.startswith(f"{member.directory}-cache/") and f"result installed wheeled {same_environment}\n" in log
+    assert (
+        same_environment.startswith(f"{member.directory}-cache/")
+        and f"result installed wheeled {same_environment}\n" in log
+    )
     details = finish(client, client.submit_job(entrypoint="true", runtime_env={"pip": {**pip, "packages": ["absent"]}}))
     assert details.error_type == JobErrorType.RUNTIME_ENV_SETUP_FAILURE and "absent" in (details.message or "")
 
@@ -537,7 +670,8 @@ class Keeper:
     def read(self):
         return open("data.txt").read()
     def ask(self):
-        return mobula.get(mobula.remote(lambda: open("data.txt").read()).options(runtime_env={"env_vars": {"NEW": "1"}}).remote())
+        read = mobula.remote(lambda: open("data.txt").read())
+        return mobula.get(read.options(runtime_env={"env_vars": {"NEW": "1"}}).remote())
 
 mobula.init(namespace="kept")
 mobula.get(Keeper.options(name="keeper", lifetime="detached").remote().read.remote())
@@ -545,13 +679,23 @@ mobula.get(Keeper.options(name="keeper", lifetime="detached").remote().read.remo
 
 
 @pytest.mark.slow
-def test_a_detached_actor_keeps_the_working_directory_after_the_submission(client: JobSubmissionClient, tmp_path: Path) -> None:
-    output_of(client, "python main.py", runtime_env={"working_dir": str(write(tmp_path, {"main.py": DETACHED_PROGRAM, "data.txt": "data"}))})
-    program = "import mobula; a = mobula.get_actor('keeper', namespace='kept'); print(mobula.get(a.ask.remote())); mobula.kill(a)"
+def test_a_detached_actor_keeps_the_working_directory_after_the_submission(
+    client: JobSubmissionClient, tmp_path: Path
+) -> None:
+    output_of(
+        client,
+        "python main.py",
+        runtime_env={"working_dir": str(write(tmp_path, {"main.py": DETACHED_PROGRAM, "data.txt": "data"}))},
+    )
+    program = (
+        "import mobula; a = mobula.get_actor('keeper', namespace='kept'); print(mobula.get(a.ask.remote())); "
+        "mobula.kill(a)"
+    )
     assert output_of(client, f"python -c {shlex.quote(program)}") == "data\n"
 
 
-# --- lost nodes ---------------------------------------------------------------------------------------------------------------
+# --- lost nodes
+# ---------------------------------------------------------------------------------------------------------------
 
 
 def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) -> None:
@@ -591,7 +735,9 @@ def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_them(binary:
         first.kill()
         (tmp_path / "go").write_text("finished")
         assert [finish(client, s).status for s in ("earlier", survivor)] == [JobStatus.SUCCEEDED] * 2
-        assert [finish(client, s).error_type for s in (accepted, placed)] == [JobErrorType.JOB_SUPERVISOR_ACTOR_DIED] * 2
+        assert [finish(client, s).error_type for s in (accepted, placed)] == [
+            JobErrorType.JOB_SUPERVISOR_ACTOR_DIED
+        ] * 2
         assert client.get_job_logs(placed) == "started\n"
         assert "The log is gone" in client.get_job_logs(accepted)
         assert output_of(client, "echo later") == "later\n"

@@ -1,4 +1,7 @@
-"""Submissions that lose their owner or their own node. The tests with partitions and power cuts are in hosts/test_long_jobs.py."""
+"""Submissions that lose their owner or their own node.
+
+The tests with partitions and power cuts are in hosts/test_long_jobs.py.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,9 @@ def await_log(node: Node, submission: str, text: str) -> None:
 
 
 @pytest.mark.parametrize("how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=slow)])
-def test_running_and_waiting_submissions_survive_their_owner(group: Nodes, head: Node, tmp_path: Path, how: signal.Signals) -> None:
+def test_running_and_waiting_submissions_survive_their_owner(
+    group: Nodes, head: Node, tmp_path: Path, how: signal.Signals
+) -> None:
     owner = group.start("owner", *head.join_arguments())
     group.start("far", *head.join_arguments(), "--resource", "far=1")
     doomed = client_of(owner)
@@ -58,16 +63,31 @@ def test_running_and_waiting_submissions_survive_their_owner(group: Nodes, head:
     running = doomed.submit_job(entrypoint=f"echo $RAY_AUTH_TOKEN; {until(tmp_path / 'go')}; echo after; exit 3", **FAR)
     token = first_line(client, running)
     for name in "abc":
-        doomed.submit_job(entrypoint=f"echo {name} $(wc -c <large) >>{order}", submission_id=name, runtime_env={"working_dir": str(tmp_path)}, **FAR)
+        doomed.submit_job(
+            entrypoint=f"echo {name} $(wc -c <large) >>{order}",
+            submission_id=name,
+            runtime_env={"working_dir": str(tmp_path)},
+            **FAR,
+        )
     page = json.loads(head.call("GET", f"/api/jobs/{running}/logs/page")[1])
     owner.stop(how)
     assert [head.call("GET", "/api/jobs/", token=t)[0] for t in (created, token)] == [200, 200]
     (tmp_path / "go").touch()
-    assert json.loads(head.call("GET", f"/api/jobs/{running}/logs/page?offset={page['next']}")[1])["text"] in ("after\n", "")
-    assert [(d.driver_exit_code, d.attempt) for d in (finish(client, s) for s in (running, *"abc"))] == [(3, 1), (0, 1), (0, 1), (0, 1)]
+    assert json.loads(head.call("GET", f"/api/jobs/{running}/logs/page?offset={page['next']}")[1])["text"] in (
+        "after\n",
+        "",
+    )
+    assert [(d.driver_exit_code, d.attempt) for d in (finish(client, s) for s in (running, *"abc"))] == [
+        (3, 1),
+        (0, 1),
+        (0, 1),
+        (0, 1),
+    ]
     assert client.get_job_logs(running) == f"{token}\nafter\n"
     assert sorted(order.read_text().splitlines()) == ["a 600000", "b 600000", "c 600000"]
-    eventually(lambda: head.call("GET", "/api/jobs/", token=token)[0] == 403, "the revocation of the entrypoint's token")
+    eventually(
+        lambda: head.call("GET", "/api/jobs/", token=token)[0] == 403, "the revocation of the entrypoint's token"
+    )
 
 
 @slow
@@ -117,7 +137,9 @@ mobula.kill(late)
 
 
 @slow
-def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_it_is_killed(group: Nodes, tmp_path: Path) -> None:
+def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_it_is_killed(
+    group: Nodes, tmp_path: Path
+) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
     owner = group.start("owner", *head.join_arguments())
     client = client_of(head)
@@ -145,7 +167,10 @@ def test_a_draining_owner_passes_on_its_waiting_submissions(group: Nodes, head: 
 def test_a_submission_with_retries_runs_again_when_its_node_is_lost(group: Nodes, head: Node, tmp_path: Path) -> None:
     owner = group.start("owner", *head.join_arguments())
     client = client_of(head)
-    script = "echo $MOBULA_SUBMISSION_UID $MOBULA_SUBMISSION_ATTEMPT $MOBULA_RECONNECT; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000"
+    script = (
+        "echo $MOBULA_SUBMISSION_UID $MOBULA_SUBMISSION_ATTEMPT $MOBULA_RECONNECT; "
+        "test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000"
+    )
     (tmp_path / "run.sh").write_text(script)
     flags = ["--no-wait", "--max-retries=1", "--working-dir", str(tmp_path)]
     submission = owner.must("submit", *flags, "--", "flock", "-n", str(tmp_path), "sh", "run.sh").strip()
@@ -154,7 +179,9 @@ def test_a_submission_with_retries_runs_again_when_its_node_is_lost(group: Nodes
     owner.kill()
     gone, retried, second = head.must("submission", "logs", "--follow", submission).splitlines()
     assert "The log is gone" in gone and "Attempt 1 has failed" in retried and second == f"{uid} 2 0"
-    assert [a["error_type"] for a in details(head, submission)["earlier_attempts"]] == [JobErrorType.JOB_SUPERVISOR_ACTOR_DIED]
+    assert [a["error_type"] for a in details(head, submission)["earlier_attempts"]] == [
+        JobErrorType.JOB_SUPERVISOR_ACTOR_DIED
+    ]
     client.delete_job(submission)
     assert output_of(client, "echo $MOBULA_SUBMISSION_UID", submission_id=submission).strip() not in ("", uid)
 
@@ -183,16 +210,27 @@ def test_retries_are_refused_for_packages_that_the_control_plane_cannot_keep(hea
     client = client_of(head)
     for mebibytes, status in [(33, 413), (22, 0), (22, 0), (22, 507)]:
         (tmp_path / "large").write_bytes(os.urandom(mebibytes << 20))
-        options: dict[str, Any] = {"runtime_env": {"working_dir": str(tmp_path)}, "submission_id": str(status) if status else None}
-        with pytest.raises(RuntimeError, match=f"status code {status}: A job with retries") if status else contextlib.nullcontext():
+        options: dict[str, Any] = {
+            "runtime_env": {"working_dir": str(tmp_path)},
+            "submission_id": str(status) if status else None,
+        }
+        with (
+            pytest.raises(RuntimeError, match=f"status code {status}: A job with retries")
+            if status
+            else contextlib.nullcontext()
+        ):
             client.submit_job(entrypoint="true", max_retries=1, **options, **FAR)
         if status:
             assert output_of(client, "ls", entrypoint_num_cpus=1, **options) == "large\n"
 
 
 @slow
-def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(group: Nodes, head: Node, tmp_path: Path) -> None:
-    submission = client_of(head).submit_job(entrypoint="echo ran; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000", max_retries=1)
+def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
+    group: Nodes, head: Node, tmp_path: Path
+) -> None:
+    submission = client_of(head).submit_job(
+        entrypoint="echo ran; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000", max_retries=1
+    )
     first_line(client_of(head), submission)
     token = head.must("api-token", "create").strip()
     head.must("backup", str(tmp_path / "backup"))
@@ -201,8 +239,15 @@ def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
     assert finish(client_of(head), submission).status == JobStatus.SUCCEEDED
     assert client_of(head).get_job_logs(submission).splitlines()[::2] == ["ran", "ran"]
     assert head.call("GET", "/api/jobs/", token=token)[0] == 200
-    for name, flags, status in [("copy", [], JobStatus.FAILED), ("successor", ["--restart-detached"], JobStatus.SUCCEEDED)]:
-        subprocess.run([head.binary, "restore", tmp_path / "backup", "--dir", head.directory.with_name(name), *flags], env=environment(), check=True)
+    for name, flags, status in [
+        ("copy", [], JobStatus.FAILED),
+        ("successor", ["--restart-detached"], JobStatus.SUCCEEDED),
+    ]:
+        subprocess.run(
+            [head.binary, "restore", tmp_path / "backup", "--dir", head.directory.with_name(name), *flags],
+            env=environment(),
+            check=True,
+        )
         restored = group.start(name, "up", "--listen", "127.0.0.1")
         assert finish(client_of(restored), submission).status == status
         assert restored.call("GET", "/api/jobs/", token=token)[0] == 403
@@ -212,12 +257,17 @@ def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
 def test_a_single_node_continues_its_submissions_after_a_restart(group: Nodes, how: signal.Signals) -> None:
     node = group.start("node", "up", "--resource", "far=1")
-    running = client_of(node).submit_job(entrypoint="echo ran; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000", max_retries=1, **FAR)
+    running = client_of(node).submit_job(
+        entrypoint="echo ran; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000", max_retries=1, **FAR
+    )
     waiting = client_of(node).submit_job(entrypoint="true", **FAR)
     first_line(client_of(node), running)
     node.stop(how)
     node.start()
-    assert [(d.driver_exit_code, d.attempt) for d in (finish(client_of(node), s) for s in (running, waiting))] == [(0, 2), (0, 1)]
+    assert [(d.driver_exit_code, d.attempt) for d in (finish(client_of(node), s) for s in (running, waiting))] == [
+        (0, 2),
+        (0, 1),
+    ]
 
 
 # The first attempt stays in step 3, once its earlier checkpoints are stored.
@@ -244,7 +294,8 @@ def steps(library):
 """
 
 TRAIN = """
-result = train.DataParallelTrainer(lambda: steps(train), run_config=train.RunConfig(name="run", storage_path=storage)).fit()
+result = train.DataParallelTrainer(lambda: steps(train),
+    run_config=train.RunConfig(name="run", storage_path=storage)).fit()
 assert result.metrics["step"] == 4
 """
 
@@ -263,12 +314,16 @@ assert [result.metrics["step"] for result in tuner.fit()] == [4]
 @slow
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
 @pytest.mark.parametrize("program", [TRAIN, TUNE], ids=["train", "tune"])
-def test_a_retry_continues_from_the_checkpoint(group: Nodes, head: Node, tmp_path: Path, program: str, how: signal.Signals) -> None:
+def test_a_retry_continues_from_the_checkpoint(
+    group: Nodes, head: Node, tmp_path: Path, program: str, how: signal.Signals
+) -> None:
     flags = [*head.join_arguments(), "--resource", "far=1", "--cpus", "0"]
     first = group.start("first", *flags)
     client = client_of(head)
     (tmp_path / "main.py").write_text(STEPS + program)
-    submission = client.submit_job(entrypoint=f"python main.py {tmp_path}", runtime_env={"working_dir": str(tmp_path)}, max_retries=1, **FAR)
+    submission = client.submit_job(
+        entrypoint=f"python main.py {tmp_path}", runtime_env={"working_dir": str(tmp_path)}, max_retries=1, **FAR
+    )
     await_log(head, submission, "halfway")
     job = eventually(lambda: client.get_job_info(submission).job_id, "the first driver")
     first.stop(how)

@@ -23,11 +23,15 @@ class Scaled:
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> subprocess.Popen[bytes]:
-        self.processes.append(subprocess.Popen([find_binary(), "autoscale", "--config", self.config, "--address", self.head]))
+        self.processes.append(
+            subprocess.Popen([find_binary(), "autoscale", "--config", self.config, "--address", self.head])
+        )
         return self.processes[-1]
 
     def run(self, *arguments: str | Path, status: int = 0) -> str:
-        done = subprocess.run([find_binary(), *arguments, "--address", self.head], capture_output=True, text=True, timeout=120)
+        done = subprocess.run(
+            [find_binary(), *arguments, "--address", self.head], capture_output=True, text=True, timeout=120
+        )
         assert done.returncode == status, done.stdout + done.stderr
         return done.stdout + done.stderr
 
@@ -55,8 +59,14 @@ def scaled_cluster(cluster: Cluster, directory: Path, config: str) -> Iterator[S
             process.wait()
         for instance in made.instances():
             directory = Path(instance["node_dir"], instance["name"])
-            subprocess.run([find_binary(), "down", "--force", "--timeout", "30s", "--address", directory], capture_output=True, timeout=120)
+            subprocess.run(
+                [find_binary(), "down", "--force", "--timeout", "30s", "--address", directory],
+                capture_output=True,
+                timeout=120,
+            )
 
 
 def members() -> set[str]:
-    return {node["NodeID"] for node in mobula.nodes() if node["Alive"] and node["Labels"]["mobula.dev/role"] == "member"}
+    return {
+        node["NodeID"] for node in mobula.nodes() if node["Alive"] and node["Labels"]["mobula.dev/role"] == "member"
+    }

@@ -1,4 +1,7 @@
-"""The one way in which tests create and stop a ``Cluster``. Most tests use it through the fixtures ``cluster`` and ``module_cluster``."""
+"""The one way in which tests create and stop a ``Cluster``.
+
+Most tests use it through the fixtures ``cluster`` and ``module_cluster``.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ from mobula.cluster_utils import Cluster
 
 @contextlib.contextmanager
 def empty_cluster() -> Iterator[Cluster]:
-    """Yields a cluster without nodes, whose first node becomes the head. Afterwards it disconnects this process and stops the nodes."""
+    """Yields a cluster without nodes, whose first node becomes the head.
+
+    Afterwards it disconnects this process and stops the nodes.
+    """
     cluster = Cluster()
     try:
         yield cluster

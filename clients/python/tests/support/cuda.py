@@ -1,6 +1,7 @@
 """A stand-in for the CUDA runtime, under which real torch finds GPUs on a machine that has none.
 
-Like CUDA, it reads CUDA_VISIBLE_DEVICES at the first call of a process, and never again. It only counts devices, and cannot compute.
+Like CUDA, it reads CUDA_VISIBLE_DEVICES at the first call of a process, and never again. It only counts devices, and
+cannot compute.
 """
 
 from __future__ import annotations
@@ -41,8 +42,8 @@ def devices():
 def stand_in(directory: Path, gpus: int) -> dict[str, str]:
     """Builds the stand-in for a machine with so many GPUs, and returns the environment variables that load it.
 
-    The directory also gets the module ``cuda_stand_in``. Its function ``devices()`` returns what the process saw at its first CUDA call, such
-    as ``"0,1"``, or None before that call.
+    The directory also gets the module ``cuda_stand_in``. Its function ``devices()`` returns what the process saw at its
+    first CUDA call, such as ``"0,1"``, or None before that call.
     """
     library = directory / "libcuda_stand_in.so"
     every = ",".join(map(str, range(gpus)))

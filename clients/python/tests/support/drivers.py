@@ -1,4 +1,7 @@
-"""Further drivers for the tests of a shared cluster. As a program, this file is such a driver: it evaluates each line of its input."""
+"""Further drivers for the tests of a shared cluster.
+
+As a program, this file is such a driver: it evaluates each line of its input.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +24,14 @@ KINDS = ("task", "nested", "actor", "group")
 
 @contextlib.contextmanager
 def driver(address: str, priority: int = 0) -> Iterator[Callable[[str], Any]]:
-    """Starts a job, and yields a function that evaluates an expression in its driver. The expression may use the names of this module."""
+    """Starts a job, and yields a function that evaluates an expression in its driver.
+
+    The expression may use the names of this module.
+    """
     env = os.environ | {"MOBULA_PRIORITY": str(priority)}
-    with subprocess.Popen([sys.executable, "-P", __file__, address], env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        [sys.executable, "-P", __file__, address], env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as process:
 
         def evaluate(expression: str) -> Any:
             assert process.stdout is not None
@@ -85,7 +93,11 @@ def start_workers() -> None:
     """Starts the job's first worker on each node that has CPUs, without using a CPU."""
     for node in mobula.nodes():
         if node["Resources"].get("CPU"):
-            mobula.get(sleep.options(num_cpus=0, scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)).remote())
+            mobula.get(
+                sleep.options(
+                    num_cpus=0, scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)
+                ).remote()
+            )
 
 
 def first_start(kind: str, cpus: int = 1, strategy: str = "PACK") -> float:

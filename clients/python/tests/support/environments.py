@@ -10,7 +10,10 @@ PROJECT = Path(__file__).resolve().parents[2]
 
 
 def python_with_packages(name: str, *packages: str, older: tuple[str, ...] = ()) -> Path:
-    """Returns the Python of .venv-NAME, which has the packages in front of those of this Python. ``older`` overrides pinned versions."""
+    """Returns the Python of .venv-NAME, which has the packages in front of those of this Python.
+
+    ``older`` overrides pinned versions.
+    """
     venv = PROJECT.parents[1] / f".venv-{name}"
     python = venv / "bin" / "python"
     installed = venv / "installed"
@@ -31,5 +34,6 @@ def python_with_packages(name: str, *packages: str, older: tuple[str, ...] = ())
 
 def python_with_ray(release: str) -> Path:
     """Returns a Python that has a release of Ray with its libraries."""
-    older = ("fastapi<0.137", "protobuf<7") if release < "2.57" else ()  # Their Serve needs these, but does not declare it.
+    # Their Serve needs these, but does not declare it.
+    older = ("fastapi<0.137", "protobuf<7") if release < "2.57" else ()
     return python_with_packages(f"bridge-{release}", f"ray[tune,train,serve,data,rllib]=={release}.*", older=older)

@@ -1,4 +1,7 @@
-"""The one way in which tests wait for a condition. It needs only the standard library, so tasks and the tests on Ray can use it too."""
+"""The one way in which tests wait for a condition.
+
+It needs only the standard library, so tasks and the tests on Ray can use it too.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +12,17 @@ from typing import Any
 SECONDS = 60.0
 
 
-def eventually(condition: Callable[[], Any], what: str | Callable[[], str] = "the condition", seconds: float = SECONDS, pause: float = 0.01) -> Any:
+def eventually(
+    condition: Callable[[], Any],
+    what: str | Callable[[], str] = "the condition",
+    seconds: float = SECONDS,
+    pause: float = 0.01,
+) -> Any:
     """Polls a condition, and returns its first true result. Raises AssertionError after ``seconds``.
 
     Args:
-        what: describes the condition in the error. A function is called only after the timeout, so it can describe the last state.
+        what: describes the condition in the error. A function is called only after the timeout, so it can describe the
+            last state.
         pause: the seconds between two polls. Raise it for a condition that is expensive.
     """
     deadline = time.monotonic() + seconds

@@ -1,4 +1,6 @@
-"""The mark ``quick_cases``, which keeps some cases of a parametrized test in the quick run, and gives the mark ``extended`` to the others."""
+"""The mark ``quick_cases``, which keeps some cases of a parametrized test in the quick run, and gives the mark
+``extended`` to the others.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +10,10 @@ import pytest
 
 
 def mark_other_cases(cases: Sequence[pytest.Function]) -> None:
-    """Applies the mark to all cases of one test function. An id that no case has is an error, because no case might remain quick."""
+    """Applies the mark to all cases of one test function.
+
+    An id that no case has is an error, because no case might remain quick.
+    """
     mark = cases[0].get_closest_marker("quick_cases")
     if mark is None:
         return

@@ -55,7 +55,12 @@ class FakeNode:
         self.files: list[int] = []
         self.root = b"rootroot"
 
-    def open(self, role: int = session_pb2.ROLE_DRIVER, notice: Callable[[session_pb2.Notice], None] | None = None, **welcome: int) -> Session:
+    def open(
+        self,
+        role: int = session_pb2.ROLE_DRIVER,
+        notice: Callable[[session_pb2.Notice], None] | None = None,
+        **welcome: int,
+    ) -> Session:
         """Opens a session to this node."""
         answer = session_pb2.Welcome(
             node_id=b"n" * 16,
@@ -107,7 +112,9 @@ class FakeNode:
         self.send(frames.RESULT, session_pb2.Result(object_id=oid, value=value))
 
     def execute(self, handle: int, lane: int = 1, **fields: object) -> None:
-        m = session_pb2.Execute(handle=handle, lane=lane, template=1, task_id=b"t" * 16, attempt=1, args=encoded(b"\x90"), **fields)  # type: ignore[arg-type]
+        m = session_pb2.Execute(
+            handle=handle, lane=lane, template=1, task_id=b"t" * 16, attempt=1, args=encoded(b"\x90"), **fields
+        )  # type: ignore[arg-type]
         self.send(frames.EXECUTE, m)
 
     def template(self) -> None:

@@ -1,4 +1,6 @@
-"""Interrupts the client's code as Ctrl-C or a SIGALRM timeout does: with a signal, or at each point where a signal handler could raise."""
+"""Interrupts the client's code as Ctrl-C or a SIGALRM timeout does: with a signal, or at each point where a signal
+handler could raise.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +53,10 @@ _places: dict[CodeType, frozenset[int]] = {}
 
 
 def _places_of(code: CodeType) -> frozenset[int]:
-    """Returns the offsets before which a signal handler may run, if the same except clauses would catch its exception."""
+    """Returns the offsets before which a signal handler may run.
+
+    An offset counts only if the same except clauses would catch its exception.
+    """
     places = _places.get(code)
     if places is None:
         table = dis._parse_exception_table(code)  # type: ignore[attr-defined]
@@ -70,13 +75,16 @@ def _places_of(code: CodeType) -> frozenset[int]:
 
 
 def inject_interrupt(operation: Callable[[], object], number: int) -> str | None:
-    """Runs an operation and raises at its interrupt point `number`, counted from 0. Returns the location, or None if there are fewer points.
+    """Runs an operation and raises at its interrupt point `number`, counted from 0.
+
+    Returns the location, or None if there are fewer points.
 
     Raises AssertionError if the operation swallowed the exception.
     """
     left = number
     where = None
-    called: set[int] = set()  # frames that have called Python code; Python does not check for signals when that call returns
+    # frames that have called Python code; Python does not check for signals when that call returns
+    called: set[int] = set()
 
     def trace(frame: FrameType, event: str, _: Any) -> Any:
         nonlocal left, where

@@ -1,7 +1,7 @@
 """Makes a plain ``pytest`` work in a checkout, whichever Python it belongs to.
 
-pytest then runs `make python`, and restarts itself in .venv with the binary that was just built. The make targets have already done both,
-and set MOBULA_BINARY.
+pytest then runs `make python`, and restarts itself in .venv with the binary that was just built. The make targets have
+already done both, and set MOBULA_BINARY.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ def is_needed(config: pytest.Config) -> bool:
 
 
 def restart(config: pytest.Config) -> NoReturn:
-    """Replaces this process with the pytest of .venv. If the arguments name no tests, it runs the quick tests in parallel."""
+    """Replaces this process with the pytest of .venv.
+
+    If the arguments name no tests, it runs the quick tests in parallel.
+    """
     if capture := config.pluginmanager.getplugin("capturemanager"):
         capture.stop_global_capturing()  # It has replaced the standard input.
     _build()
@@ -39,7 +42,9 @@ def restart(config: pytest.Config) -> NoReturn:
     if not config.getoption("file_or_dir"):
         arguments = ["--numprocesses=auto", "--dist=loadfile", "--no-loadscope-reorder", str(_TESTS), *arguments]
     # tools/make/setup.mk says why the tests run without these two variables.
-    env = {name: value for name, value in os.environ.items() if name not in ("PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")}
+    env = {
+        name: value for name, value in os.environ.items() if name not in ("PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")
+    }
     env.setdefault("MOBULA_BINARY", str(_ROOT / "bin" / "mobula"))
     env["PATH"] = f"{_ROOT / '.bin'}{os.pathsep}{env['PATH']}"
     python = str(_ROOT / ".venv" / "bin" / "python")
@@ -48,7 +53,11 @@ def restart(config: pytest.Config) -> NoReturn:
 
 def _build() -> None:
     if missing := [program for program in ("make", "go") if not shutil.which(program)]:
-        raise pytest.UsageError(f"the tests need {' and '.join(missing)} on PATH. CONTRIBUTING.md lists what they need.")
+        raise pytest.UsageError(
+            f"the tests need {' and '.join(missing)} on PATH. CONTRIBUTING.md lists what they need."
+        )
     print("==> make python: the tests run in .venv", file=sys.stderr, flush=True)
     if subprocess.run(["make", "python"], cwd=_ROOT, stdout=sys.stderr).returncode:
-        raise pytest.UsageError("`make python` could not prepare .venv and bin/mobula. CONTRIBUTING.md lists what it needs.")
+        raise pytest.UsageError(
+            "`make python` could not prepare .venv and bin/mobula. CONTRIBUTING.md lists what it needs."
+        )

@@ -25,21 +25,32 @@ _log_files: set[Path] = set()
 
 
 def environment(**more: str) -> dict[str, str]:
-    """Returns this process's variables without those that would change a test. The Python of the tests is first on PATH."""
+    """Returns this process's variables without those that would change a test.
+
+    The Python of the tests is first on PATH.
+    """
     unwanted = re.compile(r"RAY_.*|MOBULA_(CACHE_DIR|PYTHON)|CUDA_VISIBLE_DEVICES|(?i:(http|https|all)_proxy)")
     kept = {name: value for name, value in os.environ.items() if not unwanted.fullmatch(name)}
     return kept | {"PATH": os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]} | more
 
 
 def loopback_host() -> str:
-    """Returns a random loopback address. If a node listens on it, no other test takes the node's port while the node is down."""
+    """Returns a random loopback address.
+
+    If a node listens on it, no other test takes the node's port while the node is down.
+    """
     return "127." + ".".join(str(random.SystemRandom().randrange(1, 255)) for _ in range(3))
 
 
 def logs(below: Path = Path("/")) -> str:
-    """Returns the logs of the nodes whose directories still exist, for the report of a failed test. A long log loses its beginning."""
+    """Returns the logs of the nodes whose directories still exist, for the report of a failed test.
+
+    A long log loses its beginning.
+    """
     files = sorted(file for file in _log_files if file.is_relative_to(below) and file.exists())
-    return "".join(f"--- node {file.stem}\n{file.read_text(errors='replace')[-_REPORTED_CHARACTERS:]}\n" for file in files)
+    return "".join(
+        f"--- node {file.stem}\n{file.read_text(errors='replace')[-_REPORTED_CHARACTERS:]}\n" for file in files
+    )
 
 
 class Node:
@@ -55,7 +66,13 @@ class Node:
     command_seconds = 2 * SECONDS
 
     def __init__(
-        self, binary: str, directory: Path, *arguments: str, env: Mapping[str, str] | None = None, cwd: Path | None = None, prefix: Sequence[str] = ()
+        self,
+        binary: str,
+        directory: Path,
+        *arguments: str,
+        env: Mapping[str, str] | None = None,
+        cwd: Path | None = None,
+        prefix: Sequence[str] = (),
     ) -> None:
         self.binary = binary
         self.directory = directory
@@ -71,9 +88,15 @@ class Node:
         """Starts or restarts the node, and waits until it is ready."""
         with self._log_file.open("ab") as log:
             self._log_start = log.tell()
-            self.process = subprocess.Popen(self._command, env=self._env, cwd=self._cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                self._command, env=self._env, cwd=self._cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         try:
-            eventually(lambda: "Mobula is ready" in self.log() or self.process.poll() is not None, "the start of the node", self.start_stop_seconds)
+            eventually(
+                lambda: "Mobula is ready" in self.log() or self.process.poll() is not None,
+                "the start of the node",
+                self.start_stop_seconds,
+            )
             assert self.process.poll() is None, f"{self.directory.name} did not start: {self.log()}"
         except BaseException:
             self.kill()
@@ -116,14 +139,24 @@ class Node:
         """Returns the status and the body of an answer. A body that is not bytes is sent as JSON."""
         with contextlib.closing(self.connect()) as connection:
             content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-            connection.request(method, path, content, {"Authorization": f"Bearer {self.token if token is None else token}"})
+            connection.request(
+                method, path, content, {"Authorization": f"Bearer {self.token if token is None else token}"}
+            )
             answer = connection.getresponse()
             return answer.status, answer.read().decode()
 
     def run(self, *arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
         """Runs a command of the mobula program against this node."""
         env = environment(MOBULA_ADDRESS=str(self.directory))
-        return subprocess.run([self.binary, *arguments], env=env, cwd=cwd, capture_output=True, text=True, timeout=self.command_seconds, check=False)
+        return subprocess.run(
+            [self.binary, *arguments],
+            env=env,
+            cwd=cwd,
+            capture_output=True,
+            text=True,
+            timeout=self.command_seconds,
+            check=False,
+        )
 
     def must(self, *arguments: str, cwd: Path | None = None) -> str:
         """Returns the output of a command that must succeed."""
@@ -149,7 +182,9 @@ class Nodes:
         given = {argument.partition("=")[0] for argument in arguments}
         defaults = [f"{flag}={value}" for flag, value in _DEFAULT_FLAGS.items() if flag not in given]
         variables = environment(XDG_CACHE_HOME=str(self.directory / f"{name}-cache")) | dict(env or {})
-        self.started.append(Node(self.binary, self.directory / name, *arguments, *defaults, env=variables, cwd=self.directory))
+        self.started.append(
+            Node(self.binary, self.directory / name, *arguments, *defaults, env=variables, cwd=self.directory)
+        )
         return self.started[-1]
 
 
@@ -157,9 +192,12 @@ class Nodes:
 def nodes(binary: str, *, on_disk: bool = False) -> Iterator[Nodes]:
     """Yields a way to start nodes, and kills them afterwards.
 
-    Their directories have paths that are short enough for sockets. They are in memory if possible, where no fsync outlasts a lease.
+    Their directories have paths that are short enough for sockets. They are in memory if possible, where no fsync
+    outlasts a lease.
     """
-    with tempfile.TemporaryDirectory(prefix="mobula-", dir=None if on_disk else _memory(), ignore_cleanup_errors=True) as directory:
+    with tempfile.TemporaryDirectory(
+        prefix="mobula-", dir=None if on_disk else _memory(), ignore_cleanup_errors=True
+    ) as directory:
         group = Nodes(binary, Path(directory).resolve())
         try:
             yield group

@@ -1,4 +1,7 @@
-"""What tests of interactive use share: a program on a terminal of its own, and proof that nothing of it stays behind."""
+"""What tests of interactive use share.
+
+That is a program on a terminal of its own, and proof that nothing of it stays behind.
+"""
 
 from __future__ import annotations
 
@@ -143,7 +146,9 @@ class Terminal:
             if found:
                 self._seen = found.end()
                 return found[0]
-            assert running and time.monotonic() < deadline, f"no {pattern!r} after:\n{self.text[: self._seen]}\nin:\n{self.text[self._seen :]}"
+            assert running and time.monotonic() < deadline, (
+                f"no {pattern!r} after:\n{self.text[: self._seen]}\nin:\n{self.text[self._seen :]}"
+            )
             running = self._read(deadline - time.monotonic())
 
     def type(self, text: str) -> None:

@@ -15,7 +15,11 @@ _TESTS = Path(__file__).parents[1]
 
 def _polls_a_parameter(function: ast.FunctionDef) -> bool:
     loops = [ast.unparse(node) for node in function.body if isinstance(node, ast.While)]
-    return any("sleep(" in loop and re.search(rf"(?<![\w.]){parameter.arg}\(\)", loop) for loop in loops for parameter in function.args.args)
+    return any(
+        "sleep(" in loop and re.search(rf"(?<![\w.]){parameter.arg}\(\)", loop)
+        for loop in loops
+        for parameter in function.args.args
+    )
 
 
 def test_there_is_only_one_function_that_polls_a_condition() -> None:

@@ -1,4 +1,6 @@
-"""Virtual environments into which pip or uv installs real wheels, and whose programs run without a route to other machines."""
+"""Virtual environments into which pip or uv installs real wheels, and whose programs run without a route to other
+machines.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +14,11 @@ from support.namespaces import run_in_namespaces
 
 PROJECT = ROOT / "clients" / "python-ray"
 RUN_S = 600
-# With these settings and the file ray_bootstrap_config.yaml, neither Ray nor another package reports its use or asks for cloud metadata.
+# With these settings and the file ray_bootstrap_config.yaml, neither Ray nor another package reports its use or asks
+# for cloud metadata.
 _OFFLINE = """
-export RAY_USAGE_STATS_ENABLED=0 RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0 AWS_EC2_METADATA_DISABLED=true DO_NOT_TRACK=1 HF_HUB_OFFLINE=1
+export RAY_USAGE_STATS_ENABLED=0 RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0 AWS_EC2_METADATA_DISABLED=true
+export DO_NOT_TRACK=1 HF_HUB_OFFLINE=1
 export PREFECT_SERVER_ANALYTICS_ENABLED=false DAGSTER_DISABLE_TELEMETRY=1 PIP_NO_INDEX=1 UV_OFFLINE=1 HOME=$DIR
 unset MOBULA_BINARY MOBULA_RAY MOBULA_RAY_LIBRARIES MOBULA_PRELOAD PYTHONPATH PYTHONDONTWRITEBYTECODE
 cd; echo '{}' >ray_bootstrap_config.yaml
@@ -52,6 +56,11 @@ class Environment:
         return run(self.python, "-m", "pip", command, *flags, *arguments, cwd=self.home, PYTHONDONTWRITEBYTECODE="")
 
     def bash(self, script: str, program: str = "") -> str:
-        """Runs a script in the activated environment, in a new directory that has ``program.py``. Returns its standard output."""
+        """Runs a script in the activated environment, in a new directory that has ``program.py``.
+
+        Returns its standard output.
+        """
         activate = f". {shlex.quote(str(self.home))}/bin/activate"
-        return run_in_namespaces(f"{_OFFLINE}{activate}\ntimeout {RUN_S} bash -euo pipefail -c {shlex.quote(script)}; exit", program, "")
+        return run_in_namespaces(
+            f"{_OFFLINE}{activate}\ntimeout {RUN_S} bash -euo pipefail -c {shlex.quote(script)}; exit", program, ""
+        )

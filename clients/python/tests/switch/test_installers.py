@@ -1,4 +1,7 @@
-"""The switch and the way back work in every order with a real Ray, under pip and under uv. The usual tools follow the switch."""
+"""The switch and the way back work in every order with a real Ray, under pip and under uv.
+
+The usual tools follow the switch.
+"""
 
 from __future__ import annotations
 
@@ -53,8 +56,16 @@ def installer(request, environment):
 def assert_on_mobula(environment: Environment, version: str) -> None:
     environment.pip("check")
     output = environment.bash("exec 2>&1; python program.py; ray --version; serve --help", PROGRAM)
-    assert f"RESULT mobula.ray {version} {version}" in output and f"ray, version {version}" in output and "mobula ray serve" in output
-    assert output.count("Running on Mobula") == output.count(f"libraries of Ray {VERSION}" if version == VERSION else "its own libraries") == 2
+    assert (
+        f"RESULT mobula.ray {version} {version}" in output
+        and f"ray, version {version}" in output
+        and "mobula ray serve" in output
+    )
+    assert (
+        output.count("Running on Mobula")
+        == output.count(f"libraries of Ray {VERSION}" if version == VERSION else "its own libraries")
+        == 2
+    )
 
 
 def assert_commands_are_rays(environment: Environment, setup: str) -> None:
@@ -64,7 +75,11 @@ def assert_commands_are_rays(environment: Environment, setup: str) -> None:
 
 @pytest.mark.parametrize("order", ["before", "after", "together"])
 def test_switch_and_way_back(environment, installer, wheels, order):
-    for step in {"before": [[RAY], [wheels.switch]], "after": [[wheels.switch], [RAY]], "together": [[wheels.switch, RAY]]}[order]:
+    for step in {
+        "before": [[RAY], [wheels.switch]],
+        "after": [[wheels.switch], [RAY]],
+        "together": [[wheels.switch, RAY]],
+    }[order]:
         installer("install", *step)
     assert_on_mobula(environment, VERSION)
     assert_commands_are_rays(environment, "export MOBULA_RAY=0")
@@ -92,8 +107,15 @@ def test_ray_is_never_installed_or_is_removed(environment, installer, wheels):
 
 @pytest.mark.parametrize("with_ray", [False, True])
 def test_upgrade(environment, installer, wheels, binary, tmp_path, with_ray):
-    run("bash", "-c", 'git archive 70f1692 LICENSE cmd/mobula/main.go clients/python clients/python-ray | tar -xC "$0"', tmp_path, cwd=ROOT)
-    with pytest.MonkeyPatch.context() as patch:  # Only the files of the earlier packages matter, so nothing is compiled.
+    run(
+        "bash",
+        "-c",
+        'git archive 70f1692 LICENSE cmd/mobula/main.go clients/python clients/python-ray | tar -xC "$0"',
+        tmp_path,
+        cwd=ROOT,
+    )
+    # Only the files of the earlier packages matter, so nothing is compiled.
+    with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MOBULA_BUILD_BINARY", binary)
         patch.setenv("MOBULA_PURE_PYTHON", "1")
         earlier = [build_project(tmp_path / "clients" / name, tmp_path / name) for name in ("python", "python-ray")]
@@ -114,7 +136,9 @@ def test_pytest_jupyter_and_the_variable(environment, wheels):
 
 def test_uv_project(wheels: Wheels, tmp_path: Path) -> None:
     environment = Environment(tmp_path / ".venv")
-    (tmp_path / "pyproject.toml").write_text(f'[project]\nname = "app"\nversion = "1"\nrequires-python = ">=3.11"\ndependencies = ["{RAY}"]\n')
+    (tmp_path / "pyproject.toml").write_text(
+        f'[project]\nname = "app"\nversion = "1"\nrequires-python = ">=3.11"\ndependencies = ["{RAY}"]\n'
+    )
     (tmp_path / "program.py").write_text(PROGRAM)
     prefix = f"cd {tmp_path}; UV_CACHE_DIR={run('uv', 'cache', 'dir', cwd=tmp_path).strip()} uv run"
     run("uv", "add", *wheels, cwd=tmp_path)

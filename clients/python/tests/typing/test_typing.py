@@ -1,4 +1,5 @@
-"""What type checkers make of programs: right ones pass mypy and pyright at their strictest, wrong ones do not, each line for its reason.
+"""What type checkers make of programs: right ones pass mypy and pyright at their strictest, wrong ones do not, each
+line for its reason.
 
 The programs are the files of typing/. A wrong line ends in ``# wrong: <code of mypy> <rule of pyright>``.
 """
@@ -33,7 +34,15 @@ def mypy(scratch: Path) -> Found:
     """Returns what mypy reports of all programs."""
     config = scratch / "mypy.ini"
     config.write_text(f"[mypy]\nstrict = true\nmypy_path = {SOURCE}\n[mypy-mobula.*]\nfollow_imports = silent\n")
-    args = ["--config-file", str(config), "--cache-dir", str(scratch / "mypy"), "--output", "json", "--explicit-package-bases"]
+    args = [
+        "--config-file",
+        str(config),
+        "--cache-dir",
+        str(scratch / "mypy"),
+        "--output",
+        "json",
+        "--explicit-package-bases",
+    ]
     done = run("mypy", *args, str(PROGRAMS))
     found: Found = {}
     for line in done.splitlines():
@@ -46,19 +55,34 @@ def mypy(scratch: Path) -> Found:
 def pyright(scratch: Path) -> Found:
     """Returns what pyright reports of all programs."""
     config = scratch / "pyrightconfig.json"
-    config.write_text(json.dumps({"include": [str(PROGRAMS)], "extraPaths": [str(SOURCE)], "typeCheckingMode": "strict", "pythonVersion": "3.11"}))
+    config.write_text(
+        json.dumps(
+            {
+                "include": [str(PROGRAMS)],
+                "extraPaths": [str(SOURCE)],
+                "typeCheckingMode": "strict",
+                "pythonVersion": "3.11",
+            }
+        )
+    )
     done = run("basedpyright", "--project", str(config), "--outputjson", "--pythonpath", sys.executable)
     found: Found = {}
     for report in json.loads(done)["generalDiagnostics"]:
-        found.setdefault((name(report["file"]), report["range"]["start"]["line"] + 1), set()).add(report.get("rule", ""))
+        found.setdefault((name(report["file"]), report["range"]["start"]["line"] + 1), set()).add(
+            report.get("rule", "")
+        )
     return found
 
 
 def run(module: str, *args: str) -> str:
-    """Runs a checker and returns what it prints; a checker that is not there skips the test, one that cannot run fails it."""
+    """Runs a checker and returns what it prints; a checker that is not there skips the test, one that cannot run fails
+    it.
+    """
     if importlib.util.find_spec(module) is None:
         pytest.skip(f"{module} is not installed: it is one of requirements-lint.txt")
-    done = subprocess.run([sys.executable, "-m", module, *args], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    done = subprocess.run(
+        [sys.executable, "-m", module, *args], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
     assert done.returncode in (0, 1), f"{module} ended with {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout
 
@@ -120,5 +144,7 @@ def test_of_a_wrong_program_exactly_the_wrong_lines_are_reported(checked: tuple[
 
 @pytest.mark.parametrize("program", RIGHT, ids=lambda p: p.stem)
 def test_a_right_program_runs(program: Path) -> None:
-    done = subprocess.run([sys.executable, str(program)], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    done = subprocess.run(
+        [sys.executable, str(program)], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
     assert (done.returncode, done.stdout) == (0, "done\n"), done.stderr

@@ -23,7 +23,9 @@ class Rank:
 
     def call(self, name: str, *args: Any, **kwargs: Any) -> Any:
         """Calls a collective, and returns the array (or the list of arrays) that was its first argument."""
-        args = tuple(a.copy() if isinstance(a, np.ndarray) else [x.copy() for x in a] if isinstance(a, list) else a for a in args)
+        args = tuple(
+            a.copy() if isinstance(a, np.ndarray) else [x.copy() for x in a] if isinstance(a, list) else a for a in args
+        )
         result = getattr(collective, name)(*args, **kwargs)
         return result if not args or isinstance(args[0], str) else args[0]
 
@@ -60,7 +62,9 @@ def everywhere(actors: list[Any], name: str, arrays: list[Any], **kwargs: Any) -
 def test_allreduce_combines_on_every_rank(size: int, op: ReduceOp) -> None:
     actors = ranks(size, f"allreduce {size} {op.name}")
     arrays = [np.arange(1, 8, dtype=np.float64).reshape(7, 1) + r for r in range(size)]
-    combine = {ReduceOp.SUM: np.add, ReduceOp.PRODUCT: np.multiply, ReduceOp.MIN: np.minimum, ReduceOp.MAX: np.maximum}[op]
+    combine = {ReduceOp.SUM: np.add, ReduceOp.PRODUCT: np.multiply, ReduceOp.MIN: np.minimum, ReduceOp.MAX: np.maximum}[
+        op
+    ]
     expected = combine.reduce(arrays)
     for result in everywhere(actors, "allreduce", arrays, group_name=f"allreduce {size} {op.name}", op=op):
         np.testing.assert_allclose(result, expected)
@@ -100,17 +104,27 @@ def test_reduce_writes_to_one_rank() -> None:
 
 def test_broadcast_writes_everywhere() -> None:
     actors = ranks(3, "broadcast")
-    results = everywhere(actors, "broadcast", [np.full(4, float(r)) for r in range(3)], src_rank=2, group_name="broadcast")
+    results = everywhere(
+        actors, "broadcast", [np.full(4, float(r)) for r in range(3)], src_rank=2, group_name="broadcast"
+    )
     assert [r.tolist() for r in results] == [[2.0] * 4] * 3
 
 
 def test_allgather_and_reducescatter_move_lists() -> None:
     actors = ranks(3, "lists")
-    gathered = mobula.get([a.call.remote("allgather", [np.zeros(2) for _ in range(3)], np.full(2, float(r)), "lists") for r, a in enumerate(actors)])
+    gathered = mobula.get(
+        [
+            a.call.remote("allgather", [np.zeros(2) for _ in range(3)], np.full(2, float(r)), "lists")
+            for r, a in enumerate(actors)
+        ]
+    )
     for lists in gathered:
         assert [x.tolist() for x in lists] == [[0.0] * 2, [1.0] * 2, [2.0] * 2]
     scattered = mobula.get(
-        [a.call.remote("reducescatter", np.zeros(2), [np.full(2, float(10 * r + i)) for i in range(3)], "lists") for r, a in enumerate(actors)]
+        [
+            a.call.remote("reducescatter", np.zeros(2), [np.full(2, float(10 * r + i)) for i in range(3)], "lists")
+            for r, a in enumerate(actors)
+        ]
     )
     assert [x.tolist() for x in scattered] == [[30.0] * 2, [33.0] * 2, [36.0] * 2]
 
@@ -146,7 +160,11 @@ def test_a_group_can_be_declared_from_outside() -> None:
 def test_two_groups_do_not_meet() -> None:
     actors = ranks(2, "one")
     mobula.get([a.join.remote(2, 1 - i, "other") for i, a in enumerate(actors)])
-    refs = [a.call.remote("broadcast", np.array([float(i)]), 0, name) for name in ("one", "other") for i, a in enumerate(actors)]
+    refs = [
+        a.call.remote("broadcast", np.array([float(i)]), 0, name)
+        for name in ("one", "other")
+        for i, a in enumerate(actors)
+    ]
     assert [r.tolist() for r in mobula.get(refs, timeout=60)] == [[0.0], [0.0], [1.0], [1.0]]
 
 
@@ -236,7 +254,10 @@ def test_the_backends_are_named() -> None:
 
 def test_ranks_that_make_different_calls_are_told() -> None:
     first, second = ranks(2, "different")
-    for ref in [first.call.remote("allreduce", np.zeros(2), "different"), second.call.remote("broadcast", np.zeros(2), 0, "different")]:
+    for ref in [
+        first.call.remote("allreduce", np.zeros(2), "different"),
+        second.call.remote("broadcast", np.zeros(2), 0, "different"),
+    ]:
         with pytest.raises(ValueError, match="must make the same calls"):
             mobula.get(ref, timeout=60)
 

@@ -64,7 +64,14 @@ def members(module_cluster: Cluster) -> Iterator[list[Any]]:
 @pytest.mark.quick_cases("0-1", "32768-2", "32776-1", "98312-2", "1048584-2")
 @pytest.mark.parametrize(
     ("size", "stride"),
-    [(0, 1), (INLINE_BYTES, 2), (INLINE_BYTES + 8, 1), (3 * INLINE_BYTES + 8, 2), (_tcp.SMALLEST_BYTES + 8, 2), (3 * PIECE_BYTES + 8, 1)],
+    [
+        (0, 1),
+        (INLINE_BYTES, 2),
+        (INLINE_BYTES + 8, 1),
+        (3 * INLINE_BYTES + 8, 2),
+        (_tcp.SMALLEST_BYTES + 8, 2),
+        (3 * PIECE_BYTES + 8, 1),
+    ],
 )
 def test_every_collective_agrees_with_numpy(members: list[Any], size: int, stride: int) -> None:
     mobula.get([member.check.remote(size // 8, stride) for member in members], timeout=100)
@@ -75,7 +82,10 @@ def everywhere(members: list[Any], function: Any, *args: Any) -> list[Any]:
 
 
 def sum_on_three_machines(rank: int, encrypt: list[bool]) -> tuple[bool, bool]:
-    """Returns whether the sum is right, and whether it went over TCP. Each rank has another loopback address, as on a machine of its own."""
+    """Returns whether the sum is right, and whether it went over TCP.
+
+    Each rank has another loopback address, as on a machine of its own.
+    """
     collective.init_collective_group(3, rank, group_name=(name := f"machines {encrypt}"), encrypt=encrypt[rank])
     array = np.full(_tcp.SMALLEST_BYTES, rank, np.int16)
     with (
@@ -96,7 +106,10 @@ def test_plain_tcp_between_machines_needs_the_consent_of_all_ranks(members: list
 def sum_while_rank_one_fails(rank: int) -> tuple[str, bool]:
     """Returns the error of the first allreduce, and whether a second one is right."""
     array = np.ones(_tcp.SMALLEST_BYTES)
-    fails = mock.patch.object(_tcp.Ring, "_wait", side_effect=KeyError), mock.patch.object(_tcp.Ring, "_receive", return_value=0)
+    fails = (
+        mock.patch.object(_tcp.Ring, "_wait", side_effect=KeyError),
+        mock.patch.object(_tcp.Ring, "_receive", return_value=0),
+    )
     with contextlib.ExitStack() as patches, pytest.raises((KeyError, ConnectionError)) as error:
         for patch in fails if rank == 1 else ():
             patches.enter_context(patch)
@@ -106,13 +119,20 @@ def sum_while_rank_one_fails(rank: int) -> tuple[str, bool]:
 
 
 def test_a_rank_that_fails_in_an_operation_fails_the_others_and_spoils_no_later_operation(members: list[Any]) -> None:
-    assert everywhere(members, sum_while_rank_one_fails) == [("ConnectionError", True), ("KeyError", True), ("ConnectionError", True)]
+    assert everywhere(members, sum_while_rank_one_fails) == [
+        ("ConnectionError", True),
+        ("KeyError", True),
+        ("ConnectionError", True),
+    ]
 
 
 def test_a_connection_without_the_secret_is_not_taken_for_a_rank() -> None:
     secret = bytes(range(32))
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        with socket.create_connection(listener.getsockname()) as stranger, socket.create_connection(listener.getsockname()) as rank:
+        with (
+            socket.create_connection(listener.getsockname()) as stranger,
+            socket.create_connection(listener.getsockname()) as rank,
+        ):
             stranger.sendall(bytes(16))
             rank.sendall(secret[:16])
             with _tcp._accept(listener, secret, 60):
@@ -124,7 +144,9 @@ def rings() -> Iterator[list[_tcp.Ring]]:
     """The two ranks of a ring in this process."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         ends = [(socket.create_connection(listener.getsockname()), listener.accept()[0]) for _ in range(2)]
-    both = [_tcp.Ring(mock.Mock(rank=rank, world_size=2, timeout=60), ends[rank][0], ends[1 - rank][1]) for rank in range(2)]
+    both = [
+        _tcp.Ring(mock.Mock(rank=rank, world_size=2, timeout=60), ends[rank][0], ends[1 - rank][1]) for rank in range(2)
+    ]
     yield both
     for ring in both:
         ring.close()
@@ -140,7 +162,8 @@ def test_an_array_may_be_changed_when_its_broadcast_has_returned(rings: list[_tc
 
     with futures.ThreadPoolExecutor() as threads:
         source = threads.submit(broadcast_and_change)
-        futures.wait([source], timeout=0.2)  # The array fits into the socket, so a source that does not wait has finished by now.
+        # The array fits into the socket, so a source that does not wait has finished by now.
+        futures.wait([source], timeout=0.2)
         rings[1].broadcast(received, 0)
         source.result()
     assert (received == 1).all()
@@ -160,7 +183,9 @@ def test_a_broadcast_fails_if_its_source_is_interrupted_after_sending(rings: lis
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems always copy")
 @pytest.mark.parametrize("refused", [None, "_fill", "_splice"])
-def test_a_read_only_array_is_sent_whether_or_not_the_system_allows_zero_copy(rings: list[_tcp.Ring], refused: str | None) -> None:
+def test_a_read_only_array_is_sent_whether_or_not_the_system_allows_zero_copy(
+    rings: list[_tcp.Ring], refused: str | None
+) -> None:
     sent = np.arange(_tcp.PIECE_BYTES)
     received = np.zeros(_tcp.PIECE_BYTES, int)
     sent.flags.writeable = False

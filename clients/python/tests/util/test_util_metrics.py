@@ -18,7 +18,12 @@ def test_a_counter_adds_by_tags() -> None:
     counter.inc(2, tags={"route": "/"})
     counter.inc(0.5, tags={"route": "/a", "code": "500"})
     assert snapshot()["requests"] == {("/", "200"): 3.0, ("/a", "500"): 0.5}
-    assert counter.info == {"name": "requests", "description": "how many", "tag_keys": ("route", "code"), "default_tags": {"code": "200"}}
+    assert counter.info == {
+        "name": "requests",
+        "description": "how many",
+        "tag_keys": ("route", "code"),
+        "default_tags": {"code": "200"},
+    }
 
 
 def test_a_metric_that_is_made_again_goes_on() -> None:
@@ -52,7 +57,8 @@ def test_boundaries_rise_from_above_zero(boundaries: list[float]) -> None:
 
 
 def test_too_many_combinations_of_tags_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("mobula.util.metrics._metrics", {})  # Otherwise this process reports 10,000 series to every later node.
+    # Otherwise this process reports 10,000 series to every later node.
+    monkeypatch.setattr("mobula.util.metrics._metrics", {})
     counter = Counter("ids", tag_keys=("id",))
     with pytest.raises(ValueError, match="combinations"):
         for i in range(20_000):

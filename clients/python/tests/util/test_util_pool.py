@@ -1,4 +1,6 @@
-"""multiprocessing.Pool where it does more than Ray's: processes that die, values that are taken as needed, who gets which."""
+"""multiprocessing.Pool where it does more than Ray's: processes that die, values that are taken as needed, who gets
+which.
+"""
 
 from __future__ import annotations
 

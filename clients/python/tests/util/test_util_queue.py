@@ -119,7 +119,8 @@ def test_items_that_come_back_keep_their_order() -> None:
         patience = 0.0
         while len(got) < 100:
             task = asyncio.ensure_future(q.get_async())
-            await asyncio.wait([task], timeout=patience)  # The item has arrived in some attempts, and is on its way in others.
+            # The item has arrived in some attempts, and is on its way in others.
+            await asyncio.wait([task], timeout=patience)
             if task.cancel():
                 patience = 2 * patience + 0.0001
             else:

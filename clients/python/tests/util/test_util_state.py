@@ -97,7 +97,9 @@ def test_tasks_are_listed_with_their_states(work: dict[str, Any]) -> None:
     assert state.get_task(work["waiting"]).name == "waits"
     assert state.get_task(work["done"].task_id().hex()).state == "FINISHED"
     assert state.get_task("00" * 16) is None
-    assert [row.name for row in state.list_tasks(filters=[("type", "=", "ACTOR_CREATION_TASK"), ("name", "=", "keeper")])] == ["keeper"]
+    assert [
+        row.name for row in state.list_tasks(filters=[("type", "=", "ACTOR_CREATION_TASK"), ("name", "=", "keeper")])
+    ] == ["keeper"]
 
 
 def test_objects_are_listed(work: dict[str, Any]) -> None:
@@ -144,7 +146,12 @@ def test_filters_come_before_the_limit(work: dict[str, Any]) -> None:
 
 
 def test_bad_questions_are_refused(node: None) -> None:
-    for bad in ({"filters": [("nothing", "=", 1)]}, {"filters": [("state", ">", 1)]}, {"limit": 0}, {"limit": 1_000_000}):
+    for bad in (
+        {"filters": [("nothing", "=", 1)]},
+        {"filters": [("state", ">", 1)]},
+        {"limit": 0},
+        {"limit": 1_000_000},
+    ):
         with pytest.raises(ValueError):
             state.list_tasks(**bad)
     with pytest.raises(ValueError):

@@ -63,7 +63,13 @@ def test_the_lines_of_a_task_are_found_by_its_id(node: None) -> None:
 
 def test_files_are_listed_by_what_they_are_of(node: None) -> None:
     pid = mobula.get(say.remote(1))
-    files = eventually(lambda: state.list_logs(glob_filter=f"worker-*-{pid}.*") if len(state.list_logs(glob_filter=f"*-{pid}.*")) == 2 else None)
+    files = eventually(
+        lambda: (
+            state.list_logs(glob_filter=f"worker-*-{pid}.*")
+            if len(state.list_logs(glob_filter=f"*-{pid}.*")) == 2
+            else None
+        )
+    )
     assert sorted(files) == ["worker_err", "worker_out"]
     worker = next(w for w in state.list_workers(limit=1000) if w.pid == pid)
     assert files["worker_out"] == [f"worker-{worker.worker_id}-{pid}.out"]
@@ -85,7 +91,12 @@ def test_the_log_of_a_dead_actor_says_why(node: None) -> None:
     assert state.get_actor(actor_id).death_cause["actor_died_error_context"]["pid"] == pid
     (worker,) = eventually(lambda: [w for w in state.list_workers(limit=1000) if w.pid == pid and w.exit_type])
     assert (worker.is_alive, worker.exit_type) == (False, "USER_ERROR")
-    eventually(lambda: any((e.source_type, e.severity) == ("WORKER", "ERROR") and e.custom_fields["pid"] == pid for e in state.list_cluster_events()))
+    eventually(
+        lambda: any(
+            (e.source_type, e.severity) == ("WORKER", "ERROR") and e.custom_fields["pid"] == pid
+            for e in state.list_cluster_events()
+        )
+    )
 
 
 def test_a_task_whose_worker_died_has_a_log(node: None) -> None:
@@ -109,7 +120,9 @@ def test_a_follower_sees_what_comes_until_the_end(node: None) -> None:
     actor = Talker.remote()
     mobula.get(actor.say.remote("0"))
     seen: list[str] = []
-    follower = threading.Thread(target=lambda: seen.extend(state.get_log(actor_id=actor._actor_id.hex(), follow=True, tail=1, _interval=0.01)))
+    follower = threading.Thread(
+        target=lambda: seen.extend(state.get_log(actor_id=actor._actor_id.hex(), follow=True, tail=1, _interval=0.01))
+    )
     eventually(lambda: text(actor_id=actor._actor_id.hex()).endswith("0\n"))
     follower.start()
     for i in range(1, 4):
@@ -162,13 +175,18 @@ def test_bytes_and_colours(node: None) -> None:
         ({"submission_id": "job"}, StateApiException, "get_job_logs returns the log of a submission"),
     ],
 )
-def test_logs_that_cannot_be_are_refused(node: None, which: dict[str, Any], error: type[Exception], message: str) -> None:
+def test_logs_that_cannot_be_are_refused(
+    node: None, which: dict[str, Any], error: type[Exception], message: str
+) -> None:
     with pytest.raises(error, match=message):
         text(**which)
 
 
 def cpu_seconds() -> float:
-    """Returns the CPU time of this process and its node. Unlike the elapsed time, it does not depend on the machine's load."""
+    """Returns the CPU time of this process and its node.
+
+    Unlike the elapsed time, it does not depend on the machine's load.
+    """
     node = psutil.Process(session().node_pid).cpu_times()
     return time.process_time() + float(node.user + node.system)
 
@@ -180,13 +198,17 @@ def test_ten_thousand_tasks_are_listed_and_counted(node: None) -> None:
         return x
 
     mobula.get([one_of_many.remote(i) for i in range(10_000)])
-    eventually(lambda: state.summarize_tasks()["cluster"]["summary"]["one_of_many"]["state_counts"] == {"FINISHED": 10_000})
+    eventually(
+        lambda: state.summarize_tasks()["cluster"]["summary"]["one_of_many"]["state_counts"] == {"FINISHED": 10_000}
+    )
     began = cpu_seconds()
     held = [one_of_many.remote(i) for i in range(3_000)]  # beside those that are remembered
     mobula.get(held)
     rows = state.list_tasks(filters=[("name", "=", "one_of_many")], limit=10_000)
     assert len({row.task_id for row in rows}) == 10_000
-    assert [row.task_id for row in state.list_tasks(filters=[("task_id", "=", held[0].task_id().hex())])] == [held[0].task_id().hex()]
+    assert [row.task_id for row in state.list_tasks(filters=[("task_id", "=", held[0].task_id().hex())])] == [
+        held[0].task_id().hex()
+    ]
     assert state.list_tasks(filters=[("state", "=", "FAILED"), ("name", "=", "one_of_many")]) == []
     assert cpu_seconds() - began < 30
     began = cpu_seconds()
@@ -201,7 +223,12 @@ def test_runtime_envs_are_listed(node: None) -> None:
 
     assert mobula.get(colour.remote()) == "green"
     (row,) = [e for e in state.list_runtime_envs() if e.runtime_env.get("env_vars") == {"COLOUR": "green"}]
-    assert (row.success, row.state, row.error, row.node_id) == (True, "READY", None, mobula.get_runtime_context().get_node_id())
+    assert (row.success, row.state, row.error, row.node_id) == (
+        True,
+        "READY",
+        None,
+        mobula.get_runtime_context().get_node_id(),
+    )
     assert row.ref_cnt and row.creation_time_ms is None
     ref = colour.remote()
     assert "green" in state.get_task(ref).runtime_env_info["serialized_runtime_env"]
@@ -279,7 +306,9 @@ print(os.path.exists(directory))
 
 def test_logs_are_kept_without_log_to_driver_and_go_with_an_embedded_node() -> None:
     env = {name: value for name, value in os.environ.items() if name not in ("MOBULA_ADDRESS", "RAY_ADDRESS")}
-    done = subprocess.run([sys.executable, "-c", ALONE], capture_output=True, text=True, timeout=60, env=env, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", ALONE], capture_output=True, text=True, timeout=60, env=env, check=False
+    )
     assert (done.stdout, done.returncode) == ("kept\nTrue\nFalse\n", 0), done.stderr
 
 
@@ -314,6 +343,8 @@ print(all(w.is_alive for w in state.list_workers()))
 @pytest.mark.skipif(sys.platform != "linux", reason="limits of another process are Linux's")
 def test_a_full_disk_stops_no_worker() -> None:
     env = {name: value for name, value in os.environ.items() if name not in ("MOBULA_ADDRESS", "RAY_ADDRESS")}
-    done = subprocess.run([sys.executable, "-c", FULL], capture_output=True, text=True, timeout=60, env=env, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", FULL], capture_output=True, text=True, timeout=60, env=env, check=False
+    )
     assert (done.stdout, done.returncode) == ("True\n", 0), done.stderr
     assert "worker output is missing from its log file" in done.stderr  # the node says so

@@ -61,12 +61,16 @@ def test_bundles_share_devices(resource: str, variable: str, options: dict[str, 
     remove_placement_group(group)
 
 
-@pytest.mark.parametrize(("amounts", "want"), [([0.25] * 4, [[0.25] * 4]), ([0.4] * 2 + [0.3] * 4, [[0.4, 0.3, 0.3]] * 2)])
+@pytest.mark.parametrize(
+    ("amounts", "want"), [([0.25] * 4, [[0.25] * 4]), ([0.4] * 2 + [0.3] * 4, [[0.4, 0.3, 0.3]] * 2)]
+)
 def test_bundles_are_packed_as_the_manual_shows(amounts: list[float], want: list[list[float]]) -> None:
     group = placement_group([{"GPU": amount} for amount in amounts])
     by_device: dict[str | None, list[float]] = {}
     for index, amount in enumerate(amounts):
-        task = look.options(num_cpus=0, num_gpus=amount, scheduling_strategy=PlacementGroupSchedulingStrategy(group, index))
+        task = look.options(
+            num_cpus=0, num_gpus=amount, scheduling_strategy=PlacementGroupSchedulingStrategy(group, index)
+        )
         by_device.setdefault(mobula.get(task.remote(), timeout=60)[0], []).append(amount)
     remove_placement_group(group)
     assert list(by_device.values()) == want
@@ -120,19 +124,25 @@ def test_rays_variable_hides_the_gpus_from_work_without_any() -> None:
 
 def test_a_list_without_an_entry_for_the_assigned_device_is_refused() -> None:
     copied = look.options(num_gpus=2, runtime_env={"env_vars": {"CUDA_VISIBLE_DEVICES": "1"}})
-    with pytest.raises(mobula.exceptions.RayError, match="CUDA_VISIBLE_DEVICES=1 lists fewer than the node's 2 devices"):
+    with pytest.raises(
+        mobula.exceptions.RayError, match="CUDA_VISIBLE_DEVICES=1 lists fewer than the node's 2 devices"
+    ):
         mobula.get(copied.remote(), timeout=60)
 
 
 def test_a_copy_of_a_workers_environment_does_not_pass_on_its_gpu() -> None:
     @mobula.remote(num_gpus=1)
     def parent() -> Any:
-        return mobula.get(look.options(num_gpus=1, runtime_env={"env_vars": dict(os.environ)}).remote())[0], os.environ["CUDA_VISIBLE_DEVICES"]
+        return mobula.get(look.options(num_gpus=1, runtime_env={"env_vars": dict(os.environ)}).remote())[0], os.environ[
+            "CUDA_VISIBLE_DEVICES"
+        ]
 
     assert sorted(mobula.get(parent.remote(), timeout=60)) == ["0", "1"]
 
 
 def test_the_warning_says_why_fractions_do_not_fit(capfd) -> None:
     group = placement_group([{"GPU": 0.6}] * 3)
-    eventually(lambda: not group.wait(0.2) and "a fraction cannot be split between two devices" in capfd.readouterr().err)
+    eventually(
+        lambda: not group.wait(0.2) and "a fraction cannot be split between two devices" in capfd.readouterr().err
+    )
     remove_placement_group(group)

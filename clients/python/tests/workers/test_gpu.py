@@ -111,7 +111,9 @@ def test_labels_of_the_node_are_those_it_was_given() -> None:
 
 def _in_new_process(binary: str, script: str, **env: str) -> str:
     variables = {**os.environ, "MOBULA_BINARY": binary, **env}
-    done = subprocess.run([sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

@@ -29,7 +29,10 @@ def hog() -> int:
 
 @pytest.mark.usefixtures("node")
 def test_a_task_that_is_ended_for_lack_of_memory_says_who_used_how_much() -> None:
-    words = r"hog did not finish: the machine or the container ran short of memory: .* GiB of .* that ran .*hog and had 0\.\d\d GiB"
+    words = (
+        r"hog did not finish: the machine or the container ran short of memory: "
+        r".* GiB of .* that ran .*hog and had 0\.\d\d GiB"
+    )
     with pytest.raises(OutOfMemoryError, match=words):
         mobula.get(mobula.remote(max_retries=0)(hog).remote(), timeout=60)
 

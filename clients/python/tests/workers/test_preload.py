@@ -34,7 +34,9 @@ def run(script: str, site: Path, names: str | None) -> subprocess.CompletedProce
     env.pop("MOBULA_PRELOAD", None)
     if names is not None:
         env["MOBULA_PRELOAD"] = names
-    return subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=False, env=env)
+    return subprocess.run(
+        [sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=False, env=env
+    )
 
 
 @pytest.fixture
@@ -62,7 +64,9 @@ print(*(name for name in {list(PACKAGES)} if name in sys.modules))
 
 
 @pytest.mark.parametrize(("churn", "wanted"), [("", ["SCHED_IDLE"]), ("1", [])])
-def test_imports_use_idle_time_unless_workers_come_and_go(churn: str, wanted: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_imports_use_idle_time_unless_workers_come_and_go(
+    churn: str, wanted: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     policies: list[int] = []
     monkeypatch.setenv(preload.CHURN_VARIABLE, churn)
     monkeypatch.setattr(os, "sched_setscheduler", lambda _, policy, __: policies.append(policy))
@@ -85,14 +89,19 @@ def loaded(name): return mobula.get(Actor.remote().loaded.remote(name))
 
 def test_new_workers_have_the_driver_s_numpy_loaded(site: Path) -> None:
     pytest.importorskip("numpy")
-    done = run(f"import numpy\n{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('numpy'))", site, None)
+    done = run(
+        f"import numpy\n{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('numpy'))",
+        site,
+        None,
+    )
     assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.extended
 def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) -> None:
     done = run(
-        f"{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('good'))\nassert not loaded('starts_a_thread')",
+        f"{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('good'))\n"
+        "assert not loaded('starts_a_thread')",
         site,
         "starts_a_thread,good",
     )

@@ -12,7 +12,14 @@ import pytest
 
 def run(script: str) -> subprocess.CompletedProcess[str]:
     """Runs a program of its own, with a node of its own."""
-    return subprocess.run([sys.executable, "-c", script], cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(
+        [sys.executable, "-c", script],
+        cwd=Path(__file__).parents[1],
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
 
 
 def test_the_driver_is_told_once_for_each_demand_that_no_node_can_meet() -> None:
@@ -37,7 +44,11 @@ finally:
 """
     )
     assert done.returncode == 0, done.stderr
-    for told in ("it needs CPU 7, and this node has CPU 1", "it needs CPU 8, and this node has CPU 1", "no node has a label zone that is b"):
+    for told in (
+        "it needs CPU 7, and this node has CPU 1",
+        "it needs CPU 8, and this node has CPU 1",
+        "no node has a label zone that is b",
+    ):
         assert done.stderr.count(told) == 1, done.stderr
     assert "submitted at <string>:8" in done.stderr
 
@@ -82,7 +93,8 @@ class Actor:
     def threads(self): return mobula.get(threads.remote()), os.environ["OMP_NUM_THREADS"]
 for cpus in (1, 3, 1, 0, 2.5, 2):  # in workers that are used again
     named, counted, mark = mobula.get(threads.options(num_cpus=cpus).remote())
-    assert named == max(1, int(cpus)) and set(counted or [named]) == {named} and mark is None, (cpus, named, counted, mark)
+    assert named == max(1, int(cpus)) and set(counted or [named]) == {named} and mark is None, (cpus, named, counted,
+        mark)
 assert mobula.get(Actor.options(num_cpus=2).remote().threads.remote())[1] == "2"
 assert mobula.get(Actor.remote().threads.remote())[1] == "1"
 chosen = {"env_vars": {"OMP_NUM_THREADS": "7"}}
@@ -94,8 +106,16 @@ assert mobula.get(threads.options(runtime_env=chosen, num_cpus=2).remote())[0] =
 
 @pytest.mark.extended
 def test_a_number_of_threads_that_the_user_chose_stays() -> None:
-    script = "import mobula, os; print(mobula.get(mobula.remote(num_cpus=1)(lambda: os.environ['OMP_NUM_THREADS']).remote()))"
+    script = (
+        "import mobula, os; print(mobula.get(mobula.remote(num_cpus=1)(lambda: "
+        "os.environ['OMP_NUM_THREADS']).remote()))"
+    )
     done = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=False, env={**os.environ, "OMP_NUM_THREADS": "5"}
+        [sys.executable, "-c", script],
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+        env={**os.environ, "OMP_NUM_THREADS": "5"},
     )
     assert done.stdout == "5\n", done.stderr

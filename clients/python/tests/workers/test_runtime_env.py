@@ -1,4 +1,7 @@
-"""Runtime environments: checks, merging, snapshots, virtual environments; and all of it with a node. No test needs a network."""
+"""Runtime environments: checks, merging, snapshots, virtual environments; and all of it with a node.
+
+No test needs a network.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,8 @@ from mobula._runtime_env import snapshot, venv
 from mobula.exceptions import ActorDiedError, RuntimeEnvSetupError, WorkerCrashedError
 from mobula.runtime_env import RuntimeEnv, RuntimeEnvConfig
 
-# --- checks -------------------------------------------------------------------------------------------------------------------
+# --- checks
+# -------------------------------------------------------------------------------------------------------------------
 
 
 def noop() -> int:
@@ -65,7 +69,9 @@ def noop() -> int:
         ({"image_uri": "x", "pip": ["a"]}, ValueError, "cannot be used together"),
     ],
 )
-def test_what_cannot_be_is_refused_when_options_are_given(env: dict[str, Any], kind: type[Exception], words: str) -> None:
+def test_what_cannot_be_is_refused_when_options_are_given(
+    env: dict[str, Any], kind: type[Exception], words: str
+) -> None:
     with pytest.raises(kind, match=words):
         mobula.remote(noop).options(runtime_env=env)
     with pytest.raises(kind, match=words):
@@ -107,9 +113,22 @@ def test_a_requirements_file_is_read_where_it_is(tmp_path: Path) -> None:
 
 
 def test_merging_adds_variables_and_replaces_the_rest() -> None:
-    parent = {"env_vars": {"A": "1", "B": "1"}, "working_dir": "w", "pip": {"packages": ["a"]}, "worker_process_setup_hook": "h", "_setup_hook": "x"}
-    merged = _runtime_env.merge(parent, {"env_vars": {"B": "2"}, "uv": {"packages": ["b"]}, "worker_process_setup_hook": "m.f"})
-    assert merged == {"env_vars": {"A": "1", "B": "2"}, "working_dir": "w", "uv": {"packages": ["b"]}, "worker_process_setup_hook": "m.f"}
+    parent = {
+        "env_vars": {"A": "1", "B": "1"},
+        "working_dir": "w",
+        "pip": {"packages": ["a"]},
+        "worker_process_setup_hook": "h",
+        "_setup_hook": "x",
+    }
+    merged = _runtime_env.merge(
+        parent, {"env_vars": {"B": "2"}, "uv": {"packages": ["b"]}, "worker_process_setup_hook": "m.f"}
+    )
+    assert merged == {
+        "env_vars": {"A": "1", "B": "2"},
+        "working_dir": "w",
+        "uv": {"packages": ["b"]},
+        "worker_process_setup_hook": "m.f",
+    }
     assert parent["env_vars"] == {"A": "1", "B": "1"}
 
 
@@ -130,7 +149,8 @@ def test_a_hook_goes_by_value_and_one_that_cannot_is_refused() -> None:
         _runtime_env.encode({"worker_process_setup_hook": lambda: big})
 
 
-# --- snapshots ----------------------------------------------------------------------------------------------------------------
+# --- snapshots
+# ----------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -168,9 +188,17 @@ def test_no_pattern_breaks_the_matcher(lines: list[str], path: str) -> None:
 def tree(tmp_path: Path) -> Path:
     root = tmp_path / "project"
     for name, text in {
-        "main.py": "X = 1\n", ".gitignore": "*.log\nsecret/\n", "x.log": "x", "secret/key": "k", "pkg/__init__.py": "Y = 2\n",
-        "pkg/.rayignore": "inner.txt\n", "pkg/inner.txt": "i", "inner.txt": "kept", ".git/config": "c", "skipped/a": "a",
-    }.items():  # fmt: skip
+        "main.py": "X = 1\n",
+        ".gitignore": "*.log\nsecret/\n",
+        "x.log": "x",
+        "secret/key": "k",
+        "pkg/__init__.py": "Y = 2\n",
+        "pkg/.rayignore": "inner.txt\n",
+        "pkg/inner.txt": "i",
+        "inner.txt": "kept",
+        ".git/config": "c",
+        "skipped/a": "a",
+    }.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
     (root / "main.py").chmod(0o755)
@@ -201,7 +229,9 @@ def test_a_snapshot_has_what_is_not_ignored_and_is_named_after_it(tree: Path, tm
 def test_a_snapshot_that_is_too_large_says_why(tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tree / "weights.bin").write_bytes(bytes(3 << 20))
     monkeypatch.setenv("MOBULA_RUNTIME_ENV_MAX_BYTES", str(2 << 20))
-    with pytest.raises(RuntimeEnvSetupError, match=r"exceeds the maximum size of 2\.00MiB.*weights\.bin \(3\.00MiB\).*excludes"):
+    with pytest.raises(
+        RuntimeEnvSetupError, match=r"exceeds the maximum size of 2\.00MiB.*weights\.bin \(3\.00MiB\).*excludes"
+    ):
         _runtime_env.resolve({"working_dir": str(tree)}, str(tmp_path))
 
 
@@ -224,7 +254,14 @@ def test_sweeping_keeps_what_is_new_and_what_is_in_use(tmp_path: Path) -> None:
         (tmp_path / name / "x").write_bytes(bytes(1000))
         os.utime(tmp_path / name, (i, i))
     user = subprocess.Popen(
-        [sys.executable, "-c", f"from mobula._runtime_env import snapshot; snapshot.use({str(tmp_path / 'used')!r}); print(flush=True); input()"],
+        [
+            sys.executable,
+            "-c",
+            (
+                f"from mobula._runtime_env import snapshot; snapshot.use({str(tmp_path / 'used')!r}); "
+                "print(flush=True); input()"
+            ),
+        ],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )
@@ -236,7 +273,8 @@ def test_sweeping_keeps_what_is_new_and_what_is_in_use(tmp_path: Path) -> None:
     assert sorted(p.name for p in tmp_path.iterdir() if p.is_dir()) == ["new", "used"]
 
 
-# --- packages -----------------------------------------------------------------------------------------------------------------
+# --- packages
+# -----------------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="session")
@@ -251,7 +289,11 @@ def test_an_environment_is_named_after_all_it_is_made_of(tmp_path: Path) -> None
     w = wheel(tmp_path, "mobula_test_pkg", "1.0", "V = 1\n")
     (tmp_path / "r.txt").write_text(str(w))
     names = set()
-    for spec in ({"packages": [str(w)]}, {"packages": [f"mobula_test_pkg @ file://{w}"]}, {"packages": [f"-r {tmp_path}/r.txt"]}):
+    for spec in (
+        {"packages": [str(w)]},
+        {"packages": [f"mobula_test_pkg @ file://{w}"]},
+        {"packages": [f"-r {tmp_path}/r.txt"]},
+    ):
         before = venv._digest("pip", spec)
         assert before == venv._digest("pip", spec)
         wheel(tmp_path, "mobula_test_pkg", "1.0", f"V = {len(names) + 2}\n")
@@ -259,7 +301,8 @@ def test_an_environment_is_named_after_all_it_is_made_of(tmp_path: Path) -> None
     assert len(names) == 9
 
 
-# --- with a node --------------------------------------------------------------------------------------------------------------
+# --- with a node
+# --------------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")
@@ -281,7 +324,11 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def node(binary: str, project: Path, cache: Path) -> Iterator[None]:
     env = {
         "working_dir": str(project / "w"),
-        "py_modules": [str(project / "mod_a"), project / "mod_b.py", str(project / "mobula_wheeled-2.0-py3-none-any.whl")],
+        "py_modules": [
+            str(project / "mod_a"),
+            project / "mod_b.py",
+            str(project / "mobula_wheeled-2.0-py3-none-any.whl"),
+        ],
         "env_vars": {"MOBULA_T_A": "1", "MOBULA_T_B": "1", "PATH": "/first:${PATH}"},
     }
     mobula.init(num_cpus=4, runtime_env=env, log_to_driver=False)
@@ -292,7 +339,13 @@ def node(binary: str, project: Path, cache: Path) -> Iterator[None]:
 @mobula.remote
 def look(*names: str) -> dict[str, Any]:
     out: dict[str, Any] = {n: os.environ.get(n) for n in names}
-    return {**out, "cwd": os.getcwd(), "prefix": sys.prefix, "pid": os.getpid(), "env": mobula.get_runtime_context().runtime_env}
+    return {
+        **out,
+        "cwd": os.getcwd(),
+        "prefix": sys.prefix,
+        "pid": os.getpid(),
+        "env": mobula.get_runtime_context().runtime_env,
+    }
 
 
 @pytest.mark.usefixtures("node")
@@ -304,7 +357,14 @@ def test_workers_run_in_the_jobs_environment() -> None:
         import mod_a  # type: ignore[import-not-found]
         import mod_b  # type: ignore[import-not-found]
 
-        return os.getcwd(), Path("data.txt").read_text(), os.path.dirname(inside.WHERE), mod_a.A, mod_b.B, mobula_wheeled.W
+        return (
+            os.getcwd(),
+            Path("data.txt").read_text(),
+            os.path.dirname(inside.WHERE),
+            mod_a.A,
+            mod_b.B,
+            mobula_wheeled.W,
+        )
 
     cwd, data, where, *modules = mobula.get(f.remote())
     assert cwd == where and data == "some data" and modules == ["a", "b", "w"]
@@ -381,10 +441,16 @@ def test_packages_are_installed_once_and_beside_those_of_the_driver(project: Pat
 @pytest.mark.usefixtures("node")
 def test_uv_installs_packages_too(project: Path, tmp_path: Path, cache: Path) -> None:
     uv = tmp_path / "uv"  # what is needed of it, on pip
-    uv.write_text('#!/bin/sh\ntest "$1 $2 $3" = "pip install --python" || exit 9\npython=$4; shift 4\nexec "$python" -P -m pip install "$@"\n')
+    uv.write_text(
+        '#!/bin/sh\ntest "$1 $2 $3" = "pip install --python" || exit 9\npython=$4; shift 4\n'
+        'exec "$python" -P -m pip install "$@"\n'
+    )
     uv.chmod(0o755)
     options = ["--no-index", "--find-links", str(project)]
-    env = {"uv": {"packages": ["mobula_test_pkg==2.0"], "uv_pip_install_options": options}, "env_vars": {"PATH": f"{tmp_path}:${{PATH}}"}}
+    env = {
+        "uv": {"packages": ["mobula_test_pkg==2.0"], "uv_pip_install_options": options},
+        "env_vars": {"PATH": f"{tmp_path}:${{PATH}}"},
+    }
     got = mobula.get(version.options(runtime_env=env).remote(), timeout=60)
     assert got[0] == 2 and got[1].startswith(str(cache))
 
@@ -395,7 +461,8 @@ def test_packages_that_cannot_be_installed_fail_tasks_and_actors_with_what_the_i
     env = packages(project, "mobula_no_such_package")
     with pytest.raises(RuntimeEnvSetupError, match="No matching distribution found for mobula_no_such_package"):
         mobula.get(version.options(runtime_env=env).remote(), timeout=60)
-    wheel(project, "mobula_no_such_package", "1.0", "")  # The installer would succeed now, but the node remembers the failure.
+    # The installer would succeed now, but the node remembers the failure.
+    wheel(project, "mobula_no_such_package", "1.0", "")
     with pytest.raises(RuntimeEnvSetupError, match="No matching distribution"):
         mobula.get(version.options(runtime_env=env).remote(), timeout=60)
 
@@ -463,7 +530,12 @@ def test_the_setup_hook_runs_first_in_each_worker() -> None:
     def bad() -> None:
         raise ValueError("the hook's own words")
 
-    assert mobula.get(look.options(runtime_env={"worker_process_setup_hook": hook}).remote("MOBULA_T_HOOK"))["MOBULA_T_HOOK"] == job
+    assert (
+        mobula.get(look.options(runtime_env={"worker_process_setup_hook": hook}).remote("MOBULA_T_HOOK"))[
+            "MOBULA_T_HOOK"
+        ]
+        == job
+    )
     assert mobula.get(look.options(runtime_env={"worker_process_setup_hook": "gc.disable"}).remote())["pid"] > 0
     with pytest.raises(WorkerCrashedError, match="the hook's own words"):
         mobula.get(look.options(runtime_env={"worker_process_setup_hook": bad}).remote(), timeout=60)
@@ -515,5 +587,11 @@ def test_init_refuses_what_cannot_be(binary: str, tmp_path: Path) -> None:
                 print("refused", not mobula.is_initialized())
         """
     )
-    out = subprocess.run([sys.executable, "-c", script], env={**os.environ, "MOBULA_BINARY": binary}, capture_output=True, text=True, timeout=60)
+    out = subprocess.run(
+        [sys.executable, "-c", script],
+        env={**os.environ, "MOBULA_BINARY": binary},
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert out.stdout == "refused True\n" * 3, out.stderr

@@ -13,13 +13,21 @@ from support.wheels import wheel
 import mobula
 from mobula.exceptions import RuntimeEnvSetupError
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not on PATH")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not on PATH"),
+]
 
 CHANNELS = ["conda-forge"]
 
 
 def evaluate(conda, expression):
-    return mobula.get(mobula.remote(runtime_env={"conda": conda})(lambda: eval(expression, {"importlib": importlib, "os": os, "sys": sys})).remote())
+    return mobula.get(
+        mobula.remote(runtime_env={"conda": conda})(
+            lambda: eval(expression, {"importlib": importlib, "os": os, "sys": sys})
+        ).remote()
+    )
 
 
 @pytest.fixture(scope="module")
@@ -60,5 +68,10 @@ def test_another_python_serves_a_submission_but_not_this_driver(head, tmp_path):
     (file := tmp_path / "environment.yml").write_text(f"channels: {CHANNELS}\ndependencies:\n- python=3.{other}\n")
     with pytest.raises(RuntimeEnvSetupError, match=rf"the driver runs Python 3.{own}, but .* is Python 3.{other}"):
         evaluate(str(file), "1")
-    program = "import ray, sys; print('minor', sys.version_info.minor, ray.get(ray.remote(lambda: sys.version_info.minor).remote()))"
-    assert f"minor {other} {other}" in head.must("submit", "--runtime-env-json", json.dumps({"conda": str(file)}), "--", "python", "-c", program)
+    program = (
+        "import ray, sys; print('minor', sys.version_info.minor, ray.get(ray.remote(lambda: "
+        "sys.version_info.minor).remote()))"
+    )
+    assert f"minor {other} {other}" in head.must(
+        "submit", "--runtime-env-json", json.dumps({"conda": str(file)}), "--", "python", "-c", program
+    )

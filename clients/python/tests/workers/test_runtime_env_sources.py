@@ -1,4 +1,7 @@
-"""Archives behind a login, tar archives on an old Python, and what uv keeps of the inherited packages. All servers are on loopback."""
+"""Archives behind a login, tar archives on an old Python, and what uv keeps of the inherited packages.
+
+All servers are on loopback.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,10 @@ def test_each_login_is_sent(server: Any, tmp_path: Path, monkeypatch: pytest.Mon
 
 
 def test_a_redirect_keeps_the_login_only_on_the_same_server(server: Any) -> None:
-    server.answers += [(302, {"Location": "/b.zip"}), (302, {"Location": f"http://localhost:{server.server_port}/c.zip"})]
+    server.answers += [
+        (302, {"Location": "/b.zip"}),
+        (302, {"Location": f"http://localhost:{server.server_port}/c.zip"}),
+    ]
     assert answer_in(f"http://{LOGIN}{server.host}/a.zip") == "42"
     assert server.logins == [BASIC, BASIC, None]
 
@@ -86,7 +92,10 @@ def test_a_busy_server_and_a_cut_answer_are_retried(server: Any) -> None:
     assert answer_in(f"http://{server.host}/a.zip") == "42" and len(server.logins) == 3
 
 
-@pytest.mark.parametrize("uri", ["http://ann:secret@{}/a.zip?sig=secret", "http://ann:secret@{}/a b.zip?sig=secret", "ftp://ann:secret@{}/a.zip"])
+@pytest.mark.parametrize(
+    "uri",
+    ["http://ann:secret@{}/a.zip?sig=secret", "http://ann:secret@{}/a b.zip?sig=secret", "ftp://ann:secret@{}/a.zip"],
+)
 def test_an_error_shows_no_secret(server: Any, uri: str) -> None:
     server.answers.append((404, {}))
     with pytest.raises(prepare.SetupError, match=r"\*\*\*@127") as caught:
@@ -96,7 +105,9 @@ def test_an_error_shows_no_secret(server: Any, uri: str) -> None:
 
 def test_an_installer_that_fails_shows_no_secret(tmp_path: Path) -> None:
     with pytest.raises(venv.InstallError, match=r"\*\*\*@host") as caught:
-        venv.run(str(tmp_path), ["sh", "-c", "echo $0; exit 1", "--index-url=https://ann:secret@host/simple"], os.environ)
+        venv.run(
+            str(tmp_path), ["sh", "-c", "echo $0; exit 1", "--index-url=https://ann:secret@host/simple"], os.environ
+        )
     assert "secret" not in str(caught.value)
 
 
@@ -142,7 +153,11 @@ def unpack_without_filter(folder: Path, monkeypatch: pytest.MonkeyPatch, *member
 
 
 def test_a_tar_archive_is_unpacked_where_python_has_no_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    members = ("a/run", tarfile.REGTYPE, ""), ("b/soft", tarfile.SYMTYPE, "../a/run"), ("hard", tarfile.LNKTYPE, "a/run")
+    members = (
+        ("a/run", tarfile.REGTYPE, ""),
+        ("b/soft", tarfile.SYMTYPE, "../a/run"),
+        ("hard", tarfile.LNKTYPE, "a/run"),
+    )
     out = unpack_without_filter(tmp_path, monkeypatch, *members)
     assert {(out / name).stat().st_mode & 0o7777 for name, _, _ in members} == {0o755}
 
@@ -157,7 +172,9 @@ def test_a_tar_archive_is_unpacked_where_python_has_no_filter(tmp_path: Path, mo
         [("pipe", tarfile.FIFOTYPE, "")],
     ],
 )
-def test_nothing_leaves_the_destination_where_python_has_no_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, members: Any) -> None:
+def test_nothing_leaves_the_destination_where_python_has_no_filter(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, members: Any
+) -> None:
     with pytest.raises(ValueError, match=r"leads outside|special file"):
         unpack_without_filter(tmp_path, monkeypatch, *members)
     assert sorted(os.listdir(tmp_path)) == ["a.tgz", "out"]
@@ -165,14 +182,21 @@ def test_nothing_leaves_the_destination_where_python_has_no_filter(tmp_path: Pat
 
 @pytest.mark.check
 @pytest.mark.parametrize("requirement", ["cloudpickle", "cloudpickle>=99"])
-def test_uv_keeps_an_inherited_package_that_satisfies_the_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, requirement: str) -> None:
+def test_uv_keeps_an_inherited_package_that_satisfies_the_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, requirement: str
+) -> None:
     assert venv.find_uv(os.environ), "uv is not on PATH: run this test with make"
     monkeypatch.setenv("MOBULA_CACHE_DIR", str(tmp_path / "cache"))
     wheel(tmp_path, "cloudpickle", "99.0", "")
-    spec = {"packages": [requirement], "uv_pip_install_options": ["--no-index", "--no-cache", f"--find-links={tmp_path}"]}
+    spec = {
+        "packages": [requirement],
+        "uv_pip_install_options": ["--no-index", "--no-cache", f"--find-links={tmp_path}"],
+    }
     python = venv.ensure("uv", spec, os.environ)
     code = "import cloudpickle, importlib.metadata as m; print(m.version('cloudpickle'))"
     found = subprocess.run([python, "-c", code], capture_output=True, text=True, check=True).stdout.strip()
     is_kept = requirement == "cloudpickle"
     assert found == (importlib.metadata.version("cloudpickle") if is_kept else "99.0")
-    assert [folder.name for folder in Path(venv.site_directory(python)).glob("*.dist-info")] == ([] if is_kept else ["cloudpickle-99.0.dist-info"])
+    assert [folder.name for folder in Path(venv.site_directory(python)).glob("*.dist-info")] == (
+        [] if is_kept else ["cloudpickle-99.0.dist-info"]
+    )

@@ -50,7 +50,15 @@ def home(tmp_path: Path, binary: str) -> Path:
 def run(home: Path, script: str, **variables: str) -> None:
     env = {name: value for name, value in os.environ.items() if name != "MOBULA_PRELOAD"}
     env.update(variables, PYTHONPATH=os.pathsep.join([str(home / "site-packages"), *sys.path]))
-    done = subprocess.run([sys.executable, "-c", START + script], cwd=home, env=env, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", START + script],
+        cwd=home,
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
 
 
@@ -152,7 +160,8 @@ def in_module():
 cases = [(plain, {}), (in_function, {}), (in_module, {})]
 cases += [(plain, {"env_vars": {"SETTING": "given"}}), (plain, {"worker_process_setup_hook": "settings.apply"})]
 for start in ("fork", "spawn"):
-    seen = mobula.get([mobula.remote(max_calls=1, runtime_env={**env, "config": {"start": start}})(f).remote() for f, env in cases])
+    seen = mobula.get([mobula.remote(max_calls=1, runtime_env={**env, "config": {"start": start}})(f).remote()
+        for f, env in cases])
     assert seen == [None, "function", "module", "given", "applied"], (start, seen)
 
 @mobula.remote(num_gpus=0.5, num_cpus=0)
@@ -186,7 +195,9 @@ assert both() == mobula.get(mobula.remote(both).remote()) == {wanted}
 
 @pytest.mark.extended
 def test_other_work_starts_while_workers_wait_for_an_import(home: Path) -> None:
-    (home / "site-packages/torch/__init__.py").write_text(PACKAGE + "import time\nwhile not os.path.exists('go'): time.sleep(0.01)")
+    (home / "site-packages/torch/__init__.py").write_text(
+        PACKAGE + "import time\nwhile not os.path.exists('go'): time.sleep(0.01)"
+    )
     script = """
 mobula.init(num_cpus=2)
 @mobula.remote(num_cpus=0)

@@ -37,4 +37,7 @@ def test_each_file_is_parsed_once_and_each_import_is_followed_once(tmp_path, mon
 
     files[1].write_text(f"# {files[1]}\nimport added")
     (tmp_path / "added.py").touch()
-    assert {path for path, _ in sources.digest_sources("").items() - first.items()} == {str(files[1]), str(tmp_path / "added.py")}
+    assert {path for path, _ in sources.digest_sources("").items() - first.items()} == {
+        str(files[1]),
+        str(tmp_path / "added.py"),
+    }

@@ -22,7 +22,15 @@ PROOF = hashlib.sha256(SECRET).hexdigest()
 
 
 def message(**fields):
-    body = {"version": 1, "kind": "worker", "secret": SECRET.hex(), "node": "0b" * 16, "job": "0c" * 16, "worker": "0a" * 16, **fields}
+    body = {
+        "version": 1,
+        "kind": "worker",
+        "secret": SECRET.hex(),
+        "node": "0b" * 16,
+        "job": "0c" * 16,
+        "worker": "0a" * 16,
+        **fields,
+    }
     data = json.dumps(body).encode()
     return len(data).to_bytes(4, "big") + data
 
@@ -54,7 +62,13 @@ def test_a_role_is_read_from_its_descriptor_and_leaves_the_environment(monkeypat
         monkeypatch.setenv(name, value)
     role = takeover.take()
     assert role is not None
-    assert (role.kind, role.secret, role.node, role.job, role.worker) == ("worker", SECRET, b"\x0b" * 16, b"\x0c" * 16, b"\x0a" * 16)
+    assert (role.kind, role.secret, role.node, role.job, role.worker) == (
+        "worker",
+        SECRET,
+        b"\x0b" * 16,
+        b"\x0c" * 16,
+        b"\x0a" * 16,
+    )
     assert role.isolated
     assert role.settings == {"a": "b"}
     assert not any(name in os.environ for name in takeover.VARIABLES)
@@ -124,12 +138,15 @@ def test_the_end_of_a_group_leader_is_the_end_of_its_group():
         print(child.pid, flush=True)
         takeover.end_group(0)
     """)
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, start_new_session=True)
+    done = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, timeout=60, start_new_session=True
+    )
     assert done.returncode == -9
     eventually(lambda: not alive(int(done.stdout)), "the exit of the child")
 
 
-# --- starting -------------------------------------------------------------------------------------------------------------------------
+# --- starting
+# ----------------------------------------------------------------------------------------------------------------------
 
 
 def script(tmp_path, text):
@@ -162,7 +179,10 @@ def test_without_a_binary_the_error_says_what_to_do(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize(
     ("text", "match"),
-    [("raise SystemExit(7)", "exit status 7"), ('os.write(int(os.environ["MOBULA_ROLE_FD"]), b"\\2\\0\\0\\0\\3why")', "why")],
+    [
+        ("raise SystemExit(7)", "exit status 7"),
+        ('os.write(int(os.environ["MOBULA_ROLE_FD"]), b"\\2\\0\\0\\0\\3why")', "why"),
+    ],
 )
 def test_a_node_that_does_not_start_says_why_and_leaves_nothing(monkeypatch, tmp_path, text, match):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))

@@ -110,7 +110,9 @@ def test_the_role_is_not_inherited_by_subprocesses() -> None:
     def names() -> list[str]:
         import subprocess
 
-        out = subprocess.run([sys.executable, "-c", "import os; print(*os.environ)"], capture_output=True, text=True, check=True)
+        out = subprocess.run(
+            [sys.executable, "-c", "import os; print(*os.environ)"], capture_output=True, text=True, check=True
+        )
         return [n for n in out.stdout.split() if n.startswith("MOBULA_ROLE")]
 
     assert mobula.get(names.remote(), timeout=60) == []
@@ -131,7 +133,8 @@ def test_what_a_forked_child_is_sent_waits_until_it_has_handlers_of_its_own() ->
 import os, signal, types
 def blocked(): return {signal.SIGTERM, signal.SIGINT} & signal.pthread_sigmask(signal.SIG_BLOCK, ())
 at_the_fork = []
-os.register_at_fork(before=lambda: at_the_fork.append(len(blocked())))  # the first to be registered, and so the last to run
+# the first to be registered, and so the last to run
+os.register_at_fork(before=lambda: at_the_fork.append(len(blocked())))
 from mobula import _worker_process
 _worker_process._handle_signals(types.SimpleNamespace(pid=os.getpid(), interrupt=lambda *_: None))
 child = os.fork()
@@ -143,7 +146,9 @@ print(at_the_fork, blocked(), signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 
 def test_a_new_worker_reads_a_stored_value_without_an_import() -> None:
-    """The node's signal may handle the value's frames in the middle of a task, and that task may be importing the same module."""
+    """The node's signal may handle the value's frames in the middle of a task, and that task may be importing the same
+    module.
+    """
 
     @mobula.remote(runtime_env={"env_vars": {"NEEDS_A_NEW_WORKER": "1"}})
     def imports_of_get(refs: list[Any]) -> list[str]:

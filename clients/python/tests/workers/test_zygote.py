@@ -38,7 +38,12 @@ class Node:
             "MOBULA_ROLE_PROOF": hashlib.sha256(secret).hexdigest(),
             _zygote.MARK: f"{POOL}/{'f' * 32}",
         }
-        self.process = subprocess.Popen([sys.executable, "-P", "-m", "mobula._zygote"], env=env, pass_fds=[theirs.fileno()], stdin=subprocess.DEVNULL)
+        self.process = subprocess.Popen(
+            [sys.executable, "-P", "-m", "mobula._zygote"],
+            env=env,
+            pass_fds=[theirs.fileno()],
+            stdin=subprocess.DEVNULL,
+        )
         theirs.close()
 
     def send(self, message: dict[str, Any], files: list[int] | None = None) -> None:
@@ -67,7 +72,12 @@ class Node:
         read, write = os.pipe()
         output = os.fdopen(read, "rb")
         self.files += [ours, output]
-        message = {"op": "fork", "worker": "0" * 32, "proof": proof or hashlib.sha256(secret).hexdigest(), "mark": f"{POOL}/{'0' * 32}"}
+        message = {
+            "op": "fork",
+            "worker": "0" * 32,
+            "proof": proof or hashlib.sha256(secret).hexdigest(),
+            "mark": f"{POOL}/{'0' * 32}",
+        }
         self.send(message, [theirs.fileno(), write, write])
         os.close(write)
         theirs.close()

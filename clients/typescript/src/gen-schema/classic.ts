@@ -1,4 +1,5 @@
-// TypeScript 5 and 6 have a different compiler API than TypeScript 7. This module gives it the form of the parts of the newer API that the generator uses.
+// TypeScript 5 and 6 have a different compiler API than TypeScript 7. This module gives it the form of the parts of the
+// newer API that the generator uses.
 import { dirname } from "node:path";
 
 import type { Project } from "typescript/unstable/sync";
@@ -88,7 +89,10 @@ export function classicCompiler(ts: ClassicApi): Compiler {
       const project = projectOf(config, file);
       if (project.program.getSourceFile(path)) return project;
     }
-    return projectOf({ fileNames: [path], options: ts.convertCompilerOptionsFromJson(LOOSE_OPTIONS, dirname(path)).options }, path);
+    return projectOf(
+      { fileNames: [path], options: ts.convertCompilerOptionsFromJson(LOOSE_OPTIONS, dirname(path)).options },
+      path,
+    );
   }
   return { flags: ts, open, close: () => projects.clear() };
 }
@@ -98,7 +102,10 @@ function* configsAbove(ts: ClassicApi, path: string): Generator<[string, Config]
   const nearest = ts.findConfigFile(dirname(path), ts.sys.fileExists);
   const files = new Set(nearest ? [nearest] : []);
   for (const file of files) {
-    const config = ts.getParsedCommandLineOfConfigFile(file, undefined, { ...ts.sys, onUnRecoverableConfigFileDiagnostic: () => {} });
+    const config = ts.getParsedCommandLineOfConfigFile(file, undefined, {
+      ...ts.sys,
+      onUnRecoverableConfigFileDiagnostic: () => {},
+    });
     if (!config) continue;
     yield [file, config];
     for (const reference of config.projectReferences ?? []) files.add(ts.resolveProjectReferencePath(reference));
@@ -121,7 +128,10 @@ function openProject(ts: ClassicApi, { fileNames, options }: Config): Project {
 
 function adaptChecker(ts: ClassicApi, checker: ClassicChecker): Partial<Record<keyof Project["checker"], unknown>> {
   const type = (original: ClassicType) => adaptType(ts, original);
-  const signature = (original: ClassicSignature) => ({ original, getParameters: () => original.parameters.map(adaptSymbol) });
+  const signature = (original: ClassicSignature) => ({
+    original,
+    getParameters: () => original.parameters.map(adaptSymbol),
+  });
   return {
     getTypeAtLocation: (node: unknown) => type(checker.getTypeAtLocation(node)),
     getSymbolAtLocation: (node: unknown) => adaptSymbol(checker.getSymbolAtLocation(node)),
@@ -131,12 +141,15 @@ function adaptChecker(ts: ClassicApi, checker: ClassicChecker): Partial<Record<k
         .getDocumentationComment(checker)
         .map((part) => part.text)
         .join(""),
-    getSignaturesOfType: (t: Adapted<ClassicType>, kind: number) => checker.getSignaturesOfType(t.original, kind).map(signature),
+    getSignaturesOfType: (t: Adapted<ClassicType>, kind: number) =>
+      checker.getSignaturesOfType(t.original, kind).map(signature),
     getReturnTypeOfSignature: (s: Adapted<ClassicSignature>) => type(s.original.getReturnType()),
     getPropertiesOfType: (t: Adapted<ClassicType>) => checker.getPropertiesOfType(t.original).map(adaptSymbol),
     getTypeArguments: (t: Adapted<ClassicType>) => checker.getTypeArguments(t.original).map(type),
     getIndexInfosOfType: (t: Adapted<ClassicType>) =>
-      checker.getIndexInfosOfType(t.original).map((index) => ({ keyType: type(index.keyType), valueType: type(index.type) })),
+      checker
+        .getIndexInfosOfType(t.original)
+        .map((index) => ({ keyType: type(index.keyType), valueType: type(index.type) })),
     getNonNullableType: (t: Adapted<ClassicType>) => type(checker.getNonNullableType(t.original)),
     isArrayType: (t: Adapted<ClassicType>) => checker.isArrayType(t.original),
     isTupleType: (t: Adapted<ClassicType>) => checker.isTupleType(t.original),
@@ -167,5 +180,11 @@ function adaptType(ts: ClassicApi, original: ClassicType): object {
 function adaptSymbol(original: ClassicSymbol | undefined): object | undefined {
   if (!original) return undefined;
   const declarations = original.declarations?.map((node) => ({ path: node.getSourceFile().fileName })) ?? [];
-  return { original, name: original.name, flags: original.flags, declarations, valueDeclaration: { resolve: () => original.valueDeclaration } };
+  return {
+    original,
+    name: original.name,
+    flags: original.flags,
+    declarations,
+    valueDeclaration: { resolve: () => original.valueDeclaration },
+  };
 }

@@ -1,4 +1,5 @@
-// Finds the codecs that a module can rely on: those that it declares at its top level, and those of the modules that it imports.
+// Finds the codecs that a module can rely on: those that it declares at its top level, and those of the modules that it
+// imports.
 import type { Project, Type as TsType } from "typescript/unstable/sync";
 
 /** A call of `codec`. */
@@ -27,7 +28,8 @@ export type CodecOf = (type: TsType) => FoundCodec | undefined;
 /** Finds the codecs of the module at a path. */
 export function findCodecs({ checker, program }: Project, path: string): CodecOf {
   const codecs: (FoundCodec & { className: string | undefined; properties: string })[] = [];
-  // One class may have several types, such as the global URL and that of node:url. So types are compared by their names and properties.
+  // One class may have several types, such as the global URL and that of node:url. So types are compared by their names
+  // and properties.
   const propertiesOf = (type: TsType) =>
     checker
       .getPropertiesOfType(type)
@@ -40,16 +42,26 @@ export function findCodecs({ checker, program }: Project, path: string): CodecOf
     for (const statement of file?.statements ?? []) {
       const symbol = statement.moduleSpecifier && checker.getSymbolAtLocation(statement.moduleSpecifier as never);
       const imported = symbol?.valueDeclaration?.resolve() as Node | undefined;
-      if (imported?.fileName && !files.has(imported.fileName) && !/\.d\.[cm]?ts$/.test(imported.fileName)) files.set(imported.fileName, imported);
+      if (imported?.fileName && !files.has(imported.fileName) && !/\.d\.[cm]?ts$/.test(imported.fileName))
+        files.set(imported.fileName, imported);
 
-      for (const call of statement.declarationList?.declarations.map((one) => one.initializer) ?? [statement.expression]) {
+      for (const call of statement.declarationList?.declarations.map((one) => one.initializer) ?? [
+        statement.expression,
+      ]) {
         if (call?.arguments?.length !== 3 || (call.expression?.name ?? call.expression)?.text !== "codec") continue;
-        const [made, name] = [checker.getTypeAtLocation(call as never), checker.getTypeAtLocation(call.arguments[0] as never)];
-        const [type, wire] = made?.getSymbol()?.name === "Codec" && made.isTypeReference() ? checker.getTypeArguments(made) : [];
+        const [made, name] = [
+          checker.getTypeAtLocation(call as never),
+          checker.getTypeAtLocation(call.arguments[0] as never),
+        ];
+        const [type, wire] =
+          made?.getSymbol()?.name === "Codec" && made.isTypeReference() ? checker.getTypeArguments(made) : [];
         if (type && wire && name?.isStringLiteralType())
           codecs.push({ name: name.value, wire, className: type.getSymbol()?.name, properties: propertiesOf(type) });
       }
     }
   }
-  return (type) => codecs.find(({ className, properties }) => className === type.getSymbol()?.name && properties === propertiesOf(type));
+  return (type) =>
+    codecs.find(
+      ({ className, properties }) => className === type.getSymbol()?.name && properties === propertiesOf(type),
+    );
 }

@@ -19,7 +19,8 @@ interface Later {
 /** Loads the compiler, which is an optional peer. Returns a message if it is missing or has an unsupported version. */
 export async function loadCompiler(): Promise<Compiler | string> {
   const load = (name: string) => import(name).catch(() => undefined);
-  const native = (await load("typescript/sync")) ?? (await load("typescript/unstable/sync")); // The first is its name from 7.1 on.
+  // The first is its name from 7.1 on.
+  const native = (await load("typescript/sync")) ?? (await load("typescript/unstable/sync"));
   if (native) return nativeCompiler(native);
   const classic: (ClassicApi & { version: string }) | undefined = (await load("typescript"))?.default;
   if (classic && /^[56]\./.test(classic.version)) return classicCompiler(classic);
@@ -31,7 +32,8 @@ function nativeCompiler(ts: typeof import("typescript/unstable/sync")): Compiler
   const api = new ts.API({ cwd: process.cwd() });
   function open(path: string): Project | undefined {
     const opened = { openFiles: [path] };
-    const snapshot = "createSnapshot" in api ? (api as unknown as Later).createSnapshot(opened) : api.updateSnapshot(opened);
+    const snapshot =
+      "createSnapshot" in api ? (api as unknown as Later).createSnapshot(opened) : api.updateSnapshot(opened);
     return snapshot.getDefaultProjectForFile(path);
   }
   return { flags: ts, open, close: () => api.close() };

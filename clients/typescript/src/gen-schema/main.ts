@@ -20,7 +20,10 @@ flags:
   --beside                 write each schema beside the compiled file, so that workers can check their callers' stubs against it
 `;
 
-/** Runs the command and returns its exit code: 0, 2 for mistakes in the modules or on the command line, 3 when the file cannot be written or the compiler is missing. */
+/**
+ * Runs the command and returns its exit code: 0, 2 for mistakes in the modules or on the command line, 3 when the file
+ * cannot be written or the compiler is missing.
+ */
 async function run(args: string[]): Promise<number> {
   const options = {
     output: { type: "string", short: "o" },
@@ -40,7 +43,10 @@ async function run(args: string[]): Promise<number> {
     return 0;
   }
   if (positionals.length === 0 || (values.module !== undefined && positionals.length > 1)) {
-    return fail(2, `mobula-gen: name ${positionals.length === 0 ? "a module" : "exactly one module when you use -m"}\n\n${usage}`);
+    return fail(
+      2,
+      `mobula-gen: name ${positionals.length === 0 ? "a module" : "exactly one module when you use -m"}\n\n${usage}`,
+    );
   }
   const compiler = await loadCompiler();
   if (typeof compiler === "string") return fail(3, `${compiler}\n`);

@@ -55,10 +55,17 @@ export class Module {
   static open({ open, flags }: Compiler, path: string): Module | undefined {
     const project = open(path);
     const file = project?.program.getSourceFile(path);
-    return project && file ? new Module(path, project, file as unknown as { text: string; statements: readonly Node[] }, flags) : undefined;
+    return project && file
+      ? new Module(path, project, file as unknown as { text: string; statements: readonly Node[] }, flags)
+      : undefined;
   }
 
-  private constructor(path: string, project: Project, file: { text: string; statements: readonly Node[] }, flags: Flags) {
+  private constructor(
+    path: string,
+    project: Project,
+    file: { text: string; statements: readonly Node[] },
+    flags: Flags,
+  ) {
     this.#path = path;
     this.#text = file.text;
     this.#statements = file.statements;
@@ -80,7 +87,12 @@ export class Module {
       const name = label?.text ?? "";
       if (!label || !code || !/^(remote|actor)$/.test(this.#callee(call))) continue;
       if (!/^["'`]/.test(this.#source(label)) || !/^[\p{L}_$][\p{L}\p{N}_$]*$/u.test(name)) {
-        this.#problem(label, "the name of what is called is no plain text", "other languages find it by that", "write an identifier in quotes");
+        this.#problem(
+          label,
+          "the name of what is called is no plain text",
+          "other languages find it by that",
+          "write an identifier in quotes",
+        );
       } else if (kind === "ActorClass") {
         actors.push(this.#actor(name, declaration, code, options));
       } else if (kind?.startsWith("Remote")) {
@@ -91,7 +103,12 @@ export class Module {
     }
     if (functions.length + actors.length === 0) {
       const nothing = "no function or class is registered at its top level";
-      this.#problem(undefined, "the module has nothing to call", nothing, 'declare some, as in const square = mobula.remote("square", …)');
+      this.#problem(
+        undefined,
+        "the module has nothing to call",
+        nothing,
+        'declare some, as in const square = mobula.remote("square", …)',
+      );
     }
     const module = specifier ?? this.specifier();
     const name = module.replace(/^.*\//, "").replace(/\.\w+$/, "");
@@ -115,7 +132,11 @@ export class Module {
 
   /** Returns what workers import: the file that the compiler writes, from the working directory. */
   specifier(): string {
-    const { outDir, rootDir, noEmit } = this.#project.program.getCompilerOptions() as { outDir?: string; rootDir?: string; noEmit?: boolean };
+    const { outDir, rootDir, noEmit } = this.#project.program.getCompilerOptions() as {
+      outDir?: string;
+      rootDir?: string;
+      noEmit?: boolean;
+    };
     const root = dirname(this.#project.configFileName || this.#path);
     let file = this.#path;
     if (outDir) file = resolve(root, outDir, relative(resolve(root, rootDir ?? "."), file));
@@ -124,7 +145,9 @@ export class Module {
   }
 
   #problem(node: Node | undefined, what: string, why: string, fix: string): void {
-    const start = node ? node.pos + (/^(\s|\/\/.*\n|\/\*[\s\S]*?\*\/)*/.exec(this.#text.slice(node.pos)) as RegExpExecArray)[0].length : 0;
+    const start = node
+      ? node.pos + (/^(\s|\/\/.*\n|\/\*[\s\S]*?\*\/)*/.exec(this.#text.slice(node.pos)) as RegExpExecArray)[0].length
+      : 0;
     const near = relative(process.cwd(), this.#path);
     const line = this.#text.slice(0, start).split("\n").length;
     this.problems.push({ path: near.length < this.#path.length ? near : this.#path, line, what, why, fix });
@@ -140,7 +163,11 @@ export class Module {
     const { Call, Construct } = this.#flags.SignatureKind;
     const type = checker.getTypeAtLocation(code as never) as TsType;
     const signature = checker.getSignaturesOfType(type, Construct)[0];
-    const made = compact<Callable>({ name, id: name, parameters: signature && this.#parameters(name, name, signature, code) });
+    const made = compact<Callable>({
+      name,
+      id: name,
+      parameters: signature && this.#parameters(name, name, signature, code),
+    });
     const instance = signature && checker.getReturnTypeOfSignature(signature);
     const methods: Callable[] = [];
     for (const member of instance ? checker.getPropertiesOfType(instance) : []) {
@@ -149,11 +176,25 @@ export class Module {
       if (!method || !/^[\p{L}$][\p{L}\p{N}_$]*$/u.test(member.name)) continue; // private, or the state of the actor
       const node = (member.valueDeclaration?.resolve() ?? code) as unknown as Node;
       methods.push(
-        this.#callable(member.name, `${name}.${member.name}`, checker.getDocumentationCommentOfSymbol(member).trim(), method, node, undefined),
+        this.#callable(
+          member.name,
+          `${name}.${member.name}`,
+          checker.getDocumentationCommentOfSymbol(member).trim(),
+          method,
+          node,
+          undefined,
+        ),
       );
     }
     methods.sort((a, b) => (a.name < b.name ? -1 : 1));
-    return compact<Actor>({ name, id: name, doc: this.#doc(declaration), constructors: [made], methods, options: this.#options(options).texts });
+    return compact<Actor>({
+      name,
+      id: name,
+      doc: this.#doc(declaration),
+      constructors: [made],
+      methods,
+      options: this.#options(options).texts,
+    });
   }
 
   #callable(name: string, id: string, doc: string, signature: Signature, at: Node, given: Node | undefined): Callable {
@@ -171,13 +212,21 @@ export class Module {
       const variadic = node?.dotDotDotToken !== undefined;
       let type = checker.getTypeOfSymbol(symbol);
       if (variadic && type?.isTypeReference()) type = checker.getTypeArguments(type)[0];
-      const converted = this.#typed(node ?? at, `parameter ${symbol.name} of ${id}`, type, pascal(name) + pascal(symbol.name));
+      const converted = this.#typed(
+        node ?? at,
+        `parameter ${symbol.name} of ${id}`,
+        type,
+        pascal(name) + pascal(symbol.name),
+      );
       if (!converted) continue;
       const optional = variadic || node?.questionToken !== undefined || node?.initializer !== undefined || undefined;
       parameters.push(
         compact<Parameter>({
           name: symbol.name,
-          type: optional && converted.kind === "KIND_OPTIONAL" && converted.id === "undefined" ? (converted.element as Type) : converted,
+          type:
+            optional && converted.kind === "KIND_OPTIONAL" && converted.id === "undefined"
+              ? (converted.element as Type)
+              : converted,
           optional,
           variadic: variadic || undefined,
           default: this.#plain(node?.initializer),
@@ -188,7 +237,13 @@ export class Module {
   }
 
   /** Describes what a function returns: nothing, one value, several, or a stream. */
-  #results(id: string, name: string, type: TsType | undefined, at: Node, returns: number): { results: Parameter[]; stream: true | undefined } {
+  #results(
+    id: string,
+    name: string,
+    type: TsType | undefined,
+    at: Node,
+    returns: number,
+  ): { results: Parameter[]; stream: true | undefined } {
     const checker = this.#checker;
     const f = this.#flags.TypeFlags;
     const what = `the result of ${id}`;
@@ -205,7 +260,9 @@ export class Module {
     }
     if (returns > 1 && (checker.isTupleType(type) || checker.isArrayType(type)) && type.isTypeReference()) {
       const parts = checker.getTypeArguments(type);
-      const all = Array.from({ length: returns }, (_, i) => this.#typed(at, `result ${i + 1} of ${id}`, parts[i] ?? parts[0], `${name}${i + 1}`));
+      const all = Array.from({ length: returns }, (_, i) =>
+        this.#typed(at, `result ${i + 1} of ${id}`, parts[i] ?? parts[0], `${name}${i + 1}`),
+      );
       return { results: all.flatMap((t) => (t ? [{ type: t }] : [])), stream: undefined };
     }
     const converted = this.#typed(at, what, type, name);
@@ -242,7 +299,8 @@ export class Module {
       const name = property.name?.text ?? "";
       const value = property.initializer ? this.#source(property.initializer).replace(/(?<=\d)_/g, "") : "";
       if (name === "numReturns") returns = Number(value) || 1;
-      if (optionNames[name] && /^-?[\d.]+$/.test(value)) texts.push([optionNames[name], name.endsWith("Ms") ? `${value}ms` : value]);
+      if (optionNames[name] && /^-?[\d.]+$/.test(value))
+        texts.push([optionNames[name], name.endsWith("Ms") ? `${value}ms` : value]);
     }
     texts.sort();
     return { texts: texts.length > 0 ? Object.fromEntries(texts) : undefined, returns };

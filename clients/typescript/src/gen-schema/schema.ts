@@ -3,7 +3,10 @@
 export interface Type {
   readonly kind: `KIND_${string}`;
   readonly bits?: number;
-  /** For bytes, a map or an optional, the JavaScript form that a worker makes: "Buffer", "ArrayBuffer", "Map", "Record" or "undefined". */
+  /**
+   * For bytes, a map or an optional, the JavaScript form that a worker makes: "Buffer", "ArrayBuffer", "Map", "Record"
+   * or "undefined".
+   */
   readonly id?: string;
   readonly key?: Type;
   readonly element?: Type;
@@ -62,7 +65,10 @@ export interface Definition {
 
 export interface Schema {
   readonly language: "LANGUAGE_TYPESCRIPT";
-  /** Says that `x?: T | null` has an optional type, which it does not in schemas of earlier versions. Only workers of TypeScript read this key. */
+  /**
+   * Says that `x?: T | null` has an optional type, which it does not in schemas of earlier versions. Only workers of
+   * TypeScript read this key.
+   */
   readonly marksNull?: true;
   readonly module: string;
   readonly name: string;
@@ -73,6 +79,8 @@ export interface Schema {
 
 /** Returns an object without the entries that are undefined, empty lists and empty texts. */
 export function compact<T extends object>(value: { readonly [K in keyof T]: T[K] | undefined }): T {
-  const entries = Object.entries(value).filter(([, v]) => v !== undefined && v !== "" && !(Array.isArray(v) && v.length === 0));
+  const entries = Object.entries(value).filter(
+    ([, v]) => v !== undefined && v !== "" && !(Array.isArray(v) && v.length === 0),
+  );
   return Object.fromEntries(entries) as T;
 }

@@ -39,7 +39,14 @@ const TAG_FIX = 'such as kind: "circle", with one literal that no other case has
 
 const maps = new Set(["Map", "ReadonlyMap"]);
 /** What a function returns that gives its values one by one. */
-export const streams = new Set(["Generator", "AsyncGenerator", "IterableIterator", "AsyncIterableIterator", "IteratorObject", "AsyncIterable"]);
+export const streams = new Set([
+  "Generator",
+  "AsyncGenerator",
+  "IterableIterator",
+  "AsyncIterableIterator",
+  "IteratorObject",
+  "AsyncIterable",
+]);
 
 /** Converts the types of one module, and keeps the definitions of those that have a name. */
 export class Types {
@@ -75,7 +82,8 @@ export class Types {
     if (type.flags & f.BigIntLike) return { kind: "KIND_INT" };
     if (type.flags & (f.Null | f.Undefined | f.Void)) return { kind: "KIND_NIL" };
     if (type.flags & f.ESSymbolLike) throw new Refusal("symbols cannot be sent to other languages", "use text");
-    if (type.isTypeParameter()) throw new Refusal("callers in other languages cannot choose its type", "write the type");
+    if (type.isTypeParameter())
+      throw new Refusal("callers in other languages cannot choose its type", "write the type");
     return this.#object(type, name);
   }
 
@@ -100,11 +108,15 @@ export class Types {
     const isText = values.every((v) => typeof v === "string");
     if (isText || values.every((v) => Number.isSafeInteger(v))) {
       const alias = type.getAliasSymbol() ?? (type.flags & f.EnumLike ? type.getSymbol() : undefined);
-      const members = some.map((t, i) => (t.flags & f.EnumLike ? t.getSymbol()?.name : undefined) ?? word(String(values[i])));
+      const members = some.map(
+        (t, i) => (t.flags & f.EnumLike ? t.getSymbol()?.name : undefined) ?? word(String(values[i])),
+      );
       return wrap(this.#enum(alias, alias?.name ?? name, members, values as (string | number)[], isText));
     }
     if (some.length === 1) return wrap(this.convert(some[0] as TsType, name));
-    const elements = some.filter((t, i) => !(t.flags & f.BooleanLike) || some.findIndex((o) => o.flags & f.BooleanLike) === i);
+    const elements = some.filter(
+      (t, i) => !(t.flags & f.BooleanLike) || some.findIndex((o) => o.flags & f.BooleanLike) === i,
+    );
     if (elements.some((t) => this.#codecOf(t))) {
       throw new Refusal(
         "a value from another language does not say whether it needs a codec",
@@ -112,9 +124,11 @@ export class Types {
       );
     }
     const cases = elements.filter((t) => this.#isStructure(t));
-    if (cases.length < 2) return wrap({ kind: "KIND_UNION", elements: elements.map((t, i) => this.convert(t, `${name}${i + 1}`)) });
+    if (cases.length < 2)
+      return wrap({ kind: "KIND_UNION", elements: elements.map((t, i) => this.convert(t, `${name}${i + 1}`)) });
     const others = elements.filter((t) => !cases.includes(t)).map((t, i) => this.convert(t, `${name}${i + 1}`));
-    const alias = others.length > 0 ? undefined : (optional ? this.#checker.getNonNullableType(type) : type)?.getAliasSymbol();
+    const alias =
+      others.length > 0 ? undefined : (optional ? this.#checker.getNonNullableType(type) : type)?.getAliasSymbol();
     const union = this.#discriminated(cases, alias, alias?.name ?? name);
     return wrap(others.length > 0 ? { kind: "KIND_UNION", elements: [...others, union] } : union);
   }
@@ -131,22 +145,39 @@ export class Types {
     // The names are sorted, so that the choice does not depend on the order of the cases.
     const discriminator = [...(literals[0]?.keys() ?? [])].sort().find((property) => {
       const tags = literals.map((of) => of.get(property));
-      return !tags.includes(undefined) && new Set(tags).size === cases.length && new Set(tags.map((tag) => typeof tag)).size === 1;
+      return (
+        !tags.includes(undefined) &&
+        new Set(tags).size === cases.length &&
+        new Set(tags.map((tag) => typeof tag)).size === 1
+      );
     });
     if (discriminator === undefined) {
-      const refusal = new Refusal("nothing in a value says which of several structures it is", `give each a tag, ${TAG_FIX}`);
+      const refusal = new Refusal(
+        "nothing in a value says which of several structures it is",
+        `give each a tag, ${TAG_FIX}`,
+      );
       if (!cases.some((t) => isForeign(t.getAliasSymbol() ?? t.getSymbol()))) throw refusal;
       throw new Refusal(refusal.why, `wrap each in an object of your own with a tag, ${TAG_FIX}`, "", true);
     }
     const tags = literals.map((of) => of.get(discriminator));
     const type: Type =
-      typeof tags[0] === "string" ? { kind: "KIND_STRING" } : typeof tags[0] === "boolean" ? { kind: "KIND_BOOL" } : number("INT", 64);
+      typeof tags[0] === "string"
+        ? { kind: "KIND_STRING" }
+        : typeof tags[0] === "boolean"
+          ? { kind: "KIND_BOOL" }
+          : number("INT", 64);
     return this.#define(key, name, (id) => {
       const fields = cases.map((t, i): Field => {
         const tag = String(tags[i]);
         return { name: tag, type: this.#inside(t, id + word(tag).split("_").map(pascal).join(""), "") };
       });
-      return { doc: this.#doc(alias), form: "FORM_UNION", type, discriminator, fields: fields.sort((a, b) => (a.name < b.name ? -1 : 1)) };
+      return {
+        doc: this.#doc(alias),
+        form: "FORM_UNION",
+        type,
+        discriminator,
+        fields: fields.sort((a, b) => (a.name < b.name ? -1 : 1)),
+      };
     });
   }
 
@@ -165,16 +196,24 @@ export class Types {
   /** Reports whether values of a type are sent as maps of their properties. */
   #isStructure(type: TsType): boolean {
     const [checker, f] = [this.#checker, this.#flags.TypeFlags];
-    if (!(type.flags & (f.Object | f.Intersection)) || checker.isTupleType(type) || checker.isArrayType(type)) return false;
+    if (!(type.flags & (f.Object | f.Intersection)) || checker.isTupleType(type) || checker.isArrayType(type))
+      return false;
     const name = type.getSymbol()?.name ?? "";
-    if (Object.hasOwn(classes, name) || maps.has(name) || streams.has(name) || ["Ref", "Set", "ReadonlySet", "Promise"].includes(name)) return false;
+    if (
+      Object.hasOwn(classes, name) ||
+      maps.has(name) ||
+      streams.has(name) ||
+      ["Ref", "Set", "ReadonlySet", "Promise"].includes(name)
+    )
+      return false;
     if (type.getAliasSymbol()?.name === "Actor") return false;
     return checker.getPropertiesOfType(type).length > 0 || checker.getIndexInfosOfType(type).length === 0;
   }
 
   /** Describes a class that has a codec as the type that the codec sends. */
   #encoded({ name, wire }: FoundCodec): Type {
-    if (this.#codecOf(wire)) throw new Refusal(`the codec ${name} returns a class that has a codec itself`, "return plain data", "", true);
+    if (this.#codecOf(wire))
+      throw new Refusal(`the codec ${name} returns a class that has a codec itself`, "return plain data", "", true);
     const key = `codec ${name}`;
     return (
       this.#known.get(key) ??
@@ -202,7 +241,13 @@ export class Types {
     return declared;
   }
 
-  #enum(alias: Sym | undefined, name: string, members: readonly string[], values: readonly (string | number)[], isText: boolean): Type {
+  #enum(
+    alias: Sym | undefined,
+    name: string,
+    members: readonly string[],
+    values: readonly (string | number)[],
+    isText: boolean,
+  ): Type {
     const same = [...this.definitions.values()].find((d) => d.name === name && d.values?.length === values.length);
     const id = same?.id ?? this.#fresh(name);
     const listed = values
@@ -210,7 +255,10 @@ export class Types {
       .sort((a, b) => (isText ? (a.name < b.name ? -1 : 1) : Number(a.value) - Number(b.value))) // the compiler has them in an order of its own
       .map(({ name, value }) => (isText ? { name, text: value as string } : { name, number: String(value) }));
     const type = isText ? ({ kind: "KIND_STRING" } as const) : number("INT", 64);
-    this.definitions.set(id, compact<Definition>({ id, name: id, doc: this.#doc(alias), form: "FORM_ENUM", type, values: listed }));
+    this.definitions.set(
+      id,
+      compact<Definition>({ id, name: id, doc: this.#doc(alias), form: "FORM_ENUM", type, values: listed }),
+    );
     return { kind: "KIND_DECLARED", id };
   }
 
@@ -224,7 +272,12 @@ export class Types {
     }
     if (checker.isArrayType(type)) return { kind: "KIND_LIST", element: this.#inside(args()[0], name, "[]") };
     if (symbol && maps.has(symbol.name)) {
-      return { kind: "KIND_MAP", id: "Map", key: this.#inside(args()[0], `${name}Key`, "[key]"), element: this.#inside(args()[1], name, "[]") };
+      return {
+        kind: "KIND_MAP",
+        id: "Map",
+        key: this.#inside(args()[0], `${name}Key`, "[key]"),
+        element: this.#inside(args()[1], name, "[]"),
+      };
     }
     if (symbol?.name === "Ref") return { kind: "KIND_REF", element: this.#inside(args()[0], name, ".get()") };
     if (called === "Actor") return { kind: "KIND_HANDLE" };
@@ -234,7 +287,8 @@ export class Types {
       throw new Refusal("sets cannot be sent to other languages", "use an array");
     }
     if (symbol?.name === "Promise") throw new Refusal("a promise does not cross processes", "await it, or use a Ref");
-    if (symbol && streams.has(symbol.name)) throw new Refusal("a stream is the result of a function, and cannot be part of a value", "use an array");
+    if (symbol && streams.has(symbol.name))
+      throw new Refusal("a stream is the result of a function, and cannot be part of a value", "use an array");
     const { Call, Construct } = this.#flags.SignatureKind;
     if (checker.getSignaturesOfType(type, Call).length + checker.getSignaturesOfType(type, Construct).length > 0) {
       throw new Refusal("functions do not cross processes", "send the function's name instead");
@@ -246,7 +300,10 @@ export class Types {
     }
   }
 
-  /** Returns the refusal of a structure with a fix that the user can follow. That depends on who has declared the structure. */
+  /**
+   * Returns the refusal of a structure with a fix that the user can follow. That depends on who has declared the
+   * structure.
+   */
   #advise(refusal: Refusal, type: TsType, called: string): Refusal {
     const { Class, Interface, Variable } = this.#flags.SymbolFlags;
     const flags = type.getSymbol()?.flags ?? 0;
@@ -259,7 +316,8 @@ export class Types {
         true,
       );
     }
-    // A type such as Readonly<Order> or Record<string, Order> belongs to the compiler, but its properties are the user's.
+    // A type such as Readonly<Order> or Record<string, Order> belongs to the compiler, but its properties are the
+    // user's.
     const property = this.#checker.getPropertiesOfType(type).find(({ name }) => refusal.path.split(/[.[]/)[1] === name);
     if (!property || refusal.settled) return refusal;
     if (!isForeign(property)) return new Refusal(refusal.why, refusal.fix, refusal.path, true);
@@ -276,17 +334,27 @@ export class Types {
     const properties = checker.getPropertiesOfType(type);
     const index = checker.getIndexInfosOfType(type)[0];
     if (index && properties.length === 0) {
-      return { kind: "KIND_MAP", id: "Record", key: this.convert(index.keyType, name), element: this.#inside(index.valueType, name, "[]") };
+      return {
+        kind: "KIND_MAP",
+        id: "Record",
+        key: this.convert(index.keyType, name),
+        element: this.#inside(index.valueType, name, "[]"),
+      };
     }
-    return this.#define(type.id, /^[A-Z_a-z]\w*$/.test(called) && called !== "__type" && called !== "__object" ? called : name, (id) => {
-      const fields = properties.map((p): Field => {
-        const optional = (p.flags & this.#flags.SymbolFlags.Optional) !== 0;
-        const held = this.#inside(checker.getTypeOfSymbol(p), `${id}${pascal(p.name)}`, `.${p.name}`);
-        const given = optional && held.kind === "KIND_OPTIONAL" && held.id === "undefined" ? (held.element as Type) : held;
-        return compact<Field>({ name: p.name, type: given, optional: optional || undefined, doc: this.#doc(p) });
-      });
-      return { doc: this.#doc(type.getAliasSymbol() ?? type.getSymbol()), form: "FORM_STRUCTURE", fields };
-    });
+    return this.#define(
+      type.id,
+      /^[A-Z_a-z]\w*$/.test(called) && called !== "__type" && called !== "__object" ? called : name,
+      (id) => {
+        const fields = properties.map((p): Field => {
+          const optional = (p.flags & this.#flags.SymbolFlags.Optional) !== 0;
+          const held = this.#inside(checker.getTypeOfSymbol(p), `${id}${pascal(p.name)}`, `.${p.name}`);
+          const given =
+            optional && held.kind === "KIND_OPTIONAL" && held.id === "undefined" ? (held.element as Type) : held;
+          return compact<Field>({ name: p.name, type: given, optional: optional || undefined, doc: this.#doc(p) });
+        });
+        return { doc: this.#doc(type.getAliasSymbol() ?? type.getSymbol()), form: "FORM_STRUCTURE", fields };
+      },
+    );
   }
 
   #doc(symbol: Sym | undefined): string {
@@ -301,7 +369,10 @@ export class Types {
   }
 }
 
-/** Reports whether a declaration belongs to another package, or to the compiler's library, so that the user cannot change it. */
+/**
+ * Reports whether a declaration belongs to another package, or to the compiler's library, so that the user cannot
+ * change it.
+ */
 function isForeign(symbol: Sym | undefined): boolean {
   return symbol?.declarations.some(({ path }) => /[/]node_modules[/]|[/]lib\.[\w.]+\.d\.ts$/.test(path)) ?? false;
 }

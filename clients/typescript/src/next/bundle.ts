@@ -2,20 +2,31 @@ import { resolve, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
 
 /** A bundled CommonJS module of the application may call `require`, which an ES module lacks. */
-const REQUIRE = 'import { createRequire as __mobulaCreateRequire } from "node:module"; const require = __mobulaCreateRequire(import.meta.url);';
+const REQUIRE =
+  'import { createRequire as __mobulaCreateRequire } from "node:module"; const require = __mobulaCreateRequire(import.meta.url);';
 const RESOLVING = Symbol("resolving");
 
-/** Leaves installed packages to Node.js, because they may have native code. Aliases and the packages of a workspace are bundled. */
+/**
+ * Leaves installed packages to Node.js, because they may have native code. Aliases and the packages of a workspace are
+ * bundled.
+ */
 const installedPackages: Plugin = {
   name: "installed-packages",
   setup(plugin) {
     // A definition is a side effect, so the module is kept even if its package declares that it has none.
-    plugin.onResolve({ filter: /^\// }, ({ path, importer }) => (importer === "<stdin>" ? { path, sideEffects: true } : undefined));
+    plugin.onResolve({ filter: /^\// }, ({ path, importer }) =>
+      importer === "<stdin>" ? { path, sideEffects: true } : undefined,
+    );
     // Next.js provides this marker itself, and the package of that name throws outside Next.js.
     plugin.onResolve({ filter: /^server-only$/ }, ({ path }) => ({ path, namespace: "empty" }));
     plugin.onLoad({ filter: /./, namespace: "empty" }, () => ({ contents: "" }));
-    // Next.js has no map of exports, so Node.js needs the extension. An unused import is dropped, because a standalone build lacks these files.
-    plugin.onResolve({ filter: /^next\/[\w-]+$/ }, ({ path }) => ({ path: `${path}.js`, external: true, sideEffects: false }));
+    // Next.js has no map of exports, so Node.js needs the extension. An unused import is dropped, because a standalone
+    // build lacks these files.
+    plugin.onResolve({ filter: /^next\/[\w-]+$/ }, ({ path }) => ({
+      path: `${path}.js`,
+      external: true,
+      sideEffects: false,
+    }));
     plugin.onResolve({ filter: /^[^./]/ }, async ({ path, kind, importer, resolveDir, pluginData }) => {
       if (pluginData === RESOLVING) return undefined;
       const found = await plugin.resolve(path, { kind, importer, resolveDir, pluginData: RESOLVING });
@@ -25,8 +36,8 @@ const installedPackages: Plugin = {
 };
 
 /**
- * Compiles a module and the application's modules that it imports into one ES module. The result has no exports, so that handlers and components that no
- * task uses are left out. `inputs` are the files that were read.
+ * Compiles a module and the application's modules that it imports into one ES module. The result has no exports, so
+ * that handlers and components that no task uses are left out. `inputs` are the files that were read.
  */
 export async function bundle(file: string, root: string): Promise<{ code: string; inputs: string[] }> {
   const { outputFiles, metafile } = await build({

@@ -43,7 +43,10 @@ function __mobulaBound() { return __mobulaBind(${JSON.stringify(module)}); }
 `;
 }
 
-/** Makes the imported names `remote`, `actor` and `setup` refer to the functions of `__mobulaBound()`. A module that uses none of them stays unchanged. */
+/**
+ * Makes the imported names `remote`, `actor` and `setup` refer to the functions of `__mobulaBound()`. A module that
+ * uses none of them stays unchanged.
+ */
 export function rebindImports(source: string): string {
   return source.replace(IMPORT, (statement: string, namespace: string | undefined, list: string | undefined) => {
     const lineBreaks = statement.replace(/[^\n]/g, "");

@@ -18,8 +18,16 @@ export interface WorkerModule {
   readonly code: string;
 }
 
-/** Writes the file for workers, and returns versions of `remote`, `actor` and `setup` whose definitions belong to that file. */
-export function bind({ root, distDir, name, code }: WorkerModule): Record<"remote" | "actor" | "setup", (...args: never[]) => unknown> {
+/**
+ * Writes the file for workers, and returns versions of `remote`, `actor` and `setup` whose definitions belong to that
+ * file.
+ */
+export function bind({
+  root,
+  distDir,
+  name,
+  code,
+}: WorkerModule): Record<"remote" | "actor" | "setup", (...args: never[]) => unknown> {
   const file = join(existsSync(distDir) ? process.cwd() : root, distDir, "mobula", name);
   if (!existsSync(file)) write(file, code);
   return {

@@ -26,12 +26,14 @@ export interface ReplayOptions {
   readonly setup?: ConfiguredSetup;
 }
 
-let finder: Finder | undefined; // It is kept, because a second import of a module that is paused at `init` would never finish.
+// It is kept, because a second import of a module that is paused at `init` would never finish.
+let finder: Finder | undefined;
 
 /**
- * Runs a failed task again in this process, where a debugger can stop it. Workers save failed tasks if MOBULA_SAVE_FAILED_TASKS names a directory, and
- * the `hint` of the task's error then names the file. It resolves to the function's result, or to the items of a generator, and rejects with what the
- * function throws. If the file is damaged or the function has other parameters, it rejects with INVALID_ARGUMENT.
+ * Runs a failed task again in this process, where a debugger can stop it. Workers save failed tasks if
+ * MOBULA_SAVE_FAILED_TASKS names a directory, and the `hint` of the task's error then names the file. It resolves to
+ * the function's result, or to the items of a generator, and rejects with what the function throws. If the file is
+ * damaged or the function has other parameters, it rejects with INVALID_ARGUMENT.
  */
 export async function replay(path: string | URL, options: ReplayOptions = {}): Promise<unknown> {
   checkSetup(options.setup);
@@ -59,10 +61,17 @@ async function find(fullName: string): Promise<AnyFunction> {
   if (registered) return registered;
   if (file === programFile()) {
     const hint = "call replay() after remote(), or pass the option `function`";
-    throw new MobulaError("NOT_FOUND", `this program has not registered ${fullName}`, { execution: "not executed", hint });
+    throw new MobulaError("NOT_FOUND", `this program has not registered ${fullName}`, {
+      execution: "not executed",
+      hint,
+    });
   }
   const finding = await import("../worker/find.js"); // only workers need it otherwise
-  finder ??= new finding.Finder((specifier) => import(/* webpackIgnore: true */ /* @vite-ignore */ locate(specifier)), "", new Map());
+  finder ??= new finding.Finder(
+    (specifier) => import(/* webpackIgnore: true */ /* @vite-ignore */ locate(specifier)),
+    "",
+    new Map(),
+  );
   return finder.find(fullName);
 }
 
@@ -95,7 +104,12 @@ function taskOf({ task, attempt, function: name }: SavedTask): Running {
 
 /** Runs a generator to its end, and returns its items. It returns any other value unchanged. */
 async function collect(value: unknown): Promise<unknown> {
-  if (typeof value !== "object" || !value || !(Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value))) return value;
+  if (
+    typeof value !== "object" ||
+    !value ||
+    !(Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value))
+  )
+    return value;
   const items: unknown[] = [];
   for await (const item of value as AsyncIterable<unknown>) items.push(item);
   return items;

@@ -28,8 +28,8 @@ const CODES_OF_OTHER_WORK: readonly ErrorCode[] = [
 ];
 
 /**
- * Saves a function task that has failed by itself, if the environment requests that. It returns the hint for the task's error, which names the file or
- * says why there is none. It never rejects.
+ * Saves a function task that has failed by itself, if the environment requests that. It returns the hint for the task's
+ * error, which names the file or says why there is none. It never rejects.
  */
 export async function saveForReplay(worker: Worker, call: Call, thrown: unknown): Promise<string> {
   const directory = process.env.MOBULA_SAVE_FAILED_TASKS;
@@ -47,8 +47,13 @@ export async function saveForReplay(worker: Worker, call: Call, thrown: unknown)
 }
 
 /** Reads the bytes that arrived again, because the function may have changed its decoded arguments. */
-async function taskOf({ session, finder, contracts }: Worker, { execute, template: { name } }: Call, error: string): Promise<SavedTask> {
-  checkSize(execute.resolved.reduce((sum, { value }) => sum + (decodeValue(value).block?.size ?? 0), 0)); // before the values are copied
+async function taskOf(
+  { session, finder, contracts }: Worker,
+  { execute, template: { name } }: Call,
+  error: string,
+): Promise<SavedTask> {
+  // before the values are copied
+  checkSize(execute.resolved.reduce((sum, { value }) => sum + (decodeValue(value).block?.size ?? 0), 0));
   const values = [await session.read(execute.args)];
   for (const resolved of execute.resolved) await readResolved(session, resolved, (packed) => values.push(packed));
   const hex = (id: Uint8Array) => Buffer.from(id).toString("hex");

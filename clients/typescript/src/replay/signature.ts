@@ -20,7 +20,10 @@ export function signatureOf(code: AnyFunction): string {
   return `(${names.join(", ")})`;
 }
 
-/** Reports whether two signatures have equally many parameters, none of which has moved. Names may differ, because bundlers change them. */
+/**
+ * Reports whether two signatures have equally many parameters, none of which has moved. Names may differ, because
+ * bundlers change them.
+ */
 export function isCompatible(saved: string, current: string): boolean {
   const [before = [], now = []] = [saved, current].map((signature): string[] => signature.match(/[^(), ]+/g) ?? []);
   const stays = (name: string, i: number) => name === PATTERN || [-1, i].includes(before.indexOf(name));

@@ -33,13 +33,19 @@ export interface SavedTask {
   readonly schema: string;
 }
 
-/** Returns the variable that makes a job's workers save failed tasks. A worker's directory may be temporary, so a local driver resolves the path. */
+/**
+ * Returns the variable that makes a job's workers save failed tasks. A worker's directory may be temporary, so a local
+ * driver resolves the path.
+ */
 export function saveVariables(isLocal: boolean): Record<string, string> {
   const directory = process.env.MOBULA_SAVE_FAILED_TASKS;
   return directory ? { MOBULA_SAVE_FAILED_TASKS: isLocal ? resolve(directory) : directory } : {};
 }
 
-/** Writes a task to its job's first free file, and returns the path. If an earlier attempt has a file, it returns that path instead. */
+/**
+ * Writes a task to its job's first free file, and returns the path. If an earlier attempt has a file, it returns that
+ * path instead.
+ */
 export function writeTask(directory: string, saved: SavedTask): string {
   const { start, body } = encode(saved);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
@@ -61,7 +67,10 @@ function encode(saved: SavedTask): { start: Uint8Array; body: Uint8Array[] } {
   start[start.write(MAGIC)] = VERSION;
   start.writeBigUInt64LE(BigInt(BODY_AT + size), SIZE_AT);
   start.write(saved.task, TASK_AT, "hex");
-  const body = parts.flatMap(({ at, data }, i) => [data, new Uint8Array((parts[i + 1]?.at ?? size) - at - data.length)]);
+  const body = parts.flatMap(({ at, data }, i) => [
+    data,
+    new Uint8Array((parts[i + 1]?.at ?? size) - at - data.length),
+  ]);
   return { start, body };
 }
 
@@ -117,7 +126,8 @@ export function readTask(path: string | URL): SavedTask {
   if (!MAGIC.startsWith(data.toString("latin1", 0, MAGIC.length))) throw refuse("is not a saved task");
   if (data.length < BODY_AT) throw refuse("is truncated");
   const [version, size, body] = [data[MAGIC.length], data.readBigUInt64LE(SIZE_AT), data.subarray(BODY_AT)];
-  if (version !== VERSION) throw refuse(`has format ${version}, but this version of Mobula reads only format ${VERSION}`);
+  if (version !== VERSION)
+    throw refuse(`has format ${version}, but this version of Mobula reads only format ${VERSION}`);
   if (data.length < size) throw refuse(`is truncated: it has ${data.length} of ${size} bytes`);
   const sum = checksum([data.subarray(0, CHECKSUM_AT), body]);
   if (!sum.equals(data.subarray(CHECKSUM_AT, BODY_AT))) throw refuse("is corrupt: its checksum does not match");
@@ -130,15 +140,20 @@ export function readTask(path: string | URL): SavedTask {
 
 function decode(body: Uint8Array): SavedTask {
   const whole = open(body);
-  const description = JSON.parse(Buffer.from(whole.meta).toString()) as Omit<SavedTask, "values"> & { values: { buffers: number }[] };
+  const description = JSON.parse(Buffer.from(whole.meta).toString()) as Omit<SavedTask, "values"> & {
+    values: { buffers: number }[];
+  };
   const { positions = [], keywords = [], schema = "" } = description;
   let at = 0;
   const values = description.values.map((value) => {
     // Each buffer is copied, because a function may use the whole ArrayBuffer of an argument.
-    const [meta = new Uint8Array(), ...buffers] = whole.buffers.slice(at, at + 1 + value.buffers).map((part) => new Uint8Array(part));
+    const [meta = new Uint8Array(), ...buffers] = whole.buffers
+      .slice(at, at + 1 + value.buffers)
+      .map((part) => new Uint8Array(part));
     at += 1 + value.buffers;
     return { meta, buffers, refs: [] };
   });
-  if (at !== whole.buffers.length || values.length <= positions.length) throw new Error("its values do not match its description");
+  if (at !== whole.buffers.length || values.length <= positions.length)
+    throw new Error("its values do not match its description");
   return { ...description, positions, keywords, schema, values };
 }

@@ -5,11 +5,16 @@ import { errorFields, Parts, writeJavaScript } from "./javascript-write.js";
 import { unpack } from "./read.js";
 import type { Packed } from "./write.js";
 
-export const FIELDS_BYTES = 8 << 10; // for one error: the 32 errors of a chain must fit a frame together with their messages
+// for one error: the 32 errors of a chain must fit a frame together with their messages
+export const FIELDS_BYTES = 8 << 10;
 
-/** Packs the fields of what was thrown, after those of `first`; undefined if there are none. Fields that are too large or cannot be sent are left out. */
+/**
+ * Packs the fields of what was thrown, after those of `first`; undefined if there are none. Fields that are too large
+ * or cannot be sent are left out.
+ */
 export function packErrorFields(thrown: unknown, first: object = {}): Packed | undefined {
-  if (typeof thrown !== "object" || thrown === null || Array.isArray(thrown) || ArrayBuffer.isView(thrown)) return undefined;
+  if (typeof thrown !== "object" || thrown === null || Array.isArray(thrown) || ArrayBuffer.isView(thrown))
+    return undefined;
   let fields = {};
   let packed: Packed | undefined;
   for (const name of [...Object.keys(first), ...errorFields(thrown)]) {
@@ -29,6 +34,9 @@ export function packErrorFields(thrown: unknown, first: object = {}): Packed | u
 /** Gives an error the fields that `packErrorFields` has packed. It ignores the payloads of other languages. */
 export function restoreErrorFields(error: Error, payload: Pick<Packed, "meta" | "buffers">): void {
   if (!javascriptForm(payload.buffers)) return;
-  const fields = unpack({ meta: payload.meta, buffers: payload.buffers.map((b) => new Uint8Array(b)), refs: [] }, () => null);
+  const fields = unpack(
+    { meta: payload.meta, buffers: payload.buffers.map((b) => new Uint8Array(b)), refs: [] },
+    () => null,
+  );
   Object.defineProperties(error, Object.getOwnPropertyDescriptors(fields));
 }

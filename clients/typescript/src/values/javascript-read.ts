@@ -65,7 +65,8 @@ class Reader {
       case Tag.UTF16:
         return this.#text("utf16le");
     }
-    if (++this.#depth > DEPTH + 3) throw new Error(`it is nested deeper than ${DEPTH} levels`); // a view adds itself, its ArrayBuffer and a number
+    // a view adds itself, its ArrayBuffer and a number
+    if (++this.#depth > DEPTH + 3) throw new Error(`it is nested deeper than ${DEPTH} levels`);
     const value = this.#composite(tag);
     this.#depth--;
     return value;
@@ -128,7 +129,10 @@ class Reader {
       case Tag.VIEW:
         return view(this.#string(), this.#item() as ArrayBuffer, this.#number(), this.#number());
       case Tag.REF:
-        return this.#make({ id: this.#value.refs[this.#number()] ?? fail("a ref is missing"), className: this.#item() as string | undefined });
+        return this.#make({
+          id: this.#value.refs[this.#number()] ?? fail("a ref is missing"),
+          className: this.#item() as string | undefined,
+        });
       case Tag.DURATION:
         return new Duration(this.#item() as bigint);
       case Tag.COMPLEX:
@@ -153,7 +157,9 @@ class Reader {
     const type = ERROR_CLASSES.get(className);
     const [name, message, stack] = [this.#string(), this.#string(), this.#item()];
     const error = this.#add<Error>(
-      type ? Reflect.construct(Error, [message], type) : (registeredError(className, name, message) ?? new RemoteError(name, message)),
+      type
+        ? Reflect.construct(Error, [message], type)
+        : (registeredError(className, name, message) ?? new RemoteError(name, message)),
     );
     error.stack = stack as string;
     return this.#properties(this.#properties(error, false));
@@ -205,7 +211,9 @@ class Reader {
 
   #bytes(): Uint8Array {
     const head = this.#uvarint();
-    return head % 2 === 0 ? new Uint8Array(this.#form.subarray(this.#skip(head / 2), this.#at)) : this.#buffer((head - 1) / 2);
+    return head % 2 === 0
+      ? new Uint8Array(this.#form.subarray(this.#skip(head / 2), this.#at))
+      : this.#buffer((head - 1) / 2);
   }
 
   #buffer(number: number): Uint8Array {
@@ -247,7 +255,9 @@ function view(kind: string, memory: ArrayBufferLike, offset: number, size: numbe
   if (!(memory instanceof ArrayBuffer || memory instanceof SharedArrayBuffer)) fail("a view has no ArrayBuffer");
   if (kind === "Buffer") return Buffer.from(memory, offset, size);
   const type = VIEWS.test(kind) ? (Reflect.get(globalThis, kind) as ViewClass | undefined) : undefined;
-  return type ? new type(memory, offset, size / (type.BYTES_PER_ELEMENT ?? 1)) : fail(`this version of Node.js has no ${kind}`);
+  return type
+    ? new type(memory, offset, size / (type.BYTES_PER_ELEMENT ?? 1))
+    : fail(`this version of Node.js has no ${kind}`);
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {

@@ -24,7 +24,9 @@ export class Parts {
     try {
       if (!this.#encoded.has(value)) this.#encoded.set(value, codec.encode(value));
     } catch (cause) {
-      throw Object.assign(refusal(path, `a ${codec.className}`, `its codec has failed: ${(cause as Error)?.message}`), { cause });
+      throw Object.assign(refusal(path, `a ${codec.className}`, `its codec has failed: ${(cause as Error)?.message}`), {
+        cause,
+      });
     }
     return this.#encoded.get(value);
   }
@@ -51,7 +53,10 @@ export class Parts {
   }
 }
 
-/** Returns the JavaScript form of a value. It throws a MobulaError with code BAD_VALUE for functions, symbols and instances of classes without a codec. */
+/**
+ * Returns the JavaScript form of a value. It throws a MobulaError with code BAD_VALUE for functions, symbols and
+ * instances of classes without a codec.
+ */
 export function writeJavaScript(value: unknown, parts: Parts, names: Names, root: string): Uint8Array {
   const writer = new Writer(parts, names, root, new Set());
   const form = writer.whole(value);
@@ -60,7 +65,10 @@ export function writeJavaScript(value: unknown, parts: Parts, names: Names, root
   return shared.size === 0 ? form : new Writer(parts, names, root, shared).whole(value);
 }
 
-/** Returns the names of the fields that an error has in addition to those of every error. A DOMException inherits its `code`. */
+/**
+ * Returns the names of the fields that an error has in addition to those of every error. A DOMException inherits its
+ * `code`.
+ */
 export function errorFields(error: object): string[] {
   const names = new Set(Object.keys(error));
   if ("code" in error) names.add("code");
@@ -91,7 +99,10 @@ class Writer {
     return this.#out.take();
   }
 
-  /** Returns the ArrayBuffers that several items use, and that one of them covers. To share these adds no bytes to the value. */
+  /**
+   * Returns the ArrayBuffers that several items use, and that one of them covers. To share these adds no bytes to the
+   * value.
+   */
   sharedMemory(): Set<ArrayBufferLike> {
     const shared = new Set<ArrayBufferLike>();
     for (const [memory, { users, isWhole }] of this.#memory) if (users > 1 && isWhole) shared.add(memory);
@@ -136,7 +147,8 @@ class Writer {
     if (seen !== undefined) return this.#tagged(Tag.SEEN, seen);
     this.#seen.set(value, this.#seen.size);
     const named = this.#names(value);
-    if (named) return this.#tagged(Tag.REF, this.#parts.numberOf(value) ?? this.#parts.addRef(value, named.id), named.className);
+    if (named)
+      return this.#tagged(Tag.REF, this.#parts.numberOf(value) ?? this.#parts.addRef(value, named.id), named.className);
     const codec = codecOf(value);
     if (codec) return this.#instance(value, codec);
     if (!this.#container(value) && !this.#leaf(value)) throw refusalOfInstance(this.#path, value);
@@ -226,7 +238,13 @@ class Writer {
     const name = String(error.name);
     const builtIn = !(error instanceof RemoteError) && ERROR_CLASSES.has(name) ? name : undefined;
     const className = error.constructor === ERROR_CLASSES.get(name) ? builtIn : (registeredName(error) ?? builtIn);
-    this.#tagged(Tag.ERROR, className, name, String(error.message), typeof error.stack === "string" ? error.stack : undefined);
+    this.#tagged(
+      Tag.ERROR,
+      className,
+      name,
+      String(error.message),
+      typeof error.stack === "string" ? error.stack : undefined,
+    );
     const hidden = ["cause", "errors"].filter((key) => Object.hasOwn(error, key));
     for (const keys of [hidden, errorFields(error)]) {
       for (const key of keys) this.#optionalProperty(error, key);
@@ -234,7 +252,10 @@ class Writer {
     }
   }
 
-  /** Writes a property, or nothing if it cannot be sent. Errors often refer to sockets and callbacks, and those must not prevent the report. */
+  /**
+   * Writes a property, or nothing if it cannot be sent. Errors often refer to sockets and callbacks, and those must not
+   * prevent the report.
+   */
   #optionalProperty(object: object, key: string): void {
     const [length, depth, seen, keys] = [this.#out.length, this.#path.length, this.#seen.size, this.#keys.size];
     try {
@@ -263,7 +284,8 @@ class Writer {
 
   /** Writes twice the length and then the bytes, or twice the number of a buffer plus one. */
   #bytes(source: object | string, data: Uint8Array): void {
-    if (data.length >= BUFFER_BYTES) return this.#uvarint(2 * (this.#parts.numberOf(source) ?? this.#parts.addBuffer(source, data)) + 1);
+    if (data.length >= BUFFER_BYTES)
+      return this.#uvarint(2 * (this.#parts.numberOf(source) ?? this.#parts.addBuffer(source, data)) + 1);
     this.#uvarint(2 * data.length);
     this.#out.raw(data);
   }
@@ -275,7 +297,8 @@ class Writer {
     }
     this.#out.byte(Tag.TEXT);
     const length = Buffer.byteLength(value);
-    if (length >= BUFFER_BYTES) return this.#uvarint(2 * (this.#parts.numberOf(value) ?? this.#parts.addBuffer(value, Buffer.from(value))) + 1);
+    if (length >= BUFFER_BYTES)
+      return this.#uvarint(2 * (this.#parts.numberOf(value) ?? this.#parts.addBuffer(value, Buffer.from(value))) + 1);
     this.#uvarint(2 * length);
     const at = this.#out.grow(length);
     this.#out.data.write(value, at, "utf8");

@@ -1,7 +1,11 @@
-// The JavaScript form of a value keeps what the portable form loses, such as the order of keys, bigints and shared references. It travels in a buffer that
-// the metadata does not mention, so other languages ignore it. See docs/internals/values.md, "The JavaScript form".
+// The JavaScript form of a value keeps what the portable form loses, such as the order of keys, bigints and shared
+// references. It travels in a buffer that the metadata does not mention, so other languages ignore it. See
+// docs/internals/values.md, "The JavaScript form".
 
-/** The last buffer of a value whose buffer before it is the JavaScript form. No writer puts so few bytes into a buffer that its metadata mentions. */
+/**
+ * The last buffer of a value whose buffer before it is the JavaScript form. No writer puts so few bytes into a buffer
+ * that its metadata mentions.
+ */
 export const MARKER: Uint8Array = Buffer.from("MOBULAJS");
 
 /** The extension that is the whole metadata of a value without a portable form. Its payload says why. */
@@ -50,7 +54,10 @@ export const Tag = {
 
 /** The classes of errors that keep their class. Any other error is read as a RemoteError with its name. */
 export const ERROR_CLASSES: ReadonlyMap<string, ErrorConstructor | AggregateErrorConstructor> = new Map(
-  [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError].map((type) => [type.name, type]),
+  [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError].map((type) => [
+    type.name,
+    type,
+  ]),
 );
 
 /** Returns the JavaScript form among the buffers of a value; undefined if it has none. */

@@ -38,7 +38,9 @@ export class Output {
 
 /** Returns the error for an item that cannot be sent. */
 export function refusal(path: Path, what: string, hint: string): MobulaError {
-  return new MobulaError("BAD_VALUE", `${describe(path)} is ${what}, which cannot be sent: ${hint}`, { execution: "not executed" });
+  return new MobulaError("BAD_VALUE", `${describe(path)} is ${what}, which cannot be sent: ${hint}`, {
+    execution: "not executed",
+  });
 }
 
 /** Puts a path into words: value.users[3].name. */
@@ -60,9 +62,15 @@ export function refusalOfInstance(path: Path, value: object): MobulaError {
   const name = value.constructor?.name;
   if (value instanceof Promise) return refusal(path, "a Promise", "await it, or send a Ref");
   if (isSet(value)) return refusal(path, `a ${name}`, "other languages have no sets, so send an array");
-  if (value instanceof WeakMap || value instanceof WeakSet) return refusal(path, `a ${name}`, "its contents cannot be listed, so use a Map or a Set");
+  if (value instanceof WeakMap || value instanceof WeakSet)
+    return refusal(path, `a ${name}`, "its contents cannot be listed, so use a Map or a Set");
   if (Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value))
     return refusal(path, "an iterator", "send its items in an array");
-  if (!name || name === "Object") return refusal(path, "an object with a prototype of its own", "send a plain object with its properties");
-  return refusal(path, `a ${name}`, `declare a codec for its class with mobula.codec("${name}", ${name}, { encode, decode }), or send plain data`);
+  if (!name || name === "Object")
+    return refusal(path, "an object with a prototype of its own", "send a plain object with its properties");
+  return refusal(
+    path,
+    `a ${name}`,
+    `declare a codec for its class with mobula.codec("${name}", ${name}, { encode, decode }), or send plain data`,
+  );
 }

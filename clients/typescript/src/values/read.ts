@@ -7,15 +7,18 @@ import type { Named, Packed } from "./write.js";
 /**
  * Reads a value. `make` gives the program's object for a ref or an actor handle.
  *
- * What is read owns its memory or shares that of the parts, which must not change any more. It throws a MobulaError with code BAD_VALUE for what is
- * malformed, and for what only Python can read.
+ * What is read owns its memory or shares that of the parts, which must not change any more. It throws a MobulaError
+ * with code BAD_VALUE for what is malformed, and for what only Python can read.
  */
 export function unpack(value: Packed, make: (named: Named) => unknown): unknown {
   const form = javascriptForm(value.buffers);
   return form ? readJavaScript(form, value, make) : unpackPortable(value, make);
 }
 
-/** Is like `unpack`, but reads the portable form even if the value has a JavaScript form. Declared types are converted from the portable form. */
+/**
+ * Is like `unpack`, but reads the portable form even if the value has a JavaScript form. Declared types are converted
+ * from the portable form.
+ */
 export function unpackPortable(value: Packed, make: (named: Named) => unknown): unknown {
   return new Reader(value, make).whole();
 }
@@ -185,15 +188,20 @@ class Reader {
         return new RemoteError("Error", text(payload));
       case 11: {
         const [name, data] = this.#tuple(payload, 2);
-        if (typeof name !== "string" || !(data instanceof Uint8Array)) throw malformed("a protobuf message has other parts than a name and bytes");
+        if (typeof name !== "string" || !(data instanceof Uint8Array))
+          throw malformed("a protobuf message has other parts than a name and bytes");
         return new ProtobufMessage(name, data);
       }
       case 12: {
         const [name] = this.#tuple(payload, 3);
         if (typeof name !== "string") throw malformed("a Python object has no name");
-        throw new MobulaError("BAD_VALUE", `the value holds a Python object of type ${name}, which only Python can read`, {
-          hint: "have the Python code return plain data, or give its task or put the option portable=True",
-        });
+        throw new MobulaError(
+          "BAD_VALUE",
+          `the value holds a Python object of type ${name}, which only Python can read`,
+          {
+            hint: "have the Python code return plain data, or give its task or put the option portable=True",
+          },
+        );
       }
       case NOT_PORTABLE:
         throw new MobulaError("BAD_VALUE", text(payload));
@@ -237,7 +245,8 @@ class Reader {
       let n = 0;
       for (let factor = 1; ; factor *= 0x80) {
         const byte = payload[at++];
-        if (byte === undefined || (byte === 0 && factor > 1)) throw malformed("a dimension of an array is not in its shortest form");
+        if (byte === undefined || (byte === 0 && factor > 1))
+          throw malformed("a dimension of an array is not in its shortest form");
         n += (byte & 0x7f) * factor;
         if (!Number.isSafeInteger(n)) throw malformed("an array is too large");
         if (byte < 0x80) break;
@@ -253,7 +262,11 @@ class Reader {
     if (dtype === "uint8") return data;
     if (!(dtype in TYPED_ARRAYS)) return new Tensor(dtype, shape, data);
     const aligned = data.byteOffset % size === 0 ? data : new Uint8Array(data);
-    return new TYPED_ARRAYS[dtype as keyof typeof TYPED_ARRAYS](aligned.buffer as ArrayBuffer, aligned.byteOffset, shape[0]);
+    return new TYPED_ARRAYS[dtype as keyof typeof TYPED_ARRAYS](
+      aligned.buffer as ArrayBuffer,
+      aligned.byteOffset,
+      shape[0],
+    );
   }
 }
 

@@ -1,11 +1,15 @@
-// A vm context has its own Object, Map and other built-in classes, which `instanceof` does not recognize. Jest runs each test file in such a context, while
-// the modules of Node.js return values of the main one.
+// A vm context has its own Object, Map and other built-in classes, which `instanceof` does not recognize. Jest runs
+// each test file in such a context, while the modules of Node.js return values of the main one.
 
 import { types } from "node:util";
 
 /** Returns a test that asks V8 only about the objects of other contexts, because that is slower than `instanceof`. */
-function inAnyRealm<T extends object>(own: abstract new (...args: never[]) => T, check: (value: object) => boolean): (value: unknown) => value is T {
-  return (value): value is T => value instanceof own || (!(value instanceof Object) && typeof value === "object" && value !== null && check(value));
+function inAnyRealm<T extends object>(
+  own: abstract new (...args: never[]) => T,
+  check: (value: object) => boolean,
+): (value: unknown) => value is T {
+  return (value): value is T =>
+    value instanceof own || (!(value instanceof Object) && typeof value === "object" && value !== null && check(value));
 }
 
 export const isMap = inAnyRealm<Map<unknown, unknown>>(Map, types.isMap);

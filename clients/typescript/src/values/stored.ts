@@ -8,7 +8,10 @@ const HEADER = 64;
 const LINE = 64; // buffers begin at a multiple of so many bytes
 const REF = 20;
 
-/** Returns the parts of a stored value, which share its memory. It throws a MobulaError with code BAD_VALUE if the block is malformed. */
+/**
+ * Returns the parts of a stored value, which share its memory. It throws a MobulaError with code BAD_VALUE if the block
+ * is malformed.
+ */
 export function open(block: Uint8Array): Packed {
   const data = Buffer.from(block.buffer, block.byteOffset, block.byteLength);
   const broken = (why: string) => new MobulaError("BAD_VALUE", `the stored value cannot be read: ${why}`);
@@ -22,7 +25,11 @@ export function open(block: Uint8Array): Packed {
   const refsAt = HEADER + 8 * buffers;
   let at = refsAt + REF * refs;
   if (at + metaLength > data.length) throw broken("it is cut short");
-  const parts = { meta: data.subarray(at, at + metaLength), buffers: [] as Uint8Array[], refs: ids(data.subarray(refsAt, at)) };
+  const parts = {
+    meta: data.subarray(at, at + metaLength),
+    buffers: [] as Uint8Array[],
+    refs: ids(data.subarray(refsAt, at)),
+  };
   at += metaLength;
   for (let i = 0; i < buffers; i++) {
     at = Math.ceil(at / LINE) * LINE;

@@ -61,7 +61,10 @@ export class ProtobufMessage {
   }
 }
 
-/** Element types in the order of their numbers in docs/internals/values.md, from 1, with the size of an element in bytes. */
+/**
+ * Element types in the order of their numbers in docs/internals/values.md, from 1, with the size of an element in
+ * bytes.
+ */
 export const ELEMENTS = [
   ["bool", 1],
   ["int8", 1],
@@ -82,7 +85,10 @@ export const ELEMENTS = [
 
 export type ElementType = (typeof ELEMENTS)[number][0];
 
-/** An array of numbers of any shape. It represents arrays with several dimensions, and element types that have no typed array in JavaScript. */
+/**
+ * An array of numbers of any shape. It represents arrays with several dimensions, and element types that have no typed
+ * array in JavaScript.
+ */
 export class Tensor {
   readonly dtype: ElementType;
   readonly shape: readonly number[];
@@ -92,7 +98,8 @@ export class Tensor {
   constructor(dtype: ElementType, shape: readonly number[], data: Uint8Array) {
     const size = ELEMENTS.find(([name]) => name === dtype)?.[1];
     if (size === undefined) throw new TypeError(`a tensor has no elements of type ${dtype}`);
-    if (!shape.every((n) => Number.isSafeInteger(n) && n >= 0)) throw new RangeError(`a tensor has no shape [${shape}]`);
+    if (!shape.every((n) => Number.isSafeInteger(n) && n >= 0))
+      throw new RangeError(`a tensor has no shape [${shape}]`);
     const length = shape.reduce((a, b) => a * b, size);
     if (length !== data.byteLength) {
       throw new RangeError(`a tensor of ${dtype} and shape [${shape}] has ${length} bytes, not ${data.byteLength}`);

@@ -6,7 +6,17 @@ import { DEPTH, MARKER, NOT_PORTABLE } from "./javascript.js";
 import { Parts, writeJavaScript } from "./javascript-write.js";
 import { describe, Output, type Path, refusal, refusalOfInstance, refusalOfPrimitive } from "./output.js";
 import { isBytes, isDate, isError, isMap, isPlain } from "./realms.js";
-import { Complex, Duration, ELEMENTS, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
+import {
+  Complex,
+  Duration,
+  ELEMENTS,
+  type ElementType,
+  Float,
+  ProtobufMessage,
+  Tensor,
+  Time,
+  TYPED_ARRAYS,
+} from "./types.js";
 
 /** A value in its three parts; docs/internals/values.md has the format. */
 export interface Packed {
@@ -36,10 +46,11 @@ const encodedKeys = new Map<string, Uint8Array>();
 export type Names = (object: object) => Named | undefined;
 
 /**
- * Packs a value for readers in any language. If the portable form loses something, the JavaScript form is added. If the value has no portable form, only
- * TypeScript can read it.
+ * Packs a value for readers in any language. If the portable form loses something, the JavaScript form is added. If the
+ * value has no portable form, only TypeScript can read it.
  *
- * It throws a MobulaError with code BAD_VALUE, and the path to the place, for what has neither form. The buffers share the memory of the value.
+ * It throws a MobulaError with code BAD_VALUE, and the path to the place, for what has neither form. The buffers share
+ * the memory of the value.
  */
 export function pack(value: unknown, names: Names = () => undefined, root = "value"): Packed {
   let writer = new Writer(names, root, true);
@@ -57,7 +68,10 @@ export function pack(value: unknown, names: Names = () => undefined, root = "val
   return writer.packed();
 }
 
-/** Packs a value for Go or Python. It is like `pack`, but it writes the portable form only, and throws if the value has none. */
+/**
+ * Packs a value for Go or Python. It is like `pack`, but it writes the portable form only, and throws if the value has
+ * none.
+ */
 export function packPortable(value: unknown, names: Names = () => undefined, root = "value"): Packed {
   const writer = new Writer(names, root);
   writer.item(value);
@@ -264,9 +278,11 @@ class Writer {
   }
 
   #text(value: string): void {
-    if (!value.isWellFormed()) throw this.#refuse("text with half a character (a lone surrogate)", "send its bytes, or call toWellFormed()");
+    if (!value.isWellFormed())
+      throw this.#refuse("text with half a character (a lone surrogate)", "send its bytes, or call toWellFormed()");
     const length = Buffer.byteLength(value);
-    if (length >= BUFFER_BYTES && !this.#inKey) return this.#extension(2, u32(this.parts.addBuffer(value, Buffer.from(value))));
+    if (length >= BUFFER_BYTES && !this.#inKey)
+      return this.#extension(2, u32(this.parts.addBuffer(value, Buffer.from(value))));
     if (length < 0x20) this.#out.byte(0xa0 | length);
     else this.#head(length, 0, 0, 0xd9, 0xda);
     const at = this.#out.grow(length);
@@ -274,7 +290,8 @@ class Writer {
   }
 
   #bytes(source: object, value: Uint8Array): void {
-    if (value.length >= BUFFER_BYTES && !this.#inKey) return this.#extension(1, u32(this.parts.addBuffer(source, value)));
+    if (value.length >= BUFFER_BYTES && !this.#inKey)
+      return this.#extension(1, u32(this.parts.addBuffer(source, value)));
     this.#head(value.length, 0, 0, 0xc4, 0xc5);
     this.#out.raw(value);
   }
@@ -282,7 +299,12 @@ class Writer {
   #typedArray(value: ArrayBufferView): boolean {
     for (const [dtype, type] of Object.entries(TYPED_ARRAYS)) {
       if ((value as Uint8Array)[Symbol.toStringTag] === type.name) {
-        this.#array(value, dtype as ElementType, [(value as Uint8Array).length], new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+        this.#array(
+          value,
+          dtype as ElementType,
+          [(value as Uint8Array).length],
+          new Uint8Array(value.buffer, value.byteOffset, value.byteLength),
+        );
         return true;
       }
     }
@@ -302,7 +324,8 @@ class Writer {
     if (Number.isNaN(ms)) throw this.#refuse("an invalid Date", "check how it was made");
     const seconds = Math.floor(ms / 1000);
     let nanoseconds = (ms - seconds * 1000) * 1e6;
-    if (value instanceof Time && Math.floor(value.nanoseconds / 1e6) * 1e6 === nanoseconds) nanoseconds = value.nanoseconds;
+    if (value instanceof Time && Math.floor(value.nanoseconds / 1e6) * 1e6 === nanoseconds)
+      nanoseconds = value.nanoseconds;
     if (seconds < 0 || seconds >= 2 ** 34) {
       const payload = Buffer.alloc(12);
       payload.writeUInt32BE(nanoseconds, 0);
@@ -320,7 +343,8 @@ class Writer {
   }
 
   #duration(nanoseconds: bigint): void {
-    if (BigInt.asIntN(64, nanoseconds) !== nanoseconds) throw this.#refuse("a duration of more than 292 years", "send a number");
+    if (BigInt.asIntN(64, nanoseconds) !== nanoseconds)
+      throw this.#refuse("a duration of more than 292 years", "send a number");
     const payload = Buffer.alloc(8);
     payload.writeBigInt64LE(nanoseconds);
     this.#extension(9, payload);
@@ -345,7 +369,8 @@ class Writer {
 
   #protobuf(message: ProtobufMessage): void {
     const { typeName, data } = message;
-    if (Buffer.byteLength(typeName) > NAME_BYTES) throw this.#refuse("a message with a very long type name", "shorten it");
+    if (Buffer.byteLength(typeName) > NAME_BYTES)
+      throw this.#refuse("a message with a very long type name", "shorten it");
     const inner = new Writer(() => undefined, "");
     inner.#inKey = true; // its buffers are this writer's
     inner.#out.byte(0x92);
@@ -363,7 +388,10 @@ class Writer {
     this.#out.raw(payload);
   }
 
-  /** Writes the shortest head for a length: in one byte with `small` if under `limit`, else after `head8` if there is one, or `head16` and the next. */
+  /**
+   * Writes the shortest head for a length: in one byte with `small` if under `limit`, else after `head8` if there is
+   * one, or `head16` and the next.
+   */
   #head(length: number, small: number, limit: number, head8: number, head16: number): void {
     if (length < limit) this.#out.byte(small | length);
     else if (head8 && length < 0x100) this.#sized(head8, length, 1);

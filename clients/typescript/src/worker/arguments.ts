@@ -4,7 +4,11 @@ import type { Packed } from "../values/write.js";
 import type { Resolved } from "./messages.js";
 
 /** Calls `use` with a new copy of the value of an argument that was a ref. The object is held until `use` returns. */
-export async function readResolved<T>(session: Session, { value, objectId }: Resolved, use: (packed: Packed) => T): Promise<T> {
+export async function readResolved<T>(
+  session: Session,
+  { value, objectId }: Resolved,
+  use: (packed: Packed) => T,
+): Promise<T> {
   if (value.length > 0) return use(await session.read(value));
   const entry = session.refer(objectId); // it did not fit the frame
   try {

@@ -1,5 +1,5 @@
-// A bundle contains this package, so there is no other file from which a worker could start. The worker imports the bundle itself, and this module takes
-// over the process before the program's own modules are evaluated.
+// A bundle contains this package, so there is no other file from which a worker could start. The worker imports the
+// bundle itself, and this module takes over the process before the program's own modules are evaluated.
 import { BUNDLE_KEY } from "../launch.js";
 import { PACKAGE_FILE } from "../package-files.js";
 import { enterLoad, runOutside } from "../task.js";

@@ -16,14 +16,21 @@ export class Checkpointer {
   #saved: Promise<void> = Promise.resolve();
 
   /**
-   * Restores the state that a new actor saved before its restart, and returns its checkpointer. It returns undefined if the actor has no hooks or is never
-   * restarted, and throws if the actor has only one of the hooks.
+   * Restores the state that a new actor saved before its restart, and returns its checkpointer. It returns undefined if
+   * the actor has no hooks or is never restarted, and throws if the actor has only one of the hooks.
    */
-  static async open(session: Session, actor: object, execute: Execute, maxRestarts: number): Promise<Checkpointer | undefined> {
+  static async open(
+    session: Session,
+    actor: object,
+    execute: Execute,
+    maxRestarts: number,
+  ): Promise<Checkpointer | undefined> {
     if (!(checkpoint in actor || restore in actor)) return undefined;
     const hooks = actor as Checkpointed<unknown>;
     if (typeof hooks[checkpoint] !== "function" || typeof hooks[restore] !== "function") {
-      throw new TypeError(`${actor.constructor.name} needs both of the methods [mobula.checkpoint] and [mobula.restore]`);
+      throw new TypeError(
+        `${actor.constructor.name} needs both of the methods [mobula.checkpoint] and [mobula.restore]`,
+      );
     }
     if (execute.checkpoint) await hooks[restore](await stateOf(session, execute.checkpoint));
     return maxRestarts === 0 ? undefined : new Checkpointer(session, hooks, new Uint8Array(execute.actorId));
@@ -35,17 +42,23 @@ export class Checkpointer {
     this.#actorId = actorId;
   }
 
-  /** Saves the state. It never rejects, because the call has run anyway. Saves run one at a time, so that an older state never replaces a newer one. */
+  /**
+   * Saves the state. It never rejects, because the call has run anyway. Saves run one at a time, so that an older state
+   * never replaces a newer one.
+   */
   save(): Promise<void> {
     this.#saved = this.#saved
       .then(() => this.#save())
-      .catch((error: unknown) => console.error("The actor's state was not saved. After a restart, it gets the previously saved state:", error));
+      .catch((error: unknown) =>
+        console.error("The actor's state was not saved. After a restart, it gets the previously saved state:", error),
+      );
     return this.#saved;
   }
 
   async #save(): Promise<void> {
     const returned = this.#actor[checkpoint]();
-    const state = returned instanceof Promise ? await returned : returned; // A concurrent call could change the state during a needless await.
+    // A concurrent call could change the state during a needless await.
+    const state = returned instanceof Promise ? await returned : returned;
     if (state === undefined) return;
     const { packed, uses } = packFor(this.#session, state, "the checkpoint");
     const entry = await this.#session.put(packed, uses, {});

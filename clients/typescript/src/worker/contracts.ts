@@ -21,7 +21,8 @@ export class Contracts {
   readonly #resolve = requireFrom(`${process.cwd()}/`).resolve;
   readonly #compared = new WeakMap<Template, Promise<void>>();
   readonly #converters = new WeakMap<Template, (args: unknown[]) => void>();
-  readonly #schemas = new Map<string, string>(); // as they were when their modules were first called: a later build is not what runs here
+  // as they were when their modules were first called: a later build is not what runs here
+  readonly #schemas = new Map<string, string>();
 
   constructor(session: Session, finder: Finder) {
     this.#session = session;
@@ -38,7 +39,10 @@ export class Contracts {
     return outcome;
   }
 
-  /** Converts the arguments of a call, in place, to the types that its function declares. Without a schema it does nothing. */
+  /**
+   * Converts the arguments of a call, in place, to the types that its function declares. Without a schema it does
+   * nothing.
+   */
   convert(template: Template, args: unknown[]): void {
     let converter = this.#converters.get(template);
     if (!converter) {
@@ -72,9 +76,13 @@ export class Contracts {
       if (!(await this.#finder.lookUp(module, name))) gone.push(`${name}: it is gone\n  stubs:  ${line}`);
     }
     if (gone.length === 0) return;
-    throw new MobulaError("STALE_STUBS", `the caller's stubs were generated for another version of ${module}:\n${gone.join("\n")}`, {
-      hint: "generate them again with mobula-gen, or go back to the version that they were generated for",
-    });
+    throw new MobulaError(
+      "STALE_STUBS",
+      `the caller's stubs were generated for another version of ${module}:\n${gone.join("\n")}`,
+      {
+        hint: "generate them again with mobula-gen, or go back to the version that they were generated for",
+      },
+    );
   }
 
   #read(module: string): string {
@@ -92,7 +100,9 @@ export function converterOf(text: string, id: string): (args: unknown[]) => void
   const callables = [...functions, ...actors.flatMap((actor) => [...actor.constructors, ...(actor.methods ?? [])])];
   const parameters = callables.find((callable) => callable.id === id)?.parameters ?? [];
   const declared = new Declared(definitions, marksNull);
-  const fits = parameters.map((parameter) => (parameter.variadic ? declared.fit(parameter.type) : declared.fitOf(parameter)));
+  const fits = parameters.map((parameter) =>
+    parameter.variadic ? declared.fit(parameter.type) : declared.fitOf(parameter),
+  );
   if (!fits.some(Boolean)) return () => {};
   const last = parameters.at(-1)?.variadic ? fits.length - 1 : fits.length;
   return (args) => {

@@ -4,7 +4,15 @@ import { create, toBinary } from "@bufbuild/protobuf";
 
 import { registeredName } from "../error-classes.js";
 import { MobulaError, RemoteError, TaskError } from "../errors.js";
-import { ErrorKind, type ErrorLink, ErrorLinkSchema, ErrorValueSchema, Execution, ValueFormat, ValueSchema } from "../gen/mobula/v1/value_pb.js";
+import {
+  ErrorKind,
+  type ErrorLink,
+  ErrorLinkSchema,
+  ErrorValueSchema,
+  Execution,
+  ValueFormat,
+  ValueSchema,
+} from "../gen/mobula/v1/value_pb.js";
 import { receivedAs } from "../known-errors.js";
 import { PACKAGE_DIRECTORY } from "../package-files.js";
 import { FIELDS_BYTES, packErrorFields } from "../values/error-fields.js";
@@ -16,7 +24,13 @@ const HERE = `${PACKAGE_DIRECTORY}/worker/`;
 const HERE_AS_URL = pathToFileURL(HERE).href;
 
 /** Encodes what a task has thrown. `ran` says whether code of the user had begun. */
-export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }: Execute, ran: boolean, hint = ""): Uint8Array {
+export function encodeFailure(
+  thrown: unknown,
+  name: string,
+  { taskId, attempt }: Execute,
+  ran: boolean,
+  hint = "",
+): Uint8Array {
   const refusal = thrown instanceof MobulaError && !(thrown instanceof TaskError) && !ran;
   const error = create(ErrorValueSchema, {
     kind: refusal ? ErrorKind[thrown.code as keyof typeof ErrorKind] : ErrorKind.TASK_FAILED,
@@ -30,7 +44,10 @@ export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }
     hint: refusal ? thrown.hint : hint,
     chain: refusal ? (thrown.code === "WORKER_START" ? links(thrown.cause) : []) : links(thrown),
   });
-  return toBinary(ValueSchema, create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, error) }));
+  return toBinary(
+    ValueSchema,
+    create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, error) }),
+  );
 }
 
 /** Returns the stack of an error down to where this package called the function. */
@@ -40,7 +57,10 @@ function stackOf({ stack }: Error): string {
   return (own > 0 ? lines.slice(0, own) : lines).join("\n");
 }
 
-/** Returns the names of an error's classes and its code, for callers that want a task to run again after some errors only. */
+/**
+ * Returns the names of an error's classes and its code, for callers that want a task to run again after some errors
+ * only.
+ */
 export function errorNames(thrown: unknown): string[] {
   const found: string[] = [];
   for (
@@ -59,7 +79,10 @@ function links(thrown: unknown): ErrorLink[] {
   const chain: ErrorLink[] = [];
   const add = (one: unknown, outer: readonly unknown[]): number => {
     if (chain.length >= LINKS || outer.includes(one)) return 0;
-    const link = create(ErrorLinkSchema, { message: clip(one instanceof Error ? one.message : describe(one)), typeName: typeName(one) });
+    const link = create(ErrorLinkSchema, {
+      message: clip(one instanceof Error ? one.message : describe(one)),
+      typeName: typeName(one),
+    });
     chain.push(link);
     const isAggregate = one instanceof AggregateError && Array.isArray(one.errors);
     if (isAggregate) for (const inner of one.errors) link.causes += add(inner, [...outer, one]);
@@ -81,7 +104,12 @@ function addClassAndFields(link: ErrorLink, thrown: unknown, more: object): void
   }
   if (thrown instanceof Error) link.registered = registeredName(thrown) ?? "";
   const fields = packErrorFields(thrown, more);
-  if (fields) link.payload = create(ValueSchema, { format: ValueFormat.MSGPACK, meta: fields.meta, buffers: [...fields.buffers] });
+  if (fields)
+    link.payload = create(ValueSchema, {
+      format: ValueFormat.MSGPACK,
+      meta: fields.meta,
+      buffers: [...fields.buffers],
+    });
 }
 
 function typeName(thrown: unknown): string {
@@ -93,7 +121,9 @@ function typeName(thrown: unknown): string {
 /** Puts what was thrown into words. It may be anything, even something that throws when it is read. */
 export function describe(thrown: unknown): string {
   try {
-    return thrown instanceof Error ? `${typeName(thrown)}: ${thrown.message}` : `${typeof thrown} was thrown: ${String(thrown)}`;
+    return thrown instanceof Error
+      ? `${typeName(thrown)}: ${thrown.message}`
+      : `${typeof thrown} was thrown: ${String(thrown)}`;
   } catch {
     return "something was thrown that cannot be read";
   }

@@ -14,7 +14,10 @@ import { importWithVite, needsVite } from "./vitest.js";
 /** Imports a module as one does in the directory in which the worker was started. */
 export type Import = (specifier: string) => Promise<object>;
 
-/** How long an import may take before the worker checks whether it waits for another module, which is paused at `await init()`. */
+/**
+ * How long an import may take before the worker checks whether it waits for another module, which is paused at
+ * `await init()`.
+ */
 const IMPORT_MS = 2000;
 
 const NEXT_HINT =
@@ -51,9 +54,15 @@ export class Finder {
     const own = names(this.#directory)
       .filter((one) => one.startsWith(`${module}#`))
       .map((one) => one.slice(at + 1));
-    const others = nearestFirst(name, new Set([...own, ...Object.keys(exported).filter((key) => typeof exported[key] === "function")]));
+    const others = nearestFirst(
+      name,
+      new Set([...own, ...Object.keys(exported).filter((key) => typeof exported[key] === "function")]),
+    );
     const has = others.length > 0 ? `it has ${others.slice(0, 10).join(", ")}` : "it has no function at all";
-    const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is not a function`;
+    const what =
+      found === undefined
+        ? `neither exports nor registers ${name} when it is imported`
+        : `exports ${name}, which is not a function`;
     throw missing(
       `${module} ${what}; ${has}`,
       module.includes("/.next/")
@@ -65,7 +74,8 @@ export class Finder {
   /** Returns what a module registers or exports under a name. */
   async lookUp(module: string, name: string): Promise<unknown> {
     const [file, load] = [this.#fileOf(module), this.#load(module)];
-    const found = () => lookUp(file, name) ?? load.exports[name] ?? (load.exports.default as Exports | undefined)?.[name];
+    const found = () =>
+      lookUp(file, name) ?? load.exports[name] ?? (load.exports.default as Exports | undefined)?.[name];
     const timer = setTimeout(() => this.#resumeOthers(file), IMPORT_MS);
     try {
       await awaitLoad(load, () => load.runUntil(() => found() !== undefined));
@@ -103,7 +113,10 @@ export class Finder {
     return load;
   }
 
-  /** Resumes the paused modules that the module in `file` may import. No module can wait for the driver's own file, since that is evaluated last. */
+  /**
+   * Resumes the paused modules that the module in `file` may import. No module can wait for the driver's own file,
+   * since that is evaluated last.
+   */
   #resumeOthers(file: string): void {
     for (const [other, load] of this.#loads) {
       if (other !== file && load.hasCalledInit && !load.isProgram && mayWaitFor(file, other)) load.resume();

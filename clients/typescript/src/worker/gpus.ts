@@ -1,7 +1,8 @@
 /**
  * Returns the names of the GPUs with which the node has started this process. Call it at most once.
  *
- * A node of an earlier version starts the process with all GPUs. It is then restricted here to `indexes`, which are positions in the inherited variable.
+ * A node of an earlier version starts the process with all GPUs. It is then restricted here to `indexes`, which are
+ * positions in the inherited variable.
  */
 export function assignGpus(indexes: readonly number[]): readonly string[] {
   const assigned: { GPU?: { ids: string[] } } = JSON.parse(process.env.MOBULA_WORKER_DEVICES ?? "{}");

@@ -1,4 +1,5 @@
-// Node.js does not say what a pending import waits for, so this module reads the imports from the source text. In doubt it assumes a dependency.
+// Node.js does not say what a pending import waits for, so this module reads the imports from the source text. In doubt
+// it assumes a dependency.
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, join, resolve, sep } from "node:path";
@@ -8,7 +9,10 @@ import { requireFrom } from "../package-files.js";
 const SPECIFIER = /\b(?:from|import|(?:import|require)\s*\()\s*["']([^"'\n]+)["']/g;
 const COMPUTED_IMPORT = /\bimport\s*\((?!\s*["'][^"'\n]*["']\s*[,)])/;
 
-/** Reports whether the evaluation of `file` may wait for that of `other`. That needs a module with an `await` that both of them are or import. */
+/**
+ * Reports whether the evaluation of `file` may wait for that of `other`. That needs a module with an `await` that both
+ * of them are or import.
+ */
 export function mayWaitFor(file: string, other: string): boolean {
   try {
     const ours = sourcesOf(file);
@@ -18,7 +22,10 @@ export function mayWaitFor(file: string, other: string): boolean {
   }
 }
 
-/** Returns the text of a module and of all modules that it imports, by file. It leaves out installed packages, and throws if it cannot follow an import. */
+/**
+ * Returns the text of a module and of all modules that it imports, by file. It leaves out installed packages, and
+ * throws if it cannot follow an import.
+ */
 function sourcesOf(path: string, sources = new Map<string, string>()): Map<string, string> {
   const file = realpathSync(path);
   if (sources.has(file)) return sources;
@@ -32,7 +39,10 @@ function sourcesOf(path: string, sources = new Map<string, string>()): Map<strin
   return sources;
 }
 
-/** Reports whether a specifier in `file` names Node.js, this package or an installed package. A linked package and an alias are none of these. */
+/**
+ * Reports whether a specifier in `file` names Node.js, this package or an installed package. A linked package and an
+ * alias are none of these.
+ */
 function isLibrary(specifier: string, file: string): boolean {
   const name = /^(@[^/]*\/)?[^/]*/.exec(specifier)?.[0] ?? specifier;
   if (isBuiltin(specifier) || name === "mobula") return true;

@@ -1,4 +1,5 @@
-// Jest compiles TypeScript inside its own sandbox, so no Node.js option passes that ability on. Workers compile such modules to CommonJS with esbuild.
+// Jest compiles TypeScript inside its own sandbox, so no Node.js option passes that ability on. Workers compile such
+// modules to CommonJS with esbuild.
 import Module from "node:module";
 import { dirname, resolve } from "node:path";
 
@@ -11,10 +12,14 @@ interface Loader {
 }
 
 const EXTENSIONS = [".ts", ".tsx", ".cts"];
-const TEST_API = "afterAll afterEach beforeAll beforeEach describe expect fdescribe fit it jest test xdescribe xit xtest".split(" ");
+const TEST_API =
+  "afterAll afterEach beforeAll beforeEach describe expect fdescribe fit it jest test xdescribe xit xtest".split(" ");
 
 /** Stands for any part of Jest's API, so that a worker can load a test file that defines tasks. */
-const nothing: unknown = new Proxy(() => {}, { get: (_, name) => (name === "then" ? undefined : nothing), apply: () => nothing });
+const nothing: unknown = new Proxy(() => {}, {
+  get: (_, name) => (name === "then" ? undefined : nothing),
+  apply: () => nothing,
+});
 
 /** Reports whether a file is TypeScript, and the driver runs under Jest. */
 export function needsCompiler(file: string): boolean {
@@ -33,7 +38,11 @@ export function prepareForJest(): void {
   Object.assign(globalThis, api);
   for (const extension of EXTENSIONS) {
     requireFrom(PACKAGE_FILE).extensions[extension] = (module, file) => {
-      const { outputFiles } = build({ entryPoints: [file], target: `node${process.versions.node}`, supported: { "dynamic-import": false } });
+      const { outputFiles } = build({
+        entryPoints: [file],
+        target: `node${process.versions.node}`,
+        supported: { "dynamic-import": false },
+      });
       (module as unknown as { _compile(code: string, file: string): void })._compile(outputFiles[0]?.text ?? "", file);
     };
   }
@@ -46,7 +55,9 @@ export function prepareForJest(): void {
   };
 }
 
-/** Asks esbuild for an import that Node.js cannot find, such as an alias of tsconfig.json, or "./tools.js" for tools.ts. */
+/**
+ * Asks esbuild for an import that Node.js cannot find, such as an alias of tsconfig.json, or "./tools.js" for tools.ts.
+ */
 function locate(request: string, importer: string): string {
   try {
     requireFrom(importer).resolve(request);
@@ -66,5 +77,12 @@ function locate(request: string, importer: string): string {
 
 function build(options: import("esbuild").BuildOptions) {
   const esbuild = requireFrom(PACKAGE_FILE)("esbuild") as typeof import("esbuild");
-  return esbuild.buildSync({ ...options, format: "cjs", platform: "node", logLevel: "silent", write: false, metafile: true });
+  return esbuild.buildSync({
+    ...options,
+    format: "cjs",
+    platform: "node",
+    logLevel: "silent",
+    write: false,
+    metafile: true,
+  });
 }

@@ -109,9 +109,14 @@ export interface TaskOutcome {
   readonly errorNames?: readonly string[];
 }
 
-export function encodeDone(task: TaskNumber, { results, failed, runNs, waitedNs, exitActor, exitWorker, errorNames = [] }: TaskOutcome): Uint8Array {
+export function encodeDone(
+  task: TaskNumber,
+  { results, failed, runNs, waitedNs, exitActor, exitWorker, errorNames = [] }: TaskOutcome,
+): Uint8Array {
   const names = errorNames.map((name) => Buffer.from(name));
-  const message = new Writer([...results, ...names].reduce((sum, part) => sum + FIELD_BYTES + part.length, 7 * FIELD_BYTES));
+  const message = new Writer(
+    [...results, ...names].reduce((sum, part) => sum + FIELD_BYTES + part.length, 7 * FIELD_BYTES),
+  );
   message.same(1, task);
   for (const result of results) message.bytes(2, result);
   if (failed) message.uint(3, 1);
@@ -131,8 +136,14 @@ export function encodeYield(task: TaskNumber, index: number, value: Uint8Array):
   return message.take();
 }
 
-/** Encodes the Blocked frame of a task. It names the objects if the task has requested them and waits for nothing else. */
-export function encodeBlocked(task: TaskNumber, returned: readonly TaskNumber[], asked: Uint8Array | undefined): Uint8Array {
+/**
+ * Encodes the Blocked frame of a task. It names the objects if the task has requested them and waits for nothing else.
+ */
+export function encodeBlocked(
+  task: TaskNumber,
+  returned: readonly TaskNumber[],
+  asked: Uint8Array | undefined,
+): Uint8Array {
   const message = new Writer(4 * FIELD_BYTES + returned.length * FIELD_BYTES + (asked?.length ?? 0));
   message.same(1, task);
   for (const one of returned) message.same(2, one);

@@ -2,17 +2,21 @@ import { Server } from "node:net";
 
 import { type Loading, loading } from "../task.js";
 
-/** How long a module that has been evaluated may take to register a function, for example in a `main()` that it does not await. */
+/**
+ * How long a module that has been evaluated may take to register a function, for example in a `main()` that it does not
+ * await.
+ */
 const REGISTER_MS = 10_000;
 
 /** The exports of a module. */
 export type Exports = Readonly<Record<string, unknown>>;
 
 /**
- * The evaluation of one module in a worker. If the module is a driver's program, the worker needs its functions but must not repeat its work.
+ * The evaluation of one module in a worker. If the module is a driver's program, the worker needs its functions but
+ * must not repeat its work.
  *
- * The module is paused at `await init()`. It is resumed only if it has not registered a function that is called. After `init` its calls are not submitted,
- * and it is blocked for good when it first waits for a result.
+ * The module is paused at `await init()`. It is resumed only if it has not registered a function that is called. After
+ * `init` its calls are not submitted, and it is blocked for good when it first waits for a result.
  */
 export class ModuleLoad implements Loading {
   /** Whether the module is the file with which the driver was started. */
@@ -51,7 +55,9 @@ export class ModuleLoad implements Loading {
       .then(() => this.notify());
   }
 
-  /** Lets the module run until `isFound` is true, or until it cannot become true. It rejects if the evaluation throws. */
+  /**
+   * Lets the module run until `isFound` is true, or until it cannot become true. It rejects if the evaluation throws.
+   */
   async runUntil(isFound: () => boolean): Promise<void> {
     const hasStopped = () => this.#isEvaluated || (this.hasCalledInit && !this.#isResumed) || this.#hasListened;
     await this.#until(() => this.hasFailed || this.#isBlocked || hasStopped());
@@ -110,8 +116,8 @@ export class ModuleLoad implements Loading {
 }
 
 /**
- * Keeps the servers of a driver's program from listening in this worker. A CommonJS module cannot be paused at `init`, and a server may listen before it.
- * Servers that tasks, actors and other modules create are not affected.
+ * Keeps the servers of a driver's program from listening in this worker. A CommonJS module cannot be paused at `init`,
+ * and a server may listen before it. Servers that tasks, actors and other modules create are not affected.
  */
 export function suppressDriverServers(): void {
   const { listen } = Server.prototype;
@@ -126,6 +132,9 @@ export function suppressDriverServers(): void {
 
 /** Reports whether the first argument of `listen` names a port or a path, which the driver has already taken. */
 function hasFixedAddress(first: unknown): boolean {
-  const { port, path } = (typeof first === "object" && first !== null ? first : { port: first }) as { port?: unknown; path?: unknown };
+  const { port, path } = (typeof first === "object" && first !== null ? first : { port: first }) as {
+    port?: unknown;
+    path?: unknown;
+  };
   return Boolean(path) || ((typeof port === "number" || typeof port === "string") && Number(port) !== 0);
 }

@@ -9,7 +9,10 @@ export class Permit {
     this.#session = session;
   }
 
-  /** Writes the pending frames, and then renews the permit if it has expired. If the session has ended, it returns false, and the task must not start. */
+  /**
+   * Writes the pending frames, and then renews the permit if it has expired. If the session has ended, it returns
+   * false, and the task must not start.
+   */
   async acquire(): Promise<boolean> {
     if (await new Promise((resolve) => this.#session.whenWritten(resolve))) return false;
     const now = performance.now();

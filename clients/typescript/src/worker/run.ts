@@ -27,7 +27,8 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   const started = performance.now();
   const waitedNs = execute.sentUnixNs && Math.max(1, Date.now() * 1e6 - execute.sentUnixNs);
   let outcome: Pick<TaskOutcome, "results" | "failed" | "errorNames">;
-  if (execute.gpus.length > 0 && worker.gpuIds.length === 0) worker.gpuIds = assignGpus(execute.gpus); // before the task's module is loaded
+  // before the task's module is loaded
+  if (execute.gpus.length > 0 && worker.gpuIds.length === 0) worker.gpuIds = assignGpus(execute.gpus);
   call.gpuIds = worker.gpuIds;
   try {
     call.check();
@@ -64,7 +65,11 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   } catch (thrown) {
     const error = call.stray ? call.stray.error : thrown;
     const hint = await saveForReplay(worker, call, error);
-    outcome = { results: [encodeFailure(error, template.name, execute, call.began, hint)], failed: true, errorNames: errorNames(error) };
+    outcome = {
+      results: [encodeFailure(error, template.name, execute, call.began, hint)],
+      failed: true,
+      errorNames: errorNames(error),
+    };
   }
   call.ended = true;
   if (worker.isEnding) return;
@@ -72,30 +77,47 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   const exitActor = worker.exitingCall === call;
   if (exitActor) await worker.untilLastCall();
   // CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
-  const exitWorker = (execute.gpus.length > 0 || worker.retires || setup?.isStuck === true) && template.kind === TemplateKind.FUNCTION;
+  const exitWorker =
+    (execute.gpus.length > 0 || worker.retires || setup?.isStuck === true) && template.kind === TemplateKind.FUNCTION;
   worker.leaving ||= exitWorker;
-  const done = encodeDone(call.number, { ...outcome, exitActor, exitWorker, waitedNs, runNs: (performance.now() - started) * 1e6 });
+  const done = encodeDone(call.number, {
+    ...outcome,
+    exitActor,
+    exitWorker,
+    waitedNs,
+    runNs: (performance.now() - started) * 1e6,
+  });
   session.enqueue(FrameKind.DONE, done, uses);
   for (const entry of uses) session.release(entry);
   if (exitWorker) session.whenWritten(() => worker.end());
 }
 
-/** Returns as many results of a task as its caller wants. If the result is a stream, it sends the items to the node first. */
+/**
+ * Returns as many results of a task as its caller wants. If the result is a stream, it sends the items to the node
+ * first.
+ */
 async function resultsOf({ streamCredit }: Worker, call: Call, value: unknown): Promise<readonly unknown[]> {
   const { name, options, numReturns } = call.template;
   const items = value as Partial<AsyncIterable<unknown> & Iterable<unknown> & Iterator<unknown>> | null | undefined;
-  const isIterable = typeof items === "object" && (items?.[Symbol.asyncIterator] ?? items?.[Symbol.iterator]) !== undefined;
+  const isIterable =
+    typeof items === "object" && (items?.[Symbol.asyncIterator] ?? items?.[Symbol.iterator]) !== undefined;
   if (options?.streaming) {
     if (isIterable) return [await streamCredit.run(call, items as Iterable<unknown>, options.generatorBackpressure)];
-    throw new TypeError(`${name} was called as a generator, but returned ${value === null ? "null" : `a ${typeof value}`}`);
+    throw new TypeError(
+      `${name} was called as a generator, but returned ${value === null ? "null" : `a ${typeof value}`}`,
+    );
   }
   if (isIterable && typeof items?.next === "function") {
-    throw new TypeError(`${name} yields: call it as a stream, with .stream() in TypeScript or num_returns="streaming" in Python`);
+    throw new TypeError(
+      `${name} yields: call it as a stream, with .stream() in TypeScript or num_returns="streaming" in Python`,
+    );
   }
   const count = options?.numReturns ?? Math.max(1, numReturns);
   if (count === 1) return [value];
   if (Array.isArray(value) && value.length === count) return value;
-  throw new TypeError(`${name} was called for ${count} results, but returned ${Array.isArray(value) ? `a list of ${value.length}` : "no list"}`);
+  throw new TypeError(
+    `${name} was called for ${count} results, but returned ${Array.isArray(value) ? `a list of ${value.length}` : "no list"}`,
+  );
 }
 
 /** Returns the function that a task calls. */
@@ -110,12 +132,16 @@ async function codeOf(worker: Worker, { template, execute }: Call): Promise<AnyF
     if (!actor) throw new MobulaError("INTERNAL", `the actor of ${template.name} is not in this process`);
     const group = template.options?.concurrencyGroup;
     if (group && !worker.concurrencyGroups.includes(group)) {
-      throw invalid(`${template.name} was called in the concurrency group ${group}; the actor has ${worker.concurrencyGroups.join(", ") || "none"}`);
+      throw invalid(
+        `${template.name} was called in the concurrency group ${group}; the actor has ${worker.concurrencyGroups.join(", ") || "none"}`,
+      );
     }
     const method = name === "constructor" ? undefined : actor[name];
     if (typeof method === "function") return method.bind(actor) as AnyFunction;
     const what = `${template.class || actor.constructor.name} has no method ${name}`;
-    throw new MobulaError("NOT_FOUND", `${what}; it has ${methodsOf(actor).join(", ") || "none"}`, { execution: "not executed" });
+    throw new MobulaError("NOT_FOUND", `${what}; it has ${methodsOf(actor).join(", ") || "none"}`, {
+      execution: "not executed",
+    });
   }
   const code = await worker.finder.find(template.name);
   if (template.kind === TemplateKind.FUNCTION) return code;
@@ -132,7 +158,11 @@ async function codeOf(worker: Worker, { template, execute }: Call): Promise<AnyF
 
 function methodsOf(actor: object): string[] {
   const names = new Set<string>();
-  for (let type = Object.getPrototypeOf(actor) as object | null; type && type !== Object.prototype; type = Object.getPrototypeOf(type)) {
+  for (
+    let type = Object.getPrototypeOf(actor) as object | null;
+    type && type !== Object.prototype;
+    type = Object.getPrototypeOf(type)
+  ) {
     for (const name of Object.getOwnPropertyNames(type)) if (name !== "constructor") names.add(name);
   }
   return [...names].sort();
@@ -141,6 +171,7 @@ function methodsOf(actor: object): string[] {
 async function argumentsOf({ session }: Worker, { execute }: Call): Promise<unknown[]> {
   const decode = (packed: Packed) => unpack(packed, (named) => found(session, named));
   const args = decode(await session.read(execute.args)) as unknown[];
-  for (const resolved of execute.resolved) resolveAt(args, resolved.position, await readResolved(session, resolved, decode));
+  for (const resolved of execute.resolved)
+    resolveAt(args, resolved.position, await readResolved(session, resolved, decode));
   return withKeywords(args, execute.keywords);
 }

@@ -12,7 +12,10 @@ import { containStrays } from "./strays.js";
 import type { Role } from "./takeover.js";
 import { Worker } from "./worker.js";
 
-/** Opens the session of a worker, and runs the tasks that its node sends until the process exits. `setup` is the value of SETUP_VARIABLE. */
+/**
+ * Opens the session of a worker, and runs the tasks that its node sends until the process exits. `setup` is the value
+ * of SETUP_VARIABLE.
+ */
 export async function serveNode(role: Role, finder: Finder, setup: string): Promise<void> {
   checkVersion(process.version); // This node may have another Node.js than the driver.
   const connection = { socket: role.socket, secret: role.secret, owned: false, ended: async () => {} };
@@ -37,7 +40,8 @@ export async function serveNode(role: Role, finder: Finder, setup: string): Prom
   const session = await Session.open(connection, hello, {
     work: (kind, payload) => (worker ? worker.take(kind, payload) : early.push([kind, payload])),
     itemCredit: (bytes) => worker?.streamCredit.grant(bytes),
-    // A worker exits when its node does. If the node has not asked for that, the actor is not disposed of, because it may already run elsewhere.
+    // A worker exits when its node does. If the node has not asked for that, the actor is not disposed of, because it
+    // may already run elsewhere.
     ended: () => worker?.isEnding || closeTracing().finally(() => process.exit(0)),
   });
   await openTracing({ node: session.welcome.nodeId, job: session.welcome.jobId, worker: role.worker });

@@ -75,7 +75,11 @@ export class WorkerSetup {
     } catch (cause) {
       this.#failedAt = performance.now();
       const hint = "correct the function or its configuration; workers run it again for later calls";
-      throw new MobulaError("WORKER_START", `the set-up ${this.#name} has failed: ${describe(cause)}`, { cause, hint, execution: "not executed" });
+      throw new MobulaError("WORKER_START", `the set-up ${this.#name} has failed: ${describe(cause)}`, {
+        cause,
+        hint,
+        execution: "not executed",
+      });
     } finally {
       clearTimeout(timer);
     }
@@ -84,7 +88,10 @@ export class WorkerSetup {
   async #run(): Promise<void> {
     const code = (await this.#find(this.#name)) as (config: unknown, worker: SetupContext) => unknown;
     const { meta, buffers, refs } = decodeValue(this.#config);
-    const config = unpack({ meta, buffers: buffers.map((buffer) => new Uint8Array(buffer)), refs: ids(refs) }, () => undefined);
+    const config = unpack(
+      { meta, buffers: buffers.map((buffer) => new Uint8Array(buffer)), refs: ids(refs) },
+      () => undefined,
+    );
     const middleware: Middleware[] = [];
     const adder =
       <F>(name: string, list: F[]) =>
@@ -93,7 +100,10 @@ export class WorkerSetup {
         list.push(added);
       };
     try {
-      setupValues.set(shortName(this.#name), await code(config, { defer: adder("defer", this.#teardowns), use: adder("use", middleware) }));
+      setupValues.set(
+        shortName(this.#name),
+        await code(config, { defer: adder("defer", this.#teardowns), use: adder("use", middleware) }),
+      );
       this.#middleware = middleware;
     } catch (error) {
       await this.tearDown();

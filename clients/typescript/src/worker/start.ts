@@ -8,7 +8,10 @@ import { recoverLostWakeups } from "./thread-pool.js";
 /** The global variables that `node -e` defines for its script. Modules would take them for signs of CommonJS. */
 const SCRIPT_GLOBALS = ["require", "module", "exports", "__filename", "__dirname"];
 
-/** Makes this process a worker. `program` is the driver's file, and `loads` has the modules whose evaluation has already begun, by file. */
+/**
+ * Makes this process a worker. `program` is the driver's file, and `loads` has the modules whose evaluation has already
+ * begun, by file.
+ */
 export async function start(load: Import, program: string, loads: Map<string, ModuleLoad>): Promise<void> {
   for (const name of SCRIPT_GLOBALS) Reflect.deleteProperty(globalThis, name);
   const setup = process.env[SETUP_VARIABLE] ?? "";

@@ -1,5 +1,5 @@
-// A stray error is a rejection that nothing handles, or an exception in a callback. Node.js exits after one. That would fail whichever call is running,
-// although the error may come from a task that has long returned.
+// A stray error is a rejection that nothing handles, or an exception in a callback. Node.js exits after one. That would
+// fail whichever call is running, although the error may come from a task that has long returned.
 
 import { TemplateKind } from "../gen/mobula/v1/task_pb.js";
 import { running, runOutside } from "../task.js";
@@ -12,7 +12,9 @@ export function containStrays(worker: Worker): void {
     const call = task instanceof Call ? task : undefined;
     const isRejection = origin === "unhandledRejection";
     const what = isRejection ? "A rejection was not handled" : "An exception was not caught";
-    const where = call ? `${call.template.name}${call.ended ? ", which has already returned" : ""}` : "code outside any task";
+    const where = call
+      ? `${call.template.name}${call.ended ? ", which has already returned" : ""}`
+      : "code outside any task";
     // The program's own listener decides what happens.
     if (process.listenerCount("uncaughtException") > 1) return console.error(`${what} in ${where}:`, error);
     // An exception may have interrupted a change of an actor's state, or of this package's.

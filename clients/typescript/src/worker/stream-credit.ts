@@ -12,7 +12,10 @@ const ITEM_BYTES = 512; // the credit that an item costs in addition to its leng
 const READER_LEFT = 3 * 2 ** 62; // the read count that asks the producer to finish at its next item
 const SHARE_MS = 5; // how long a generator that never waits may block the event loop
 
-/** Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See docs/internals/protocol/workers.md. */
+/**
+ * Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See
+ * docs/internals/protocol/workers.md.
+ */
 export class StreamCredit {
   readonly #session: Session;
   #credit: number;
@@ -76,7 +79,10 @@ export class StreamCredit {
   }
 }
 
-/** Decodes how many items the reader of a task's stream has consumed. A number too large for JavaScript means no limit, and works as such. */
+/**
+ * Decodes how many items the reader of a task's stream has consumed. A number too large for JavaScript means no limit,
+ * and works as such.
+ */
 export function decodeConsumed(payload: Uint8Array): { task: Uint8Array; items: number } {
   const consumed = { task: payload.subarray(0, 0), items: 0 };
   for (const message = new Reader(payload); message.next(); ) {

@@ -26,14 +26,17 @@ export async function takeOver(): Promise<Role> {
     delete process.env[name];
     return value;
   });
-  if (kind !== "worker" || !number || !proof) throw new Error("this module is for processes that a Mobula node starts; import mobula instead");
+  if (kind !== "worker" || !number || !proof)
+    throw new Error("this module is for processes that a Mobula node starts; import mobula instead");
   const socket = new Socket({ fd: Number(number), readable: true, writable: true });
   const message = JSON.parse((await read(socket, (await read(socket, 4)).readUInt32BE())).toString()) as Message;
   const secret = Buffer.from(message.secret, "hex");
   if (createHash("sha256").update(secret).digest("hex") !== proof)
     throw new Error("the secret on the descriptor is not the one that the environment promises");
   if (message.version !== ROLE_VERSION || message.kind !== kind) {
-    const reason = Buffer.from(`the node speaks version ${message.version} of roles, and this package ${ROLE_VERSION}: use the same release of both`);
+    const reason = Buffer.from(
+      `the node speaks version ${message.version} of roles, and this package ${ROLE_VERSION}: use the same release of both`,
+    );
     const head = Buffer.from([2, 0, 0, 0, 0]);
     head.writeUInt32BE(reason.length, 1);
     await new Promise((resolve) => socket.write(Buffer.concat([head, reason]), resolve));

@@ -1,4 +1,5 @@
-// vitest compiles TypeScript with Vite inside its own process, so no Node.js option passes that ability on. Workers load such modules with the same Vite.
+// vitest compiles TypeScript with Vite inside its own process, so no Node.js option passes that ability on. Workers
+// load such modules with the same Vite.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -11,7 +12,10 @@ interface Vite {
 }
 
 const CONFIG_FILES = ["ts", "mts", "cts", "js", "mjs", "cjs"].map((extension) => `vitest.config.${extension}`);
-const TEST_API = "afterAll afterEach assert beforeAll beforeEach bench describe expect expectTypeOf it suite test vi vitest".split(" ");
+const TEST_API =
+  "afterAll afterEach assert beforeAll beforeEach bench describe expect expectTypeOf it suite test vi vitest".split(
+    " ",
+  );
 const STUB_ID = "\0mobula-vitest";
 
 /** Replaces vitest's API with functions that do nothing, so that a worker can load a test file that defines tasks. */
@@ -21,7 +25,8 @@ const withoutTests = {
   resolveId: (id: string) => (id === "vitest" ? STUB_ID : undefined),
   load: (id: string) => {
     if (id !== STUB_ID) return undefined;
-    const nothing = 'const nothing = new Proxy(() => {}, { get: (_, name) => (name === "then" ? undefined : nothing), apply: () => nothing });';
+    const nothing =
+      'const nothing = new Proxy(() => {}, { get: (_, name) => (name === "then" ? undefined : nothing), apply: () => nothing });';
     return `${nothing} export { ${TEST_API.map((name) => `nothing as ${name}`).join(", ")} };`;
   },
 };
@@ -51,6 +56,7 @@ async function createServer(root: string, load: Import): ReturnType<Vite["create
     plugins: [withoutTests],
     server: { middlewareMode: true, hmr: false, ws: false, watch: null },
     optimizeDeps: { noDiscovery: true, include: [] },
-    ssr: { external: ["mobula"], noExternal: ["vitest"] }, // the module must use the copy of this package that runs the worker
+    // the module must use the copy of this package that runs the worker
+    ssr: { external: ["mobula"], noExternal: ["vitest"] },
   });
 }

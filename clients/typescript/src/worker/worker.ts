@@ -12,7 +12,14 @@ import type { TaskNumber } from "../wire.js";
 import type { Checkpointer } from "./checkpoint.js";
 import { Contracts } from "./contracts.js";
 import type { Finder } from "./find.js";
-import { decodeCancelTask, decodeExecute, type Execute, encodeBlocked, encodeRevoked, encodeUnblocked } from "./messages.js";
+import {
+  decodeCancelTask,
+  decodeExecute,
+  type Execute,
+  encodeBlocked,
+  encodeRevoked,
+  encodeUnblocked,
+} from "./messages.js";
 import { Permit } from "./permit.js";
 import { perform } from "./run.js";
 import type { WorkerSetup } from "./setup.js";
@@ -107,7 +114,9 @@ export class Call {
 
   /** Tells the task that it was cancelled. */
   cancel(reason: string): void {
-    this.#controller().abort(new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }));
+    this.#controller().abort(
+      new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }),
+    );
   }
 
   exitActor(): boolean {
@@ -124,10 +133,14 @@ export class Call {
     if (this.#waits === 1 || this.#asked) {
       this.#asked = this.#waits === 1 && asked !== undefined;
       const returned = this.lane.isActor ? [] : this.lane.takeQueue();
-      this.#worker.session.send(FrameKind.BLOCKED, encodeBlocked(this.number, returned, this.#asked ? asked : undefined));
+      this.#worker.session.send(
+        FrameKind.BLOCKED,
+        encodeBlocked(this.number, returned, this.#asked ? asked : undefined),
+      );
     }
     return () => {
-      if (--this.#waits === 0 && !this.ended) this.#worker.session.send(FrameKind.UNBLOCKED, encodeUnblocked(this.number));
+      if (--this.#waits === 0 && !this.ended)
+        this.#worker.session.send(FrameKind.UNBLOCKED, encodeUnblocked(this.number));
     };
   };
 }
@@ -177,13 +190,21 @@ export class Worker {
   checkpointer: Checkpointer | undefined;
   /** The first call that has asked the actor to exit. Its outcome is the last that the node gets. */
   exitingCall: Call | undefined;
-  /** CUDA's names for the GPUs of this process. An actor keeps them, and the process exits after a task that has some. */
+  /**
+   * CUDA's names for the GPUs of this process. An actor keeps them, and the process exits after a task that has some.
+   */
   gpuIds: readonly string[] = [];
   /** Whether the worker starts no more tasks. */
   leaving = false;
-  /** Whether the process exits after its next task, because code that has failed may still be running. An actor keeps its process. */
+  /**
+   * Whether the process exits after its next task, because code that has failed may still be running. An actor keeps
+   * its process.
+   */
   retires = false;
-  /** Whether the clean-up has begun. No outcome is sent afterwards, because a call may have used what was already closed. */
+  /**
+   * Whether the clean-up has begun. No outcome is sent afterwards, because a call may have used what was already
+   * closed.
+   */
   isEnding = false;
   readonly #templates = new Map<number, Template>();
   readonly #lanes = new Map<number, Lane>();
@@ -240,14 +261,21 @@ export class Worker {
     if (this.#running > 1) await new Promise<void>((resolve) => (this.#wakeLastCall = resolve));
   }
 
-  /** Disposes of the actor, tears the set-up down, and exits the process. The node sends both Exit and SIGTERM, so only the first call counts. */
+  /**
+   * Disposes of the actor, tears the set-up down, and exits the process. The node sends both Exit and SIGTERM, so only
+   * the first call counts.
+   */
   end(): void {
     if (this.isEnding) return;
     this.isEnding = true;
     this.leaving = true;
     for (const call of this.#calls.values()) call.cancel("the worker is stopping");
     let step = `The dispose method of ${this.actorClass}`;
-    setTimeout(() => console.error(`${step} is still running, and the worker is killed when its clean-up has taken five seconds.`), SLOW_CLEAN_UP_MS);
+    setTimeout(
+      () =>
+        console.error(`${step} is still running, and the worker is killed when its clean-up has taken five seconds.`),
+      SLOW_CLEAN_UP_MS,
+    );
     setTimeout(() => process.exit(0), CLEAN_UP_MS);
     const actor = this.actor as Partial<Disposable & AsyncDisposable> | undefined;
     this.actor = undefined;
@@ -282,7 +310,8 @@ export class Worker {
         lane.groups.set(name, Object.assign(this.#newLane(), { isActor: true, limit: 0 }));
       }
     }
-    if (template.options?.concurrencyGroup) lane = lane.groups.get(template.options.concurrencyGroup) ?? lane; // The call of an unknown group fails.
+    // The call of an unknown group fails.
+    if (template.options?.concurrencyGroup) lane = lane.groups.get(template.options.concurrencyGroup) ?? lane;
     const call = new Call(this, execute, template, lane);
     lane.queue.push(call);
     this.#calls.set(key(call.number), call);

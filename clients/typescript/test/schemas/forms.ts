@@ -8,7 +8,10 @@ interface Circle {
 }
 
 /** What can be drawn. */
-type Shape = Circle | { readonly shapeType: "shape group"; readonly parts: readonly Shape[] } | { readonly shapeType: "empty" };
+type Shape =
+  | Circle
+  | { readonly shapeType: "shape group"; readonly parts: readonly Shape[] }
+  | { readonly shapeType: "empty" };
 
 type Outcome = { readonly ok: true; readonly price: Money } | { readonly ok: false; readonly help?: URL };
 

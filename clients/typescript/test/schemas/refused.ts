@@ -30,9 +30,12 @@ class Secret {
   reveal(): void {}
 }
 
-export const classes = mobula.remote("classes", (link: { url: URL }, secret: Secret, init: WithHeaders, amount: Money | number): void => {
-  void [link, secret, init, amount];
-});
+export const classes = mobula.remote(
+  "classes",
+  (link: { url: URL }, secret: Secret, init: WithHeaders, amount: Money | number): void => {
+    void [link, secret, init, amount];
+  },
+);
 
 // The first refused field of a whole RequestInit depends on whether the project has the types of the DOM.
 type WithHeaders = Pick<RequestInit, "headers">;

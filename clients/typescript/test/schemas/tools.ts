@@ -24,11 +24,16 @@ export const lines = mobula.remote("lines", function* (text: string): Generator<
   yield* text.split("\n");
 });
 
-export const later = mobula.remote("later", async (when: Date | null): Promise<Date | null> => when, { numCpus: 0.5, maxRetries: 1 });
+export const later = mobula.remote("later", async (when: Date | null): Promise<Date | null> => when, {
+  numCpus: 0.5,
+  maxRetries: 1,
+});
 
 const total = mobula.remote("total", (...numbers: number[]): number => numbers.reduce((a, b) => a + b, 0));
 
-export const divide = mobula.remote("divide", (a: number, b: number): [number, number] => [Math.floor(a / b), a % b], { numReturns: 2 });
+export const divide = mobula.remote("divide", (a: number, b: number): [number, number] => [Math.floor(a / b), a % b], {
+  numReturns: 2,
+});
 
 export const everything = mobula.remote(
   "everything",

@@ -1,5 +1,5 @@
-// Package gateway calls a node's RPCs by name, with requests and responses in protobuf JSON. It is the dashboard's only way to a node: it
-// decides which RPCs may be called, and hides the values of environment variables in every response.
+// Package gateway calls a node's RPCs by name, with requests and responses in protobuf JSON. It is the dashboard's only
+// way to a node: it decides which RPCs may be called, and hides the values of environment variables in every response.
 package gateway
 
 import (
@@ -85,7 +85,8 @@ func AsError(err error) *Error {
 	return &Error{Code: Internal, Message: err.Error()}
 }
 
-// describe converts the status of a failed call. The node's own credentials are never the viewer's fault, so no status asks for a login.
+// describe converts the status of a failed call. The node's own credentials are never the viewer's fault, so no status
+// asks for a login.
 func describe(m *Method, s *status.Status) *Error {
 	switch s.Code() {
 	case codes.InvalidArgument, codes.OutOfRange:
@@ -99,9 +100,13 @@ func describe(m *Method, s *status.Status) *Error {
 	case codes.Unimplemented:
 		return Errorf(Unimplemented, "This node does not serve %s: %s", m.Name, s.Message())
 	case codes.DeadlineExceeded:
-		return Errorf(DeadlineExceeded, "The node did not answer in time. It may be overloaded, or its control plane may have no leader.%s", m.outcome())
+		return Errorf(DeadlineExceeded,
+			"The node did not answer in time. It may be overloaded, or its control plane may have no leader.%s",
+			m.outcome())
 	case codes.Unavailable, codes.Canceled:
-		return Errorf(Unavailable, "The node cannot answer now. It may be stopping, or its control plane may have no leader (%s).%s", s.Message(), m.outcome())
+		return Errorf(Unavailable,
+			"The node cannot answer now. It may be stopping, or its control plane may have no leader (%s).%s",
+			s.Message(), m.outcome())
 	default:
 		return Errorf(Internal, "%s failed: %s", m.Name, s.Message())
 	}

@@ -29,7 +29,9 @@ func methodOf(t *testing.T, request proto.Message) *Method {
 
 func TestOnlyListedMethodsCanBeCalled(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"Shutdown", "RemoveServer", "Backup", "CreateToken", "ApplyCommands", "", "../Shutdown"} {
+	for _, name := range []string{
+		"Shutdown", "RemoveServer", "Backup", "CreateToken", "ApplyCommands", "", "../Shutdown",
+	} {
 		if _, err := Lookup(name); err == nil {
 			t.Errorf("%q can be called", name)
 		}
@@ -73,10 +75,13 @@ func TestValuesOfEnvVarsAreHidden(t *testing.T) {
 			return &mobulav1.ListActorsResponse{Actors: []*mobulav1.ActorInfo{{}, {RuntimeEnv: env}}}, nil
 		}))
 		for request, expected := range map[proto.Message]proto.Message{
-			&mobulav1.GetTaskRequest{}:    &mobulav1.GetTaskResponse{Task: &mobulav1.TaskInfo{RuntimeEnv: want}},
-			&mobulav1.ListActorsRequest{}: &mobulav1.ListActorsResponse{Actors: []*mobulav1.ActorInfo{{}, {RuntimeEnv: want}}},
+			&mobulav1.GetTaskRequest{}: &mobulav1.GetTaskResponse{Task: &mobulav1.TaskInfo{RuntimeEnv: want}},
+			&mobulav1.ListActorsRequest{}: &mobulav1.ListActorsResponse{
+				Actors: []*mobulav1.ActorInfo{{}, {RuntimeEnv: want}},
+			},
 		} {
-			if got, err := g.Call(t.Context(), methodOf(t, request), request); err != nil || !proto.Equal(got, expected) {
+			if got, err := g.Call(t.Context(), methodOf(t, request), request); err != nil ||
+				!proto.Equal(got, expected) {
 				t.Errorf("%s: got %v, %v; want %v", env, got, err, expected)
 			}
 		}
@@ -101,7 +106,8 @@ func TestANodeThatDoesNotAnswerIsExplained(t *testing.T) {
 		} {
 			start := time.Now()
 			_, err := g.Call(t.Context(), methodOf(t, c.request), c.request)
-			if e := AsError(err); e.Code != DeadlineExceeded || !strings.HasSuffix(e.Message, c.says) || time.Since(start) != c.after {
+			if e := AsError(err); e.Code != DeadlineExceeded || !strings.HasSuffix(e.Message, c.says) ||
+				time.Since(start) != c.after {
 				t.Errorf("%T: %+v after %v", c.request, e, time.Since(start))
 			}
 		}
@@ -110,7 +116,8 @@ func TestANodeThatDoesNotAnswerIsExplained(t *testing.T) {
 
 func TestTheNodesOwnRefusalAsksForNoLogin(t *testing.T) {
 	t.Parallel()
-	if e := describe(methodOf(t, &mobulav1.ListJobsRequest{}), status.New(codes.Unauthenticated, "wrong token")); e.Code != Internal {
+	if e := describe(methodOf(t, &mobulav1.ListJobsRequest{}),
+		status.New(codes.Unauthenticated, "wrong token")); e.Code != Internal {
 		t.Errorf("got %+v", e)
 	}
 }
@@ -176,7 +183,8 @@ func TestCallsInProgressAreLimited(t *testing.T) {
 				t.Fatalf("a viewer who left got %v", err)
 			}
 		}
-		if _, err := s.Call(t.Context(), m, &mobulav1.ListJobsRequest{Limit: callsMax}); AsError(err).Code != ResourceExhausted {
+		if _, err := s.Call(t.Context(), m,
+			&mobulav1.ListJobsRequest{Limit: callsMax}); AsError(err).Code != ResourceExhausted {
 			t.Errorf("one call too many got %v", err)
 		}
 		if _, err := s.Call(t.Context(), methodOf(t, &mobulav1.StopRequest{}), &mobulav1.StopRequest{}); err != nil {

@@ -12,7 +12,8 @@ const hidden = "(hidden)"
 // runtimeEnvField is the name that every schema uses for a runtime environment in JSON.
 const runtimeEnvField = "runtime_env"
 
-// hasRuntimeEnv reports whether a type of message has a field for a runtime environment, at any depth. It skips the types in seen.
+// hasRuntimeEnv reports whether a type of message has a field for a runtime environment, at any depth. It skips the
+// types in seen.
 func hasRuntimeEnv(d protoreflect.MessageDescriptor, seen map[protoreflect.FullName]bool) bool {
 	if d == nil || seen[d.FullName()] {
 		return false
@@ -50,7 +51,8 @@ func hideEnvVars(m protoreflect.Message) {
 	})
 }
 
-// withoutValues returns a runtime environment without the values of its env_vars. If the text cannot be parsed, all of it is hidden.
+// withoutValues returns a runtime environment without the values of its env_vars. If the text cannot be parsed, all of
+// it is hidden.
 func withoutValues(runtimeEnv string) string {
 	const allHidden = `{"env_vars":"` + hidden + `"}`
 	var env map[string]json.RawMessage

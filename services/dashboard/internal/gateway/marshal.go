@@ -17,15 +17,18 @@ const spanBytes = 176
 
 // Marshal returns a message in protobuf's JSON form.
 //
-// A task stream has up to 10,000 spans, and an open page asks for it every second. Encoding those by reflection would be most of what the
-// page costs its node, so they are written directly.
+// A task stream has up to 10,000 spans, and an open page asks for it every second. Encoding those by reflection would
+// be most of what the page costs its node, so they are written directly.
 func Marshal(m proto.Message) ([]byte, error) {
 	stream, ok := m.(*mobulav1.GetTaskStreamResponse)
 	if !ok || len(stream.GetLanes()) == 0 {
 		return protojson.Marshal(m)
 	}
 	text, err := openObject(&mobulav1.GetTaskStreamResponse{
-		FromUnixNs: stream.GetFromUnixNs(), ToUnixNs: stream.GetToUnixNs(), TasksOmitted: stream.GetTasksOmitted(), Coverage: stream.GetCoverage(),
+		FromUnixNs:   stream.GetFromUnixNs(),
+		ToUnixNs:     stream.GetToUnixNs(),
+		TasksOmitted: stream.GetTasksOmitted(),
+		Coverage:     stream.GetCoverage(),
 	})
 	if err != nil {
 		return nil, err
@@ -34,9 +37,12 @@ func Marshal(m proto.Message) ([]byte, error) {
 	for _, l := range stream.GetLanes() {
 		spans += len(l.GetSpans()) + 1
 	}
-	b, names := append(append(make([]byte, 0, len(text)+spans*spanBytes), text...), `"lanes":[`...), make(map[string][]byte)
+	b, names := append(append(make([]byte, 0, len(text)+spans*spanBytes), text...), `"lanes":[`...),
+		make(map[string][]byte)
 	for _, l := range stream.GetLanes() {
-		if text, err = openObject(&mobulav1.TaskLane{NodeId: l.GetNodeId(), WorkerId: l.GetWorkerId(), Pid: l.GetPid(), Lane: l.GetLane()}); err != nil {
+		if text, err = openObject(&mobulav1.TaskLane{
+			NodeId: l.GetNodeId(), WorkerId: l.GetWorkerId(), Pid: l.GetPid(), Lane: l.GetLane(),
+		}); err != nil {
 			return nil, err
 		}
 		b = append(append(b, text...), `"spans":[`...)

@@ -10,14 +10,25 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// fill sets every field of a message, so that a field that is added to the schema is tested too. A list gets a full and an empty element.
+// fill sets every field of a message, so that a field that is added to the schema is tested too. A list gets a full and
+// an empty element.
 func fill(t *testing.T, m protoreflect.Message) {
 	t.Helper()
 	for i := range m.Descriptor().Fields().Len() {
 		field := m.Descriptor().Fields().Get(i)
 		scalar, known := map[protoreflect.Kind]any{
-			protoreflect.BoolKind: true, protoreflect.StringKind: "a \"name\"\n</script> é,", protoreflect.BytesKind: []byte{0xfb, 0xff, byte(i)},
-			protoreflect.Int32Kind: int32(-i - 1), protoreflect.Uint32Kind: uint32(i + 1), protoreflect.Int64Kind: int64(1<<62 + i), protoreflect.Uint64Kind: uint64(i + 1),
+			protoreflect.BoolKind: true,
+
+			protoreflect.StringKind: "a \"name\"\n</script> é,",
+
+			protoreflect.BytesKind: []byte{0xfb, 0xff, byte(i)},
+			protoreflect.Int32Kind: int32(-i - 1),
+
+			protoreflect.Uint32Kind: uint32(i + 1),
+
+			protoreflect.Int64Kind: int64(1<<62 + i),
+
+			protoreflect.Uint64Kind: uint64(i + 1),
 		}[field.Kind()]
 		switch {
 		case known:

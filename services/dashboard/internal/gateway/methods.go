@@ -21,7 +21,8 @@ const callTimeout = 15 * time.Second
 // requester is who asks when the dashboard stops a job, a task or an actor.
 const requester = "a user of the dashboard"
 
-// service lists the methods of one gRPC service that the dashboard may call. A method that is not listed cannot be called.
+// service lists the methods of one gRPC service that the dashboard may call. A method that is not listed cannot be
+// called.
 type service struct {
 	descriptor protoreflect.ServiceDescriptor
 	reads      []string
@@ -33,8 +34,9 @@ func allowed() []service {
 		{
 			descriptor: mobulav1.File_mobula_v1_state_proto.Services().ByName("NodeService"),
 			reads: []string{
-				"GetStatus", "GetClock", "ListTasks", "SummarizeTasks", "ListActors", "ListObjects", "ListNodes", "ListJobs", "ListWorkers",
-				"ListPlacementGroups", "ListRuntimeEnvs", "ListEvents", "ListLogs", "ReadLog", "Explain",
+				"GetStatus", "GetClock", "ListTasks", "SummarizeTasks", "ListActors", "ListObjects", "ListNodes",
+				"ListJobs", "ListWorkers", "ListPlacementGroups", "ListRuntimeEnvs", "ListEvents", "ListLogs",
+				"ReadLog", "Explain",
 			},
 			writes: []string{"Drain"},
 		},

@@ -11,8 +11,8 @@ import (
 const (
 	// shareFor is how long after the start of a read its answer is given to others who ask the same.
 	shareFor = time.Second
-	// callsMax limits the reads in progress, and separately the writes, so that readers cannot keep anyone from stopping a job. Further
-	// calls are refused.
+	// callsMax limits the reads in progress, and separately the writes, so that readers cannot keep anyone from
+	// stopping a job. Further calls are refused.
 	callsMax = 64
 	// keptBytesMax limits the finished answers that are kept for sharing. An answer that does not fit is not kept.
 	keptBytesMax = 4 << 20
@@ -20,8 +20,8 @@ const (
 	answerOverhead = 512
 )
 
-// Shared gives equal reads one answer, so that the node's work does not grow with the number of viewers. Its methods may be called from any
-// goroutine.
+// Shared gives equal reads one answer, so that the node's work does not grow with the number of viewers. Its methods
+// may be called from any goroutine.
 type Shared struct {
 	gateway *Gateway
 	ctx     context.Context // done when Close is called
@@ -56,8 +56,8 @@ func (s *Shared) Close() {
 	s.running.Wait()
 }
 
-// Call returns a method's response as JSON, which the caller must not change. If ctx is done, the call goes on for the other viewers. A write
-// is never shared, and reads that follow it get new answers.
+// Call returns a method's response as JSON, which the caller must not change. If ctx is done, the call goes on for the
+// other viewers. A write is never shared, and reads that follow it get new answers.
 func (s *Shared) Call(ctx context.Context, m *Method, request proto.Message) ([]byte, error) {
 	a, err := s.join(m, request)
 	if err != nil {
@@ -86,7 +86,8 @@ func (s *Shared) join(m *Method, request proto.Message) (*answer, error) {
 	case a != nil:
 		return a, nil
 	case s.calls[m.Writes] >= callsMax:
-		return nil, Errorf(ResourceExhausted, "The dashboard is waiting for %d answers from the node. Try again in a moment.", callsMax)
+		return nil, Errorf(ResourceExhausted,
+			"The dashboard is waiting for %d answers from the node. Try again in a moment.", callsMax)
 	}
 	a := &answer{done: make(chan struct{})}
 	if !m.Writes {

@@ -1,8 +1,9 @@
 // Package login decides who may use a dashboard, and in which role.
 //
-// A dashboard has one token for each role. A script sends the token with every request. A browser instead exchanges a one-time code for a
-// session, so that no token appears in a link or in the browser's history. A code is signed with the token of its role. So whoever has a
-// token can create codes without asking the dashboard, and the dashboard only remembers the codes that were used.
+// A dashboard has one token for each role. A script sends the token with every request. A browser instead exchanges a
+// one-time code for a session, so that no token appears in a link or in the browser's history. A code is signed with
+// the token of its role. So whoever has a token can create codes without asking the dashboard, and the dashboard only
+// remembers the codes that were used.
 package login
 
 import (
@@ -35,8 +36,8 @@ const (
 
 	// sessionsMax limits the sessions of each role. A further login replaces the oldest session of its role.
 	sessionsMax = 256
-	// usedCodesMax limits the remembered codes of each role. Beyond it, the codes that expire first are forgotten, and all codes that expire
-	// no later are refused.
+	// usedCodesMax limits the remembered codes of each role. Beyond it, the codes that expire first are forgotten, and
+	// all codes that expire no later are refused.
 	usedCodesMax = 4096
 
 	// A code consists of its expiry in Unix milliseconds, a random part, and a signature of both.
@@ -84,7 +85,8 @@ type Authority struct {
 	roles []*account
 }
 
-// account is the state of one role. Each role has its own limits, so that readers cannot displace the sessions of writers.
+// account is the state of one role. Each role has its own limits, so that readers cannot displace the sessions of
+// writers.
 type account struct {
 	role      Role
 	token     string
@@ -101,7 +103,9 @@ func digestOf(secret string) digest { return sha256.Sum256([]byte(secret)) }
 // New returns an authority with the tokens of both roles.
 func New(writeToken, readToken string) *Authority {
 	open := func(role Role, token string) *account {
-		return &account{role: role, token: token, sessions: make(map[digest]time.Time), used: make(map[[signedBytes]byte]time.Time)}
+		return &account{
+			role: role, token: token, sessions: make(map[digest]time.Time), used: make(map[[signedBytes]byte]time.Time),
+		}
 	}
 	return &Authority{roles: []*account{open(Write, writeToken), open(Read, readToken)}}
 }
@@ -143,7 +147,8 @@ func (r *account) redeem(secret string) error {
 		return nil
 	}
 	code, err := base64.RawURLEncoding.DecodeString(secret)
-	if err != nil || len(code) != signedBytes+signatureBytes || !hmac.Equal(code[signedBytes:], sign(r.token, code[:signedBytes])) {
+	if err != nil || len(code) != signedBytes+signatureBytes ||
+		!hmac.Equal(code[signedBytes:], sign(r.token, code[:signedBytes])) {
 		return ErrWrongSecret
 	}
 	key, expires := [signedBytes]byte(code), time.UnixMilli(int64(binary.BigEndian.Uint64(code)))
@@ -162,7 +167,9 @@ func (r *account) redeem(secret string) error {
 
 // removeEarliest removes the entry that expires first from a map that is not empty, and returns its expiry.
 func removeEarliest[K comparable](expiries map[K]time.Time) time.Time {
-	first := slices.MinFunc(slices.Collect(maps.Keys(expiries)), func(a, b K) int { return expiries[a].Compare(expiries[b]) })
+	first := slices.MinFunc(slices.Collect(maps.Keys(expiries)), func(a, b K) int {
+		return expiries[a].Compare(expiries[b])
+	})
 	expires := expiries[first]
 	delete(expiries, first)
 	return expires

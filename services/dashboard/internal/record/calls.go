@@ -17,9 +17,11 @@ const cluster = mobulav1.Scope_SCOPE_CLUSTER
 const (
 	// rowsMax limits each list of a record. A list's total says how many rows there were.
 	rowsMax = 500
-	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, that they wait, or that they create an actor.
+	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, that they wait, or
+	// that they create an actor.
 	detailsMax = 20
-	// outputLines is how many lines of the output of a failed task are recorded, and logLines how many of the whole job.
+	// outputLines is how many lines of the output of a failed task are recorded, and logLines how many of the whole
+	// job.
 	outputLines, logLines = 20, 2000
 	// streamPixels is the width at which the task stream is recorded.
 	streamPixels = 2000
@@ -32,12 +34,14 @@ const (
 // run makes the calls of a record, the most important first. They are the calls that the pages of a job make.
 func (c *capture) run(ctx context.Context) {
 	job := c.job.GetRecord().GetJobId()
-	c.addResponse("ListJobs", &mobulav1.ListJobsRequest{Scope: cluster}, &mobulav1.ListJobsResponse{Jobs: []*mobulav1.JobInfo{c.job}, Total: 1})
+	c.addResponse("ListJobs", &mobulav1.ListJobsRequest{Scope: cluster},
+		&mobulav1.ListJobsResponse{Jobs: []*mobulav1.JobInfo{c.job}, Total: 1})
 	progress := ask[*mobulav1.GetProgressResponse](ctx, c, &mobulav1.GetProgressRequest{Scope: cluster, JobId: job})
 	waiting := ask[*mobulav1.GetWaitingResponse](ctx, c, &mobulav1.GetWaitingRequest{Scope: cluster, JobId: job})
 	ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{JobId: job, Tail: true, Limit: logLines})
 	ask[proto.Message](ctx, c, &mobulav1.GetTaskStreamRequest{Scope: cluster, JobId: job, Pixels: streamPixels})
-	actors := ask[*mobulav1.ListActorsResponse](ctx, c, &mobulav1.ListActorsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
+	actors := ask[*mobulav1.ListActorsResponse](ctx, c,
+		&mobulav1.ListActorsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListNodesRequest{Scope: cluster, WithoutClocks: true})
 	ask[proto.Message](ctx, c, &mobulav1.ListWorkersRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListPlacementGroupsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
@@ -51,7 +55,9 @@ func (c *capture) run(ctx context.Context) {
 	// These calls scan all tasks or objects. They come last, because the final record has a time limit.
 	if jobs := progress.GetJobs(); len(jobs) == 0 || jobs[0].GetTotal().GetFailed() > 0 {
 		failed := ask[*mobulav1.ListTasksResponse](ctx, c,
-			&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
+			&mobulav1.ListTasksRequest{
+				Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED,
+			})
 		for _, t := range first(failed.GetTasks(), detailsMax) {
 			ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: t.GetTaskId()})
 		}
@@ -59,7 +65,8 @@ func (c *capture) run(ctx context.Context) {
 	if c.brief {
 		return
 	}
-	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
+	ask[proto.Message](ctx, c,
+		&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
 	ask[proto.Message](ctx, c, &mobulav1.SummarizeMemoryRequest{JobId: job, Limit: rowsMax})
 	for _, a := range first(actors.GetActors(), detailsMax) { // An actor has the id of its constructor.
 		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: a.GetRecord().GetActorId()})
@@ -102,7 +109,9 @@ func (c *capture) askForUsage(ctx context.Context) {
 	if byMinute {
 		margin = time.Minute
 	}
-	ask(ctx, c, &mobulav1.GetUsageRequest{Scope: cluster, AfterUnixNs: started.Add(-margin).UnixNano(), ByMinute: byMinute}, func(r *mobulav1.GetUsageResponse) {
+	ask(ctx, c, &mobulav1.GetUsageRequest{
+		Scope: cluster, AfterUnixNs: started.Add(-margin).UnixNano(), ByMinute: byMinute,
+	}, func(r *mobulav1.GetUsageResponse) {
 		if job.GetEndedUnixNs() != 0 {
 			dropSamplesAfter(r, time.Unix(0, job.GetEndedUnixNs()).Add(margin))
 		}

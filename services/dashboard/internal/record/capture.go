@@ -77,22 +77,30 @@ func Finished(job *mobulav1.JobInfo) bool {
 	return job.GetRecord().GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING
 }
 
-// Capture asks the node about a job. A call that fails is recorded with its error, unless previous has a response to it. previous is an
-// earlier record of the job, or nil. If ctx is done, the remaining calls fail.
+// Capture asks the node about a job. A call that fails is recorded with its error, unless previous has a response to
+// it. previous is an earlier record of the job, or nil. If ctx is done, the remaining calls fail.
 func (s Source) Capture(ctx context.Context, job *mobulav1.JobInfo, previous *Record) (*Record, error) {
 	return s.capture(ctx, job, previous, false)
 }
 
-// capture is Capture. If brief is set, it leaves out the newest tasks and the objects, which cost the node more than everything else.
+// capture is Capture. If brief is set, it leaves out the newest tasks and the objects, which cost the node more than
+// everything else.
 func (s Source) capture(ctx context.Context, job *mobulav1.JobInfo, previous *Record, brief bool) (*Record, error) {
 	info, err := protojson.Marshal(job)
 	if err != nil {
 		return nil, fmt.Errorf("encode the job: %w", err)
 	}
-	c := &capture{gateway: s.Gateway, job: job, brief: brief, previous: responsesOf(previous), asked: make(map[string]bool)}
+	c := &capture{
+		gateway: s.Gateway, job: job, brief: brief, previous: responsesOf(previous), asked: make(map[string]bool),
+	}
 	c.record.Header = Header{
-		Version: Version, Job: JobID(job).String(), Mobula: s.Version, UpdatedUnixMs: time.Now().UnixMilli(), Complete: Finished(job), Info: info,
-		Notes: []string{},
+		Version:       Version,
+		Job:           JobID(job).String(),
+		Mobula:        s.Version,
+		UpdatedUnixMs: time.Now().UnixMilli(),
+		Complete:      Finished(job),
+		Info:          info,
+		Notes:         []string{},
 	}
 	c.run(ctx)
 	c.note("These parts were left out, because a record is limited to 16 MiB", c.tooLarge)
@@ -136,13 +144,16 @@ func responsesOf(r *Record) map[string]Call {
 }
 
 func callKey(m *gateway.Method, request proto.Message) string {
-	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(request) // The request was parsed, or is this package's own.
+	// The request was parsed, or is this package's own.
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(request)
 	return m.Name + "/" + string(encoded)
 }
 
-// ask makes a call and records it. The edit functions may change the response first. ask returns nil if the call failed or
-// was made before.
-func ask[Response proto.Message](ctx context.Context, c *capture, request proto.Message, edit ...func(Response)) Response {
+// ask makes a call and records it. The edit functions may change the response first. ask returns nil if the call failed
+// or was made before.
+func ask[Response proto.Message](
+	ctx context.Context, c *capture, request proto.Message, edit ...func(Response),
+) Response {
 	var response Response
 	m, err := gateway.For(request)
 	if err != nil {

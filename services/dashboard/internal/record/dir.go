@@ -105,7 +105,9 @@ func (d Dir) List() ([]Entry, error) {
 		case err != nil:
 			return nil, err
 		case info.Mode().IsRegular():
-			entries = append(entries, Entry{Job: job, SizeBytes: info.Size(), ModifiedUnixMs: info.ModTime().UnixMilli()})
+			entries = append(entries, Entry{
+				Job: job, SizeBytes: info.Size(), ModifiedUnixMs: info.ModTime().UnixMilli(),
+			})
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b Entry) int { return cmp.Compare(b.ModifiedUnixMs, a.ModifiedUnixMs) })

@@ -18,16 +18,18 @@ func (r *Record) carryOver(earlier *Record) {
 	case r.knowsLessThan(earlier):
 		r.keepDetailsOf(earlier)
 	case r.Complete && !earlier.Complete && len(r.stuckNotes()) == 0:
-		// Waiting tasks disappear with their job, so the final record of a job that was stuck would otherwise not say why.
+		// Waiting tasks disappear with their job, so the final record of a job that was stuck would otherwise not say
+		// why.
 		r.Notes = append(r.Notes, earlier.stuckNotes()...)
 	}
 }
 
-// knowsLessThan reports whether the cluster has lost what it knew about a job, because a node was lost or restarted. A job that runs on
-// after such a loss is recorded as the remaining nodes know it.
+// knowsLessThan reports whether the cluster has lost what it knew about a job, because a node was lost or restarted. A
+// job that runs on after such a loss is recorded as the remaining nodes know it.
 func (r *Record) knowsLessThan(earlier *Record) bool {
 	var now, then mobulav1.GetProgressResponse
-	if !r.response("GetProgress", &now) || !earlier.response("GetProgress", &then) || submitted(&now) >= submitted(&then) {
+	if !r.response("GetProgress", &now) || !earlier.response("GetProgress", &then) ||
+		submitted(&now) >= submitted(&then) {
 		return false
 	}
 	return r.Complete || submitted(&now) == 0 || len(now.GetCoverage().GetMissing()) > 0
@@ -40,13 +42,15 @@ func submitted(progress *mobulav1.GetProgressResponse) (tasks uint64) {
 	return tasks
 }
 
-// keepDetailsOf replaces the calls of a record with those of an earlier one. Only the status of the job and of the nodes stays new.
+// keepDetailsOf replaces the calls of a record with those of an earlier one. Only the status of the job and of the
+// nodes stays new.
 func (r *Record) keepDetailsOf(earlier *Record) {
 	isStatus := func(c Call) bool { return c.Method == "ListJobs" || c.Method == "ListNodes" }
 	status := slices.DeleteFunc(r.Calls, func(c Call) bool { return !isStatus(c) })
 	r.Calls = slices.Concat(status, slices.DeleteFunc(slices.Clone(earlier.Calls), isStatus))
 	r.UpdatedUnixMs, r.Notes = earlier.UpdatedUnixMs, slices.Clone(earlier.Notes)
-	note := "A node that knew about this job was lost or restarted, so the job's details are from " + earlier.clock() + "."
+	note := "A node that knew about this job was lost or restarted, so the job's details are from " +
+		earlier.clock() + "."
 	if !slices.Contains(r.Notes, note) {
 		r.Notes = append(r.Notes, note)
 	}
@@ -68,7 +72,8 @@ func (r *Record) stuckNotes() []string {
 	}
 	for _, g := range waiting.GetGroups() {
 		if g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
-			notes = append(notes, fmt.Sprintf("%s no node could run %.200s (%.300s).", when, cmp.Or(g.GetFunction(), "a placement group"), g.GetDetail()))
+			notes = append(notes, fmt.Sprintf("%s no node could run %.200s (%.300s).", when,
+				cmp.Or(g.GetFunction(), "a placement group"), g.GetDetail()))
 		}
 	}
 	return first(notes, notesMax)

@@ -1,10 +1,11 @@
 // Package record captures what a node knows about one job, and stores it.
 //
-// A record holds the answers to the RPCs that the job's pages make. So the pages show a record in the same way as a live job.
+// A record holds the answers to the RPCs that the job's pages make. So the pages show a record in the same way as a
+// live job.
 //
-// On disk, a record is JSON Lines: a header, and then one line for each call. docs/reference/dashboard-api.md has the fields. A file that was cut
-// short keeps the calls before the cut. The version changes only when a reader of the previous version would misread a record; new fields and
-// new calls do not change it.
+// On disk, a record is JSON Lines: a header, and then one line for each call. docs/reference/dashboard-api.md has the
+// fields. A file that was cut short keeps the calls before the cut. The version changes only when a reader of the
+// previous version would misread a record; new fields and new calls do not change it.
 package record
 
 import (
@@ -103,8 +104,8 @@ func (c *Call) size() int {
 	return n
 }
 
-// Read reads a stored record. It fails if the header is unusable. If later lines are missing or damaged, it returns the other calls and adds a
-// note.
+// Read reads a stored record. It fails if the header is unusable. If later lines are missing or damaged, it returns the
+// other calls and adds a note.
 func Read(r io.Reader) (*Record, error) {
 	lines := bufio.NewReader(io.LimitReader(r, headerBytesMax+BytesMax))
 	first, err := readFirstLine(lines)
@@ -127,7 +128,8 @@ func Read(r io.Reader) (*Record, error) {
 	}
 	if len(record.Calls) < first.CallCount {
 		record.Notes = append(record.Notes, fmt.Sprintf(
-			"This record is truncated or damaged: only %d of its %d parts could be read. Some views are missing.", len(record.Calls), first.CallCount))
+			"This record is truncated or damaged: only %d of its %d parts could be read. Some views are missing.",
+			len(record.Calls), first.CallCount))
 	}
 	return record, nil
 }
@@ -163,11 +165,16 @@ func parseFirstLine(line []byte) (firstLine, error) {
 	case bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff")):
 		return firstLine{}, errors.New("the file is in UTF-16, but a record is in UTF-8")
 	case err != nil:
-		return firstLine{}, errors.New("the file is truncated, damaged or not a job record: its first line is not a complete header")
+		return firstLine{}, errors.New(
+			"the file is truncated, damaged or not a job record: its first line is not a complete header",
+		)
 	case kind.Format != format || kind.Version < 1:
 		return firstLine{}, errors.New("the file is not a job record")
 	case kind.Version > Version:
-		return firstLine{}, fmt.Errorf("the record has version %d, but this program reads versions up to %d: use a newer Mobula", kind.Version, Version)
+		return firstLine{}, fmt.Errorf(
+			"the record has version %d, but this program reads versions up to %d: use a newer Mobula",
+			kind.Version, Version,
+		)
 	}
 	var first firstLine
 	if err := json.Unmarshal(line, &first); err != nil {
@@ -187,7 +194,8 @@ func parseFirstLine(line []byte) (firstLine, error) {
 
 // valid reports whether a call has the shape that the pages rely on.
 func (c *Call) valid() bool {
-	return c.Method != "" && isObject(c.Request) && (isObject(c.Response) && c.Error == nil || c.Response == nil && c.Error != nil)
+	return c.Method != "" && isObject(c.Request) &&
+		(isObject(c.Response) && c.Error == nil || c.Response == nil && c.Error != nil)
 }
 
 func isObject(value json.RawMessage) bool { return bytes.HasPrefix(value, []byte("{")) }

@@ -29,7 +29,10 @@ func mustRead(t *testing.T, text string) *Record {
 
 func TestARecordIsWrittenAsItWasRead(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{small, "\uFEFF" + small, strings.ReplaceAll(small, "\n", "\r\n"), "\n" + strings.ReplaceAll(small, "\n", "\n\n"), strings.TrimSpace(small)} {
+	for _, text := range []string{
+		small, "\uFEFF" + small, strings.ReplaceAll(small, "\n", "\r\n"),
+		"\n" + strings.ReplaceAll(small, "\n", "\n\n"), strings.TrimSpace(small),
+	} {
 		var written strings.Builder
 		if err := mustRead(t, text).Write(&written); err != nil || written.String() != small {
 			t.Errorf("%q is written as %q, %v", text, written.String(), err)
@@ -92,7 +95,8 @@ func TestADirectoryListsOnlyRecords(t *testing.T) {
 	if err := dir.Save(job, mustRead(t, small)); err != nil {
 		t.Fatal(err)
 	}
-	if entries, err := dir.List(); err != nil || len(entries) != 1 || entries[0].Job != job || entries[0].SizeBytes != int64(len(small)) {
+	if entries, err := dir.List(); err != nil || len(entries) != 1 || entries[0].Job != job ||
+		entries[0].SizeBytes != int64(len(small)) {
 		t.Errorf("got %+v, %v", entries, err)
 	}
 }

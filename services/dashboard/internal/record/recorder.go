@@ -18,10 +18,11 @@ import (
 const (
 	// lookEvery is how often the recorder lists the jobs.
 	lookEvery = 2 * time.Second
-	// intervalMax is the longest time between two records of a running job. The interval starts at lookEvery and doubles. The records of a
-	// running job that is younger than this are brief.
+	// intervalMax is the longest time between two records of a running job. The interval starts at lookEvery and
+	// doubles. The records of a running job that is younger than this are brief.
 	intervalMax = 16 * time.Second
-	// recentJobs is how many of the newest jobs are listed, in order to find those that started and finished between two looks.
+	// recentJobs is how many of the newest jobs are listed, in order to find those that started and finished between
+	// two looks.
 	recentJobs = 100
 	// warnEvery is how often a lasting failure is logged.
 	warnEvery = 10 * time.Minute
@@ -53,8 +54,8 @@ type progress struct {
 	interval time.Duration
 }
 
-// Start records jobs in dir until Close. It ignores the jobs that have already finished, because the node no longer has their details. But
-// if such a job has an incomplete record, that record gets the job's final status.
+// Start records jobs in dir until Close. It ignores the jobs that have already finished, because the node no longer has
+// their details. But if such a job has an incomplete record, that record gets the job's final status.
 func Start(source Source, dir Dir, log *slog.Logger) (*Recorder, error) {
 	if err := dir.Create(); err != nil {
 		return nil, fmt.Errorf("prepare the history directory: %w", err)
@@ -108,7 +109,10 @@ func (r *Recorder) look(ctx context.Context) error {
 	for _, job := range jobs {
 		p := r.jobs[JobID(job)]
 		if p == nil {
-			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano() && !r.hasIncompleteRecord(job)}
+			p = &progress{
+				complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano() &&
+					!r.hasIncompleteRecord(job),
+			}
 		}
 		known[JobID(job)] = p
 		if job.GetInternal() {
@@ -185,25 +189,31 @@ func (r *Recorder) capture(ctx context.Context, job *mobulav1.JobInfo, previous 
 	note := "The node that recorded this job was shut down while the job still ran on other nodes."
 	hasDriver := job.GetRecord().GetPid() != 0
 	if len(r.node) > 0 && bytes.Equal(job.GetRecord().GetNode().GetNodeId(), r.node) {
-		note, job = "The job's node was shut down, and this record shows the job just before that.", stoppedWithNode(job, hasDriver)
+		note, job = "The job's node was shut down, and this record shows the job just before that.",
+			stoppedWithNode(job, hasDriver)
 	}
 	record, err := r.source.Capture(ctx, job, previous)
 	if err != nil {
 		return nil, err
 	}
 	record.Notes = append(record.Notes, note)
-	record.Complete = record.Complete && hasDriver // The job's detached actors may restart with the node, and are then recorded again.
+	// The job's detached actors may restart with the node, and are then recorded again.
+	record.Complete = record.Complete && hasDriver
 	return record, nil
 }
 
-// stoppedWithNode returns the row that a job has once its driver's node has shut down. The node cannot be asked for it by then.
+// stoppedWithNode returns the row that a job has once its driver's node has shut down. The node cannot be asked for it
+// by then.
 func stoppedWithNode(job *mobulav1.JobInfo, hasDriver bool) *mobulav1.JobInfo {
 	job = proto.CloneOf(job)
 	j := job.GetRecord()
 	j.Status, j.EndedUnixNs = mobulav1.JobStatus_JOB_STATUS_FAILED, time.Now().UnixNano()
-	j.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: "the driver's node was shut down", Node: j.GetNode()}
+	j.Cause = &mobulav1.Cause{
+		Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: "the driver's node was shut down", Node: j.GetNode(),
+	}
 	if !hasDriver {
-		j.Status, j.Cause.Message = mobulav1.JobStatus_JOB_STATUS_STOPPED, "its node was shut down while only its detached actors ran"
+		j.Status, j.Cause.Message = mobulav1.JobStatus_JOB_STATUS_STOPPED,
+			"its node was shut down while only its detached actors ran"
 	}
 	return job
 }

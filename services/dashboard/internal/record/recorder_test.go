@@ -30,7 +30,9 @@ type fakeCluster struct {
 }
 
 func (c *fakeCluster) source() Source {
-	return Source{Version: "test", Gateway: gateway.New(gatewaytest.Node(func(_ context.Context, request proto.Message) (proto.Message, error) {
+	return Source{Version: "test", Gateway: gateway.New(gatewaytest.Node(func(
+		_ context.Context, request proto.Message,
+	) (proto.Message, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch r := request.(type) {
@@ -50,7 +52,11 @@ func (c *fakeCluster) start() *mobulav1.JobInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	jobID := id.Job{1, byte(len(c.jobs))}
-	job := &mobulav1.JobInfo{Record: &mobulav1.JobRecord{JobId: jobID[:], Status: mobulav1.JobStatus_JOB_STATUS_RUNNING, StartedUnixNs: time.Now().UnixNano()}}
+	job := &mobulav1.JobInfo{
+		Record: &mobulav1.JobRecord{
+			JobId: jobID[:], Status: mobulav1.JobStatus_JOB_STATUS_RUNNING, StartedUnixNs: time.Now().UnixNano(),
+		},
+	}
 	c.jobs = slices.Insert(c.jobs, 0, job)
 	return job
 }
@@ -185,7 +191,8 @@ func TestAFailedCallKeepsItsEarlierAnswer(t *testing.T) {
 	job := c.start()
 	earlier, _ := c.capture(t, job, nil)
 	c.answer = func(proto.Message) (proto.Message, error) { return nil, status.Error(codes.Unavailable, "no leader") }
-	if r, text := c.capture(t, job, earlier); !strings.Contains(text, "last words") || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "SearchLogs") {
+	if r, text := c.capture(t, job, earlier); !strings.Contains(text, "last words") || len(r.Notes) != 1 ||
+		!strings.Contains(r.Notes[0], "SearchLogs") {
 		t.Errorf("with an earlier record: %s", text)
 	}
 	if _, text := c.capture(t, job, nil); !strings.Contains(text, `"code":"unavailable"`) {
@@ -212,7 +219,8 @@ func TestARecordSurvivesTheLossOfTheDriversNode(t *testing.T) {
 		}
 		var text string
 		r, text = c.capture(t, job, r)
-		if !strings.Contains(text, `"submitted":"`+want+`"`) || len(r.Notes) != notes || strings.Count(text, "JOB_STATUS_SUCCEEDED") != map[bool]int{true: 2}[Finished(job)] {
+		if !strings.Contains(text, `"submitted":"`+want+`"`) || len(r.Notes) != notes ||
+			strings.Count(text, "JOB_STATUS_SUCCEEDED") != map[bool]int{true: 2}[Finished(job)] {
 			t.Errorf("with %d tasks and %d missing nodes: %s", submitted, missing, text)
 		}
 	}
@@ -237,7 +245,8 @@ func TestTheFinalRecordSaysWhatWasStuck(t *testing.T) {
 	job := c.start()
 	running, _ := c.capture(t, job, nil)
 	c.answer = nil
-	if r, _ := c.capture(t, c.finish(job), running); len(r.Notes) != 1 || !strings.HasSuffix(r.Notes[0], "no node could run train (short of GPU).") {
+	if r, _ := c.capture(t, c.finish(job), running); len(r.Notes) != 1 ||
+		!strings.HasSuffix(r.Notes[0], "no node could run train (short of GPU).") {
 		t.Errorf("the notes are %q", r.Notes)
 	}
 }
@@ -249,7 +258,9 @@ func TestARecordHasNoUsageFromAfterTheJob(t *testing.T) {
 	ended := float64(job.GetRecord().GetEndedUnixNs() / 1e9)
 	c.answer = func(request proto.Message) (proto.Message, error) {
 		if _, ok := request.(*mobulav1.GetUsageRequest); ok {
-			return &mobulav1.GetUsageResponse{Nodes: []*mobulav1.NodeUsage{{UnixS: []float64{ended, ended + 60}, CpusUsed: []float64{1.5, 2.5}}}}, nil
+			return &mobulav1.GetUsageResponse{
+				Nodes: []*mobulav1.NodeUsage{{UnixS: []float64{ended, ended + 60}, CpusUsed: []float64{1.5, 2.5}}},
+			}, nil
 		}
 		return nil, nil
 	}
@@ -267,7 +278,8 @@ func TestARecordIsBounded(t *testing.T) {
 		return nil, nil
 	}}
 	r, text := c.capture(t, c.start(), nil)
-	if len(text) > BytesMax || len(r.Notes) != 1 || !strings.HasSuffix(r.Notes[0], "16 MiB: SearchLogs.") || !strings.Contains(text, "GetUsage") {
+	if len(text) > BytesMax || len(r.Notes) != 1 || !strings.HasSuffix(r.Notes[0], "16 MiB: SearchLogs.") ||
+		!strings.Contains(text, "GetUsage") {
 		t.Errorf("the record has %d bytes and the notes %q", len(text), r.Notes)
 	}
 }
@@ -278,7 +290,9 @@ func TestAJobThatStopsWithItsNodeIsNotLeftRunning(t *testing.T) {
 		here, there := &mobulav1.NodeRef{NodeId: []byte{1}}, &mobulav1.NodeRef{NodeId: []byte{2}}
 		c, dir := &fakeCluster{answer: func(request proto.Message) (proto.Message, error) {
 			if _, ok := request.(*mobulav1.GetStatusRequest); ok {
-				return &mobulav1.GetStatusResponse{Node: &mobulav1.NodeInfo{Record: &mobulav1.NodeRecord{Ref: here}}}, nil
+				return &mobulav1.GetStatusResponse{
+					Node: &mobulav1.NodeInfo{Record: &mobulav1.NodeRecord{Ref: here}},
+				}, nil
 			}
 			return nil, nil
 		}}, Dir(t.TempDir())
@@ -288,8 +302,10 @@ func TestAJobThatStopsWithItsNodeIsNotLeftRunning(t *testing.T) {
 		startRecorder(t, c, dir).Close()
 		for job, want := range map[*mobulav1.JobInfo]string{own: "FAILED", detached: "STOPPED", other: "RUNNING"} {
 			h, err := dir.LoadHeader(JobID(job))
-			if err != nil || !strings.Contains(string(h.Info), want) || h.Complete != (job == own) || len(h.Notes) != 1 {
-				t.Errorf("the header is %s, complete %t, %q, %v; want the status %s", h.Info, h.Complete, h.Notes, err, want)
+			if err != nil || !strings.Contains(string(h.Info), want) ||
+				h.Complete != (job == own) || len(h.Notes) != 1 {
+				t.Errorf("the header is %s, complete %t, %q, %v; want the status %s", h.Info,
+					h.Complete, h.Notes, err, want)
 			}
 		}
 
@@ -316,7 +332,8 @@ func TestAYoungJobIsRecordedWithoutScanningItsTasks(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
-			if r, err := dir.Load(JobID(job)); err != nil || r.response("ListTasks", new(mobulav1.ListTasksResponse)) != want {
+			if r, err := dir.Load(JobID(job)); err != nil ||
+				r.response("ListTasks", new(mobulav1.ListTasksResponse)) != want {
 				t.Errorf("the record is %+v, %v; want tasks: %t", r, err, want)
 			}
 		}

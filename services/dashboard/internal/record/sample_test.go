@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/services/dashboard/internal/gateway"
 )
 
-// testdata/v1 has a record that a node has written, of a Python job with a failed and a stuck task. Only its paths and its host name were
-// replaced. Never change it: later versions must open it.
+// testdata/v1 has a record that a node has written, of a Python job with a failed and a stuck task. Only its paths and
+// its host name were replaced. Never change it: later versions must open it.
 func TestARecordOfVersion1Opens(t *testing.T) {
 	t.Parallel()
 	wantSample(t, "testdata/v1")
@@ -64,7 +64,8 @@ func wantSample(t *testing.T, dir Dir) {
 			t.Errorf("%s: %v", c.Method, err)
 		}
 	}
-	if jobs := progress.GetJobs(); len(jobs) != 1 || jobs[0].GetTotal().GetFinished() != 3 || jobs[0].GetFailures()[0].GetErrorType() != "builtins.ValueError" {
+	if jobs := progress.GetJobs(); len(jobs) != 1 || jobs[0].GetTotal().GetFinished() != 3 ||
+		jobs[0].GetFailures()[0].GetErrorType() != "builtins.ValueError" {
 		t.Errorf("the progress is %v", &progress)
 	}
 }

@@ -15,8 +15,19 @@ export function launch(): Promise<Browser> {
     .find((path) => existsSync(path));
   assert.ok(executablePath, "the dashboard's tests need chromium on PATH; on Debian, run apt-get install chromium");
   // Chromium itself must contact nobody. The resolver rule also holds for requests that no page makes.
-  const offline = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic", "--no-proxy-server"];
-  const args = [...offline, "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu", "--no-first-run"];
+  const offline = [
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-quic",
+    "--no-proxy-server",
+  ];
+  const args = [
+    ...offline,
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--disable-gpu",
+    "--no-first-run",
+  ];
   return chromium.launch({ executablePath, args });
 }
 
@@ -30,7 +41,10 @@ export class Tab {
   private constructor(page: Page, origin: string) {
     this.page = page;
     page.setDefaultTimeout(PATIENCE_MS);
-    page.on("console", (message) => ["error", "warning"].includes(message.type()) && this.#faults.push(`console: ${message.text()}`));
+    page.on(
+      "console",
+      (message) => ["error", "warning"].includes(message.type()) && this.#faults.push(`console: ${message.text()}`),
+    );
     page.on("pageerror", (error) => this.#faults.push(`exception: ${error.stack}`));
     page.on("dialog", (dialog) => {
       this.#faults.push(`injected script: ${dialog.message()}`);
@@ -80,7 +94,9 @@ export class Tab {
     try {
       await within.filter({ hasText: text }).first().waitFor();
     } catch {
-      assert.fail(`${text} is not on the page:\n${await this.page.locator("body").innerText()}\n${this.#faults.join("\n")}`);
+      assert.fail(
+        `${text} is not on the page:\n${await this.page.locator("body").innerText()}\n${this.#faults.join("\n")}`,
+      );
     }
   }
 
@@ -90,9 +106,13 @@ export class Tab {
       [...document.querySelectorAll<HTMLTableRowElement>(`table[aria-label="${name}"] tr`)].some((row) =>
         new RegExp(source ?? "").test([...row.cells].map((cell) => cell.textContent?.trim()).join(" | ")),
       );
-    await eventually("the row appears", () => this.page.evaluate(match, [table, pattern.source])).catch(async (cause) => {
-      throw new Error(`no row of ${table} matches ${pattern}:\n${await this.page.locator("body").innerText()}`, { cause });
-    });
+    await eventually("the row appears", () => this.page.evaluate(match, [table, pattern.source])).catch(
+      async (cause) => {
+        throw new Error(`no row of ${table} matches ${pattern}:\n${await this.page.locator("body").innerText()}`, {
+          cause,
+        });
+      },
+    );
   }
 
   /** Presses the button of an action, and then the one that confirms it. */

@@ -24,7 +24,8 @@ const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");
 export const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
 
 /** Waits for PATIENCE_MS by default, because a browser is slow on a busy machine. */
-export const eventually: typeof framework.eventually = (what, look, timeoutMs = PATIENCE_MS) => framework.eventually(what, look, timeoutMs);
+export const eventually: typeof framework.eventually = (what, look, timeoutMs = PATIENCE_MS) =>
+  framework.eventually(what, look, timeoutMs);
 
 /** Process is a program or a server that a test has started. */
 export class Process {
@@ -47,7 +48,9 @@ export class Process {
   async printed(pattern: RegExp): Promise<string> {
     const match = await eventually(
       () => `${pattern} in:\n${this.output}`,
-      () => pattern.exec(this.output) ?? (this.#child.stdout?.closed ? assert.fail(`it exited without ${pattern}:\n${this.output}`) : null),
+      () =>
+        pattern.exec(this.output) ??
+        (this.#child.stdout?.closed ? assert.fail(`it exited without ${pattern}:\n${this.output}`) : null),
     );
     return match[1] ?? match[0];
   }
@@ -58,7 +61,10 @@ export class Process {
   }
 }
 
-/** On a disk that other suites write to, one fsync can take longer than a node's lease. So the nodes' files are in memory if possible. */
+/**
+ * On a disk that other suites write to, one fsync can take longer than a node's lease. So the nodes' files are in
+ * memory if possible.
+ */
 function temporaryParent(): string {
   try {
     accessSync("/dev/shm", constants.W_OK);
@@ -94,7 +100,9 @@ export class Cluster {
 
   /** Runs a mobula command against the head, and returns what it has printed. */
   async mobula(...args: string[]): Promise<string> {
-    return (await promisify(execFile)(MOBULA, args, { env: this.#env, cwd: this.dir, maxBuffer: 64 << 20 })).stdout.trim();
+    return (
+      await promisify(execFile)(MOBULA, args, { env: this.#env, cwd: this.dir, maxBuffer: 64 << 20 })
+    ).stdout.trim();
   }
 
   /** Adds a node. */

@@ -4,7 +4,9 @@ import { test } from "node:test";
 import { launch, Tab } from "./browser.js";
 import { Cluster, JOB_LINE } from "./cluster.js";
 
-test("the page of a job with a million tasks has exact counts, and appears within one second", { timeout: 900_000 }, async (t) => {
+test("the page of a job with a million tasks has exact counts, and appears within one second", {
+  timeout: 900_000,
+}, async (t) => {
   const cluster = new Cluster(["--cpus", "2"]);
   t.after(() => cluster.close());
   await cluster.ready();
@@ -19,7 +21,11 @@ test("the page of a job with a million tasks has exact counts, and appears withi
   // The page measures itself, from the start of a fresh load to the frame that has both the counts and the task stream.
   await tab.page.addInitScript(() => {
     new MutationObserver((_, observer) => {
-      if (!document.querySelector("table[aria-label=functions]") || !document.querySelector("[aria-label='Task stream'] canvas")) return;
+      if (
+        !document.querySelector("table[aria-label=functions]") ||
+        !document.querySelector("[aria-label='Task stream'] canvas")
+      )
+        return;
       observer.disconnect();
       requestAnimationFrame(() => document.body.setAttribute("data-appeared", String(performance.now())));
     }).observe(document, { childList: true, subtree: true });

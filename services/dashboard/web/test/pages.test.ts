@@ -1,4 +1,5 @@
-// One cluster serves all these tests, because starting nodes and programs takes most of their time. They run in order, and the last ones break it.
+// One cluster serves all these tests, because starting nodes and programs takes most of their time. They run in order,
+// and the last ones break it.
 
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
@@ -73,7 +74,12 @@ describe("the dashboard", () => {
 
   test("loads less than 150 kB for its first page, and leaves no code in the address", async () => {
     const bytes = await tab.page.evaluate(() =>
-      ([...performance.getEntriesByType("navigation"), ...performance.getEntriesByType("resource")] as PerformanceResourceTiming[])
+      (
+        [
+          ...performance.getEntriesByType("navigation"),
+          ...performance.getEntriesByType("resource"),
+        ] as PerformanceResourceTiming[]
+      )
         .filter((entry) => !entry.name.includes("/api/"))
         .reduce((sum, entry) => sum + entry.encodedBodySize, 0),
     );
@@ -85,14 +91,18 @@ describe("the dashboard", () => {
     const problems = tab.card("Problems");
     await tab.sees(/No node can run 1 task of train in stuck\.py: .*GPU/, problems);
     await tab.sees(/In stuck\.py, Peer\.\w+ waits for Peer\.\w+, which waits for/, problems);
-    await tab.sees(/3 tasks of parse in failing\.py failed at failing\.py:\d+ with ValueError: bad row <\/script>/, problems);
+    await tab.sees(
+      /3 tasks of parse in failing\.py failed at failing\.py:\d+ with ValueError: bad row <\/script>/,
+      problems,
+    );
     await tab.sees(/failing\.py failed: the driver raised ValueError: bad row <\/script>/, problems);
     await tab.seesRow("jobs", /^stuck\.py .*running/);
     await tab.sees("CPUs · 4 in all", tab.page.getByRole("figure", { name: "CPUs" }));
     await tab.page.getByRole("figure", { name: "Object store" }).locator("canvas").waitFor();
   });
 
-  // A real node is silent only for some seconds, and running out of memory would disturb other tests. So this test replaces the answers.
+  // A real node is silent only for some seconds, and running out of memory would disturb other tests. So this test
+  // replaces the answers.
   test("says that a node is silent, has restarted, spills or is out of memory, and that failures are left out", async () => {
     const own = await Tab.open(browser, await cluster.link());
     await own.go("logs");
@@ -134,7 +144,10 @@ describe("the dashboard", () => {
     for (const { message } of events) await own.sees(message.replace("node", "Node abababab"), own.card("Problems"));
     const peerId = Buffer.from("cd".repeat(16), "hex").toString("base64");
     const nodes = [
-      { record: { ref: { nodeId }, status: "NODE_STATUS_ALIVE" }, problems: [{ peerId, message: "cannot reach node cd." }] },
+      {
+        record: { ref: { nodeId }, status: "NODE_STATUS_ALIVE" },
+        problems: [{ peerId, message: "cannot reach node cd." }],
+      },
       { record: { ref: { nodeId: peerId }, status: "NODE_STATUS_ALIVE", address: "10.0.0.2:6380" } },
     ];
     await own.page.route("**/api/rpc/ListNodes", (route) => route.fulfill({ json: { nodes } }));
@@ -216,7 +229,10 @@ describe("the dashboard", () => {
     const lines = tab.page.getByRole("log").locator("time");
     await eventually("the lines of the parts 1, 10 and 11", async () => (await lines.count()) === 3);
     await tab.page.waitForURL(/text=PART\+1/);
-    const [file] = await Promise.all([tab.page.waitForEvent("download"), tab.card("Log").getByRole("button", { name: "Download" }).click()]);
+    const [file] = await Promise.all([
+      tab.page.waitForEvent("download"),
+      tab.card("Log").getByRole("button", { name: "Download" }).click(),
+    ]);
     assert.equal(readFileSync(await file.path(), "utf8").match(/parsing part 1\d? /g)?.length, 3);
 
     await tab.go("logs?text=beat");
@@ -272,7 +288,9 @@ describe("the dashboard", () => {
     ] as const) {
       await tab.go(route);
       await tab.card(last).waitFor();
-      const titles = await tab.page.locator("[title^='Copy: ']").evaluateAll((buttons) => buttons.map((button) => button.getAttribute("title")));
+      const titles = await tab.page
+        .locator("[title^='Copy: ']")
+        .evaluateAll((buttons) => buttons.map((button) => button.getAttribute("title")));
       for (const title of titles) commands.add(title?.replace("Copy: mobula ", "") ?? "");
     }
     assert.ok(commands.size > 12, [...commands].join("\n"));
@@ -298,7 +316,8 @@ describe("the dashboard", () => {
       }
     };
 
-    await own.page.clock.pauseAt((await own.page.evaluate(() => Date.now())) + 3_600_000); // A time in the past is refused.
+    // A time in the past is refused.
+    await own.page.clock.pauseAt((await own.page.evaluate(() => Date.now())) + 3_600_000);
     await pass(1, 1);
     let before = polls();
     await pass(9, 100);
@@ -388,16 +407,23 @@ describe("the dashboard", () => {
   });
 
   test("lists the submissions, and shows their commands as text", async () => {
-    await assert.rejects(cluster.mobula("submit", "--submission-id", "nightly", "--", "sh", "-c", "exit 3", MARKUP), { code: 3 });
+    await assert.rejects(cluster.mobula("submit", "--submission-id", "nightly", "--", "sh", "-c", "exit 3", MARKUP), {
+      code: 3,
+    });
     await tab.page.getByRole("navigation").getByRole("link", { name: "Submissions" }).click();
     await tab.seesRow("submissions", /nightly \| .*failed \| 3 \| .*exit 3.*<img src=x/);
   });
 
   test("lists the job of a failed submission as failed, and links to its log", async () => {
     const command = `"$0" -c 'import mobula; mobula.init()'; echo "no space $1"; exit 4`;
-    await assert.rejects(cluster.mobula("submit", "--submission-id", "Late", "--", "sh", "-c", command, PYTHON, MARKUP), { code: 4 });
+    await assert.rejects(
+      cluster.mobula("submit", "--submission-id", "Late", "--", "sh", "-c", command, PYTHON, MARKUP),
+      { code: 4 },
+    );
     const submitted = async (...flags: string[]) => {
-      const { jobs } = JSON.parse(await cluster.mobula("list", "jobs", "--json", ...flags)) as { jobs: Record<string, unknown>[] };
+      const { jobs } = JSON.parse(await cluster.mobula("list", "jobs", "--json", ...flags)) as {
+        jobs: Record<string, unknown>[];
+      };
       return jobs.filter((job) => job.submission_id).map((job) => `${job.submission_id} ${job.state} ${job.internal}`);
     };
     await eventually(
@@ -429,7 +455,10 @@ describe("the dashboard", () => {
     await drained.exited();
     await tab.go("");
     await tab.sees(`Node ${killed.id.slice(0, 8)} is dead: `, tab.card("Problems"));
-    assert.ok(!(await tab.card("Problems").innerText()).includes(`${drained.id.slice(0, 8)} is dead`), "a drained node is no problem");
+    assert.ok(
+      !(await tab.card("Problems").innerText()).includes(`${drained.id.slice(0, 8)} is dead`),
+      "a drained node is no problem",
+    );
     await follow("Problems", killed.id.slice(0, 8));
     await tab.sees("It has been dead since", tab.page.getByRole("article"));
   });
@@ -438,7 +467,10 @@ describe("the dashboard", () => {
     // The last test needs these records, which the head writes in the background.
     for (const job of [failing, large]) {
       const file = join(cluster.history, `job-${job}.jsonl`);
-      await eventually(`a complete ${file}`, () => existsSync(file) && readFileSync(file, "utf8").includes('"complete":true'));
+      await eventually(
+        `a complete ${file}`,
+        () => existsSync(file) && readFileSync(file, "utf8").includes('"complete":true'),
+      );
     }
     const second = await cluster.join("--cpus", "0", "--control");
     await tab.go("nodes");

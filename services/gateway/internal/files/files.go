@@ -1,4 +1,5 @@
-// Package files packs a snapshot on a driver's machine, and unpacks it on a node. An archive is a tar file that is compressed with gzip.
+// Package files packs a snapshot on a driver's machine, and unpacks it on a node. An archive is a tar file that is
+// compressed with gzip.
 //
 // Invariant: unpacking writes only below its target, and within the limits of this package.
 package files
@@ -52,7 +53,8 @@ func pack(w io.Writer, fill func(*tar.Writer) error) error {
 	return compressed.Close()
 }
 
-// Unpack creates a directory from an archive. The directory appears complete or not at all. If it exists already, it stays as it is.
+// Unpack creates a directory from an archive. The directory appears complete or not at all. If it exists already, it
+// stays as it is.
 func Unpack(r io.Reader, target string) error {
 	parent := filepath.Dir(target)
 	if err := os.MkdirAll(parent, 0o700); err != nil {
@@ -88,7 +90,8 @@ func extractAll(root *os.Root, r io.Reader) error {
 		h, err := archive.Next()
 		switch {
 		case errors.Is(err, io.EOF):
-			// The end of the gzip stream has the checksum. Without it, an archive that was cut between two files would look complete.
+			// The end of the gzip stream has the checksum. Without it, an archive that was cut between two files would
+			// look complete.
 			if _, err = io.ReadFull(plain, make([]byte, 1)); errors.Is(err, io.EOF) {
 				return nil
 			}

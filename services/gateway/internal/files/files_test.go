@@ -16,7 +16,8 @@ func TestADirectoryKeepsItsLinksAndExecutableFiles(t *testing.T) {
 	source, target := t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	var archive bytes.Buffer
 	err := errors.Join(
-		os.MkdirAll(filepath.Join(source, "bin", "empty"), 0o700), os.WriteFile(filepath.Join(source, "bin", "run"), []byte("text"), 0o700),
+		os.MkdirAll(filepath.Join(source, "bin", "empty"), 0o700),
+		os.WriteFile(filepath.Join(source, "bin", "run"), []byte("text"), 0o700),
 		os.Symlink("bin", filepath.Join(source, "link")), PackDir(&archive, source))
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +37,8 @@ func TestADirectoryKeepsItsLinksAndExecutableFiles(t *testing.T) {
 	info, statErr := os.Stat(filepath.Join(target, "link", "run"))
 	link, linkErr := os.Readlink(filepath.Join(target, "link"))
 	_, emptyErr := os.Stat(filepath.Join(target, "bin", "empty"))
-	if err := errors.Join(statErr, linkErr, emptyErr); err != nil || info.Mode()&0o100 == 0 || info.Size() != 4 || link != "bin" {
+	if err := errors.Join(statErr, linkErr, emptyErr); err != nil || info.Mode()&0o100 == 0 ||
+		info.Size() != 4 || link != "bin" {
 		t.Errorf("got %v, %q and %v", info, link, err)
 	}
 }
@@ -47,10 +49,12 @@ func TestABadArchiveLeavesNothing(t *testing.T) {
 		entries []tar.Header
 		says    string
 	}{
-		"a path outside":        {[]tar.Header{{Name: "../outside"}}, "escapes"},
-		"a path through a link": {[]tar.Header{{Name: "up", Typeflag: tar.TypeSymlink, Linkname: ".."}, {Name: "up/outside"}}, "escapes"},
-		"a pipe":                {[]tar.Header{{Name: "pipe", Typeflag: tar.TypeFifo}}, "special file"},
-		"too many bytes":        {[]tar.Header{{Name: "large", Size: BytesMax + 1}}, "512 MiB"},
+		"a path outside": {[]tar.Header{{Name: "../outside"}}, "escapes"},
+		"a path through a link": {
+			[]tar.Header{{Name: "up", Typeflag: tar.TypeSymlink, Linkname: ".."}, {Name: "up/outside"}}, "escapes",
+		},
+		"a pipe":         {[]tar.Header{{Name: "pipe", Typeflag: tar.TypeFifo}}, "special file"},
+		"too many bytes": {[]tar.Header{{Name: "large", Size: BytesMax + 1}}, "512 MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

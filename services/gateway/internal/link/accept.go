@@ -10,8 +10,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// ErrHungUp is what a read beneath a WebSocket must return in place of io.EOF. The library takes an io.EOF inside a message for the end of
-// that message, so a part of a chunk would pass for the whole.
+// ErrHungUp is what a read beneath a WebSocket must return in place of io.EOF. The library takes an io.EOF inside a
+// message for the end of that message, so a part of a chunk would pass for the whole.
 var ErrHungUp = errors.New("the other end has closed the connection")
 
 // ReadUntilHangUp is r.Read, with ErrHungUp in place of io.EOF.

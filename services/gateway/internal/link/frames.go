@@ -36,9 +36,11 @@ const (
 	KindData
 	// KindOffer names a snapshot. The answer is KindSnapshot.
 	KindOffer
-	// KindArchive is the next piece of the offered snapshot. An empty piece ends the archive, and is answered with KindSnapshot.
+	// KindArchive is the next piece of the offered snapshot. An empty piece ends the archive, and is answered with
+	// KindSnapshot.
 	KindArchive
-	// KindSnapshot is a Reply. Its text is the path of the snapshot on the node, or is empty if the relay must send the archive.
+	// KindSnapshot is a Reply. Its text is the path of the snapshot on the node, or is empty if the relay must send the
+	// archive.
 	KindSnapshot
 )
 
@@ -90,11 +92,13 @@ func putHeader(b []byte, kind mobulav1.FrameKind, size int) {
 // eachFrame calls handle for the frames of a chunk.
 func eachFrame(chunk []byte, handle func(mobulav1.FrameKind, []byte) error) error {
 	for len(chunk) > 0 {
-		if len(chunk) < wire.HeaderSize || uint64(binary.LittleEndian.Uint32(chunk)) > uint64(len(chunk)-wire.HeaderSize) {
+		if len(chunk) < wire.HeaderSize ||
+			uint64(binary.LittleEndian.Uint32(chunk)) > uint64(len(chunk)-wire.HeaderSize) {
 			return &wire.ProtocolError{Reason: "a message ends inside a frame"}
 		}
 		end := wire.HeaderSize + int(binary.LittleEndian.Uint32(chunk))
-		if err := handle(mobulav1.FrameKind(binary.LittleEndian.Uint16(chunk[4:])), chunk[wire.HeaderSize:end:end]); err != nil {
+		if err := handle(mobulav1.FrameKind(binary.LittleEndian.Uint16(chunk[4:])),
+			chunk[wire.HeaderSize:end:end]); err != nil {
 			return err
 		}
 		chunk = chunk[end:]

@@ -1,8 +1,9 @@
 // Package link carries frames between a relay and a gateway, over one WebSocket after another.
 // docs/internals/protocol/remote-drivers.md has the format.
 //
-// A binary message is a chunk of the stream that package resume numbers, and holds whole frames. A text message is an acknowledgement.
-// Acknowledgements also serve as pings, because WebSocket's own pings would wait behind a large value on a slow network.
+// A binary message is a chunk of the stream that package resume numbers, and holds whole frames. A text message is an
+// acknowledgement. Acknowledgements also serve as pings, because WebSocket's own pings would wait behind a large value
+// on a slow network.
 package link
 
 import (
@@ -23,14 +24,15 @@ import (
 )
 
 const (
-	// pingInterval is how often each end acknowledges, even if nothing has arrived. Proxies close connections that are idle for a minute.
+	// pingInterval is how often each end acknowledges, even if nothing has arrived. Proxies close connections that are
+	// idle for a minute.
 	pingInterval = 5 * time.Second
 	// silenceMax is how long nothing may arrive before a connection counts as lost.
 	silenceMax = 30 * time.Second
 	// closeTimeout is how long an end that has closed the link waits for the other end to hang up.
 	closeTimeout = time.Second
-	// Window is how many bytes of a large value may be in flight. It allows 40 MB/s at a round trip of 100 ms, and it bounds how long
-	// other frames wait behind the value.
+	// Window is how many bytes of a large value may be in flight. It allows 40 MB/s at a round trip of 100 ms, and it
+	// bounds how long other frames wait behind the value.
 	Window = 4 << 20
 )
 
@@ -69,7 +71,8 @@ type ack struct {
 	Closed *ClosedError `json:"closed,omitempty"`
 }
 
-// Receiver takes the frames of the other end. Its methods are called by Run, one at a time. They must not wait for the other end.
+// Receiver takes the frames of the other end. Its methods are called by Run, one at a time. They must not wait for the
+// other end.
 type Receiver interface {
 	// Frame handles a frame, whose payload is valid only during the call. An error closes the link.
 	Frame(kind mobulav1.FrameKind, payload []byte) error
@@ -103,8 +106,8 @@ func New() *Link {
 	return l
 }
 
-// Close closes the link for good, and drops the frames that have not been sent. If there is a connection, Run tells the other end the
-// reason. Only the first reason counts.
+// Close closes the link for good, and drops the frames that have not been sent. If there is a connection, Run tells the
+// other end the reason. Only the first reason counts.
 func (l *Link) Close(reason *ClosedError) { l.close(reason) }
 
 // Context returns a context that is canceled when the link closes.
@@ -130,7 +133,8 @@ func (l *Link) Resumed() bool {
 	return l.state.Resumed()
 }
 
-// Send queues a copy of a frame. It never waits, so the caller must limit the backlog. The frame leaves after the next Flush at the latest.
+// Send queues a copy of a frame. It never waits, so the caller must limit the backlog. The frame leaves after the next
+// Flush at the latest.
 func (l *Link) Send(kind mobulav1.FrameKind, payload []byte) {
 	var header [wire.HeaderSize]byte
 	putHeader(header[:], kind, len(payload))
@@ -197,7 +201,8 @@ func (l *Link) AwaitWindow(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// Run uses a connection until it fails, the link closes, or ctx is done. It closes the connection, and returns why it has stopped.
+// Run uses a connection until it fails, the link closes, or ctx is done. It closes the connection, and returns why it
+// has stopped.
 func (l *Link) Run(ctx context.Context, ws Socket, to Receiver) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -301,7 +306,8 @@ func (l *Link) read(ws Socket, to Receiver, stop func(error)) error {
 			l.Close(closed)
 			return closed
 		} else if err != nil {
-			l.Close(Closed(mobulav1.ErrorKind_ERROR_KIND_INTERNAL, "", "the session with the gateway has failed: %v", err))
+			l.Close(Closed(mobulav1.ErrorKind_ERROR_KIND_INTERNAL, "",
+				"the session with the gateway has failed: %v", err))
 		}
 	}
 }

@@ -70,7 +70,8 @@ func TestASilentConnectionIsGivenUpAndAnIdleOneIsKept(t *testing.T) {
 		lost, _ := sockets()
 		lost.in <- message{websocket.MessageText, []byte(`{"received": 0}`)}
 		start := time.Now()
-		if err := a.Run(t.Context(), lost, new(payloads)); !errors.Is(err, errSilent) || time.Since(start) != silenceMax {
+		if err := a.Run(t.Context(), lost, new(payloads)); !errors.Is(err, errSilent) ||
+			time.Since(start) != silenceMax {
 			t.Fatalf("after %v: %v", time.Since(start), err)
 		}
 		a.SendNow(KindEnd, []byte("meanwhile"))

@@ -1,8 +1,9 @@
-// Package resume is the state of one end of a byte stream that outlives its connections. It has no clock and does no I/O.
+// Package resume is the state of one end of a byte stream that outlives its connections. It has no clock and does no
+// I/O.
 //
-// Each end numbers the bytes that it sends, and keeps them until the other end has acknowledged them. Bytes travel in chunks, which a
-// connection delivers whole or not at all. On a new connection, each end first says how many bytes it has received, and the other end
-// continues from there.
+// Each end numbers the bytes that it sends, and keeps them until the other end has acknowledged them. Bytes travel in
+// chunks, which a connection delivers whole or not at all. On a new connection, each end first says how many bytes it
+// has received, and the other end continues from there.
 //
 // Invariants:
 //   - The other end receives every byte exactly once, in order.
@@ -18,7 +19,8 @@ import (
 const (
 	// ChunkBytes is the length up to which appends share a chunk.
 	ChunkBytes = 256 << 10
-	// ackBytes is how many received bytes make an acknowledgement due. It is an eighth of what a sender of large values has in flight.
+	// ackBytes is how many received bytes make an acknowledgement due. It is an eighth of what a sender of large values
+	// has in flight.
 	ackBytes = 512 << 10
 	// sparesMax limits the buffers that are kept for reuse.
 	sparesMax = 32
@@ -98,7 +100,8 @@ func (s *State) Next() []byte {
 	return s.chunks[s.sent-1]
 }
 
-// Acknowledge records how many bytes the other end has received in total. It fails, and changes nothing, if that cannot be true.
+// Acknowledge records how many bytes the other end has received in total. It fails, and changes nothing, if that cannot
+// be true.
 func (s *State) Acknowledge(total uint64) error {
 	n, at := 0, s.acked
 	for ; at < total && n < s.frozen; n++ {

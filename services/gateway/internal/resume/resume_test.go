@@ -92,7 +92,8 @@ func TestEveryByteArrivesOnceAndInOrderThroughRandomCuts(t *testing.T) {
 		}
 		for side, e := range ends {
 			if got := ends[1-side].got; !bytes.Equal(got, e.appended) || e.Backlog() != 0 {
-				t.Fatalf("seed %d: sent %d bytes, received %d or other ones, and %d are kept", seed, len(e.appended), len(got), e.Backlog())
+				t.Fatalf("seed %d: sent %d bytes, received %d or other ones, and %d are kept", seed, len(e.appended),
+					len(got), e.Backlog())
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 // Package archive checks and unpacks the zip files that clients upload.
 //
-// Invariant: unpacking creates only regular files and directories, only below its target, and within the limits of this package.
+// Invariant: unpacking creates only regular files and directories, only below its target, and within the limits of this
+// package.
 package archive
 
 import (
@@ -15,7 +16,8 @@ import (
 )
 
 const (
-	// BytesMax limits the unpacked size of an archive. It is also the limit of a snapshot, as which the archive reaches other nodes.
+	// BytesMax limits the unpacked size of an archive. It is also the limit of a snapshot, as which the archive reaches
+	// other nodes.
 	BytesMax = 512 << 20
 	// EntriesMax limits the files and directories of an archive.
 	EntriesMax = 100_000
@@ -81,7 +83,8 @@ func check(entries []*zip.File) error {
 		case !filepath.IsLocal(e.Name):
 			return fmt.Errorf("its entry %.200q points outside its folder", e.Name)
 		case e.Mode().Type()&^fs.ModeDir != 0:
-			return fmt.Errorf("its entry %.200q is a link or a special file: put the file itself into the archive", e.Name)
+			return fmt.Errorf("its entry %.200q is a link or a special file: put the file itself into the archive",
+				e.Name)
 		case e.UncompressedSize64 > left:
 			return fmt.Errorf("it expands to more than %d MiB", BytesMax>>20)
 		}

@@ -24,7 +24,12 @@ func zipped(tb testing.TB, entries ...entry) []byte {
 	w := zip.NewWriter(&content)
 	for _, e := range entries {
 		size := uint64(len(e.content))
-		h := &zip.FileHeader{Name: e.name, CRC32: crc32.ChecksumIEEE([]byte(e.content)), CompressedSize64: size, UncompressedSize64: size}
+		h := &zip.FileHeader{
+			Name:               e.name,
+			CRC32:              crc32.ChecksumIEEE([]byte(e.content)),
+			CompressedSize64:   size,
+			UncompressedSize64: size,
+		}
 		if e.claimed != 0 {
 			h.UncompressedSize64 = e.claimed
 		}
@@ -63,12 +68,14 @@ func unpack(t *testing.T, content []byte) (target string, err error) {
 
 func TestFilesKeepTheirContentAndOnlyTheOwnersPermissions(t *testing.T) {
 	t.Parallel()
-	target, err := unpack(t, zipped(t, entry{name: "bin/run", content: "#!", mode: 0o777 | fs.ModeSetuid}, entry{name: "data"}, entry{name: "empty/"}))
+	target, err := unpack(t, zipped(t, entry{name: "bin/run", content: "#!", mode: 0o777 | fs.ModeSetuid},
+		entry{name: "data"}, entry{name: "empty/"}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]fs.FileMode{"bin/run": 0o700, "data": 0o600, "empty": fs.ModeDir | 0o700} {
-		if info, err := os.Stat(filepath.Join(target, name)); err != nil || info.Mode()&^fs.ModeSetgid != want { // A directory may inherit setgid.
+		// A directory may inherit setgid.
+		if info, err := os.Stat(filepath.Join(target, name)); err != nil || info.Mode()&^fs.ModeSetgid != want {
 			t.Errorf("%s: %v, %v; want the mode %v", name, info, err, want)
 		}
 	}

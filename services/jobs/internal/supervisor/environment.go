@@ -24,7 +24,8 @@ import (
 
 // The variables with which a supervisor tells the clients' init about the submission.
 const (
-	// envConfig is Ray's variable. It is a JSON object with "runtime_env" and "metadata". Each uploaded package is named by the path of its archive.
+	// envConfig is Ray's variable. It is a JSON object with "runtime_env" and "metadata". Each uploaded package is
+	// named by the path of its archive.
 	envConfig = "RAY_JOB_CONFIG_JSON_ENV_VAR"
 	// envDir is the supervisor's private directory.
 	envDir = "MOBULA_SUBMISSION_DIR"
@@ -48,7 +49,9 @@ func (s *supervisor) prepare(output *os.File) (command, error) {
 	if err != nil {
 		return command{}, err
 	}
-	c := command{args: []string{shell, "-c", s.spec.Entrypoint}, env: s.variables(env.EnvVars), stdout: output, stderr: output}
+	c := command{
+		args: []string{shell, "-c", s.spec.Entrypoint}, env: s.variables(env.EnvVars), stdout: output, stderr: output,
+	}
 	if c.signal, c.grace, err = stopSettings(c.env); err != nil {
 		return command{}, err
 	}
@@ -95,13 +98,16 @@ func (s *supervisor) variables(envVars map[string]string) map[string]string {
 		}
 	}
 	base["MOBULA_ADDRESS"], base["PYTHONUNBUFFERED"], base[envDir] = s.nodeDir, "1", s.root
-	base["RAY_ADDRESS"] = cmp.Or(registry.ClusterAddress(s.nodeDir), s.nodeDir) // Frameworks pass this variable to other nodes.
+	// Frameworks pass this variable to other nodes.
+	base["RAY_ADDRESS"] = cmp.Or(registry.ClusterAddress(s.nodeDir), s.nodeDir)
 	if url := s.spec.Port.urlHere(); url != "" {
 		base["RAY_API_SERVER_ADDRESS"] = url
 	}
 	vars := maps.Clone(base)
 	for name, value := range envVars {
-		vars[name] = reference.ReplaceAllStringFunc(value, func(match string) string { return base[match[2:len(match)-1]] })
+		vars[name] = reference.ReplaceAllStringFunc(value, func(match string) string {
+			return base[match[2:len(match)-1]]
+		})
 	}
 	return vars
 }
@@ -120,7 +126,8 @@ func stopSettings(vars map[string]string) (syscall.Signal, time.Duration, error)
 	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds >= 0 && seconds <= stopGraceMax.Seconds() {
 		return signal, time.Duration(seconds * float64(time.Second)), nil
 	}
-	return 0, 0, fmt.Errorf("RAY_JOB_STOP_WAIT_TIME_S is %.40q, but must be from 0 to %v seconds", text, stopGraceMax.Seconds())
+	return 0, 0, fmt.Errorf("RAY_JOB_STOP_WAIT_TIME_S is %.40q, but must be from 0 to %v seconds", text,
+		stopGraceMax.Seconds())
 }
 
 // configBytesMax leaves room for the name of envConfig in the 128 KiB that Linux allows for a variable.
@@ -142,15 +149,19 @@ func (s *supervisor) jobConfig(given submission.RuntimeEnv, env submission.Envir
 	if err := os.WriteFile(path, text, 0o600); err != nil {
 		return "", err
 	}
-	return submission.PlainJSON(map[string]any{"runtime_env": local.WithoutPackages(), "metadata": metadata, "runtime_env_file": path})
+	return submission.PlainJSON(map[string]any{
+		"runtime_env": local.WithoutPackages(), "metadata": metadata, "runtime_env_file": path,
+	})
 }
 
 // workingDirIndex is the index with which replaceURIs names the working directory.
 const workingDirIndex = -1
 
-// replaceURIs returns a runtime environment in which each URI of an uploaded package is replaced. replace gets the index of the module, and
-// the package's name.
-func replaceURIs(given submission.RuntimeEnv, env submission.Environment, replace func(int, string) (string, error)) (submission.RuntimeEnv, error) {
+// replaceURIs returns a runtime environment in which each URI of an uploaded package is replaced. replace gets the
+// index of the module, and the package's name.
+func replaceURIs(
+	given submission.RuntimeEnv, env submission.Environment, replace func(int, string) (string, error),
+) (submission.RuntimeEnv, error) {
 	var err error
 	one := func(index int, uri string) string {
 		if name, uploaded := strings.CutPrefix(uri, submission.PackageScheme); uploaded && err == nil {
@@ -173,7 +184,13 @@ func replaceURIs(given submission.RuntimeEnv, env submission.Environment, replac
 }
 
 // install unpacks the uploaded packages, and leaves the rest of a runtime environment to the Python client.
-func (s *supervisor) install(ctx context.Context, given submission.RuntimeEnv, env submission.Environment, vars map[string]string, output *os.File) (layout, error) {
+func (s *supervisor) install(
+	ctx context.Context,
+	given submission.RuntimeEnv,
+	env submission.Environment,
+	vars map[string]string,
+	output *os.File,
+) (layout, error) {
 	var l layout
 	work := filepath.Join(s.root, "work")
 	unpacked, err := replaceURIs(given, env, func(index int, name string) (string, error) {
@@ -182,7 +199,8 @@ func (s *supervisor) install(ctx context.Context, given submission.RuntimeEnv, e
 		case index == workingDirIndex:
 			target, l.Directory = work, work
 		case strings.HasSuffix(name, ".whl"):
-			return "file://" + target, errors.Join(os.MkdirAll(target, 0o700), os.Link(s.packagePath(name), filepath.Join(target, name)))
+			return "file://" + target, errors.Join(os.MkdirAll(target, 0o700),
+				os.Link(s.packagePath(name), filepath.Join(target, name)))
 		}
 		l.Path = append(l.Path, target)
 		if err := archive.Unpack(s.packagePath(name), target); err != nil {

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// keptBytes is how much of the log a supervisor keeps for a new owner. If that much is unread, the entrypoint's writes block.
+	// keptBytes is how much of the log a supervisor keeps for a new owner. If that much is unread, the entrypoint's
+	// writes block.
 	keptBytes = 8 << 20
 	// PollWait is how long Poll waits for something new.
 	PollWait = 5 * time.Second
@@ -28,7 +29,8 @@ type Cursor struct {
 
 // Report is the state of a run, with the next part of its log.
 type Report struct {
-	// Output is the log at Offset. That is beyond the cursor only in an owner's first report, if the log's beginning has been dropped.
+	// Output is the log at Offset. That is beyond the cursor only in an owner's first report, if the log's beginning
+	// has been dropped.
 	Offset int64  `json:"offset"`
 	Output []byte `json:"output"`
 	// Changes counts the changes of the fields below.
@@ -41,8 +43,8 @@ type Report struct {
 	End *End `json:"end"`
 }
 
-// journal keeps the state and the recent log of a run, so that any owner can read them, and can repeat a read. Its methods may be called
-// from any goroutine.
+// journal keeps the state and the recent log of a run, so that any owner can read them, and can repeat a read. Its
+// methods may be called from any goroutine.
 type journal struct {
 	limit int // of the kept log, in bytes
 
@@ -79,7 +81,8 @@ func (j *journal) note(r Report) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s := &j.state
-	s.Started, s.Driver, s.End, s.Changes = cmp.Or(r.Started, s.Started), cmp.Or(r.Driver, s.Driver), cmp.Or(r.End, s.End), s.Changes+1
+	s.Started, s.Driver, s.End, s.Changes = cmp.Or(r.Started, s.Started), cmp.Or(r.Driver, s.Driver),
+		cmp.Or(r.End, s.End), s.Changes+1
 	j.changed.Broadcast()
 }
 
@@ -97,14 +100,16 @@ func (j *journal) read(ctx context.Context, c Cursor) (Report, error) {
 		j.reader.Offset = min(max(c.Offset, j.state.Offset), j.state.Offset+int64(len(j.state.Output)))
 		j.changed.Broadcast()
 	}
-	for c.Takeovers == j.reader.Takeovers && j.unread() == 0 && c.Changes == j.state.Changes && j.state.End == nil && ctx.Err() == nil {
+	for c.Takeovers == j.reader.Takeovers && j.unread() == 0 && c.Changes == j.state.Changes &&
+		j.state.End == nil && ctx.Err() == nil {
 		j.changed.Wait()
 	}
 	if c.Takeovers != j.reader.Takeovers {
 		return Report{}, errReplaced
 	}
 	r := j.state
-	r.Offset, r.Output = j.reader.Offset, r.Output[j.reader.Offset-r.Offset:] // These bytes never change, so they need no copy.
+	// These bytes never change, so they need no copy.
+	r.Offset, r.Output = j.reader.Offset, r.Output[j.reader.Offset-r.Offset:]
 	if len(r.Output) > outputBytes {
 		r.Output, r.End = r.Output[:outputBytes], nil
 	}

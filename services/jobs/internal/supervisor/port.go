@@ -18,8 +18,8 @@ type Port struct {
 	AllAddresses bool
 }
 
-// urlHere returns the port's address for a process on this machine. It is empty if the port listens only on the loopback address of
-// another machine.
+// urlHere returns the port's address for a process on this machine. It is empty if the port listens only on the
+// loopback address of another machine.
 func (p Port) urlHere() string {
 	u, err := url.Parse(p.URL)
 	if err != nil || p.URL == "" {

@@ -13,8 +13,8 @@ import (
 const (
 	// killInterval is the pause between two rounds of SIGKILL. A process may fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
-	// killRounds is how many rounds processes may survive, for example because they belong to another user. They are then left to the node.
-	// A limit on the time could pass during a stall of this process, before any round.
+	// killRounds is how many rounds processes may survive, for example because they belong to another user. They are
+	// then left to the node. A limit on the time could pass during a stall of this process, before any round.
 	killRounds = 500
 )
 
@@ -28,8 +28,8 @@ type command struct {
 	grace          time.Duration  // the time from signal to SIGKILL
 }
 
-// processTree is a started command with all its descendants. The supervisor's process adopts orphans and runs one command at a time, so
-// these are all the descendants of this process.
+// processTree is a started command with all its descendants. The supervisor's process adopts orphans and runs one
+// command at a time, so these are all the descendants of this process.
 type processTree struct {
 	command
 	pid    int
@@ -48,7 +48,9 @@ func (c command) start(ctx context.Context) (*processTree, error) {
 		return nil, err
 	}
 	defer null.Close() //nolint:errcheck // it has nothing to flush
-	attributes := &os.ProcAttr{Dir: c.dir, Files: []*os.File{null, c.stdout, c.stderr}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	attributes := &os.ProcAttr{
+		Dir: c.dir, Files: []*os.File{null, c.stdout, c.stderr}, Sys: &syscall.SysProcAttr{Setsid: true},
+	}
 	for i, f := range attributes.Files {
 		if f == nil {
 			attributes.Files[i] = null
@@ -96,8 +98,8 @@ func (t *processTree) reap() {
 	}
 }
 
-// wait returns the command's exit code, after it has killed the processes that the command has left. If ctx is done first, all processes get
-// the command's signal and its grace.
+// wait returns the command's exit code, after it has killed the processes that the command has left. If ctx is done
+// first, all processes get the command's signal and its grace.
 func (t *processTree) wait(ctx context.Context) int {
 	select {
 	case <-t.exited:

@@ -14,9 +14,11 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// adoptOrphans makes this process the parent of its orphaned descendants, so that no daemon of an entrypoint escapes a stop.
+// adoptOrphans makes this process the parent of its orphaned descendants, so that no daemon of an entrypoint escapes a
+// stop.
 func adoptOrphans() {
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // Older versions of gVisor refuse. Orphans are then found by their process group.
+	// Older versions of gVisor refuse. Orphans are then found by their process group.
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 }
 
 // lacksSubreapers reports whether this system cannot adopt orphans. If it can, it rejects the null pointer with EFAULT.
@@ -27,7 +29,8 @@ func lacksSubreapers() bool {
 // awaitOrphans waits for the processes in the group of leader that this process could not adopt.
 func awaitOrphans(leader int) {
 	for lacksSubreapers() {
-		processes, _ := guard.Scan() // Without /proc, zombies cannot be told from running processes, so this does not wait.
+		// Without /proc, zombies cannot be told from running processes, so this does not wait.
+		processes, _ := guard.Scan()
 		if !slices.ContainsFunc(processes, func(p guard.Process) bool { return p.Group == leader && p.State != 'Z' }) {
 			return
 		}
@@ -35,7 +38,8 @@ func awaitOrphans(leader int) {
 	}
 }
 
-// signalDescendants signals all descendants of this process, parents first. If /proc cannot be read, it signals the process group of leader.
+// signalDescendants signals all descendants of this process, parents first. If /proc cannot be read, it signals the
+// process group of leader.
 func signalDescendants(leader int, signal syscall.Signal) {
 	processes, err := guard.Scan()
 	if err != nil {

@@ -21,8 +21,9 @@ func awaitOrphans(leader int) {
 	}
 }
 
-// killWithSupervisor makes a shell kill the tree's process group if this process dies, because the node knows only the supervisor's group.
-// The shell is an orphan in a session of its own. It reads a pipe, which gets a line when the tree is gone. An error kills the tree.
+// killWithSupervisor makes a shell kill the tree's process group if this process dies, because the node knows only the
+// supervisor's group. The shell is an orphan in a session of its own. It reads a pipe, which gets a line when the tree
+// is gone. An error kills the tree.
 func killWithSupervisor(t *processTree) error {
 	r, w, err := os.Pipe()
 	if err == nil {
@@ -32,7 +33,8 @@ func killWithSupervisor(t *processTree) error {
 			_, _ = w.WriteString("\n") // It fails only if the shell has exited.
 			_ = w.Close()
 		}()
-		watcher := exec.CommandContext(context.Background(), "/bin/sh", "-c", `{ read -r line <&3 || kill -s KILL -- "-$0"; } &`, strconv.Itoa(t.pid))
+		watcher := exec.CommandContext(context.Background(), "/bin/sh", "-c",
+			`{ read -r line <&3 || kill -s KILL -- "-$0"; } &`, strconv.Itoa(t.pid))
 		watcher.ExtraFiles, watcher.SysProcAttr = []*os.File{r}, &syscall.SysProcAttr{Setsid: true}
 		err = watcher.Run()
 	}
@@ -42,7 +44,8 @@ func killWithSupervisor(t *processTree) error {
 	return err
 }
 
-// signalDescendants signals the process group of leader. Without /proc, processes that have left the group are not found.
+// signalDescendants signals the process group of leader. Without /proc, processes that have left the group are not
+// found.
 func signalDescendants(leader int, signal syscall.Signal) {
 	_ = syscall.Kill(-leader, signal) // The group may be empty.
 }

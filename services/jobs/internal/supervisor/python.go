@@ -14,8 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-// envPython tells init which interpreter has built the virtual environment that the entrypoint runs in. Other nodes do not have that
-// environment yet, so workers start from the interpreter.
+// envPython tells init which interpreter has built the virtual environment that the entrypoint runs in. Other nodes do
+// not have that environment yet, so workers start from the interpreter.
 const envPython = "MOBULA_SUBMISSION_PYTHON"
 
 // python is an interpreter that has the mobula package. The zero value means that the entrypoint's PATH has none.
@@ -24,7 +24,8 @@ type python struct {
 	Package    string `json:"package"` // the directory of the package
 }
 
-// findScript runs a Python program with each interpreter until one succeeds. findProgram finds the package without the cost of importing it.
+// findScript runs a Python program with each interpreter until one succeeds. findProgram finds the package without the
+// cost of importing it.
 const (
 	findScript  = `for python in ${MOBULA_PYTHON:+"$MOBULA_PYTHON"} python python3; do "$python" -c "$1" "$2" && break; done`
 	findProgram = `import importlib.util, json, sys
@@ -43,7 +44,8 @@ func findPython(ctx context.Context, dir string, vars map[string]string) (python
 	return p, err
 }
 
-// layout says where the parts of a runtime environment are on this machine. mobula._runtime_env.entrypoint writes it as JSON.
+// layout says where the parts of a runtime environment are on this machine. mobula._runtime_env.entrypoint writes it as
+// JSON.
 type layout struct {
 	Directory  string            `json:"directory"`   // the working directory, or ""
 	Path       []string          `json:"path"`        // the additions to Python's import path
@@ -54,10 +56,13 @@ type layout struct {
 }
 
 // setUp has the Python client set up an environment. It uses dir for temporary files.
-func (p python) setUp(ctx context.Context, dir string, env submission.RuntimeEnv, vars map[string]string, output *os.File) (layout, error) {
+func (p python) setUp(
+	ctx context.Context, dir string, env submission.RuntimeEnv, vars map[string]string, output *os.File,
+) (layout, error) {
 	var l layout
 	if p == (python{}) {
-		return l, errors.New("pip, uv, conda, wheels and downloads need a Python that has the mobula package: put it on the node's PATH, or name it in MOBULA_PYTHON")
+		return l, errors.New("pip, uv, conda, wheels and downloads need a Python that has the mobula package: put " +
+			"it on the node's PATH, or name it in MOBULA_PYTHON")
 	}
 	text, err := json.Marshal(env)
 	if err != nil {

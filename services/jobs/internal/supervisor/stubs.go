@@ -11,11 +11,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
 )
 
-// These stubs are not generated, because generated stubs register themselves when a program starts. Every driver in the mobula program, such
-// as the proxy of Serve, would then get a worker that it does not need.
+// These stubs are not generated, because generated stubs register themselves when a program starts. Every driver in the
+// mobula program, such as the proxy of Serve, would then get a worker that it does not need.
 //
-// A supervisor is the same build as its creator, but a later owner may have another version. So Poll and Stop must keep their signatures,
-// and Poll exchanges JSON, to which fields may only be added.
+// A supervisor is the same build as its creator, but a later owner may have another version. So Poll and Stop must keep
+// their signatures, and Poll exchanges JSON, to which fields may only be added.
 
 const className = "mobula.dev/jobs.Supervisor"
 
@@ -25,8 +25,11 @@ type stubs struct {
 }
 
 var registered = sync.OnceValue(func() stubs {
-	class := stub.Actor(stub.ActorInfo{Name: className, Options: []mobula.Option{mobula.MaxConcurrency(4)}}) // Two owners may poll and stop.
-	method := func(info stub.MethodInfo, signature reflect.Type, call func(*supervisor, *stub.Args, *stub.Results) error) *stub.Func {
+	// Two owners may poll and stop.
+	class := stub.Actor(stub.ActorInfo{Name: className, Options: []mobula.Option{mobula.MaxConcurrency(4)}})
+	method := func(
+		info stub.MethodInfo, signature reflect.Type, call func(*supervisor, *stub.Args, *stub.Results) error,
+	) *stub.Func {
 		info.Name, info.Types = className+"."+info.Name, []reflect.Type{signature}
 		info.Handler = func(_ context.Context, actor any, in *stub.Args, out *stub.Results) error {
 			s, _ := actor.(*supervisor)
@@ -37,12 +40,18 @@ var registered = sync.OnceValue(func() stubs {
 	return stubs{
 		class: class,
 		create: stub.Constructor(class, stub.ConstructorInfo{
-			Name: "mobula.dev/jobs.NewSupervisor", Params: []string{"spec"}, Types: []reflect.Type{reflect.TypeFor[func(Spec)]()}, Handler: handleCreate,
+			Name:    "mobula.dev/jobs.NewSupervisor",
+			Params:  []string{"spec"},
+			Types:   []reflect.Type{reflect.TypeFor[func(Spec)]()},
+			Handler: handleCreate,
 		}),
-		receive:  method(stub.MethodInfo{Name: "Receive", Params: []string{"name", "part"}}, reflect.TypeFor[func(string, []byte)](), handleReceive),
-		describe: method(stub.MethodInfo{Name: "Describe", Returns: 1}, reflect.TypeFor[func() Process](), handleDescribe),
-		poll:     method(stub.MethodInfo{Name: "Poll", Params: []string{"cursor"}, Returns: 1}, reflect.TypeFor[func([]byte) []byte](), handlePoll),
-		stop:     method(stub.MethodInfo{Name: "Stop"}, reflect.TypeFor[func()](), handleStop),
+		receive: method(stub.MethodInfo{Name: "Receive", Params: []string{"name", "part"}},
+			reflect.TypeFor[func(string, []byte)](), handleReceive),
+		describe: method(stub.MethodInfo{Name: "Describe", Returns: 1},
+			reflect.TypeFor[func() Process](), handleDescribe),
+		poll: method(stub.MethodInfo{Name: "Poll", Params: []string{"cursor"}, Returns: 1},
+			reflect.TypeFor[func([]byte) []byte](), handlePoll),
+		stop: method(stub.MethodInfo{Name: "Stop"}, reflect.TypeFor[func()](), handleStop),
 	}
 })
 
@@ -126,7 +135,8 @@ func (h Handle) Describe(ctx context.Context) (Process, error) {
 	return ref.Get(ctx)
 }
 
-// Poll returns what follows a cursor, and may be repeated. The first call starts the run, so it must follow all packages.
+// Poll returns what follows a cursor, and may be repeated. The first call starts the run, so it must follow all
+// packages.
 func (h Handle) Poll(ctx context.Context, c Cursor) (Report, error) {
 	text, _ := json.Marshal(c) // It has only integers.
 	call := stub.NewMethodCall(ctx, h.Handle, registered().poll, 1, nil)

@@ -1,7 +1,8 @@
 // Package supervisor is the actor that runs the entrypoint of one submission.
 //
-// As an actor, the supervisor holds the entrypoint's resources, and its node kills all its subprocesses when it or the node dies. It is the
-// only actor of its job, so it has its worker process to itself. That worker is the mobula program.
+// As an actor, the supervisor holds the entrypoint's resources, and its node kills all its subprocesses when it or the
+// node dies. It is the only actor of its job, so it has its worker process to itself. That worker is the mobula
+// program.
 //
 // The supervisor keeps the submission's files in a private directory, which it deletes when the entrypoint has exited:
 //
@@ -31,10 +32,11 @@ import (
 const (
 	// driversInterval is how often the file of the drivers is read.
 	driversInterval = 200 * time.Millisecond
-	// outputBytes is the most output in one report. In base64, it is below the size at which a value goes into the object store.
+	// outputBytes is the most output in one report. In base64, it is below the size at which a value goes into the
+	// object store.
 	outputBytes = 64 << 10
-	// drainTimeout is how long output is awaited after all subprocesses have exited. Only a process that got the pipe by another way can
-	// still hold it open.
+	// drainTimeout is how long output is awaited after all subprocesses have exited. Only a process that got the pipe
+	// by another way can still hold it open.
 	drainTimeout = time.Second
 )
 
@@ -100,7 +102,11 @@ type supervisor struct {
 
 func newSupervisor(ctx context.Context, spec Spec) (*supervisor, error) {
 	task, _ := mobula.Task(ctx)
-	s := &supervisor{spec: spec, journal: newJournal(keptBytes), nodeDir: filepath.Dir(strings.TrimPrefix(mobula.NodeAddress(ctx), "unix:"))}
+	s := &supervisor{
+		spec:    spec,
+		journal: newJournal(keptBytes),
+		nodeDir: filepath.Dir(strings.TrimPrefix(mobula.NodeAddress(ctx), "unix:")),
+	}
 	s.process = Process{Node: task.NodeID, Job: task.JobID, PID: os.Getpid()}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	parent := filepath.Join(s.nodeDir, "runtime", ".submissions") // The node empties "runtime" when it starts.
@@ -110,7 +116,8 @@ func newSupervisor(ctx context.Context, spec Spec) (*supervisor, error) {
 	return s, errors.Join(os.RemoveAll(s.root), os.MkdirAll(filepath.Join(s.root, "packages"), 0o700))
 }
 
-// removeAbandoned removes the directories of supervisors that were killed. Each is named after its supervisor's process.
+// removeAbandoned removes the directories of supervisors that were killed. Each is named after its supervisor's
+// process.
 func removeAbandoned(parent string) {
 	entries, _ := os.ReadDir(parent) // It does not exist before the first submission.
 	for _, e := range entries {
@@ -143,7 +150,8 @@ func (s *supervisor) poll(c Cursor) (Report, error) {
 // run sets up the environment, runs the entrypoint, and writes what happens into the journal.
 func (s *supervisor) run() {
 	end := s.runWithOutput()
-	_ = os.RemoveAll(s.root) // If the entrypoint has left something that cannot be removed, the next supervisor tries again.
+	// If the entrypoint has left something that cannot be removed, the next supervisor tries again.
+	_ = os.RemoveAll(s.root)
 	end.AtMS = time.Now().UnixMilli()
 	s.journal.note(Report{End: &end})
 }
@@ -152,7 +160,10 @@ func (s *supervisor) run() {
 func (s *supervisor) runWithOutput() End {
 	source, output, err := os.Pipe()
 	if err != nil {
-		return End{Failure: string(submission.CommandStartError), Message: "The entrypoint could not be started: " + err.Error()}
+		return End{
+			Failure: string(submission.CommandStartError),
+			Message: "The entrypoint could not be started: " + err.Error(),
+		}
 	}
 	exited := make(chan struct{})
 	var copying sync.WaitGroup
@@ -166,13 +177,15 @@ func (s *supervisor) runWithOutput() End {
 	return end
 }
 
-// copyOutput logs what arrives in a pipe. The time for which a slow reader of the journal delays it does not count against drainTimeout.
+// copyOutput logs what arrives in a pipe. The time for which a slow reader of the journal delays it does not count
+// against drainTimeout.
 func copyOutput(source *os.File, exited <-chan struct{}, log *journal) {
 	var text textFilter
 	buffer := make([]byte, outputBytes)
 	for {
 		n, err := source.Read(buffer)
-		if errors.Is(err, os.ErrDeadlineExceeded) { // If this process has stalled, the deadline has passed before Read has looked.
+		// If this process has stalled, the deadline has passed before Read has looked.
+		if errors.Is(err, os.ErrDeadlineExceeded) {
 			n = readWithoutWaiting(source, buffer)
 		}
 		if n <= 0 {
@@ -191,7 +204,8 @@ func copyOutput(source *os.File, exited <-chan struct{}, log *journal) {
 // readWithoutWaiting reads what is in a pipe, whatever its deadline. The result is not positive if the pipe is empty.
 func readWithoutWaiting(pipe *os.File, buffer []byte) (n int) {
 	if raw, err := pipe.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { n, _ = syscall.Read(int(fd), buffer) }) // A file that has deadlines never blocks.
+		// A file that has deadlines never blocks.
+		_ = raw.Control(func(fd uintptr) { n, _ = syscall.Read(int(fd), buffer) })
 	}
 	return n
 }
@@ -203,7 +217,10 @@ func (s *supervisor) runEntrypoint(output *os.File) End {
 	}
 	tree, err := c.start(s.stopping)
 	if err != nil {
-		return End{Failure: string(submission.CommandStartError), Message: "The entrypoint could not be started: " + err.Error()}
+		return End{
+			Failure: string(submission.CommandStartError),
+			Message: "The entrypoint could not be started: " + err.Error(),
+		}
 	}
 	exited := make(chan struct{})
 	var watching sync.WaitGroup

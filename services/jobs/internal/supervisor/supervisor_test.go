@@ -30,7 +30,8 @@ func TestOutputSurvivesAStallBeyondTheDeadline(t *testing.T) {
 
 func TestAnEntrypointGetsAnAddressOfTheOwnersPortThatItsMachineReaches(t *testing.T) {
 	t.Parallel()
-	const loopback, elsewhere = "http://127.0.0.1:8265", "2001:db8::1" // That address is reserved for documentation, so no machine has it.
+	// That address is reserved for documentation, so no machine has it.
+	const loopback, elsewhere = "http://127.0.0.1:8265", "2001:db8::1"
 	for port, want := range map[Port]string{
 		{URL: loopback, OwnerIP: "127.0.0.1"}:                   loopback,
 		{URL: loopback, OwnerIP: elsewhere}:                     "",
@@ -49,7 +50,8 @@ func TestAnEntrypointGetsAnAddressOfTheOwnersPortThatItsMachineReaches(t *testin
 func TestALogIsTheSameTextHoweverTheOutputIsCut(t *testing.T) {
 	t.Parallel()
 	const mark = `{"mobula_mark":"x"}`
-	const output, want = "\x1e:a é€😀\n" + mark + mark + "\n{}\n\x1e:b\x1e c\xffd\n\xf0", " \x1e:a é€😀\n " + mark + mark + "\n{}\n \x1e:b\x1e c\ufffdd\n\ufffd"
+	const output, want = "\x1e:a é€😀\n" + mark + mark + "\n{}\n\x1e:b\x1e c\xffd\n\xf0", " \x1e:a é€😀\n " + mark +
+		mark + "\n{}\n \x1e:b\x1e c\ufffdd\n\ufffd"
 	rapid.Check(t, func(t *rapid.T) {
 		var log strings.Builder
 		var f textFilter
@@ -80,10 +82,12 @@ func TestEachOwnerReadsTheLogWithoutAGap(t *testing.T) {
 		var c Cursor
 		for seen := int64(0); ; {
 			r, err := j.read(t.Context(), c)
-			if err != nil || r.Offset > seen || c.Offset > 0 && r.Offset != c.Offset || !strings.HasPrefix(want[r.Offset:], string(r.Output)) {
+			if err != nil || r.Offset > seen || c.Offset > 0 && r.Offset != c.Offset ||
+				!strings.HasPrefix(want[r.Offset:], string(r.Output)) {
 				t.Fatalf("at %+v: %+v, %v", c, r, err)
 			}
-			if _, err := j.read(t.Context(), Cursor{Takeovers: c.Takeovers - 1, Offset: 1000}); !errors.Is(err, errReplaced) {
+			if _, err := j.read(t.Context(),
+				Cursor{Takeovers: c.Takeovers - 1, Offset: 1000}); !errors.Is(err, errReplaced) {
 				t.Fatalf("an earlier owner: %v", err)
 			}
 			fault := ""
@@ -98,7 +102,8 @@ func TestEachOwnerReadsTheLogWithoutAGap(t *testing.T) {
 			case fault == "takeover":
 				c = Cursor{Takeovers: c.Takeovers + 1}
 			case r.End != nil && (int(c.Offset) != len(want) || len(j.state.Output) > limit+20):
-				t.Fatalf("the end comes at %d of %d bytes, of which %d are kept", c.Offset, len(want), len(j.state.Output))
+				t.Fatalf("the end comes at %d of %d bytes, of which %d are kept", c.Offset, len(want),
+					len(j.state.Output))
 			case r.End != nil:
 				return
 			}

@@ -28,8 +28,8 @@ func WholeCharacters(b []byte) int {
 // ToText replaces the bytes that are not UTF-8.
 func ToText(b []byte) string { return strings.ToValidUTF8(string(b), string(utf8.RuneError)) }
 
-// textFilter turns the output of an entrypoint into the text of its log. It runs in the supervisor, so that an offset means the same in
-// the copies of all owners.
+// textFilter turns the output of an entrypoint into the text of its log. It runs in the supervisor, so that an offset
+// means the same in the copies of all owners.
 type textFilter struct {
 	incomplete []byte // the start of a character or of a mark, whose end has not arrived
 	inLine     bool   // the last line has no end yet
@@ -40,7 +40,8 @@ func (f *textFilter) convert(output []byte) string {
 	output = slices.Concat(f.incomplete, output)
 	n := WholeCharacters(output)
 	last := bytes.LastIndexByte(output, '\n') + 1
-	if (last > 0 || !f.inLine) && strings.HasPrefix(logdir.MarkPrefix, string(output[last:])) { //nolint:gocritic // The line may become a mark.
+	//nolint:gocritic // The line may become a mark.
+	if (last > 0 || !f.inLine) && strings.HasPrefix(logdir.MarkPrefix, string(output[last:])) {
 		n = last
 	}
 	f.incomplete = slices.Clone(output[n:])

@@ -1,5 +1,5 @@
-// Command hello is the smallest program of a user: one task, one result. The benchmark times it from its start to that result, and
-// measures its executable and how long that takes to build again after a change.
+// Command hello is the smallest program of a user: one task, one result. The benchmark times it from its start to that
+// result, and measures its executable and how long that takes to build again after a change.
 package main
 
 import (

@@ -69,7 +69,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/golang/hello", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/golang/hello","name":"hello","doc":"Command hello is the smallest program of a user: one task, one result. The benchmark times it from its start to that result, and\nmeasures its executable and how long that takes to build again after a change.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/golang/hello","name":"hello","doc":"Command hello is the smallest program of a user: one task, one result. The benchmark times it from its start to that\nresult, and measures its executable and how long that takes to build again after a change.","functions":[
 {"name":"Square","id":"github.com/mobula-dev/mobula/tests/bench/golang/hello.Square","doc":"Square returns x times x.","parameters":[{"name":"x","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}
 `)
 }

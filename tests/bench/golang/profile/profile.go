@@ -1,5 +1,6 @@
-// Package profile takes CPU profiles of every process that runs this executable, the node and the workers included, in which no code of
-// the program's own runs. Each of them listens for two signals from its first moment on; the driver sends them around what it measures.
+// Package profile takes CPU profiles of every process that runs this executable, the node and the workers included, in
+// which no code of the program's own runs. Each of them listens for two signals from its first moment on; the driver
+// sends them around what it measures.
 //
 // A process that was not started with the variable Dir set does nothing at all.
 package profile
@@ -17,8 +18,8 @@ import (
 	"time"
 )
 
-// Dir is the environment variable that names the directory in which profiles are written, one file per process: PID.pprof. An empty file
-// PID.listening says that a process takes the signals.
+// Dir is the environment variable that names the directory in which profiles are written, one file per process:
+// PID.pprof. An empty file PID.listening says that a process takes the signals.
 const Dir = "MOBULA_BENCH_PROFILE_DIR"
 
 const (
@@ -108,8 +109,8 @@ func Start(dir string) ([]int, error) {
 	return pids, nil
 }
 
-// Stop ends the profiles and renames them to name(pid). A process that does not write its profile within two seconds is an error; one
-// that has ended has none.
+// Stop ends the profiles and renames them to name(pid). A process that does not write its profile within two seconds is
+// an error; one that has ended has none.
 func Stop(dir string, pids []int, name func(pid int) string) error {
 	var errs []error
 	for _, pid := range pids {

@@ -149,7 +149,8 @@ func TakeRefs(ctx context.Context, a mobula.Ref[[]int64], opts ...mobula.Option)
 
 // TallyRemote submits Tally as a task and returns at once.
 //
-// Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result was lost with their node.
+// Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result
+// was lost with their node.
 func TallyRemote(ctx context.Context, path string, number int, opts ...mobula.Option) mobula.Ref[int] {
 	call := stub.NewCall(ctx, mobulaFuncs.Tally, 2, opts)
 	stub.Arg(call, path)
@@ -776,7 +777,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/golang/workload", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/golang/workload","name":"workload","doc":"Package workload holds the tasks and actors that the benchmark calls: those of \u0060ray microbenchmark\u0060, under the same names where Ray\ngives them one, and the few that the benchmark's own rows need. Every method returns the two bytes \"ok\", as Ray's do.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/golang/workload","name":"workload","doc":"Package workload holds the tasks and actors that the benchmark calls: those of \u0060ray microbenchmark\u0060, under the same\nnames where Ray gives them one, and the few that the benchmark's own rows need. Every method returns the two bytes\n\"ok\", as Ray's do.","functions":[
 {"name":"After","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.After","doc":"After is a task that waits for an argument.","parameters":[{"name":"gate","type":{"kind":"KIND_BYTES"}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
 {"name":"CallServers","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.CallServers","doc":"CallServers makes n calls, one server after the other in turn, and gets all results.","parameters":[{"name":"servers","type":{"kind":"KIND_LIST","element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Server"}}},{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Look","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Look","doc":"Look is a task that reads an array where it lies.","parameters":[{"name":"a","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
@@ -785,7 +786,7 @@ func init() {
 {"name":"PutSmall","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.PutSmall","doc":"PutSmall puts the number 0 n times and drops each object.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"SmallValue","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.SmallValue","doc":"SmallValue is the empty task.","results":[{"type":{"kind":"KIND_BYTES"}}]},
 {"name":"Take","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Take","doc":"Take is a task that is given an array of its own.","parameters":[{"name":"a","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
-{"name":"Tally","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Tally","doc":"Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result was lost with their node.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}},{"name":"number","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}],"actors":[
+{"name":"Tally","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Tally","doc":"Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result\nwas lost with their node.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}},{"name":"number","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}],"actors":[
 {"name":"Client","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Client","doc":"Client is an actor that calls: servers, or tasks.","constructors":[
 {"name":"NewClient","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.NewClient","doc":"NewClient makes a client of the servers.","parameters":[{"name":"servers","type":{"kind":"KIND_LIST","element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Server"}}}]}],"methods":[
 {"name":"Calls","id":"github.com/mobula-dev/mobula/tests/bench/golang/workload.Client.Calls","doc":"Calls makes n calls of each server and gets all results.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},

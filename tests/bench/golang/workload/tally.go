@@ -11,7 +11,8 @@ var tally struct {
 	file *os.File
 }
 
-// Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result was lost with their node.
+// Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result
+// was lost with their node.
 //
 //mobula:remote
 func Tally(path string, number int) (int, error) {

@@ -1,5 +1,6 @@
-// Package workload holds the tasks and actors that the benchmark calls: those of `ray microbenchmark`, under the same names where Ray
-// gives them one, and the few that the benchmark's own rows need. Every method returns the two bytes "ok", as Ray's do.
+// Package workload holds the tasks and actors that the benchmark calls: those of `ray microbenchmark`, under the same
+// names where Ray gives them one, and the few that the benchmark's own rows need. Every method returns the two bytes
+// "ok", as Ray's do.
 package workload
 
 import (

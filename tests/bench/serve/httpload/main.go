@@ -54,7 +54,10 @@ func load(target *url.URL, connections int, length time.Duration) result {
 	began := time.Now()
 	for range connections {
 		clients.Go(func() {
-			c := client{address: target.Host, request: fmt.Appendf(nil, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", target.RequestURI(), target.Host)}
+			c := client{
+				address: target.Host,
+				request: fmt.Appendf(nil, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", target.RequestURI(), target.Host),
+			}
 			defer c.close()
 			for sent := time.Now(); sent.Sub(began) < length; sent = time.Now() {
 				err := c.ask()
@@ -79,7 +82,8 @@ func load(target *url.URL, connections int, length time.Duration) result {
 	return r
 }
 
-// client is one connection. It does without http.Client, which sends a failed request again, and takes CPU time from the server beside it.
+// client is one connection. It does without http.Client, which sends a failed request again, and takes CPU time from
+// the server beside it.
 type client struct {
 	address string
 	request []byte

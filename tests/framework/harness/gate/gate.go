@@ -1,6 +1,6 @@
-// Package gate is a meeting point between a test and code that runs in other processes: a task passes a gate, and the test sees who came
-// from where, decides when it goes on, counts how often it came, and learns when its process has gone. So tests of faults need no sleeping:
-// whatever is at a gate stays there.
+// Package gate is a meeting point between a test and code that runs in other processes: a task passes a gate, and the
+// test sees who came from where, decides when it goes on, counts how often it came, and learns when its process has
+// gone. So tests of faults need no sleeping: whatever is at a gate stays there.
 package gate
 
 import (

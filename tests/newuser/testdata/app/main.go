@@ -74,7 +74,8 @@ func run() error {
 	return nil
 }
 
-// note adds a line to a log, which shows how many processes have come this far. It stops processes that start each other without end.
+// note adds a line to a log, which shows how many processes have come this far. It stops processes that start each
+// other without end.
 func note(what string) error {
 	const variable = "APP_LOG" // A node starts in another directory, so it gets the path from the first process.
 	path, err := filepath.Abs(cmp.Or(os.Getenv(variable), what+".log"))

@@ -1,5 +1,5 @@
-// Command patchruntime writes the changes to the Go runtime that package seeded needs, as an overlay for go build. It changes no file of
-// the Go installation.
+// Command patchruntime writes the changes to the Go runtime that package seeded needs, as an overlay for go build. It
+// changes no file of the Go installation.
 //
 // Usage:
 //
@@ -26,24 +26,32 @@ var edits = []edit{
 	// The keys of the hash function for maps are the same in every process.
 	{"runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "\tclear(seed[:])\n\tglobalRand.state.Init(*seed)\n"},
 	// Maps and hash/maphash get a number that only seeded.Advance changes.
-	after("runtime/rand.go", "func rand() uint64 {\n", "if simulationKey != 0 { return simulationMix(simulationKey)&^0xffffffff00000000 | "+mapMark+"<<32 }"),
-	// The order of such a map does not depend on the addresses in its keys. Contexts, for example, keep their children in one.
+	after("runtime/rand.go", "func rand() uint64 {\n",
+		"if simulationKey != 0 { return simulationMix(simulationKey)&^0xffffffff00000000 | "+mapMark+"<<32 }"),
+	// The order of such a map does not depend on the addresses in its keys. Contexts, for example, keep their children
+	// in one.
 	{"internal/runtime/maps/map.go", "typ.Hasher(", "simulationHash(typ, "},
 	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simulationHash(typ, "},
 	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simulationHash(typ, "},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simulationHash(typ, "},
-	{"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n", "//go:linkname runtime_rand runtime.simulationRand\n"},
+	{
+		"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n",
+		"//go:linkname runtime_rand runtime.simulationRand\n",
+	},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "uint32(simulationRand() % uint64(norder+1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(simulationRand())"},
-	// A goroutine that becomes runnable runs next or last, as the seed says. Goroutines outside the simulation always run last.
+	// A goroutine that becomes runnable runs next or last, as the seed says. Goroutines outside the simulation always
+	// run last.
 	after("runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {\n",
 		"if simulationKey != 0 && next { next = gp.bubble != nil && simulationRand()&1 == 0 }"),
 	// A goroutine keeps the processor until it blocks, also during a system call.
 	after("runtime/proc.go", "func retake(now int64) uint32 {\n", "if simulationKey != 0 { return 0 }"),
 	{"runtime/proc.go", "if pp.schedtick%61 == 0 &&", "if simulationKey == 0 && pp.schedtick%61 == 0 &&"},
 	// Virtual time passes while goroutines wait for a mutex. A mutex also measures its waits in virtual time.
-	after("runtime/runtime2.go", "var isIdleInSynctest = [len(waitReasonStrings)]bool{\n", "waitReasonSyncMutexLock: true,"),
-	after("runtime/sema.go", "func internal_sync_nanotime() int64 {\n", "if b := getg().bubble; b != nil { return b.now }"),
+	after("runtime/runtime2.go", "var isIdleInSynctest = [len(waitReasonStrings)]bool{\n",
+		"waitReasonSyncMutexLock: true,"),
+	after("runtime/sema.go", "func internal_sync_nanotime() int64 {\n",
+		"if b := getg().bubble; b != nil { return b.now }"),
 	// Most goroutines of a node would otherwise grow their stacks several times, which takes a tenth of a run.
 	{"runtime/stack.go", "var startingStackSize uint32 = fixedStack", "var startingStackSize uint32 = 16 << 10"},
 	after("runtime/stack.go", "func gcComputeStartingStackSize() {\n", "if simulationPatched { return }"),
@@ -52,7 +60,8 @@ var edits = []edit{
 // mapMark is the upper half of the seed of every map that a simulation has created.
 const mapMark = "0x51f0a7ed"
 
-// addedToMaps becomes internal/runtime/maps/simulation.go. All keys with pointers get the same hash, which limits a map to about 900 of them.
+// addedToMaps becomes internal/runtime/maps/simulation.go. All keys with pointers get the same hash, which limits a map
+// to about 900 of them.
 const addedToMaps = `package maps
 
 import (
@@ -128,7 +137,8 @@ func run(args []string) error {
 	}
 	replace := make(map[string]string)
 	for name, text := range files {
-		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "_")+".txt") // With the suffix .go, the directory would be a package.
+		// With the suffix .go, the directory would be a package.
+		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "_")+".txt")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			return err
 		}
@@ -143,7 +153,9 @@ func run(args []string) error {
 
 // patch returns the new contents of the changed files, by their paths below source.
 func patch(source string) (map[string]string, error) {
-	files := map[string]string{"runtime/simulation.go": addedToRuntime, "internal/runtime/maps/simulation.go": addedToMaps}
+	files := map[string]string{
+		"runtime/simulation.go": addedToRuntime, "internal/runtime/maps/simulation.go": addedToMaps,
+	}
 	for _, e := range edits {
 		if _, read := files[e.file]; !read {
 			text, err := os.ReadFile(filepath.Join(source, e.file))
@@ -153,7 +165,9 @@ func patch(source string) (map[string]string, error) {
 			files[e.file] = string(text)
 		}
 		if !strings.Contains(files[e.file], e.old) {
-			return nil, fmt.Errorf("%s of this Go version lacks %q: adapt the edit in tests/simulator/seeded/patchruntime", e.file, e.old)
+			return nil, fmt.Errorf(
+				"%s of this Go version lacks %q: adapt the edit in tests/simulator/seeded/patchruntime", e.file, e.old,
+			)
 		}
 		files[e.file] = strings.ReplaceAll(files[e.file], e.old, e.replacement)
 	}

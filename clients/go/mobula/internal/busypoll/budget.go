@@ -13,7 +13,8 @@ const (
 	debtMax = time.Millisecond
 	// balanceMax lets polling continue after another thread has had the core for a few time slices.
 	balanceMax = 20 * time.Millisecond
-	// lossMax is the most that one poll costs. Otherwise a process that was stopped during a poll would not poll for hours.
+	// lossMax is the most that one poll costs. Otherwise a process that was stopped during a poll would not poll for
+	// hours.
 	lossMax = 10 * time.Millisecond
 	// pauseFactor makes failed polls take at most about 1 % of the time.
 	pauseFactor = 100

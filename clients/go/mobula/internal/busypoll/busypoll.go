@@ -1,8 +1,9 @@
-// Package busypoll lets a goroutine poll briefly before it sleeps, because waking a thread on an idle core takes longer than a call.
+// Package busypoll lets a goroutine poll briefly before it sleeps, because waking a thread on an idle core takes longer
+// than a call.
 //
-// Polling helps only if the event comes soon and no other thread needs the core. The goroutine offers its core to other threads between two
-// checks. So in both bad cases, a poll lasts for its whole limit or longer. Such polls use up a budget, and polling then pauses. ADR 24 has the
-// reasons.
+// Polling helps only if the event comes soon and no other thread needs the core. The goroutine offers its core to other
+// threads between two checks. So in both bad cases, a poll lasts for its whole limit or longer. Such polls use up a
+// budget, and polling then pauses. ADR 24 has the reasons.
 package busypoll
 
 import (
@@ -43,14 +44,16 @@ type Poller struct {
 	budget budget
 }
 
-// Poll returns when ready reports true, or when it is better to sleep. Only one goroutine polls at a time, and the others return at once.
+// Poll returns when ready reports true, or when it is better to sleep. Only one goroutine polls at a time, and the
+// others return at once.
 func (p *Poller) Poll(ready func() bool) {
 	if !p.mu.TryLock() {
 		return
 	}
 	defer p.mu.Unlock()
 	now := time.Since(clockStart)
-	if !p.budget.begin(now) || !permitted() || runtime.GOMAXPROCS(0) == 1 || ready() { // Another goroutine must run to cause the event.
+	// Another goroutine must run to cause the event.
+	if !p.budget.begin(now) || !permitted() || runtime.GOMAXPROCS(0) == 1 || ready() {
 		return
 	}
 	for end := now + pollLimit; now < end && !ready(); now = time.Since(clockStart) {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// polled returns the share of a minute that is spent in polls, if a wait begins after each interval and its poll takes a given time.
+// polled returns the share of a minute that is spent in polls, if a wait begins after each interval and its poll takes
+// a given time.
 func polled(interval, takes time.Duration) float64 {
 	var b budget
 	var total time.Duration

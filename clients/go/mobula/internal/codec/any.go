@@ -12,7 +12,8 @@ import (
 
 var anyType = reflect.TypeFor[any]()
 
-// anyPlan fills the plan of an empty interface: what it holds is encoded by its dynamic type, and read as plain Go values.
+// anyPlan fills the plan of an empty interface: what it holds is encoded by its dynamic type, and read as plain Go
+// values.
 func anyPlan(pl *plan) {
 	pl.special = true
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error { return e.any(*(*any)(p)) }
@@ -69,8 +70,8 @@ func (e *Encoder) any(v any) error {
 }
 
 // any reads the next item as plain Go values: nil, bool, int64, uint64 (beyond int64), *big.Int (beyond both), float64,
-// string, []byte, []any, map[string]any (map[any]any if a key is not a string), a slice of numbers or a Tensor, time.Time,
-// time.Duration, complex128, error, proto.Message, and refs.
+// string, []byte, []any, map[string]any (map[any]any if a key is not a string), a slice of numbers or a Tensor,
+// time.Time, time.Duration, complex128, error, proto.Message, and refs.
 func (d *Decoder) any() (any, error) {
 	tok, err := d.next()
 	if err != nil {

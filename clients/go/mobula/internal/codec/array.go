@@ -34,9 +34,33 @@ var dtypes = [...]struct {
 	name string
 	size int
 }{
-	Bool: {"bool", 1}, Int8: {"int8", 1}, Uint8: {"uint8", 1}, Int16: {"int16", 2}, Uint16: {"uint16", 2}, Int32: {"int32", 4},
-	Uint32: {"uint32", 4}, Int64: {"int64", 8}, Uint64: {"uint64", 8}, Float16: {"float16", 2}, BFloat16: {"bfloat16", 2},
-	Float32: {"float32", 4}, Float64: {"float64", 8}, Complex64: {"complex64", 8}, Complex128: {"complex128", 16},
+	Bool: {"bool", 1},
+
+	Int8: {"int8", 1},
+
+	Uint8: {"uint8", 1},
+
+	Int16: {"int16", 2},
+
+	Uint16: {"uint16", 2},
+
+	Int32:  {"int32", 4},
+	Uint32: {"uint32", 4},
+
+	Int64: {"int64", 8},
+
+	Uint64: {"uint64", 8},
+
+	Float16: {"float16", 2},
+
+	BFloat16: {"bfloat16", 2},
+	Float32:  {"float32", 4},
+
+	Float64: {"float64", 8},
+
+	Complex64: {"complex64", 8},
+
+	Complex128: {"complex128", 16},
 }
 
 // Valid reports whether t is one of the element types.
@@ -61,8 +85,8 @@ func (t DType) Size() int {
 // dimensionsMax is the most dimensions that an array may have.
 const dimensionsMax = 32
 
-// Tensor is an array of any element type and number of dimensions, as its raw bytes. It is the way to exchange arrays of
-// more than one dimension, and float16, with other languages. The zero Tensor is nil on the wire.
+// Tensor is an array of any element type and number of dimensions, as its raw bytes. It is the way to exchange arrays
+// of more than one dimension, and float16, with other languages. The zero Tensor is nil on the wire.
 type Tensor struct {
 	// DType is the type of the elements.
 	DType DType
@@ -97,7 +121,8 @@ func tensorPlan(pl *plan) {
 			return unsendable(fmt.Sprintf("it has %s and %d dimensions", t.DType, len(t.Shape)))
 		}
 		if n, ok := elements(t.Shape, t.DType.Size()); !ok || n*t.DType.Size() != len(t.Data) {
-			return unsendable(fmt.Sprintf("its shape %v of %s does not fit its %d bytes", t.Shape, t.DType, len(t.Data)))
+			return unsendable(fmt.Sprintf("its shape %v of %s does not fit its %d bytes", t.Shape,
+				t.DType, len(t.Data)))
 		}
 		e.array(t.DType, t.Shape, t.Data)
 		return nil

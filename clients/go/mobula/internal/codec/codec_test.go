@@ -88,7 +88,8 @@ func same[T any](t *testing.T, v T) {
 			if reflect.DeepEqual(v, got) {
 				continue // cmp is slow with long lists
 			}
-			if diff := cmp.Diff(v, got, cmp.Exporter(func(reflect.Type) bool { return true }), equalErrors, equalBig, equalTimes, equalProtos, cmp.Comparer(equalFloats)); diff != "" {
+			if diff := cmp.Diff(v, got, cmp.Exporter(func(reflect.Type) bool { return true }), equalErrors, equalBig,
+				equalTimes, equalProtos, cmp.Comparer(equalFloats)); diff != "" {
 				t.Errorf("%T, view %v (-sent +read):\n%s", v, view, diff)
 			}
 		}
@@ -137,7 +138,10 @@ func long(n int) []float64 {
 func TestScalarsComeBack(t *testing.T) {
 	t.Parallel()
 	same(t, true)
-	for _, i := range []int64{0, 1, -1, 31, -32, -33, 127, 128, -128, -129, 255, 256, 1<<15 - 1, 1 << 15, -1 << 15, -1<<15 - 1, 1<<16 - 1, 1 << 16, 1<<31 - 1, -1 << 31, -1<<31 - 1, 1<<32 - 1, 1 << 32, math.MaxInt64, math.MinInt64} {
+	for _, i := range []int64{
+		0, 1, -1, 31, -32, -33, 127, 128, -128, -129, 255, 256, 1<<15 - 1, 1 << 15, -1 << 15, -1<<15 - 1, 1<<16 - 1,
+		1 << 16, 1<<31 - 1, -1 << 31, -1<<31 - 1, 1<<32 - 1, 1 << 32, math.MaxInt64, math.MinInt64,
+	} {
 		same(t, i)
 		same(t, int(i))
 		same(t, uint64(i))
@@ -151,7 +155,9 @@ func TestScalarsComeBack(t *testing.T) {
 		same(t, celsius(i))
 		same(t, time.Duration(i))
 	}
-	for _, f := range []float64{0, math.Copysign(0, -1), 1.5, math.Inf(1), math.NaN(), math.MaxFloat64, math.SmallestNonzeroFloat64} {
+	for _, f := range []float64{
+		0, math.Copysign(0, -1), 1.5, math.Inf(1), math.NaN(), math.MaxFloat64, math.SmallestNonzeroFloat64,
+	} {
 		same(t, f)
 	}
 	same(t, float32(1)/3)
@@ -214,7 +220,12 @@ func TestMapsAndStructsComeBack(t *testing.T) {
 	same(t, map[string]map[string][]int{"a": {"x": {1}, "y": nil}, "b": nil, "c": {}})
 	same(t, pair[pair[string]]{pair[string]{"a", "b"}, pair[string]{"c", ""}})
 	same(t, pair[*int]{First: new(int)})
-	same(t, node{base: base{7, ""}, Name: "root", Tags: map[string]int{"k": 1}, Children: []*node{{Name: "leaf"}, nil, {base: base{Note: "n"}}}})
+	same(t, node{
+		base:     base{7, ""},
+		Name:     "root",
+		Tags:     map[string]int{"k": 1},
+		Children: []*node{{Name: "leaf"}, nil, {base: base{Note: "n"}}},
+	})
 	same(t, struct{}{})
 	same(t, stamp{time.Unix(99, 5).UTC(), "CET"})
 	same(t, struct {
@@ -226,10 +237,16 @@ func TestMapsAndStructsComeBack(t *testing.T) {
 
 func TestOtherTypesComeBack(t *testing.T) {
 	t.Parallel()
-	for _, at := range []time.Time{{}, time.Unix(0, 0), time.Unix(1, 1), time.Unix(1<<32, 0), time.Unix(1<<34-1, 999999999), time.Unix(1<<34, 0), time.Unix(-1, 7)} {
+	for _, at := range []time.Time{
+		{}, time.Unix(0, 0), time.Unix(1, 1), time.Unix(1<<32, 0), time.Unix(1<<34-1, 999999999),
+		time.Unix(1<<34, 0), time.Unix(-1, 7),
+	} {
 		same(t, at.UTC())
 	}
-	for _, s := range []string{"0", "-1", "18446744073709551615", "18446744073709551616", "-9223372036854775808", "-9223372036854775809", "-170141183460469231731687303715884105728", "340282366920938463463374607431768211455123456789"} {
+	for _, s := range []string{
+		"0", "-1", "18446744073709551615", "18446744073709551616", "-9223372036854775808", "-9223372036854775809",
+		"-170141183460469231731687303715884105728", "340282366920938463463374607431768211455123456789",
+	} {
 		i, ok := new(big.Int).SetString(s, 10)
 		if !ok {
 			t.Fatal(s)
@@ -259,9 +276,13 @@ func TestOtherTypesComeBack(t *testing.T) {
 func TestAnyHoldsPlainValues(t *testing.T) {
 	t.Parallel()
 	same[any](t, nil)
-	same[any](t, []any{nil, true, int64(5), int64(-5), uint64(math.MaxUint64), 1.5, "s", []byte{1}, []any{}, map[string]any{"a": []any{}}, time.Unix(3, 0).UTC(),
-		time.Second, complex(1, 2), errors.New("bad"), wrapperspb.Int32(4), Ref{ID: id.Object{9}}, []int64{1, 2}, long(2000), []bool{true}, strings.Repeat("long", 2000),
-		make([]byte, 5000), Tensor{Uint8, []int{2}, []byte{1, 2}}, map[any]any{int64(1): int64(2), "x": nil}})
+	same[any](t, []any{
+		nil, true, int64(5), int64(-5), uint64(math.MaxUint64), 1.5, "s", []byte{1}, []any{},
+		map[string]any{"a": []any{}}, time.Unix(3, 0).UTC(), time.Second, complex(1,
+			2), errors.New("bad"), wrapperspb.Int32(4), Ref{ID: id.Object{9}}, []int64{1, 2}, long(2000), []bool{true},
+		strings.Repeat("long", 2000), make([]byte, 5000), Tensor{Uint8, []int{2}, []byte{1, 2}},
+		map[any]any{int64(1): int64(2), "x": nil},
+	})
 	got, err := decode[any](encode[any](t, node{Name: "n", Children: []*node{}}), Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -270,7 +291,8 @@ func TestAnyHoldsPlainValues(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("a struct read as any (-want +got):\n%s", diff)
 	}
-	if got, err := decode[any](encode[any](t, &fs.PathError{Op: "open", Path: "/x", Err: fs.ErrNotExist}), Options{}); err != nil || fmt.Sprint(got) != "open /x: file does not exist" {
+	if got, err := decode[any](encode[any](t, &fs.PathError{Op: "open", Path: "/x", Err: fs.ErrNotExist}),
+		Options{}); err != nil || fmt.Sprint(got) != "open /x: file does not exist" {
 		t.Errorf("an error in any became %v, %v", got, err)
 	}
 }
@@ -295,7 +317,9 @@ func TestVersionsOfAStructUnderstandEachOther(t *testing.T) {
 	if err != nil || more.A != 1 || more.C != "c" || more.B != nil || more.D != nil {
 		t.Errorf("new reads old: %+v, %v", more, err)
 	}
-	tree, err := decode[node](encode(t, map[string]any{"zz": 1, "name": "n", "ID": 4, "aa": []any{1, map[string]any{}}}), Options{})
+	tree, err := decode[node](encode(t, map[string]any{
+		"zz": 1, "name": "n", "ID": 4, "aa": []any{1, map[string]any{}},
+	}), Options{})
 	if err != nil || tree.Name != "n" || tree.ID != 4 {
 		t.Errorf("struct reads map: %+v, %v", tree, err)
 	}
@@ -318,7 +342,8 @@ func TestNumbersConvertWhenNothingIsLost(t *testing.T) {
 	if i, err := decode[[2]int16](encode(t, []uint32{1, 2}), Options{}); err != nil || i != [2]int16{1, 2} {
 		t.Errorf("[]uint32 as [2]int16: %v, %v", i, err)
 	}
-	if i, err := decode[*big.Int](encode(t, uint64(math.MaxUint64)), Options{}); err != nil || i.String() != "18446744073709551615" {
+	if i, err := decode[*big.Int](encode(t, uint64(math.MaxUint64)), Options{}); err != nil ||
+		i.String() != "18446744073709551615" {
 		t.Errorf("uint64 as big.Int: %v, %v", i, err)
 	}
 }
@@ -350,7 +375,9 @@ func TestUnsafeConversionsAreTypedErrors(t *testing.T) {
 	fails(err, "cannot be read as []uint8: want bytes, got a string")
 	_, err = decode[time.Duration](encode(t, 5), Options{})
 	fails(err, "cannot be read as time.Duration: want a duration, got the integer 5")
-	_, err = decode[node](encode(t, map[string]any{"Children": []any{map[string]any{}, map[string]any{"Tags": map[string]any{"k": "v"}}}}), Options{})
+	_, err = decode[node](encode(t, map[string]any{
+		"Children": []any{map[string]any{}, map[string]any{"Tags": map[string]any{"k": "v"}}},
+	}), Options{})
 	fails(err, `field node.Children[1].Tags["k"]: cannot be read as int: want an integer, got a string`)
 	_, err = decode[map[int]bool](encode(t, map[int]int{-7: 1}), Options{})
 	fails(err, "element [-7]: cannot be read as bool: want a bool, got the integer 1")
@@ -361,7 +388,8 @@ func TestUnsafeConversionsAreTypedErrors(t *testing.T) {
 	_, err = decode[[]float64](encode(t, Tensor{Float64, []int{1, 1}, make([]byte, 8)}), Options{})
 	fails(err, "cannot be read as []float64: want an array of one dimension, got one of 2; read it as a Tensor")
 	_, err = decode[*durationpb.Duration](encode(t, wrapperspb.String("x")), Options{})
-	fails(err, "cannot be read as durationpb.Duration: want protobuf message google.protobuf.Duration, got google.protobuf.StringValue")
+	fails(err, "cannot be read as durationpb.Duration: want protobuf message google.protobuf.Duration, "+
+		"got google.protobuf.StringValue")
 	_, err = decode[complex64](encode(t, complex(1, 2)), Options{})
 	fails(err, "cannot be read as complex64: a complex number of two 64-bit floats does not fit")
 }
@@ -419,10 +447,13 @@ func TestUnexportedFieldsAreNeverLostSilently(t *testing.T) {
 	v.mu.Unlock()
 	v.Unlock()
 	v.seen["b"] = 1
-	for _, x := range []any{v, []any{v}, node{secret: 7}, pair[node]{Second: node{secret: 7}}, []node{{}, {secret: 7}}} {
+	for _, x := range []any{
+		v, []any{v}, node{secret: 7}, pair[node]{Second: node{secret: 7}}, []node{{}, {secret: 7}},
+	} {
 		var e Encoder
 		var te *TypeError
-		if err := Encode(&e, x); !errors.As(err, &te) || !strings.Contains(err.Error(), "it is not exported, so its value would be lost") {
+		if err := Encode(&e, x); !errors.As(err, &te) ||
+			!strings.Contains(err.Error(), "it is not exported, so its value would be lost") {
 			t.Errorf("encode %T: %v", x, err)
 		}
 		e.ExportedOnly(true)
@@ -465,7 +496,9 @@ func TestAFailedEncodeLeavesTheEncoderAsItWas(t *testing.T) {
 	if err := Encode(&e, 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := Encode(&e, map[string]any{"a": make([]byte, 5000), "b": map[int]any{1: Ref{ID: id.Object{1}}, 2: func() {}}}); err == nil {
+	if err := Encode(&e, map[string]any{
+		"a": make([]byte, 5000), "b": map[int]any{1: Ref{ID: id.Object{1}}, 2: func() {}},
+	}); err == nil {
 		t.Fatal("a function was sent")
 	}
 	if err := Encode(&e, map[string]int{"z": 1, "a": 2}); err != nil {

@@ -85,7 +85,9 @@ func describe(t reflect.Type, out *contract.Type, seen map[reflect.Type]*contrac
 			if slices.ContainsFunc(f.jsonIgnored, isOmitted) {
 				continue
 			}
-			out.Fields = append(out.Fields, contract.Field{Name: f.name, Type: Contract(f.plan.typ, seen), Optional: f.optional})
+			out.Fields = append(out.Fields, contract.Field{
+				Name: f.name, Type: Contract(f.plan.typ, seen), Optional: f.optional,
+			})
 		}
 	default:
 		out.Kind = contract.Any

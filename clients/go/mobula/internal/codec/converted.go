@@ -7,8 +7,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// RegisterCodec makes the program send each T as the W that encode returns. T is a declared type, or a pointer to one, in which case the codec also applies to
-// the declared type itself. A nil pointer or interface is sent as nil, without a call of either function.
+// RegisterCodec makes the program send each T as the W that encode returns. T is a declared type, or a pointer to one,
+// in which case the codec also applies to the declared type itself. A nil pointer or interface is sent as nil, without
+// a call of either function.
 func RegisterCodec[T, W any](encode func(T) (W, error), decode func(W) (T, error)) {
 	t := reflect.TypeFor[T]()
 	named := t

@@ -73,13 +73,16 @@ func TestAFieldIsFoundInTheSpellingOfEveryLanguage(t *testing.T) {
 	t.Parallel()
 	type order struct{ OwnerID []string }
 	for _, sent := range []map[string][]string{
-		{"ownerId": {"a"}}, {"owner_id": {"a"}}, {"OwnerID": {"a"}, "owner_id": {"b"}}, {"OWNERID": {"b", "c"}, "OwnerID": {"a"}},
+		{"ownerId": {"a"}}, {"owner_id": {"a"}}, {"OwnerID": {"a"}, "owner_id": {"b"}},
+		{"OWNERID": {"b", "c"}, "OwnerID": {"a"}},
 	} {
-		if got, err := decode[order](encode(t, sent), Options{}); err != nil || !reflect.DeepEqual(got.OwnerID, []string{"a"}) {
+		if got, err := decode[order](encode(t, sent), Options{}); err != nil ||
+			!reflect.DeepEqual(got.OwnerID, []string{"a"}) {
 			t.Errorf("%v was read as %v, %v", sent, got, err)
 		}
 	}
-	_, err := decode[struct{ URL, Url int }](encode(t, map[string]int{"url": 1}), Options{}) //nolint:revive,staticcheck // the names must differ only in case
+	//nolint:revive,staticcheck // the names must differ only in case
+	_, err := decode[struct{ URL, Url int }](encode(t, map[string]int{"url": 1}), Options{})
 	if err == nil || !strings.Contains(err.Error(), "matches several fields") {
 		t.Errorf("got %v for a name that two fields have", err)
 	}
@@ -157,7 +160,8 @@ func TestJSONMethodsAreUsedOnlyIfNothingElseWorks(t *testing.T) {
 	}
 }
 
-func TestFieldsThatJSONIgnoresAreSentUntilGeneratedCodeSaysOtherwise(t *testing.T) { //nolint:paralleltest // it changes the setting of the process
+//nolint:paralleltest // it changes the setting of the process
+func TestFieldsThatJSONIgnoresAreSentUntilGeneratedCodeSaysOtherwise(t *testing.T) {
 	type user struct {
 		Name     string
 		Password string   `json:"-"`

@@ -10,9 +10,9 @@ import (
 
 // Options say how a Decoder reads.
 type Options struct {
-	// View lets numeric slices and byte slices alias the value's memory, which must then outlive every use of them and may
-	// be read-only: writing to such a slice can end the process. Strings are always copied. Without View the result owns its
-	// memory.
+	// View lets numeric slices and byte slices alias the value's memory, which must then outlive every use of them and
+	// may be read-only: writing to such a slice can end the process. Strings are always copied. Without View the result
+	// owns its memory.
 	View bool
 	// Copy copies long memory into what the result owns, dst being as long as src; nil is the builtin copy.
 	Copy func(dst, src []byte)
@@ -20,8 +20,8 @@ type Options struct {
 	Refs RefSource
 }
 
-// Decoder reads one value, piece by piece. The zero Decoder reads an empty value; Reset gives it another. It is not safe
-// for concurrent use.
+// Decoder reads one value, piece by piece. The zero Decoder reads an empty value; Reset gives it another. It is not
+// safe for concurrent use.
 type Decoder struct {
 	data    []byte
 	pos     int
@@ -33,7 +33,8 @@ type Decoder struct {
 
 	depth int
 	// claims is how many more list elements and map entries the headers may announce. Each takes a byte at least, so a
-	// sound value never claims more than it has bytes, and an unsound one cannot make the decoder allocate more than that.
+	// sound value never claims more than it has bytes, and an unsound one cannot make the decoder allocate more than
+	// that.
 	claims int
 	// used has a bit for each buffer that was read: a value reads each at most once, or a small value could ask for
 	// endless copies of a large buffer.
@@ -52,8 +53,8 @@ func (d *Decoder) Reset(v Encoded, o Options) {
 	}
 }
 
-// Decode reads the next item as a T. An error is a *TypeError, a *NotPortableError or a *FormatError; nothing more can be
-// read after it.
+// Decode reads the next item as a T. An error is a *TypeError, a *NotPortableError or a *FormatError; nothing more can
+// be read after it.
 func Decode[T any](d *Decoder) (T, error) {
 	var v T
 	// The common scalars need no plan, and no place on the heap.
@@ -164,8 +165,8 @@ func (d *Decoder) next() (token, error) {
 	}
 }
 
-// width is the number of bytes that follow the first byte 0xc0+i before any payload; the type of an extension is counted
-// apart. 0xc1 is not MessagePack.
+// width is the number of bytes that follow the first byte 0xc0+i before any payload; the type of an extension is
+// counted apart. 0xc1 is not MessagePack.
 var width = [32]uint8{
 	0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8,
 	1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4,
@@ -327,8 +328,8 @@ func (d *Decoder) mismatched(want string, tok token) error {
 // nameMax is the longest name of a protobuf message or a Python type, in bytes.
 const nameMax = 4 << 10
 
-// openNamed reads the name at the start of an extension that holds a MessagePack list. Until closeNamed, which wants back
-// what openNamed returned, the decoder reads the rest of that list.
+// openNamed reads the name at the start of an extension that holds a MessagePack list. Until closeNamed, which wants
+// back what openNamed returned, the decoder reads the rest of that list.
 func (d *Decoder) openNamed(tok token) (outer []byte, name string, err error) {
 	outer = d.data
 	d.data = d.data[:d.pos+tok.n]

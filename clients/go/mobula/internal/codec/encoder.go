@@ -15,9 +15,9 @@ import (
 type Encoded struct {
 	// Meta is the MessagePack metadata.
 	Meta []byte
-	// Buffers are the out-of-band payloads, in the order in which Meta numbers them. Those that Finish returns may alias
-	// memory of the program that encoded (its slices and strings): nobody may change that memory until they are copied to
-	// the wire or to the store. Those that OpenStored returns alias the store.
+	// Buffers are the out-of-band payloads, in the order in which Meta numbers them. Those that Finish returns may
+	// alias memory of the program that encoded (its slices and strings): nobody may change that memory until they are
+	// copied to the wire or to the store. Those that OpenStored returns alias the store.
 	Buffers [][]byte
 	// Refs holds the ids of the refs inside, 20 bytes each, in the order in which Meta numbers them.
 	Refs []byte
@@ -58,20 +58,31 @@ const keepMax = 1 << 20
 // Reset forgets the value written so far. What Finish returned must not be used any more.
 func (e *Encoder) Reset() {
 	clear(e.buffers)
-	*e = Encoder{exportedOnly: e.exportedOnly, meta: keep(e.meta), buffers: keep(e.buffers), refs: keep(e.refs), zones: keep(e.zones), keys: keep(e.keys), entries: keep(e.entries)}
+	*e = Encoder{
+		exportedOnly: e.exportedOnly,
+		meta:         keep(e.meta),
+		buffers:      keep(e.buffers),
+		refs:         keep(e.refs),
+		zones:        keep(e.zones),
+		keys:         keep(e.keys),
+		entries:      keep(e.entries),
+	}
 }
 
-// Release returns the holds on the refs inside the value, and forgets them. The sender must keep the holds or the Encoder until the value is sent.
+// Release returns the holds on the refs inside the value, and forgets them. The sender must keep the holds or the
+// Encoder until the value is sent.
 func (e *Encoder) Release() []any {
 	holds := e.holds
 	e.holds = nil
 	return holds
 }
 
-// ExportedOnly sets whether the unexported fields of structs may be left out, as in errors, whose text says the rest. Reset keeps the setting.
+// ExportedOnly sets whether the unexported fields of structs may be left out, as in errors, whose text says the rest.
+// Reset keeps the setting.
 func (e *Encoder) ExportedOnly(may bool) { e.exportedOnly = may }
 
-// SentBy sets the session that sends the value, until the next Reset. The value must not contain refs of other sessions.
+// SentBy sets the session that sends the value, until the next Reset. The value must not contain refs of other
+// sessions.
 func (e *Encoder) SentBy(session any) { e.sender = session }
 
 // keep empties a slice, or drops it if it has become too large to keep.
@@ -82,7 +93,8 @@ func keep[T any](s []T) []T {
 	return s[:0]
 }
 
-// BeginArray starts a list whose n elements follow as n calls of Encode, Nil or BeginArray. A call's arguments are one list.
+// BeginArray starts a list whose n elements follow as n calls of Encode, Nil or BeginArray. A call's arguments are one
+// list.
 func (e *Encoder) BeginArray(n int) { e.meta = appendArrayHeader(e.meta, n) }
 
 // Nil writes nil: for an argument that is a ref, whose id travels beside the value.
@@ -96,8 +108,8 @@ func (e *Encoder) Finish() Encoded {
 	return Encoded{Meta: e.meta, Buffers: e.buffers, Refs: e.refs}
 }
 
-// Encode appends v. An error is a *TypeError, and leaves the encoder as it was before the call. The buffers of the value
-// may alias v's slices and strings; see Encoded.
+// Encode appends v. An error is a *TypeError, and leaves the encoder as it was before the call. The buffers of the
+// value may alias v's slices and strings; see Encoded.
 func Encode[T any](e *Encoder, v T) error {
 	// The common scalars need no plan, and no place on the heap for v.
 	switch x := any(v).(type) {
@@ -144,7 +156,12 @@ func encodeAt(e *Encoder, t reflect.Type, p unsafe.Pointer) error {
 // enter goes one level down. A value that nests too deeply nearly always contains a cycle.
 func (e *Encoder) enter() error {
 	if e.depth++; e.depth > depthMax {
-		return unsendable(fmt.Sprintf("it nests more than %d levels deep, so it is probably a cycle; send a list with indices instead", depthMax))
+		return unsendable(
+			fmt.Sprintf(
+				"it nests more than %d levels deep, so it is probably a cycle; send a list with indices instead",
+				depthMax,
+			),
+		)
 	}
 	return nil
 }
@@ -222,7 +239,8 @@ func (e *Encoder) ref(r Ref) error {
 	return nil
 }
 
-// adoptable is a Ref.Hold whose object a later session of the same driver can use. For any other sender, the new hold is nil.
+// adoptable is a Ref.Hold whose object a later session of the same driver can use. For any other sender, the new hold
+// is nil.
 type adoptable interface {
 	AdoptedBy(sender any, isActor bool) (oid id.Object, hold any, err error)
 }

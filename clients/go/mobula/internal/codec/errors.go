@@ -9,7 +9,8 @@ import (
 
 // TypeError says that a Go type, or one value of it, cannot be sent or cannot be read.
 type TypeError struct {
-	// Path leads from the outermost type to the place, as in "Config.Hooks[2].Fn"; empty when the outermost value is meant.
+	// Path leads from the outermost type to the place, as in "Config.Hooks[2].Fn"; empty when the outermost value is
+	// meant.
 	Path string
 	// GoType is the Go type at that place.
 	GoType string

@@ -7,7 +7,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// form is how a type is sent if generated code has declared that. A program links only the implementations that it declares.
+// form is how a type is sent if generated code has declared that. A program links only the implementations that it
+// declares.
 type form interface {
 	// compile fills the plan of the type.
 	compile(c *compiler, pl *plan) *TypeError
@@ -30,7 +31,8 @@ func declaredForm(t reflect.Type) form {
 	return f
 }
 
-// declare sets the form of a type. It is called while the program is initialised, and plans that were compiled before it are discarded.
+// declare sets the form of a type. It is called while the program is initialised, and plans that were compiled before
+// it are discarded.
 func declare(t reflect.Type, f form) {
 	forms.Store(t, f)
 	plans.Clear()
@@ -40,7 +42,8 @@ func declare(t reflect.Type, f form) {
 type conflict struct{}
 
 func (conflict) compile(*compiler, *plan) *TypeError {
-	return unsendable("two packages of this program declare different codecs or unions for it; keep one declaration, import its package wherever the type is sent, " +
+	return unsendable("two packages of this program declare different codecs or unions for it; " +
+		"keep one declaration, import its package wherever the type is sent, " +
 		"and run go generate")
 }
 
@@ -50,7 +53,8 @@ func (conflict) describe(_ reflect.Type, out *contract.Type, _ map[reflect.Type]
 
 func (conflict) flattens() bool { return false }
 
-// SendAsJSON makes the program send a type as the text of its JSON methods, although its fields could be sent. A codec of the type takes precedence.
+// SendAsJSON makes the program send a type as the text of its JSON methods, although its fields could be sent. A codec
+// of the type takes precedence.
 func SendAsJSON(t reflect.Type) {
 	if declaredForm(t) == nil && hasJSONForm(t) {
 		declare(t, jsonForm{})

@@ -43,15 +43,20 @@ var termCases = []Case{
 var declareForms = sync.OnceFunc(func() {
 	for range 2 { // Each package that sends a sealed interface registers it.
 		RegisterUnion(reflect.TypeFor[term](), "kind", termCases)
-		RegisterCodec(func(v twice) (int, error) { return v.N, nil }, func(n int) (twice, error) { return twice{n}, nil })
+		RegisterCodec(func(v twice) (int, error) { return v.N, nil },
+			func(n int) (twice, error) { return twice{n}, nil })
 	}
-	RegisterCodec(func(b *sealedBag) ([]string, error) { return b.items, nil }, func(items []string) (*sealedBag, error) {
+	RegisterCodec(func(b *sealedBag) ([]string, error) {
+		return b.items,
+			nil
+	}, func(items []string) (*sealedBag, error) {
 		if len(items) > 0 && items[0] == "bad" {
 			return nil, errBadItem
 		}
 		return &sealedBag{items}, nil
 	})
-	RegisterCodec(func(c degrees) (int, error) { return int(c * 10), nil }, func(n int) (degrees, error) { return degrees(n) / 10, nil })
+	RegisterCodec(func(c degrees) (int, error) { return int(c * 10), nil },
+		func(n int) (degrees, error) { return degrees(n) / 10, nil })
 })
 
 // sendAs encodes a value, and reads it as a To.
@@ -93,10 +98,13 @@ func TestAUnionIsAMapWithItsTag(t *testing.T) {
 
 func TestAValueOutsideItsUnionIsRefused(t *testing.T) {
 	t.Parallel()
-	refused[term](t, &terms{[]term{stranger{}}}, "terms.All[0]: codec.term cannot be sent: it holds a codec.stranger, and its cases are codec.constant, *codec.terms")
+	refused[term](t, &terms{[]term{stranger{}}},
+		"terms.All[0]: codec.term cannot be sent: it holds a codec.stranger, and its cases are codec.constant, "+
+			"*codec.terms")
 	refused[term](t, term(&constant{}), "it holds a *codec.constant")
 	refused[term](t, term((*terms)(nil)), "it holds a nil *codec.terms")
-	refused[term](t, map[string]any{"kind": []any{1}}, "its field kind must be one of constant, terms, symbol, labelled, and is [1]")
+	refused[term](t, map[string]any{"kind": []any{1}},
+		"its field kind must be one of constant, terms, symbol, labelled, and is [1]")
 	refused[term](t, map[int]int{1: 2}, "it has no field kind")
 	refused[term](t, 3, "want a map with the field kind")
 	refused[any](t, map[term]int{}, "its keys hold interfaces")
@@ -130,8 +138,13 @@ func TestDeclaredFormsHaveContracts(t *testing.T) {
 	t.Parallel()
 	declareForms()
 	seen := map[reflect.Type]*contract.Type{}
-	f := contract.Func{Results: []*contract.Type{Contract(reflect.TypeFor[*sealedBag](), seen), Contract(reflect.TypeFor[term](), seen)}}
-	const want = "() [text] term\nterm{kind=constant constant, kind=terms terms, kind=symbol termsymbol, kind=labelled labelled}\n"
+	f := contract.Func{
+		Results: []*contract.Type{
+			Contract(reflect.TypeFor[*sealedBag](), seen), Contract(reflect.TypeFor[term](), seen),
+		},
+	}
+	const want = "() [text] term\nterm{kind=constant constant, kind=terms terms, kind=symbol termsymbol, " +
+		"kind=labelled labelled}\n"
 	if got := f.String(); !strings.HasPrefix(got, want) {
 		t.Errorf("the contract is %q, want %q", got, want)
 	}

@@ -71,7 +71,10 @@ func TestMalformedValuesAreFormatErrors(t *testing.T) {
 		"an array of 33 dimensions":    {0xd5, extInline, 1, 33},
 		"an array of the wrong size":   {0xd6, extInline, byte(Float64), 1, 5, 0},
 		"an array whose size overflows": append([]byte{0xc7, 21, extInline, byte(Float64), 2},
-			[]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 0}...),
+			[]byte{
+				0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+				0xff, 0xff, 0x7f, 0,
+			}...),
 		"a bool that is two":               {0xd6, extInline, byte(Bool), 1, 1, 2},
 		"a time with too many nanoseconds": {0xd7, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0},
 		"a time of two bytes":              {0xd5, 0xff, 0, 0},
@@ -92,7 +95,9 @@ func TestMalformedValuesAreFormatErrors(t *testing.T) {
 			}
 		}
 	}
-	twice := Encoded{Meta: []byte{0x92, 0xd6, extBytes, 0, 0, 0, 0, 0xd6, extBytes, 0, 0, 0, 0}, Buffers: [][]byte{make([]byte, 10)}}
+	twice := Encoded{
+		Meta: []byte{0x92, 0xd6, extBytes, 0, 0, 0, 0, 0xd6, extBytes, 0, 0, 0, 0}, Buffers: [][]byte{make([]byte, 10)},
+	}
 	if _, err := decode[[][]byte](twice, Options{}); err == nil {
 		t.Error("one buffer was read twice")
 	}
@@ -135,18 +140,59 @@ func TestHostileLengthsAllocateLittle(t *testing.T) {
 
 func FuzzDecoder(f *testing.F) {
 	v := everything{
-		B: true, I: -3, U: 300, F: 1.5, C: 2, S: "s", Raw: []byte{1}, Nums: long(3), Flag: []bool{true}, List: []string{"a"}, Map: map[string][]int{"k": {1}},
-		Keys: map[any]any{int64(1): "x", "y": nil}, Ptr: &everything{Big: new(big.Int).Lsh(big.NewInt(1), 70)}, Any: []any{map[string]any{"z": 1.5}},
-		Time: time.Unix(5, 6), Dur: 7, Addr: netip.MustParseAddr("::1"), Err: errors.New("e"), Pb: durationpb.New(time.Second), Deep: deep{{}, nil},
-		Ten: Tensor{Float16, []int{2}, make([]byte, 4)}, Ref: Ref{ID: object(1), Kind: RefActor, Class: "C"},
+		B: true,
+
+		I: -3,
+
+		U: 300,
+
+		F: 1.5,
+
+		C: 2,
+
+		S: "s",
+
+		Raw: []byte{1},
+
+		Nums: long(3),
+
+		Flag: []bool{true},
+
+		List: []string{"a"},
+
+		Map:  map[string][]int{"k": {1}},
+		Keys: map[any]any{int64(1): "x", "y": nil},
+
+		Ptr: &everything{Big: new(big.Int).Lsh(big.NewInt(1), 70)},
+
+		Any:  []any{map[string]any{"z": 1.5}},
+		Time: time.Unix(5, 6),
+
+		Dur: 7,
+
+		Addr: netip.MustParseAddr("::1"),
+
+		Err: errors.New("e"),
+
+		Pb: durationpb.New(time.Second),
+
+		Deep: deep{{}, nil},
+		Ten:  Tensor{Float16, []int{2}, make([]byte, 4)},
+
+		Ref: Ref{ID: object(1), Kind: RefActor, Class: "C"},
 	}
-	for _, enc := range []Encoded{encode(f, v), encode(f, long(1000)), encode(f, map[string]any{"Any": make([]byte, 5000)}), encode(f, []int{1}), encode(f, []any{1, "x"})} {
+	for _, enc := range []Encoded{
+		encode(f, v), encode(f, long(1000)), encode(f, map[string]any{"Any": make([]byte, 5000)}), encode(f, []int{1}),
+		encode(f, []any{1, "x"}),
+	} {
 		f.Add(enc.Meta)
 	}
 	f.Add([]byte{0xd6, extArray, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, meta []byte) {
 		for _, view := range []bool{false, true} {
-			enc := Encoded{Meta: meta, Buffers: [][]byte{make([]byte, 8000), {1, 0, 1}}, Refs: make([]byte, 3*id.ObjectSize)}
+			enc := Encoded{
+				Meta: meta, Buffers: [][]byte{make([]byte, 8000), {1, 0, 1}}, Refs: make([]byte, 3*id.ObjectSize),
+			}
 			enc.Refs[0], enc.Refs[25], enc.Refs[45] = 1, 2, 3
 			o := Options{View: view}
 			_, _ = decode[everything](enc, o) // any result but a panic will do, here and below

@@ -79,8 +79,11 @@ func arrayPlan(pl, elem *plan) {
 	}
 }
 
-// arrayAsList reads the rest of an array of numbers as if it were a list of them, for element types such as any, *float64 and big.Int.
-func (d *Decoder) arrayAsList(tok token, list func(d *Decoder, tok token, p unsafe.Pointer) error, p unsafe.Pointer) error {
+// arrayAsList reads the rest of an array of numbers as if it were a list of them, for element types such as any,
+// *float64 and big.Int.
+func (d *Decoder) arrayAsList(
+	tok token, list func(d *Decoder, tok token, p unsafe.Pointer) error, p unsafe.Pointer,
+) error {
 	a, err := d.array(tok)
 	if err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 	"unsafe"
 )
 
-// entry is one entry of a map that is being encoded: where its encoded key lies in Encoder.keys, and the number of its value.
+// entry is one entry of a map that is being encoded: where its encoded key lies in Encoder.keys, and the number of its
+// value.
 type entry struct {
 	start, end, value int
 }
@@ -22,7 +23,8 @@ func (c *compiler) mapping(pl *plan) *TypeError {
 		return err
 	}
 	if bad := unfitKey(key.typ, key.special); bad != "" {
-		return unsendable("its keys hold " + bad + ", so its entries could not be looked up after decoding; use strings or numbers")
+		return unsendable("its keys hold " + bad +
+			", so its entries could not be looked up after decoding; use strings or numbers")
 	}
 	if t.Key() == anyType {
 		key = &plan{typ: anyType, enc: encAnyKey, dec: decAnyKey}
@@ -36,7 +38,8 @@ func (c *compiler) mapping(pl *plan) *TypeError {
 	return nil
 }
 
-// unfitKey names what makes a type unfit for a key; empty when it is fit. Refs and pointers are equal only to themselves.
+// unfitKey names what makes a type unfit for a key; empty when it is fit. Refs and pointers are equal only to
+// themselves.
 func unfitKey(t reflect.Type, special bool) string {
 	if special {
 		if both(refEncoderType)(t) || both(protoMessageType)(t) || t == errorType {
@@ -243,8 +246,9 @@ func plainKey(v any) bool {
 		return false
 	}
 	switch reflect.TypeOf(v).Kind() {
-	case reflect.Bool, reflect.String, reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64, reflect.Uint,
-		reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Float32, reflect.Float64:
+	case reflect.Bool, reflect.String, reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32,
+		reflect.Int64, reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64,
+		reflect.Float32, reflect.Float64:
 		return true
 	default:
 		return false

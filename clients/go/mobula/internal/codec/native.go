@@ -33,7 +33,8 @@ func as[I any](t reflect.Type, p unsafe.Pointer) I {
 	return reflect.NewAt(t, p).Interface().(I) //nolint:errcheck // t has a plan with this method form only if it holds
 }
 
-// timePlan fills the plan of time.Time: MessagePack's timestamp, and an entry in the table of zones. The monotonic reading is not sent.
+// timePlan fills the plan of time.Time: MessagePack's timestamp, and an entry in the table of zones. The monotonic
+// reading is not sent.
 func timePlan(pl *plan) {
 	pl.special = true
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error {
@@ -176,7 +177,8 @@ func textPlan(pl *plan) {
 	})
 }
 
-// jsonPlan fills the plan of a type that can be sent only through json.Marshaler and Unmarshaler: a string that holds its JSON.
+// jsonPlan fills the plan of a type that can be sent only through json.Marshaler and Unmarshaler: a string that holds
+// its JSON.
 func jsonPlan(pl *plan) {
 	stringPlan(pl, methods{
 		typ:       pl.typ,
@@ -207,8 +209,10 @@ func stringPlan(pl *plan, m methods) {
 // binaryPlan fills the plan of a type with encoding.BinaryMarshaler and BinaryUnmarshaler only: bytes.
 func binaryPlan(pl *plan) {
 	m := methods{
-		typ:     pl.typ,
-		marshal: func(p unsafe.Pointer) ([]byte, error) { return as[encoding.BinaryMarshaler](pl.typ, p).MarshalBinary() },
+		typ: pl.typ,
+		marshal: func(p unsafe.Pointer) ([]byte, error) {
+			return as[encoding.BinaryMarshaler](pl.typ, p).MarshalBinary()
+		},
 		unmarshal: func(p unsafe.Pointer, b []byte) error {
 			return as[encoding.BinaryUnmarshaler](pl.typ, p).UnmarshalBinary(b)
 		},
@@ -240,8 +244,8 @@ type methods struct {
 	unmarshal func(p unsafe.Pointer, b []byte) error
 }
 
-// read unmarshals b into the zero value at p. Some types, such as uuid.NullUUID, cannot read what they write for their zero value. That form is read as
-// the zero value.
+// read unmarshals b into the zero value at p. Some types, such as uuid.NullUUID, cannot read what they write for their
+// zero value. That form is read as the zero value.
 func (m methods) read(p unsafe.Pointer, b []byte) error {
 	err := m.unmarshal(p, b)
 	if err == nil {

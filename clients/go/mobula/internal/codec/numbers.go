@@ -94,8 +94,8 @@ func numericArrayPlan(pl, elem *plan, t DType) {
 	n := pl.typ.Len()
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error {
 		data := unsafe.Slice((*byte)(p), n*t.Size())
-		// What the caller passed as an array is a copy that nobody else has, or part of a larger value that may change as
-		// soon as the call returns, which users of arrays do not expect: a buffer gets a copy.
+		// What the caller passed as an array is a copy that nobody else has, or part of a larger value that may change
+		// as soon as the call returns, which users of arrays do not expect: a buffer gets a copy.
 		if len(data) >= arrayOutOfBand && !e.inKey {
 			data = append([]byte(nil), data...)
 		}

@@ -42,8 +42,9 @@ func (d *Decoder) copyInto(dst, src []byte) {
 	d.copy(dst, src)
 }
 
-// uncleared returns n bytes, 1,024 at least, that hold anything: to clear what is copied over at once would cost half as much as the copy.
-// strings.Builder is the standard library's way to such memory. Blocks of this size are aligned to eight bytes at least.
+// uncleared returns n bytes, 1,024 at least, that hold anything: to clear what is copied over at once would cost half
+// as much as the copy. strings.Builder is the standard library's way to such memory. Blocks of this size are aligned to
+// eight bytes at least.
 func uncleared(n int) []byte {
 	var b strings.Builder
 	b.Grow(n)

@@ -81,7 +81,10 @@ func TestWhatIsReadBelongsToTheReader(t *testing.T) {
 		owned(t, []hoarder{{[]byte(text)}})
 		owned(t, new(big.Int).SetBytes([]byte(text)))
 		owned(t, wrapperspb.Bytes([]byte(text)))
-		owned(t, []any{text, []byte(text), long(n), map[string]any{text: long(n)}, Tensor{DType: Uint8, Shape: []int{n}, Data: []byte(text)}})
+		owned(t, []any{
+			text, []byte(text), long(n), map[string]any{text: long(n)},
+			Tensor{DType: Uint8, Shape: []int{n}, Data: []byte(text)},
+		})
 	}
 	owned(t, [1000]float64{1, 2, 3})
 	owned(t, [5000]byte{1, 2, 3})

@@ -123,7 +123,8 @@ func (c *compiler) compile(pl *plan) *TypeError {
 	return nil
 }
 
-// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any other way.
+// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any
+// other way.
 func hasJSONForm(t reflect.Type) bool {
 	marshals := both(jsonMarshalerType, jsonUnmarshalerType)
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || !marshals(t) {
@@ -159,11 +160,15 @@ func (c *compiler) byKind(pl *plan) *TypeError {
 	case reflect.Pointer:
 		return c.pointer(pl)
 	case reflect.Interface:
-		return unsendable("its reader cannot know which type to create; use a concrete type, or list its types with //mobula:union and run go generate")
+		return unsendable("its reader cannot know which type to create; use a concrete type, " +
+			"or list its types with //mobula:union and run go generate")
 	case reflect.Func, reflect.Chan:
-		return unsendable("functions and channels do not cross processes; make it a string name or mark it mobula:\"-\"" + orCodec)
+		return unsendable(
+			"functions and channels do not cross processes; make it a string name or mark it mobula:\"-\"" + orCodec,
+		)
 	default: // uintptr, unsafe.Pointer
-		return unsendable("an address means nothing in another process; make it a number or mark it mobula:\"-\"" + orCodec)
+		return unsendable("an address means nothing in another process; make it a number or mark it mobula:\"-\"" +
+			orCodec)
 	}
 }
 
@@ -235,8 +240,8 @@ var methodForms = []struct {
 	{both(binaryMarshalerType, binaryUnmarshalerType), binaryPlan},
 }
 
-// both returns a function that reports whether the pointer to a type, or an interface type itself, has all methods of the
-// interfaces.
+// both returns a function that reports whether the pointer to a type, or an interface type itself, has all methods of
+// the interfaces.
 func both(interfaces ...reflect.Type) func(reflect.Type) bool {
 	return func(t reflect.Type) bool {
 		ptr := t
@@ -252,9 +257,9 @@ func both(interfaces ...reflect.Type) func(reflect.Type) bool {
 	}
 }
 
-// mayBePromoted reports whether a struct may have got its methods from an embedded field, so that they would encode that
-// field and lose the others. Nothing in reflect tells such a method from the struct's own. When all other fields are
-// exported the struct is encoded field by field, which loses nothing either way; else it is an error.
+// mayBePromoted reports whether a struct may have got its methods from an embedded field, so that they would encode
+// that field and lose the others. Nothing in reflect tells such a method from the struct's own. When all other fields
+// are exported the struct is encoded field by field, which loses nothing either way; else it is an error.
 func mayBePromoted(t reflect.Type, of func(reflect.Type) bool) (bool, *TypeError) {
 	if t.Kind() != reflect.Struct || t.NumField() < 2 {
 		return false, nil
@@ -273,7 +278,8 @@ func mayBePromoted(t reflect.Type, of func(reflect.Type) bool) (bool, *TypeError
 	case from == nil:
 		return false, nil
 	case hidden != "":
-		return false, unsendable("it embeds " + from.Type.String() + ", whose methods may encode that field alone and lose " + hidden +
+		return false, unsendable("it embeds " + from.Type.String() +
+			", whose methods may encode that field alone and lose " + hidden +
 			"; give the embedded field a name" + orCodec)
 	default:
 		return true, nil

@@ -14,9 +14,11 @@ import (
 
 // scalars are the leaves of generated types.
 var scalars = []reflect.Type{
-	reflect.TypeFor[bool](), reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int64](), reflect.TypeFor[uint16](),
-	reflect.TypeFor[uint64](), reflect.TypeFor[float32](), reflect.TypeFor[celsius](), reflect.TypeFor[complex128](), reflect.TypeFor[string](),
-	reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration](), reflect.TypeFor[point](), reflect.TypeFor[Ref](),
+	reflect.TypeFor[bool](), reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int64](),
+	reflect.TypeFor[uint16](),
+	reflect.TypeFor[uint64](), reflect.TypeFor[float32](), reflect.TypeFor[celsius](), reflect.TypeFor[complex128](),
+	reflect.TypeFor[string](), reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration](),
+	reflect.TypeFor[point](), reflect.TypeFor[Ref](),
 }
 
 // drawType generates a type of at most depth levels.
@@ -37,7 +39,9 @@ func drawType(t *rapid.T, depth int) reflect.Type {
 		fields := make([]reflect.StructField, rapid.IntRange(0, 4).Draw(t, "fields"))
 		for i := range fields {
 			tag := rapid.SampledFrom([]string{"", fmt.Sprintf(`mobula:"a_longer_name%d"`, i)}).Draw(t, "tag")
-			fields[i] = reflect.StructField{Name: fmt.Sprintf("F%d", i), Type: drawType(t, depth-1), Tag: reflect.StructTag(tag)}
+			fields[i] = reflect.StructField{
+				Name: fmt.Sprintf("F%d", i), Type: drawType(t, depth-1), Tag: reflect.StructTag(tag),
+			}
 		}
 		return reflect.StructOf(fields)
 	case "any":
@@ -51,7 +55,10 @@ func drawType(t *rapid.T, depth int) reflect.Type {
 func drawValue(t *rapid.T, v reflect.Value) {
 	switch v.Type() {
 	case timeType:
-		v.Set(reflect.ValueOf(time.Unix(rapid.Int64Range(-1<<40, 1<<40).Draw(t, "seconds"), rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds")).UTC()))
+		v.Set(reflect.ValueOf(
+			time.Unix(rapid.Int64Range(-1<<40, 1<<40).Draw(t, "seconds"),
+				rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds")).UTC(),
+		))
 		return
 	case reflect.TypeFor[Ref]():
 		v.Set(reflect.ValueOf(Ref{ID: object(rapid.Uint32().Draw(t, "ref"))}))
@@ -135,7 +142,8 @@ func drawString(t *rapid.T) string {
 func drawAny(t *rapid.T, v reflect.Value, depth int) {
 	types := []reflect.Type{
 		reflect.TypeFor[bool](), reflect.TypeFor[int64](), reflect.TypeFor[float64](), reflect.TypeFor[[]byte](),
-		timeType, reflect.TypeFor[time.Duration](), reflect.TypeFor[Ref](), reflect.TypeFor[[]int64](), reflect.TypeFor[[]float64](),
+		timeType, reflect.TypeFor[time.Duration](), reflect.TypeFor[Ref](), reflect.TypeFor[[]int64](),
+		reflect.TypeFor[[]float64](),
 	}
 	switch n := rapid.IntRange(0, len(types)+2).Draw(t, "dynamic type"); {
 	case n < len(types):
@@ -164,8 +172,8 @@ func drawAny(t *rapid.T, v reflect.Value, depth int) {
 	}
 }
 
-// collapses reports whether a type holds a pointer to something that can itself be nil: nil and a pointer to nil are the
-// same in a value.
+// collapses reports whether a type holds a pointer to something that can itself be nil: nil and a pointer to nil are
+// the same in a value.
 func collapses(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer:

@@ -33,17 +33,20 @@ type Ref struct {
 	Kind RefKind
 	// Class is the name of the actor's class; empty for an object.
 	Class string
-	// Session is the session that the ref belongs to. It is compared with Encoder.SentBy, and is not sent. Nil fits every session.
+	// Session is the session that the ref belongs to. It is compared with Encoder.SentBy, and is not sent. Nil fits
+	// every session.
 	Session any
 	// Hold keeps the object alive for the program, and is not sent. The Encoder keeps it until Release.
 	Hold any
 }
 
 // errOtherSession is the error of a ref or an actor handle that is used in a session other than its own.
-var errOtherSession = errors.New("it belongs to another session of this program: a session knows only its own refs and actors")
+var errOtherSession = errors.New(
+	"it belongs to another session of this program: a session knows only its own refs and actors",
+)
 
-// RefSource is the context that a reader of refs needs, such as the session that the value came through. The codec passes it on, and only checks whether it
-// is an AnyRefMaker.
+// RefSource is the context that a reader of refs needs, such as the session that the value came through. The codec
+// passes it on, and only checks whether it is an AnyRefMaker.
 type RefSource = any
 
 // RefEncoder is implemented by types that are sent as refs, at any depth inside a value.
@@ -54,8 +57,9 @@ type RefEncoder interface {
 
 // RefDecoder is implemented by the pointer to every type that implements RefEncoder.
 type RefDecoder interface {
-	// MobulaDecodeRef fills the receiver, which is zero, from r. It is called on the goroutine that decodes, once for each
-	// ref, in the order in which they stand in the value. A nil in the value leaves the receiver zero, without a call.
+	// MobulaDecodeRef fills the receiver, which is zero, from r. It is called on the goroutine that decodes, once for
+	// each ref, in the order in which they stand in the value. A nil in the value leaves the receiver zero, without a
+	// call.
 	MobulaDecodeRef(src RefSource, r Ref) error
 }
 

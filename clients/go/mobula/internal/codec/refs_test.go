@@ -70,7 +70,9 @@ func TestRefsTravelBesideTheValueAtAnyDepth(t *testing.T) {
 	}
 	v := nested{
 		One: handle{id: object(1)}, Many: []handle{{id: object(2)}, {}, {id: object(3)}},
-		Named: map[string]*worker{"b": {handle{id: object(5), name: "Server"}}, "a": {handle{id: object(4), name: "Server"}}},
+		Named: map[string]*worker{
+			"b": {handle{id: object(5), name: "Server"}}, "a": {handle{id: object(4), name: "Server"}},
+		},
 	}
 	enc := encode(t, v)
 	var ids []uint32
@@ -105,7 +107,8 @@ func TestRefsInAnyAreMadeByTheSource(t *testing.T) {
 		t.Errorf("with a maker: %v, %v", got, err)
 	}
 	var te *TypeError
-	if _, err := decode[any](encode(t, []any{handle{id: object(7), name: "A"}}), Options{Refs: maker{}}); !errors.Is(err, errSealed) || !errors.As(err, &te) {
+	if _, err := decode[any](encode(t, []any{handle{id: object(7), name: "A"}}),
+		Options{Refs: maker{}}); !errors.Is(err, errSealed) || !errors.As(err, &te) {
 		t.Errorf("a maker that fails: %v", err)
 	}
 	got, err = decode[any](enc, Options{})
@@ -117,7 +120,8 @@ func TestRefsInAnyAreMadeByTheSource(t *testing.T) {
 func TestBadRefsAreErrors(t *testing.T) {
 	t.Parallel()
 	enc := encode(t, handle{id: object(7)})
-	if _, err := decode[handle](enc, Options{}); err == nil || err.Error() != "cannot be read as codec.handle: there is no session" {
+	if _, err := decode[handle](enc, Options{}); err == nil ||
+		err.Error() != "cannot be read as codec.handle: there is no session" {
 		t.Errorf("an error of the hook: %v", err)
 	}
 	enc.Refs = enc.Refs[:19]
@@ -125,7 +129,8 @@ func TestBadRefsAreErrors(t *testing.T) {
 	if _, err := decode[handle](enc, Options{Refs: "s"}); !errors.As(err, &fe) {
 		t.Errorf("a ref that is not in the list: %v", err)
 	}
-	if _, err := decode[handle](encode(t, 5), Options{Refs: "s"}); err == nil || err.Error() != "cannot be read as codec.handle: want a ref, got the integer 5" {
+	if _, err := decode[handle](encode(t, 5), Options{Refs: "s"}); err == nil ||
+		err.Error() != "cannot be read as codec.handle: want a ref, got the integer 5" {
 		t.Errorf("an integer: %v", err)
 	}
 }

@@ -155,7 +155,8 @@ func (d *Decoder) toInt(tok token, bits int) (int64, error) {
 	return v, nil
 }
 
-// toFloat returns the number of tok; an integer is read as a float when nothing is lost, since some languages send 3.0 as 3.
+// toFloat returns the number of tok; an integer is read as a float when nothing is lost, since some languages send 3.0
+// as 3.
 func (d *Decoder) toFloat(tok token) (float64, error) {
 	var f float64
 	var exact bool
@@ -273,11 +274,13 @@ func (d *Decoder) complex(tok token) (c complex128, wide bool, err error) {
 	switch tok.n {
 	case 8:
 		b := d.take(8)
-		re, im := math.Float32frombits(binary.LittleEndian.Uint32(b)), math.Float32frombits(binary.LittleEndian.Uint32(b[4:]))
+		re, im := math.Float32frombits(binary.LittleEndian.Uint32(b)),
+			math.Float32frombits(binary.LittleEndian.Uint32(b[4:]))
 		return complex(float64(re), float64(im)), false, nil
 	case 16:
 		b := d.take(16)
-		re, im := math.Float64frombits(binary.LittleEndian.Uint64(b)), math.Float64frombits(binary.LittleEndian.Uint64(b[8:]))
+		re, im := math.Float64frombits(binary.LittleEndian.Uint64(b)),
+			math.Float64frombits(binary.LittleEndian.Uint64(b[8:]))
 		return complex(re, im), true, nil
 	default:
 		return 0, false, d.malformed("a complex number of %d bytes", tok.n)

@@ -102,8 +102,8 @@ func writeStoredHead(dst []byte, v Encoded, size int) (int, error) {
 	return n, nil
 }
 
-// OpenStored reads the stored layout. The result aliases src, which must stay as it is for as long as the result is used.
-// An error is a *FormatError.
+// OpenStored reads the stored layout. The result aliases src, which must stay as it is for as long as the result is
+// used. An error is a *FormatError.
 func OpenStored(src []byte) (Encoded, error) {
 	var v Encoded
 	if len(src) < storedHeader || string(src[:len(storedMagic)]) != storedMagic {
@@ -135,12 +135,17 @@ func OpenStored(src []byte) (Encoded, error) {
 		pad := alignUp(at) - at
 		n := binary.LittleEndian.Uint64(lengths[8*i:])
 		if pad > len(rest) || n > uint64(len(rest)-pad) {
-			return Encoded{}, &FormatError{Offset: storedHeader + 8*i, Reason: fmt.Sprintf("buffer %d of %d bytes extends beyond the stored value", i, n)}
+			return Encoded{}, &FormatError{
+				Offset: storedHeader + 8*i,
+				Reason: fmt.Sprintf("buffer %d of %d bytes extends beyond the stored value", i, n),
+			}
 		}
 		v.Buffers[i], rest = part(rest[pad:], int(n))
 	}
 	if len(rest) != 0 {
-		return Encoded{}, &FormatError{Offset: len(src) - len(rest), Reason: fmt.Sprintf("%d bytes follow the last buffer", len(rest))}
+		return Encoded{}, &FormatError{
+			Offset: len(src) - len(rest), Reason: fmt.Sprintf("%d bytes follow the last buffer", len(rest)),
+		}
 	}
 	return v, nil
 }

@@ -97,7 +97,9 @@ func TestBrokenStoredValuesAreRefused(t *testing.T) {
 }
 
 func FuzzOpenStored(f *testing.F) {
-	for _, v := range []Encoded{{}, {Meta: []byte{0xc0}}, {Meta: []byte("m"), Buffers: [][]byte{{1}, make([]byte, 70)}, Refs: make([]byte, 20)}} {
+	for _, v := range []Encoded{
+		{}, {Meta: []byte{0xc0}}, {Meta: []byte("m"), Buffers: [][]byte{{1}, make([]byte, 70)}, Refs: make([]byte, 20)},
+	} {
 		b := make([]byte, StoredSize(v))
 		if err := WriteStored(b, v); err != nil {
 			f.Fatal(err)

@@ -29,15 +29,16 @@ type field struct {
 	empty func(p unsafe.Pointer) bool
 	// optional is true if its tag has omitempty or omitzero.
 	optional bool
-	// jsonIgnored names the field, and the embedded structs that it is in, if they have the tag json:"-" and no mobula tag. See OmitJSONIgnored.
+	// jsonIgnored names the field, and the embedded structs that it is in, if they have the tag json:"-" and no mobula
+	// tag. See OmitJSONIgnored.
 	jsonIgnored []string
 }
 
 // omittedFields is the set of the names that were given to OmitJSONIgnored.
 var omittedFields sync.Map
 
-// OmitJSONIgnored leaves out these fields, which have the tag json:"-" and no mobula tag, from now on. Other such fields are sent, because nobody was warned
-// of their loss, and stubs that an earlier generator wrote expect them.
+// OmitJSONIgnored leaves out these fields, which have the tag json:"-" and no mobula tag, from now on. Other such
+// fields are sent, because nobody was warned of their loss, and stubs that an earlier generator wrote expect them.
 //
 // A name is "import/path.Type.Field", without type arguments, or "struct.Field" for a struct type without a name.
 func OmitJSONIgnored(names ...string) {
@@ -67,7 +68,10 @@ func (c *compiler) structure(pl *plan) *TypeError {
 		return err
 	}
 	if len(b.fields) == 0 && len(b.hidden) > 0 && !b.ignores {
-		return unsendable("it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler" + orCodec)
+		return unsendable(
+			"it has only unexported fields, which would be lost; export them, " +
+				"or implement encoding.TextMarshaler and TextUnmarshaler" + orCodec,
+		)
 	}
 	b.fill(pl)
 	return nil
@@ -116,7 +120,9 @@ type hidden struct {
 }
 
 // ErrHidden is what a TypeError wraps when an unexported field holds something.
-var ErrHidden = errors.New("it is not exported, so its value would be lost; export it, or mark it mobula:\"-\" to omit it" + orCodec)
+var ErrHidden = errors.New(
+	"it is not exported, so its value would be lost; export it, or mark it mobula:\"-\" to omit it" + orCodec,
+)
 
 // losesNothing returns an error if a hidden field of the struct at p holds something.
 func (e *Encoder) losesNothing(fields []hidden, p unsafe.Pointer) error {
@@ -150,9 +156,13 @@ func (b *fieldsOf) add(t reflect.Type, offset uintptr, path string) *TypeError {
 				return err
 			}
 		case !f.IsExported():
-			b.hidden = append(b.hidden, hidden{typ: f.Type, step: path + "." + f.Name, offset: offset + f.Offset, empty: emptiness(f.Type)})
+			b.hidden = append(b.hidden, hidden{
+				typ: f.Type, step: path + "." + f.Name, offset: offset + f.Offset, empty: emptiness(f.Type),
+			})
 			if f.Anonymous && loses(f.Type) {
-				return unsendable("it embeds " + f.Type.String() + ", an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:\"-\"" + orCodec)
+				return unsendable("it embeds " + f.Type.String() +
+					", an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:\"-\"" +
+					orCodec)
 			}
 		default:
 			if err := b.field(t, f, name, omit, offset, path); err != nil {
@@ -169,7 +179,8 @@ func isJSONIgnored(f reflect.StructField) bool {
 	return !tagged && f.IsExported() && f.Tag.Get("json") == "-"
 }
 
-// addJSONIgnored adds a field that is left out after OmitJSONIgnored. If the field cannot be sent, it is always left out.
+// addJSONIgnored adds a field that is left out after OmitJSONIgnored. If the field cannot be sent, it is always left
+// out.
 func (b *fieldsOf) addJSONIgnored(t reflect.Type, f reflect.StructField, offset uintptr, path string) {
 	inner := fieldsOf{c: b.c, names: maps.Clone(b.names)}
 	err := b.c.try(func() *TypeError {
@@ -192,8 +203,8 @@ func (b *fieldsOf) addJSONIgnored(t reflect.Type, f reflect.StructField, offset 
 	}
 }
 
-// flattens reports whether the fields of an embedded struct count as fields of the struct itself. An embedded pointer is a
-// field like any other, under the name of its type, as is an embedded struct with a tag or a form of its own.
+// flattens reports whether the fields of an embedded struct count as fields of the struct itself. An embedded pointer
+// is a field like any other, under the name of its type, as is an embedded struct with a tag or a form of its own.
 func (b *fieldsOf) flattens(f reflect.StructField) bool {
 	if !f.Anonymous || f.Type.Kind() != reflect.Struct || f.Tag.Get("mobula") != "" {
 		return false
@@ -225,10 +236,13 @@ func loses(t reflect.Type) bool {
 }
 
 // field adds field f of t.
-func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name, omit string, offset uintptr, path string) *TypeError {
+func (b *fieldsOf) field(
+	t reflect.Type, f reflect.StructField, name, omit string, offset uintptr, path string,
+) *TypeError {
 	step := path + "." + f.Name
 	if b.names[name] {
-		err := unsendable(fmt.Sprintf("two fields have the name %q; give one another name with a mobula tag"+orCodec, name))
+		err := unsendable(fmt.Sprintf("two fields have the name %q; give one another name with a mobula tag"+orCodec,
+			name))
 		err.GoType = f.Type.String()
 		_ = at(err, t, step) // adds the step to err itself
 		return err
@@ -249,13 +263,16 @@ func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name, omit strin
 	return nil
 }
 
-// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip it.
+// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip
+// it.
 func parseTag(f reflect.StructField) (name, omit string, err *TypeError) {
 	tag, tagged := f.Tag.Lookup("mobula")
 	name, option, _ := strings.Cut(tag, ",")
 	switch {
 	case name == "-" && option != "" || option != "" && option != "omitempty" && option != "omitzero":
-		err = unsendable(fmt.Sprintf("its tag is mobula:%q; want mobula:\"name\", mobula:\"name,omitempty\" or mobula:\"-\"", tag))
+		err = unsendable(
+			fmt.Sprintf("its tag is mobula:%q; want mobula:\"name\", mobula:\"name,omitempty\" or mobula:\"-\"", tag),
+		)
 	case !utf8.ValidString(name) || len(name) > nameMax:
 		err = unsendable(fmt.Sprintf("its name is not UTF-8 of at most %d bytes", nameMax))
 	case tagged && name != "-" && !f.IsExported():
@@ -313,8 +330,8 @@ func (e *Encoder) fields(fields []field, optional bool, p unsafe.Pointer) error 
 	return nil
 }
 
-// fields reads a map into the struct at p. Names that it does not know are skipped, fields that are missing stay zero: so
-// programs of different versions understand each other.
+// fields reads a map into the struct at p. Names that it does not know are skipped, fields that are missing stay zero:
+// so programs of different versions understand each other.
 func (d *Decoder) fields(fields []field, byName *fieldIndex, p unsafe.Pointer) error {
 	tok, err := d.next()
 	if err != nil {
@@ -357,8 +374,8 @@ func (d *Decoder) fields(fields []field, byName *fieldIndex, p unsafe.Pointer) e
 	return nil
 }
 
-// fieldName reads a name and returns the number of its field, or -1, and whether the name is spelled as the field's is. Most senders know the same fields,
-// in the same order, so the expected one is tried first.
+// fieldName reads a name and returns the number of its field, or -1, and whether the name is spelled as the field's is.
+// Most senders know the same fields, in the same order, so the expected one is tried first.
 func (d *Decoder) fieldName(fields []field, byName *fieldIndex, expected int) (i int, exact bool, err error) {
 	if expected < len(fields) && bytes.HasPrefix(d.data[d.pos:], fields[expected].key) {
 		d.pos += len(fields[expected].key)
@@ -405,8 +422,9 @@ func (x *fieldIndex) add(name string, i int) {
 	x.folded[folded] = i
 }
 
-// fold returns the letters and digits of a name in lower case, so that OwnerID, ownerId and owner_id are equal. A value that was put, or that a task
-// returned, has the spelling of the language that wrote it. A name without letters or digits stays as it is.
+// fold returns the letters and digits of a name in lower case, so that OwnerID, ownerId and owner_id are equal. A value
+// that was put, or that a task returned, has the spelling of the language that wrote it. A name without letters or
+// digits stays as it is.
 func fold(name string) string {
 	return cmp.Or(strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {

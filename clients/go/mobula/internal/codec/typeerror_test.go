@@ -49,10 +49,13 @@ func (halfRef) MobulaEncodeRef() (Ref, error) { return Ref{}, nil }
 func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 	t.Parallel()
 	_, _ = embedsMarshaler{}.zone, embedsMessage{}.note
-	const lost = "it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler" + orCodec
-	const interfaces = "its reader cannot know which type to create; use a concrete type, or list its types with //mobula:union and run go generate"
+	const lost = "it has only unexported fields, which would be lost; export them, " +
+		"or implement encoding.TextMarshaler and TextUnmarshaler" + orCodec
+	const interfaces = "its reader cannot know which type to create; use a concrete type, " +
+		"or list its types with //mobula:union and run go generate"
 	const address = `an address means nothing in another process; make it a number or mark it mobula:"-"` + orCodec
-	const functions = `functions and channels do not cross processes; make it a string name or mark it mobula:"-"` + orCodec
+	const functions = `functions and channels do not cross processes; make it a string name or mark it mobula:"-"` +
+		orCodec
 	for _, c := range []struct {
 		t    reflect.Type
 		want string
@@ -66,24 +69,54 @@ func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 		{reflect.TypeFor[[]io.Reader](), "element []: io.Reader cannot be sent: " + interfaces},
 		{reflect.TypeFor[sync.Mutex](), "sync.Mutex cannot be sent: " + lost},
 		{reflect.TypeFor[pair[atomic.Int64]](), "field pair.First: atomic.Int64 cannot be sent: " + lost},
-		{reflect.TypeFor[big.Float](), "big.Float cannot be sent: its text form loses the precision; declare a codec for it with //mobula:codec"},
-		{reflect.TypeFor[map[*int]int](), "map[*int]int cannot be sent: its keys hold pointers, so its entries could not be looked up after decoding; use strings or numbers"},
-		{reflect.TypeFor[map[Ref]int](), "map[codec.Ref]int cannot be sent: its keys hold codec.Ref, so its entries could not be looked up after decoding; use strings or numbers"},
-		{reflect.TypeFor[map[[2]any]int](), "map[[2]interface {}]int cannot be sent: its keys hold interfaces, so its entries could not be looked up after decoding; use strings or numbers"},
-		{reflect.TypeFor[hiddenPointer](), `codec.hiddenPointer cannot be sent: it embeds *codec.base, an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:"-"` + orCodec},
-		{reflect.TypeFor[embedsMarshaler](), "codec.embedsMarshaler cannot be sent: it embeds netip.Addr, whose methods may encode that field alone and lose zone; give the embedded field a name" + orCodec},
-		{reflect.TypeFor[embedsMessage](), "codec.embedsMessage cannot be sent: it embeds protoreflect.ProtoMessage, whose methods may encode that field alone and lose note; give the embedded field a name" + orCodec},
-		{reflect.TypeFor[halfRef](), "codec.halfRef cannot be sent: it has one of MobulaEncodeRef and MobulaDecodeRef, but not the other"},
+		{
+			reflect.TypeFor[big.Float](),
+			"big.Float cannot be sent: its text form loses the precision; declare a codec for it with //mobula:codec",
+		},
+		{
+			reflect.TypeFor[map[*int]int](),
+			"map[*int]int cannot be sent: its keys hold pointers, " +
+				"so its entries could not be looked up after decoding; use strings or numbers",
+		},
+		{
+			reflect.TypeFor[map[Ref]int](),
+			"map[codec.Ref]int cannot be sent: its keys hold codec.Ref, " +
+				"so its entries could not be looked up after decoding; use strings or numbers",
+		},
+		{
+			reflect.TypeFor[map[[2]any]int](),
+			"map[[2]interface {}]int cannot be sent: its keys hold interfaces, " +
+				"so its entries could not be looked up after decoding; use strings or numbers",
+		},
+		{
+			reflect.TypeFor[hiddenPointer](),
+			`codec.hiddenPointer cannot be sent: it embeds *codec.base, an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:"-"` + orCodec,
+		},
+		{
+			reflect.TypeFor[embedsMarshaler](), "codec.embedsMarshaler cannot be sent: it embeds netip.Addr, " +
+				"whose methods may encode that field alone and lose zone; give the embedded field a name" + orCodec,
+		},
+		{
+			reflect.TypeFor[embedsMessage](), "codec.embedsMessage cannot be sent: it embeds " +
+				"protoreflect.ProtoMessage, whose methods may encode that field alone and lose note; " +
+				"give the embedded field a name" + orCodec,
+		},
+		{
+			reflect.TypeFor[halfRef](),
+			"codec.halfRef cannot be sent: it has one of MobulaEncodeRef and MobulaDecodeRef, but not the other",
+		},
 		{reflect.TypeFor[struct {
 			A int `mobula:"x"`
 			B int `mobula:"x"`
-		}](), `element B: int cannot be sent: two fields have the name "x"; give one another name with a mobula tag` + orCodec},
+		}](), `element B: int cannot be sent: two fields have the name "x"; give one another name with a mobula tag` +
+			orCodec},
 		{reflect.TypeFor[struct {
 			A int `mobula:"x,inline"`
 		}](), `element A: int cannot be sent: its tag is mobula:"x,inline"; want mobula:"name", mobula:"name,omitempty" or mobula:"-"`},
 		{reflect.TypeFor[struct {
 			a int `mobula:"x"`
-		}](), "element a: int cannot be sent: it has a mobula tag but is unexported, so it cannot be sent; export it or remove the tag"},
+		}](), "element a: int cannot be sent: it has a mobula tag but is unexported, so it cannot be sent; " +
+			"export it or remove the tag"},
 	} {
 		for range 2 { // compiled, then from the cache
 			err := Check(c.t)
@@ -98,8 +131,8 @@ func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 func TestTypesThatCanBeSentPassTheCheck(t *testing.T) {
 	t.Parallel()
 	for _, typ := range []reflect.Type{
-		reflect.TypeFor[node](), reflect.TypeFor[*node](), reflect.TypeFor[stamp](), reflect.TypeFor[any](), reflect.TypeFor[error](),
-		reflect.TypeFor[map[time.Time]struct{ _ int }](), reflect.TypeFor[struct {
+		reflect.TypeFor[node](), reflect.TypeFor[*node](), reflect.TypeFor[stamp](), reflect.TypeFor[any](),
+		reflect.TypeFor[error](), reflect.TypeFor[map[time.Time]struct{ _ int }](), reflect.TypeFor[struct {
 			sync.Mutex
 			N int
 		}](),
@@ -124,12 +157,17 @@ func TestValuesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 			t.Errorf("a refused value left %x", meta)
 		}
 	}
-	const functions = `functions and channels do not cross processes; make it a string name or mark it mobula:"-"` + orCodec
+	const functions = `functions and channels do not cross processes; make it a string name or mark it mobula:"-"` +
+		orCodec
 	fails([]event{{}, {At: map[string]any{"f": func() {}}}}, `field [1].At["f"]: func() cannot be sent: `+functions)
 	fails(event{At: config{}}, `field At.(config.Hooks[].Fn): func() cannot be sent: `+functions)
-	fails(map[any]any{point{}: 1}, "element [key]: interface {} cannot be sent: a key of dynamic type codec.point is not a bool, number, string or time")
-	fails(map[any]any{int8(1): 1, 1: 2}, "map[interface {}]interface {} cannot be sent: two keys are equal once they are encoded")
-	fails(Tensor{Float64, []int{2}, make([]byte, 8)}, "codec.Tensor cannot be sent: its shape [2] of float64 does not fit its 8 bytes")
+	fails(map[any]any{point{}: 1},
+		"element [key]: interface {} cannot be sent: a key of dynamic type codec.point is not a bool, number, "+
+			"string or time")
+	fails(map[any]any{int8(1): 1, 1: 2},
+		"map[interface {}]interface {} cannot be sent: two keys are equal once they are encoded")
+	fails(Tensor{Float64, []int{2}, make([]byte, 8)},
+		"codec.Tensor cannot be sent: its shape [2] of float64 does not fit its 8 bytes")
 
 	cycle := &node{Name: "a"}
 	cycle.Children = []*node{cycle}

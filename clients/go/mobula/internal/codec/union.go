@@ -16,15 +16,16 @@ type Case struct {
 	Tag any
 	// Type is a declared type, or a pointer to one.
 	Type reflect.Type
-	// Boxed is true if the value is sent in the field "value". Otherwise the type is a struct, whose fields are sent beside the tag.
+	// Boxed is true if the value is sent in the field "value". Otherwise the type is a struct, whose fields are sent
+	// beside the tag.
 	Boxed bool
 }
 
 // boxField is the name of the field that holds the value of a boxed case.
 const boxField = "value"
 
-// RegisterUnion makes the program send the values of an interface as maps, whose field discriminator has the tag of their case. Several packages may register
-// the same union.
+// RegisterUnion makes the program send the values of an interface as maps, whose field discriminator has the tag of
+// their case. Several packages may register the same union.
 func RegisterUnion(t reflect.Type, discriminator string, cases []Case) {
 	known := declaredForm(t)
 	if known == nil {
@@ -85,7 +86,8 @@ func (u *union) compileCase(c *compiler, one Case) (*plan, *TypeError) {
 			return nil, err
 		}
 	}
-	// The stubs of another language may declare the discriminator as a field. That field is read as usual, but the tag is sent instead of its value.
+	// The stubs of another language may declare the discriminator as a field. That field is read as usual, but the tag
+	// is sent instead of its value.
 	tag := field{key: appendString(nil, u.discriminator), name: u.discriminator, plan: &plan{
 		typ: reflect.TypeFor[struct{}](), dec: func(d *Decoder, _ unsafe.Pointer) error { return d.Skip() },
 	}}
@@ -112,7 +114,8 @@ func (u *unionPlan) enc(e *Encoder, p unsafe.Pointer) error {
 	i, ok := u.byType[v.Type()]
 	switch {
 	case !ok:
-		return unsendable(fmt.Sprintf("it holds a %s, and its cases are %s; use one of those, or run go generate after you have listed the cases with //mobula:union",
+		return unsendable(fmt.Sprintf("it holds a %s, and its cases are %s; use one of those, "+
+			"or run go generate after you have listed the cases with //mobula:union",
 			v.Type(), u.list(func(one Case) string { return one.Type.String() })))
 	case v.Kind() != reflect.Pointer:
 		copied := reflect.New(v.Type())
@@ -139,7 +142,8 @@ func (u *unionPlan) dec(d *Decoder, p unsafe.Pointer) error {
 	d.pos, d.claims = pos, claims
 	i := slices.IndexFunc(u.cases, func(one Case) bool { return one.Tag == tag })
 	if i < 0 {
-		return unreadable("its field %s must be one of %s, and is %.64s", u.discriminator, u.list(func(one Case) string { return fmt.Sprint(one.Tag) }), fmt.Sprint(tag))
+		return unreadable("its field %s must be one of %s, and is %.64s", u.discriminator,
+			u.list(func(one Case) string { return fmt.Sprint(one.Tag) }), fmt.Sprint(tag))
 	}
 	v := reflect.New(u.plans[i].typ)
 	if err := u.plans[i].dec(d, v.UnsafePointer()); err != nil {
@@ -152,7 +156,8 @@ func (u *unionPlan) dec(d *Decoder, p unsafe.Pointer) error {
 	return nil
 }
 
-// findTag reads a map up to its discriminator, and returns the tag. As with any field, the exact name wins over another spelling.
+// findTag reads a map up to its discriminator, and returns the tag. As with any field, the exact name wins over another
+// spelling.
 func (u *union) findTag(d *Decoder) (any, error) {
 	tok, err := d.next()
 	if err != nil {
@@ -206,9 +211,15 @@ func (u *union) describe(t reflect.Type, out *contract.Type, seen map[reflect.Ty
 	for _, one := range u.cases {
 		described := Contract(indirect(one.Type), seen)
 		if one.Boxed {
-			described = &contract.Type{Kind: contract.Structure, Name: t.Name() + indirect(one.Type).Name(), Fields: []contract.Field{{Name: boxField, Type: described}}}
+			described = &contract.Type{
+				Kind:   contract.Structure,
+				Name:   t.Name() + indirect(one.Type).Name(),
+				Fields: []contract.Field{{Name: boxField, Type: described}},
+			}
 		}
-		out.Fields = append(out.Fields, contract.Field{Name: contract.CaseName(u.discriminator, fmt.Sprint(one.Tag)), Type: described})
+		out.Fields = append(out.Fields, contract.Field{
+			Name: contract.CaseName(u.discriminator, fmt.Sprint(one.Tag)), Type: described,
+		})
 	}
 }
 

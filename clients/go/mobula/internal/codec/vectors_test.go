@@ -98,17 +98,23 @@ func builders() map[string]func(json.RawMessage) (any, error) {
 			}
 			return i, nil
 		}),
-		"float64":    parse(func(s string) (any, error) { f, err := floats(s); return f[0], err }),
-		"float32":    parse(func(s string) (any, error) { f, err := floats(s); return float32(f[0]), err }),
-		"complex128": parse(func(s [2]string) (any, error) { f, err := floats(s[:]...); return complex(f[0], f[1]), err }),
+		"float64": parse(func(s string) (any, error) { f, err := floats(s); return f[0], err }),
+		"float32": parse(func(s string) (any, error) { f, err := floats(s); return float32(f[0]), err }),
+		"complex128": parse(func(s [2]string) (any, error) {
+			f, err := floats(s[:]...)
+			return complex(f[0], f[1]), err
+		}),
 		"complex64": parse(func(s [2]string) (any, error) {
 			f, err := floats(s[:]...)
 			return complex(float32(f[0]), float32(f[1])), err
 		}),
-		"text":     parse(func(s string) (any, error) { return s, nil }),
-		"bytes":    parse(func(b hexBytes) (any, error) { return []byte(b), nil }),
-		"error":    parse(func(s string) (any, error) { return errors.New(s), nil }),
-		"duration": parse(func(s string) (any, error) { n, err := strconv.ParseInt(s, 10, 64); return time.Duration(n), err }),
+		"text":  parse(func(s string) (any, error) { return s, nil }),
+		"bytes": parse(func(b hexBytes) (any, error) { return []byte(b), nil }),
+		"error": parse(func(s string) (any, error) { return errors.New(s), nil }),
+		"duration": parse(func(s string) (any, error) {
+			n, err := strconv.ParseInt(s, 10, 64)
+			return time.Duration(n), err
+		}),
 		"time": parse(func(t struct {
 			Seconds     int64 `json:",string"`
 			Nanoseconds int64
@@ -212,7 +218,8 @@ func TestVectorsAreEncodedToTheirBytesAndReadBack(t *testing.T) {
 			t.Parallel()
 			if v.NotPortable != "" {
 				var np *NotPortableError
-				if _, err := decode[any](v.encoded(), Options{}); !errors.As(err, &np) || np.PythonType != v.NotPortable {
+				if _, err := decode[any](v.encoded(), Options{}); !errors.As(err, &np) ||
+					np.PythonType != v.NotPortable {
 					t.Errorf("got %v", err)
 				}
 				return

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// A timestamp has no room for a zone, and earlier readers refuse new extensions. So the zones of a value's times are in a table, which is the last buffer of
-// the value. The metadata does not mention that buffer, so earlier readers ignore it. After zonesMagic, each entry has:
+// A timestamp has no room for a zone, and earlier readers refuse new extensions. So the zones of a value's times are in
+// a table, which is the last buffer of the value. The metadata does not mention that buffer, so earlier readers ignore
+// it. After zonesMagic, each entry has:
 //
 //	u64  the position in the metadata at which the timestamp ends
 //	i32  the offset from UTC in seconds
@@ -27,7 +28,8 @@ type zone struct {
 	name string
 }
 
-// zone adds the zone of t, which was just written, to the table. The keys of maps are sent in UTC, because equal keys must be equal bytes.
+// zone adds the zone of t, which was just written, to the table. The keys of maps are sent in UTC, because equal keys
+// must be equal bytes.
 func (e *Encoder) zone(t *time.Time) {
 	location := t.Location()
 	if location == time.UTC || e.inKey {
@@ -66,7 +68,9 @@ func (d *Decoder) inZone(t time.Time) (time.Time, error) {
 				return t, d.malformed("the table of time zones is truncated")
 			}
 			end := zoneEntryHead + int(table[zoneEntryHead-1])
-			d.zones[binary.LittleEndian.Uint64(table)] = zone{int(int32(binary.LittleEndian.Uint32(table[8:]))), string(table[zoneEntryHead:end])}
+			d.zones[binary.LittleEndian.Uint64(table)] = zone{
+				int(int32(binary.LittleEndian.Uint32(table[8:]))), string(table[zoneEntryHead:end]),
+			}
 			table = table[end:]
 		}
 	}
@@ -92,7 +96,8 @@ func (z zone) apply(t time.Time) time.Time {
 // locationsMax bounds the cache of locations. The IANA database has about 600 names.
 const locationsMax = 1024
 
-// locations caches the results of time.LoadLocation, which reads a file. A name that this machine does not know has nil.
+// locations caches the results of time.LoadLocation, which reads a file. A name that this machine does not know has
+// nil.
 var locations = struct {
 	mu     sync.Mutex
 	byName map[string]*time.Location // guarded by mu

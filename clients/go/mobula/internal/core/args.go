@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Args are the arguments of a running call, read in order. The function owns a value from Next, and may keep and change it. It only borrows a value from
-// NextView, until Close.
+// Args are the arguments of a running call, read in order. The function owns a value from Next, and may keep and change
+// it. It only borrows a value from NextView, until Close.
 type Args struct {
 	rt       *Runtime
 	dec      codec.Decoder
@@ -30,8 +30,8 @@ type Args struct {
 	complete bool // all were read, and the function runs or has run
 }
 
-// OpenArgs opens the arguments of an Execute frame into a zero Args, and notifies b if it has to wait for one. Refs inside the arguments belong to the
-// returned scope, which is nil if there are none.
+// OpenArgs opens the arguments of an Execute frame into a zero Args, and notifies b if it has to wait for one. Refs
+// inside the arguments belong to the returned scope, which is nil if there are none.
 func OpenArgs(in *Args, rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*session.Scope, error) {
 	in.rt, in.resolved, in.fn = rt, m.GetResolved(), f
 	in.opened = in.first[:0]
@@ -68,8 +68,8 @@ func OpenArgs(in *Args, rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blo
 	return sc, nil
 }
 
-// valueOf returns the value of a ref argument. The node leaves the value out if it does not fit the frame with the other arguments, or if it was lost and
-// is being reconstructed. The node keeps the object until the call is done.
+// valueOf returns the value of a ref argument. The node leaves the value out if it does not fit the frame with the
+// other arguments, or if it was lost and is being reconstructed. The node keeps the object until the call is done.
 func (rt *Runtime) valueOf(r *mobulav1.ResolvedArg, b session.Blocker) []byte {
 	if r.GetValue() != nil {
 		return r.GetValue()
@@ -87,7 +87,8 @@ func (rt *Runtime) valueOf(r *mobulav1.ResolvedArg, b session.Blocker) []byte {
 	return encoded
 }
 
-// Close invalidates the borrowed arguments. It must run before the outcome is sent, because the node may then reuse their memory for other objects.
+// Close invalidates the borrowed arguments. It must run before the outcome is sent, because the node may then reuse
+// their memory for other objects.
 func (in *Args) Close() {
 	for _, l := range in.loans {
 		if err := l.End(); err != nil {
@@ -103,8 +104,8 @@ func (in *Args) Close() {
 // Next reads the next argument. After an error it returns zero values, and Err returns the error.
 func Next[T any](in *Args) T { return next[T](in, false) }
 
-// NextView is like Next, for a parameter that is read in place. If the value is in shared memory, its numeric slices and byte slices are not copied. They
-// are read-only, and invalid after Close.
+// NextView is like Next, for a parameter that is read in place. If the value is in shared memory, its numeric slices
+// and byte slices are not copied. They are read-only, and invalid after Close.
 func NextView[T any](in *Args) T { return next[T](in, true) }
 
 func next[T any](in *Args, view bool) T {
@@ -146,8 +147,8 @@ func next[T any](in *Args, view bool) T {
 	return v
 }
 
-// lend maps the value at an address of its own. It returns false if the value must be copied, because it arrived inline or because this process cannot map
-// it.
+// lend maps the value at an address of its own. It returns false if the value must be copied, because it arrived inline
+// or because this process cannot map it.
 func (in *Args) lend(o *Opened) (codec.Encoded, bool) {
 	if o.block == nil {
 		return o.Encoded, false
@@ -173,8 +174,8 @@ func (in *Args) fail(position int, err error) {
 	in.err = badValue(fmt.Errorf("argument %s: %w", name, err))
 }
 
-// Err returns the error in the arguments, if there is one. Too many arguments are an error too. The handler calls Err after it has read all arguments, and
-// calls the function next if Err returns nil.
+// Err returns the error in the arguments, if there is one. Too many arguments are an error too. The handler calls Err
+// after it has read all arguments, and calls the function next if Err returns nil.
 func (in *Args) Err() error {
 	if in.err == nil && in.at != in.count {
 		in.err = badValue(fmt.Errorf("the call has %d arguments, want %d", in.count, in.at))

@@ -20,8 +20,8 @@ import (
 // inlineMax is the longest argument list or value that goes inline; longer ones go through the object store.
 const inlineMax = 100 << 10
 
-// together is the limit on the total inline bytes of a call's arguments, or of its results: half of a frame. The rest of the frame is for the refs that
-// replace larger values, of which there are at most 10,000.
+// together is the limit on the total inline bytes of a call's arguments, or of its results: half of a frame. The rest
+// of the frame is for the refs that replace larger values, of which there are at most 10,000.
 const together = 512 << 10
 
 // argsMax is the maximum number of arguments of a call.
@@ -48,13 +48,15 @@ type Call struct {
 
 var encoders = sync.Pool{New: func() any { return new(codec.Encoder) }}
 
-// giveBack returns an encoder to its pool after its value was sent. The encoder drops its holds, so that the program alone decides how long the refs live.
+// giveBack returns an encoder to its pool after its value was sent. The encoder drops its holds, so that the program
+// alone decides how long the refs live.
 func giveBack(e *codec.Encoder) {
 	e.Release()
 	encoders.Put(e)
 }
 
-// Begin starts a call of f with that many arguments. It is small enough to be inlined, so the Call stays on the stack of a generated stub.
+// Begin starts a call of f with that many arguments. It is small enough to be inlined, so the Call stays on the stack
+// of a generated stub.
 func Begin(ctx context.Context, f *Func, args int, options []Option) *Call {
 	return new(Call).begin(ctx, f, args, options)
 }
@@ -133,7 +135,8 @@ func (c *Call) Full() bool { return c.err != nil || c.at >= c.args }
 // argMin is the smallest size of an argument that is worth storing as an object.
 const argMin = 32
 
-// large stores an argument as an object, because it is too large to go inline, alone or together with the other arguments.
+// large stores an argument as an object, because it is too large to go inline, alone or together with the other
+// arguments.
 func (c *Call) large(write func(*codec.Encoder) error) {
 	o, err := c.rt.put(c.ctx, write)
 	if err != nil {
@@ -212,7 +215,8 @@ func (c *Call) SubmitStream() (*session.Stream, error) {
 	return stream, err
 }
 
-// submit returns the results of a call, or its stream. Its depth below the user's code must match the skip count that runtime.Callers gets.
+// submit returns the results of a call, or its stream. Its depth below the user's code must match the skip count that
+// runtime.Callers gets.
 func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	if c.enc != nil {
 		defer c.rt.endSubmit()
@@ -227,12 +231,15 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("encode arguments of %s: %w", c.f.Name, err)
 	}
-	sub := session.Submission{Template: c.tmpl, Args: args, Refs: c.refs, Actor: c.actor, Returns: c.f.Returns, Keywords: c.names}
+	sub := session.Submission{
+		Template: c.tmpl, Args: args, Refs: c.refs, Actor: c.actor, Returns: c.f.Returns, Keywords: c.names,
+	}
 	if c.task == nil {
 		sub.TaskID = c.rt.Session.NextID()
 	} else {
 		sub.Parent = c.task.Handle
-		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream { // each attempt gets its own actors, method calls and streams
+		// Each attempt gets its own actors, method calls and streams.
+		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream {
 			sub.TaskID = c.task.child(c.f, args, c.refs)
 		} else {
 			sub.TaskID = c.rt.Session.NextID()

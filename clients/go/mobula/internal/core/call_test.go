@@ -68,7 +68,8 @@ func TestAnArgumentThatIsLargeBecomesAnObject(t *testing.T) {
 	if err := <-submitted; err != nil {
 		t.Fatal(err)
 	}
-	if len(m.GetRefArgs()) != 1 || m.GetRefArgs()[0].GetPosition() != 1 || !bytes.Equal(m.GetRefArgs()[0].GetObjectId(), p.GetObjectId()) {
+	if len(m.GetRefArgs()) != 1 || m.GetRefArgs()[0].GetPosition() != 1 ||
+		!bytes.Equal(m.GetRefArgs()[0].GetObjectId(), p.GetObjectId()) {
 		t.Errorf("the call's refs are %v, want what was put at position 1", m.GetRefArgs())
 	}
 	if len(m.GetArgs()) > 100 {
@@ -86,7 +87,8 @@ func TestALargeArgumentThatIsNotSentTakesNoRoom(t *testing.T) {
 		_, err := Put(ctx, rt, make([]byte, 1<<20))
 		return err
 	}
-	n.Send(mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: 1, Segment: 1, Bytes: 4 << 20}) // before it is asked for: given back
+	// Before it is asked for: given back.
+	n.Send(mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: 1, Segment: 1, Bytes: 4 << 20})
 	var gone mobulav1.SegmentGone
 	n.Receive(mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, &gone)
 	granted := make(chan error, 1)
@@ -117,21 +119,46 @@ func TestAMistakeInACallIsItsErrorAndNamesTheArgument(t *testing.T) {
 		call func() *Call
 		want string
 	}{
-		"a channel":     {func() *Call { c := Begin(ctx, work, 1, nil); Arg(c, make(chan int)); return c }, "argument x of coretest.Work"},
-		"no ref":        {func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(nil); return c }, "argument x of coretest.Work: the ref is empty"},
-		"another's ref": {func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(ofOtherSession); return c }, "belongs to another session"},
+		"a channel": {
+			func() *Call { c := Begin(ctx, work, 1, nil); Arg(c, make(chan int)); return c },
+			"argument x of coretest.Work",
+		},
+		"no ref": {
+			func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(nil); return c },
+			"argument x of coretest.Work: the ref is empty",
+		},
+		"another's ref": {
+			func() *Call {
+				c := Begin(ctx, work, 1, nil)
+				c.ArgObject(ofOtherSession)
+				return c
+			}, "belongs to another session",
+		},
 		"another's ref in a value": {func() *Call {
 			c := Begin(ctx, work, 1, nil)
 			Arg(c, []any{codec.Ref{ID: ofOtherSession.ID(), Session: other.Session}})
 			return c
 		}, "belongs to another session"},
 		"too many arguments": {func() *Call { return Begin(ctx, work, argsMax+1, nil) }, "the limit is 10000"},
-		"no actor":           {func() *Call { return BeginMethod(ctx, nil, work, 0, nil) }, "the actor handle is empty"},
-		"another's actor":    {func() *Call { return BeginMethod(ctx, &session.Actor{Object: ofOtherSession}, work, 0, nil) }, "belongs to another session"},
+		"no actor": {
+			func() *Call { return BeginMethod(ctx, nil, work, 0, nil) }, "the actor handle is empty",
+		},
+		"another's actor": {
+			func() *Call {
+				return BeginMethod(ctx, &session.Actor{Object: ofOtherSession}, work, 0, nil)
+			}, "belongs to another session",
+		},
 		"an option": {func() *Call {
 			return Begin(ctx, work, 0, []Option{{Apply: func(*mobulav1.Options) error { return errClosed }}})
 		}, errClosed.Error()},
-		"the first one of two": {func() *Call { c := Begin(ctx, work, 1, nil); c.Fail(errClosed); c.Fail(errors.New("second")); return c }, errClosed.Error()},
+		"the first one of two": {
+			func() *Call {
+				c := Begin(ctx, work, 1, nil)
+				c.Fail(errClosed)
+				c.Fail(errors.New("second"))
+				return c
+			}, errClosed.Error(),
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -151,7 +178,8 @@ func TestAGetThatTimesOutReturnsDeadlineExceeded(t *testing.T) {
 	defer cancel()
 	_, err := Get[int](short, rt, o)
 	e, ok := errors.AsType[*Error](err)
-	if !ok || e.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_DEADLINE_EXCEEDED || !errors.Is(err, context.DeadlineExceeded) {
+	if !ok || e.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_DEADLINE_EXCEEDED ||
+		!errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Get: %v", err)
 	}
 }
@@ -174,7 +202,8 @@ func TestAValueOfAnotherTypeIsAnErrorOfItsOwn(t *testing.T) {
 		t.Errorf("got %q (%v)", got, err)
 	}
 	_, err = Get[int](nodetest.Context(t), rt, o)
-	if bad, ok := errors.AsType[*Error](err); !ok || bad.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE || !IsBadValue(err) {
+	if bad, ok := errors.AsType[*Error](err); !ok ||
+		bad.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE || !IsBadValue(err) {
 		t.Errorf("Get of an int: %v", err)
 	}
 }
@@ -184,7 +213,10 @@ func FuzzValue(f *testing.F) {
 	_, rt := runtimeOn(f)
 	for _, v := range []*mobulav1.Value{
 		{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: []byte{0x93, 1, 2, 3}},
-		{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: 1, Offset: 64, Size: 1 << 40}},
+		{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+			Block:  &mobulav1.Block{Segment: 1, Offset: 64, Size: 1 << 40},
+		},
 		{Format: mobulav1.ValueFormat_VALUE_FORMAT_ERROR, Meta: []byte{0x12, 1, 'x'}},
 		{Format: 99}, {},
 	} {

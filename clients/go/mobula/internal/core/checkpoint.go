@@ -8,7 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Checkpoint gives the state of an actor to the node, which hands it to the actor's next process. It comes before the outcome of the call that has changed it.
+// Checkpoint gives the state of an actor to the node, which hands it to the actor's next process. It comes before the
+// outcome of the call that has changed it.
 func (rt *Runtime) Checkpoint(ctx context.Context, actor id.Actor, state []byte) error {
 	o, err := Put(ctx, rt, state)
 	if err != nil {
@@ -16,7 +17,8 @@ func (rt *Runtime) Checkpoint(ctx context.Context, actor id.Actor, state []byte)
 	}
 	defer o.Release()
 	oid := o.ID()
-	return rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &mobulav1.Checkpoint{ActorId: actor[:], ObjectId: oid[:]})
+	return rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_CHECKPOINT,
+		&mobulav1.Checkpoint{ActorId: actor[:], ObjectId: oid[:]})
 }
 
 // Checkpointed returns the state that an actor has saved.

@@ -43,8 +43,8 @@ func (f *Func) variadic(i int) bool {
 // contractMax is the longest contract that a call of this program's own method carries, in bytes.
 const contractMax = 32 << 10
 
-// describe returns the function's contract as text. It returns "" if the text is too long, or if the function itself would not satisfy it, which happens
-// when two of its types have one name.
+// describe returns the function's contract as text. It returns "" if the text is too long, or if the function itself
+// would not satisfy it, which happens when two of its types have one name.
 func (f *Func) describe() string {
 	own := f.Contract()
 	if own == nil {
@@ -60,8 +60,9 @@ func (f *Func) describe() string {
 // shortName returns the name without the directories of its import path: "shop.Book.Enter".
 func (f *Func) shortName() string { return f.Name[strings.LastIndexByte(f.Name, '/')+1:] }
 
-// CheckStubs returns the error for calls of a template whose stubs do not fit the function, or nil if they fit. Stubs of Go must have the function's
-// fingerprint. Stubs of other languages must have a contract that the function satisfies.
+// CheckStubs returns the error for calls of a template whose stubs do not fit the function, or nil if they fit. Stubs
+// of Go must have the function's fingerprint. Stubs of other languages must have a contract that the function
+// satisfies.
 func (f *Func) CheckStubs(t *mobulav1.Template) error {
 	var e *mobulav1.ErrorValue
 	switch {
@@ -88,11 +89,13 @@ func (f *Func) Stale(believed string) error {
 // otherBuild returns the error for a caller whose build has another signature of the function.
 func (f *Func) otherBuild(t *mobulav1.Template) *mobulav1.ErrorValue {
 	signature := func(text string, fingerprint uint64) string {
-		return strings.TrimSpace(fmt.Sprintf("%s (fingerprint %016x)", strings.ReplaceAll(text, "\n", "; "), fingerprint))
+		return strings.TrimSpace(fmt.Sprintf("%s (fingerprint %016x)",
+			strings.ReplaceAll(text, "\n", "; "), fingerprint))
 	}
 	return &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		Message: Clip(fmt.Sprintf("the caller and the actor are different builds, and the signature of %s differs:\n  caller: %s\n  actor:  %s",
+		Message: Clip(fmt.Sprintf("the caller and the actor are different builds, and the signature of %s differs:\n"+
+			"  caller: %s\n  actor:  %s",
 			f.Name, signature(t.GetContract(), t.GetFingerprint()), signature(f.describe(), f.Fingerprint))),
 		Hint: "kill the actor and create it again from the caller's build, or call it from the build that created it",
 	}

@@ -12,8 +12,11 @@ import (
 // build returns the method Enter as a build has it in which the method takes a T.
 func build[T any](fingerprint uint64) *Func {
 	f := &Func{
-		Kind: mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, Name: "example.com/shop.Book.Enter", Fingerprint: fingerprint, Params: []string{"p"},
-		signature: reflect.TypeFor[func(T)](),
+		Kind:        mobulav1.TemplateKind_TEMPLATE_KIND_METHOD,
+		Name:        "example.com/shop.Book.Enter",
+		Fingerprint: fingerprint,
+		Params:      []string{"p"},
+		signature:   reflect.TypeFor[func(T)](),
 	}
 	f.plain, f.ownContract = template{f: f}, sync.OnceValue(f.describe)
 	return f
@@ -31,7 +34,8 @@ func TestAnActorRefusesACallerOfAnotherBuildWithBothSignatures(t *testing.T) {
 		t.Errorf("a call from the same build was refused: %v", err)
 	}
 	for _, err := range []error{older.CheckStubs(newer.plain.Template()), newer.CheckStubs(older.plain.Template())} {
-		if err == nil || !strings.Contains(err.Error(), "payment{Cents int}") || !strings.Contains(err.Error(), "paymentV2{Cents int, Currency text}") {
+		if err == nil || !strings.Contains(err.Error(), "payment{Cents int}") ||
+			!strings.Contains(err.Error(), "paymentV2{Cents int, Currency text}") {
 			t.Errorf("got %v, want both signatures", err)
 		}
 	}

@@ -19,7 +19,8 @@ import (
 const (
 	// attemptPauseFirst and attemptPauseMax bound the pause between two rounds of attempts to open a session.
 	attemptPauseFirst, attemptPauseMax = 100 * time.Millisecond, 500 * time.Millisecond
-	// leaveTimeout limits the wait for calls that were begun before a move. A call whose encoding has panicked is never submitted.
+	// leaveTimeout limits the wait for calls that were begun before a move. A call whose encoding has panicked is never
+	// submitted.
 	leaveTimeout = time.Minute
 )
 
@@ -135,7 +136,8 @@ func (d *Driver) replace(ctx context.Context, old *Connection) *Connection {
 			next, err := d.attempt(ctx, at, old.Runtime.Session)
 			if err == nil {
 				d.current.Store(next.Runtime)
-				d.setState(Connected, fmt.Sprintf("job %v has started at %s", next.Runtime.Session.Job(), d.Addresses[at]))
+				d.setState(Connected, fmt.Sprintf("job %v has started at %s",
+					next.Runtime.Session.Job(), d.Addresses[at]))
 				return next
 			}
 			if !reported[at] && ctx.Err() == nil {
@@ -157,14 +159,17 @@ func (d *Driver) attempt(ctx context.Context, at int, old *session.Session) (*Co
 	if err != nil {
 		return nil, err
 	}
-	if w := next.Runtime.Session.Welcome(); !w.GetAdopts() || !bytes.Equal(w.GetClusterId(), old.Welcome().GetClusterId()) {
+	if w := next.Runtime.Session.Welcome(); !w.GetAdopts() ||
+		!bytes.Equal(w.GetClusterId(), old.Welcome().GetClusterId()) {
 		next.Close("")
-		return nil, errors.New("the node at " + d.Addresses[at] + " belongs to another cluster, or has an earlier version")
+		return nil, errors.New("the node at " + d.Addresses[at] +
+			" belongs to another cluster, or has an earlier version")
 	}
 	return next, nil
 }
 
-// retire closes a session. If the session was replaced, that happens when its node needs it no more, and otherwise when the driver is closed.
+// retire closes a session. If the session was replaced, that happens when its node needs it no more, and otherwise when
+// the driver is closed.
 func (d *Driver) retire(ctx context.Context, c *Connection, replaced bool) {
 	if rt := c.Runtime; replaced {
 		for pause, start := backoff.New(time.Millisecond, attemptPauseFirst), time.Now(); rt.submitting.Load() > 0; {
@@ -172,7 +177,8 @@ func (d *Driver) retire(ctx context.Context, c *Connection, replaced bool) {
 				break
 			}
 		}
-		_, _ = rt.Session.Query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Leave{Leave: true}}) // It fails only if one of the cases below is ready.
+		// It fails only if one of the cases below is ready.
+		_, _ = rt.Session.Query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Leave{Leave: true}})
 		select {
 		case <-c.Drain:
 		case <-rt.Session.Done():
@@ -186,7 +192,8 @@ func (d *Driver) retire(ctx context.Context, c *Connection, replaced bool) {
 	c.Close(failure)
 }
 
-// latest returns the runtime for new work. While a driver reconnects, that is the runtime of the lost session. rt may be nil.
+// latest returns the runtime for new work. While a driver reconnects, that is the runtime of the lost session. rt may
+// be nil.
 func (rt *Runtime) latest() *Runtime {
 	if rt == nil || rt.Driver == nil {
 		return rt

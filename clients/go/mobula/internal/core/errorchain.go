@@ -12,12 +12,13 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 )
 
-// An error crosses as its chain: a link for each error of its tree, an error before its causes. A link has the name under which the error is
-// registered, or what processes of one program know it by: the path of its type and, for a package-level error, its place in the program's data. So
-// errors.Is and errors.As find on the other side what they would find on this one, registered or not.
+// An error crosses as its chain: a link for each error of its tree, an error before its causes. A link has the name
+// under which the error is registered, or what processes of one program know it by: the path of its type and, for a
+// package-level error, its place in the program's data. So errors.Is and errors.As find on the other side what they
+// would find on this one, registered or not.
 
-// links appends an error and what is behind it to the chain, and reports whether it did. The first error that is a value already becomes the cause;
-// others are told by their text and their chains.
+// links appends an error and what is behind it to the chain, and reports whether it did. The first error that is a
+// value already becomes the cause; others are told by their text and their chains.
 func links(err error, v *mobulav1.ErrorValue) bool {
 	if err == nil || len(v.Chain) >= chainMax {
 		return false
@@ -123,7 +124,9 @@ func link(err error) *mobulav1.ErrorLink {
 
 // unnamed are types that no program can name, so that nobody looks for their fields.
 var unnamed = map[reflect.Type]bool{
-	reflect.TypeOf(errors.New("")): true, reflect.TypeOf(errors.Join(io.EOF)): true, reflect.TypeOf(fmt.Errorf("%w", io.EOF)): true,
+	reflect.TypeOf(errors.New("")):                     true,
+	reflect.TypeOf(errors.Join(io.EOF)):                true,
+	reflect.TypeOf(fmt.Errorf("%w", io.EOF)):           true,
 	reflect.TypeOf(fmt.Errorf("%w%w", io.EOF, io.EOF)): true,
 }
 
@@ -139,7 +142,8 @@ func typePath(t reflect.Type) string {
 	return star + t.PkgPath() + "." + t.Name()
 }
 
-// here lies in the data of the program, and so do package-level errors: each at the same distance in all processes of one program.
+// here lies in the data of the program, and so do package-level errors: each at the same distance in all processes of
+// one program.
 var here byte
 
 // dataMax is more than the data of a program can be long, and less than the heap is away.
@@ -158,7 +162,8 @@ func place(err error) int64 {
 	return d
 }
 
-// Chain makes the errors of a value's chain that this program can tell from their text: one, unless the chain is a mere list.
+// Chain makes the errors of a value's chain that this program can tell from their text: one, unless the chain is a mere
+// list.
 func Chain(v *mobulav1.ErrorValue) []error {
 	var errs []error
 	for chain := v.GetChain(); len(chain) > 0; {
@@ -170,7 +175,8 @@ func Chain(v *mobulav1.ErrorValue) []error {
 	return errs
 }
 
-// remake makes the first error of a chain with its causes, and returns what follows them first; nil for an error that says nothing but its text.
+// remake makes the first error of a chain with its causes, and returns what follows them first; nil for an error that
+// says nothing but its text.
 func remake(chain []*mobulav1.ErrorLink) (rest []*mobulav1.ErrorLink, err error) {
 	l := chain[0]
 	chain = chain[1:]
@@ -211,7 +217,8 @@ func encoded(l *mobulav1.ErrorLink, causes []error) error {
 	return e
 }
 
-// encodedTimeoutError is an encodedError that was a timeout. It is a net.Error, and errors such as net.OpError ask their cause whether it is one.
+// encodedTimeoutError is an encodedError that was a timeout. It is a net.Error, and errors such as net.OpError ask
+// their cause whether it is one.
 type encodedTimeoutError struct{ *encodedError }
 
 // Timeout implements net.Error.
@@ -220,7 +227,8 @@ func (encodedTimeoutError) Timeout() bool { return true }
 // Temporary implements net.Error.
 func (encodedTimeoutError) Temporary() bool { return true }
 
-// encodedError is an error from another process whose type this program may know. errors.Is and errors.As decode it through its methods.
+// encodedError is an error from another process whose type this program may know. errors.Is and errors.As decode it
+// through its methods.
 type encodedError struct {
 	link   *mobulav1.ErrorLink
 	causes []error
@@ -232,7 +240,8 @@ func (r *encodedError) Error() string { return r.link.GetMessage() }
 // Unwrap returns the causes.
 func (r *encodedError) Unwrap() []error { return r.causes }
 
-// Is reports whether target is the package-level error that this one was, an equal value, or a sentinel that this one's own method Is accepted.
+// Is reports whether target is the package-level error that this one was, an equal value, or a sentinel that this one's
+// own method Is accepted.
 func (r *encodedError) Is(target error) bool {
 	if name, isType := registered(target); !isType && slices.Contains(r.link.GetMatches(), name) {
 		return true

@@ -65,25 +65,38 @@ func TestErrorsAreFoundAsInOneProcess(t *testing.T) {
 		is   []error
 		isnt []error
 	}{
-		"a missing file":              {missing, []error{fs.ErrNotExist, syscall.ENOENT}, []error{fs.ErrExist, syscall.EPERM}},
-		"a number that is none":       {number, []error{strconv.ErrSyntax}, []error{strconv.ErrRange}},
-		"the end of a file":           {io.EOF, []error{io.EOF}, []error{io.ErrUnexpectedEOF}},
-		"a sentinel of any package":   {sql.ErrNoRows, []error{sql.ErrNoRows}, []error{sql.ErrTxDone, errors.New(sql.ErrNoRows.Error())}},
-		"a sentinel of the program":   {errPlain, []error{errPlain}, []error{errors.New("plain"), io.EOF}},
-		"a sentinel that wraps":       {errWrapped, []error{errWrapped, errPlain}, []error{io.EOF}},
-		"a sentinel of a type":        {errTyped, []error{errTyped, io.EOF}, []error{&quotaError{user: "me", cause: io.EOF}}},
-		"a value":                     {codeError{7}, []error{codeError{7}}, []error{codeError{8}}},
-		"the end of a context":        {context.DeadlineExceeded, []error{context.DeadlineExceeded}, []error{context.Canceled}},
+		"a missing file": {
+			missing, []error{fs.ErrNotExist, syscall.ENOENT}, []error{fs.ErrExist, syscall.EPERM},
+		},
+		"a number that is none": {number, []error{strconv.ErrSyntax}, []error{strconv.ErrRange}},
+		"the end of a file":     {io.EOF, []error{io.EOF}, []error{io.ErrUnexpectedEOF}},
+		"a sentinel of any package": {
+			sql.ErrNoRows, []error{sql.ErrNoRows}, []error{sql.ErrTxDone, errors.New(sql.ErrNoRows.Error())},
+		},
+		"a sentinel of the program": {errPlain, []error{errPlain}, []error{errors.New("plain"), io.EOF}},
+		"a sentinel that wraps":     {errWrapped, []error{errWrapped, errPlain}, []error{io.EOF}},
+		"a sentinel of a type": {
+			errTyped, []error{errTyped, io.EOF}, []error{&quotaError{user: "me", cause: io.EOF}},
+		},
+		"a value": {codeError{7}, []error{codeError{7}}, []error{codeError{8}}},
+		"the end of a context": {
+			context.DeadlineExceeded, []error{context.DeadlineExceeded}, []error{context.Canceled},
+		},
 		"an unexported cause":         {&quotaError{1, 2, "me", time.Time{}, errPlain}, []error{errPlain}, nil},
 		"a cause that cannot be sent": {errors.Join(&channelError{}, io.EOF), []error{io.EOF}, nil},
-		"several":                     {&bothError{[]error{missing, fmt.Errorf("b: %w", errPlain)}}, []error{fs.ErrNotExist, errPlain}, []error{io.EOF}},
-		"a command's exit":            {exit, nil, []error{io.EOF}},
-		"invalid JSON":                {invalid, nil, []error{io.EOF}},
+		"several": {
+			&bothError{[]error{missing, fmt.Errorf("b: %w", errPlain)}},
+			[]error{fs.ErrNotExist, errPlain}, []error{io.EOF},
+		},
+		"a command's exit": {exit, nil, []error{io.EOF}},
+		"invalid JSON":     {invalid, nil, []error{io.EOF}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for how, err := range map[string]error{
-				"bare": test.err, "wrapped": fmt.Errorf("a: %w", fmt.Errorf("b: %w", test.err)), "joined": errors.Join(errClosed, test.err, codeError{1}),
+				"bare":    test.err,
+				"wrapped": fmt.Errorf("a: %w", fmt.Errorf("b: %w", test.err)),
+				"joined":  errors.Join(errClosed, test.err, codeError{1}),
 			} {
 				got := sent(t, sent(t, err)) // through two hops
 				if !strings.Contains(got.Error(), test.err.Error()) {
@@ -102,16 +115,20 @@ func TestErrorsAreFoundAsInOneProcess(t *testing.T) {
 			}
 		})
 	}
-	if e, ok := errors.AsType[*fs.PathError](sent(t, fmt.Errorf("x: %w", missing))); !ok || e.Error() != missing.Error() || e.Err != error(syscall.ENOENT) { //nolint:errorlint // the very field
+	//nolint:errorlint // the very field
+	if e, ok := errors.AsType[*fs.PathError](sent(t, fmt.Errorf("x: %w", missing))); !ok ||
+		e.Error() != missing.Error() || e.Err != error(syscall.ENOENT) {
 		t.Errorf("the path error came as %#v", e)
 	}
-	if e, ok := errors.AsType[*strconv.NumError](sent(t, number)); !ok || e.Num != "x" || e.Err != strconv.ErrSyntax { //nolint:errorlint // the very field
+	//nolint:errorlint // the very field
+	if e, ok := errors.AsType[*strconv.NumError](sent(t, number)); !ok || e.Num != "x" || e.Err != strconv.ErrSyntax {
 		t.Errorf("the number error came as %#v", e)
 	}
 	if e, ok := errors.AsType[*exec.ExitError](sent(t, exit)); !ok || e.ExitCode() != 3 || string(e.Stderr) != "why\n" {
 		t.Errorf("the exit error came as %#v", e)
 	}
-	if e, ok := errors.AsType[*json.SyntaxError](sent(t, invalid)); !ok || e.Offset != 6 || e.Error() != invalid.Error() {
+	if e, ok := errors.AsType[*json.SyntaxError](sent(t, invalid)); !ok || e.Offset != 6 ||
+		e.Error() != invalid.Error() {
 		t.Errorf("the syntax error came as %#v", e)
 	}
 	if _, ok := errors.AsType[*channelError](sent(t, &channelError{make(chan int)})); ok {
@@ -127,7 +144,8 @@ func TestAnUnregisteredErrorComesWhole(t *testing.T) {
 	if !ok {
 		t.Fatal("errors.As does not find it")
 	}
-	if got.Have != 1 || got.Want != 2 || got.user != "me" || !got.since.Equal(since) || got.Error() != err.Error() || !errors.Is(got.cause, syscall.ENOSPC) {
+	if got.Have != 1 || got.Want != 2 || got.user != "me" || !got.since.Equal(since) || got.Error() != err.Error() ||
+		!errors.Is(got.cause, syscall.ENOSPC) {
 		t.Errorf("it came as %#v", got)
 	}
 }
@@ -136,7 +154,8 @@ func TestErrorsOfSeveralTasksAreAllFound(t *testing.T) {
 	t.Parallel()
 	a, b := sent(t, fmt.Errorf("a: %w", fs.ErrExist)), sent(t, fmt.Errorf("b: %w", sent(t, codeError{4})))
 	got := sent(t, errors.Join(a, b, io.EOF))
-	if e, ok := errors.AsType[codeError](got); !ok || e.Code != 4 || !errors.Is(got, fs.ErrExist) || !errors.Is(got, io.EOF) {
+	if e, ok := errors.AsType[codeError](got); !ok || e.Code != 4 || !errors.Is(got, fs.ErrExist) ||
+		!errors.Is(got, io.EOF) {
 		t.Errorf("not all errors are found in %v", got.Value)
 	}
 }

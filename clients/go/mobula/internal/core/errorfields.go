@@ -14,8 +14,9 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 )
 
-// Most fields of errors are unexported, and an error without them would give wrong answers or panic. An error is therefore sent through its wire type: a
-// type with the same memory layout, no methods and only exported fields. Both ends are the same program, or have registered the type.
+// Most fields of errors are unexported, and an error without them would give wrong answers or panic. An error is
+// therefore sent through its wire type: a type with the same memory layout, no methods and only exported fields. Both
+// ends are the same program, or have registered the type.
 
 var errNoWireType = errors.New("the type has parts that cannot be sent")
 
@@ -48,8 +49,8 @@ func decodePayload(payload *mobulav1.Value, into any) bool {
 	return codec.DecodeInto(&d, into) == nil
 }
 
-// decodeFields builds an error of type t. The error is nil if its fields were not sent or do not fit the type. Fields that held one of the causes hold it
-// again, and whole reports whether that is true for all causes.
+// decodeFields builds an error of type t. The error is nil if its fields were not sent or do not fit the type. Fields
+// that held one of the causes hold it again, and whole reports whether that is true for all causes.
 func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whole bool, made error) {
 	if payload == nil {
 		return false, nil
@@ -81,7 +82,8 @@ func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whol
 	return whole && made != nil, made
 }
 
-// restore puts each cause into the field for which only its text was sent, and reports whether every cause has found its field.
+// restore puts each cause into the field for which only its text was sent, and reports whether every cause has found
+// its field.
 func restore(v reflect.Value, causes []error) bool {
 	if v.Kind() != reflect.Struct {
 		return len(causes) == 0
@@ -131,7 +133,8 @@ func wireTypeOf(t reflect.Type) (wireType reflect.Type, ok bool) {
 // wireTypes builds wire types. It tracks the types in progress, because a type that contains itself has no wire type.
 type wireTypes struct{ within []reflect.Type }
 
-// of returns the wire type of t. The outermost type loses its methods, because the codec would otherwise write its text.
+// of returns the wire type of t. The outermost type loses its methods, because the codec would otherwise write its
+// text.
 func (w *wireTypes) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 	if !outermost && ownForm(t) {
 		return t, true
@@ -202,17 +205,28 @@ func ownForm(t reflect.Type) bool {
 	}
 	p := reflect.PointerTo(t)
 	return t.Kind() != reflect.Pointer && t.Kind() != reflect.Interface &&
-		(p.Implements(reflect.TypeFor[encoding.TextMarshaler]()) && p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) ||
-			p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) && p.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()))
+		(p.Implements(reflect.TypeFor[encoding.TextMarshaler]()) &&
+			p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) ||
+			p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) &&
+				p.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()))
 }
 
 // plain maps each kind that needs no wire type to its type without methods.
 var plain = map[reflect.Kind]reflect.Type{
-	reflect.Bool: reflect.TypeFor[bool](), reflect.String: reflect.TypeFor[string](),
-	reflect.Int: reflect.TypeFor[int](), reflect.Int8: reflect.TypeFor[int8](), reflect.Int16: reflect.TypeFor[int16](),
-	reflect.Int32: reflect.TypeFor[int32](), reflect.Int64: reflect.TypeFor[int64](),
-	reflect.Uint: reflect.TypeFor[uint](), reflect.Uint8: reflect.TypeFor[uint8](), reflect.Uint16: reflect.TypeFor[uint16](),
-	reflect.Uint32: reflect.TypeFor[uint32](), reflect.Uint64: reflect.TypeFor[uint64](),
-	reflect.Float32: reflect.TypeFor[float32](), reflect.Float64: reflect.TypeFor[float64](),
-	reflect.Complex64: reflect.TypeFor[complex64](), reflect.Complex128: reflect.TypeFor[complex128](),
+	reflect.Bool:       reflect.TypeFor[bool](),
+	reflect.String:     reflect.TypeFor[string](),
+	reflect.Int:        reflect.TypeFor[int](),
+	reflect.Int8:       reflect.TypeFor[int8](),
+	reflect.Int16:      reflect.TypeFor[int16](),
+	reflect.Int32:      reflect.TypeFor[int32](),
+	reflect.Int64:      reflect.TypeFor[int64](),
+	reflect.Uint:       reflect.TypeFor[uint](),
+	reflect.Uint8:      reflect.TypeFor[uint8](),
+	reflect.Uint16:     reflect.TypeFor[uint16](),
+	reflect.Uint32:     reflect.TypeFor[uint32](),
+	reflect.Uint64:     reflect.TypeFor[uint64](),
+	reflect.Float32:    reflect.TypeFor[float32](),
+	reflect.Float64:    reflect.TypeFor[float64](),
+	reflect.Complex64:  reflect.TypeFor[complex64](),
+	reflect.Complex128: reflect.TypeFor[complex128](),
 }

@@ -9,10 +9,12 @@ import (
 	"strconv"
 )
 
-// Errors of the standard library have fields that the codec cannot send, such as the net.Addr of a net.OpError and the reflect.Type of a
-// json.UnmarshalTypeError. Each such field is sent as a part: a list of byte strings from which an equivalent value is built.
+// Errors of the standard library have fields that the codec cannot send, such as the net.Addr of a net.OpError and the
+// reflect.Type of a json.UnmarshalTypeError. Each such field is sent as a part: a list of byte strings from which an
+// equivalent value is built.
 
-// partCodec converts the values of one type, except its zero value. decode gets at least one string, and returns nil if they are malformed.
+// partCodec converts the values of one type, except its zero value. decode gets at least one string, and returns nil if
+// they are malformed.
 type partCodec struct {
 	encode func(v any) [][]byte
 	decode func(part [][]byte) any
@@ -45,7 +47,9 @@ const partTag = `mobula:"-" part:""`
 
 // withParts returns a new value that has the fields of an error, and then its parts.
 func withParts(wireType reflect.Type) reflect.Value {
-	return reflect.New(reflect.StructOf([]reflect.StructField{{Name: "Fields", Type: wireType}, {Name: "Parts", Type: reflect.TypeFor[[][][]byte]()}})).Elem()
+	return reflect.New(reflect.StructOf([]reflect.StructField{
+		{Name: "Fields", Type: wireType}, {Name: "Parts", Type: reflect.TypeFor[[][][]byte]()},
+	})).Elem()
 }
 
 // addParts returns what is sent for a value of a wire type.
@@ -113,8 +117,8 @@ func decodeAddr(part [][]byte) any {
 	}
 }
 
-// otherType stands for a type that is not predeclared, because reflect cannot find a type by its name. It keeps the names and the kind. Its
-// other methods are those of struct{}.
+// otherType stands for a type that is not predeclared, because reflect cannot find a type by its name. It keeps the
+// names and the kind. Its other methods are those of struct{}.
 type otherType struct {
 	reflect.Type
 	text, name, path string
@@ -133,8 +137,8 @@ func (t otherType) PkgPath() string { return t.path }
 // Kind implements reflect.Type.
 func (t otherType) Kind() reflect.Kind { return t.kind }
 
-// Method implements reflect.Type. Like the next two, it must not be promoted: the linker keeps all exported methods of a program that calls
-// the method of reflect.
+// Method implements reflect.Type. Like the next two, it must not be promoted: the linker keeps all exported methods of
+// a program that calls the method of reflect.
 func (otherType) Method(int) reflect.Method { return reflect.Method{} }
 
 // MethodByName implements reflect.Type.

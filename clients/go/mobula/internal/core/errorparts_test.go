@@ -52,10 +52,12 @@ func TestErrorsOfParsersKeepTheirTypes(t *testing.T) {
 		Count int
 		Since time.Duration
 	}
-	if e := arrives[*json.UnmarshalTypeError](t, json.Unmarshal([]byte(`{"Count":"x"}`), &v)); e.Field != "Count" || e.Type != reflect.TypeFor[int]() {
+	if e := arrives[*json.UnmarshalTypeError](t, json.Unmarshal([]byte(`{"Count":"x"}`), &v)); e.Field != "Count" ||
+		e.Type != reflect.TypeFor[int]() {
 		t.Errorf("it came as %#v", e)
 	}
-	if e := arrives[*json.UnmarshalTypeError](t, json.Unmarshal([]byte(`{"Since":"x"}`), &v)); e.Type.Name() != "Duration" || e.Type.Kind() != reflect.Int64 {
+	if e := arrives[*json.UnmarshalTypeError](t,
+		json.Unmarshal([]byte(`{"Since":"x"}`), &v)); e.Type.Name() != "Duration" || e.Type.Kind() != reflect.Int64 {
 		t.Errorf("it came as %#v", e)
 	}
 	_ = arrives[*json.InvalidUnmarshalError](t, &json.InvalidUnmarshalError{Type: reflect.TypeFor[*int]()})
@@ -74,7 +76,8 @@ func TestNetworkErrorsKeepTheirTypes(t *testing.T) {
 	t.Parallel()
 	peer := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5432}
 	refused := arrives[*net.OpError](t, &net.OpError{Op: "dial", Net: "tcp", Addr: peer, Err: syscall.ECONNREFUSED})
-	if a, ok := refused.Addr.(*net.TCPAddr); !ok || a.Port != peer.Port || refused.Source != nil || refused.Timeout() || !errors.Is(refused, syscall.ECONNREFUSED) {
+	if a, ok := refused.Addr.(*net.TCPAddr); !ok || a.Port != peer.Port || refused.Source != nil ||
+		refused.Timeout() || !errors.Is(refused, syscall.ECONNREFUSED) {
 		t.Errorf("it came as %#v", refused)
 	}
 
@@ -83,14 +86,23 @@ func TestNetworkErrorsKeepTheirTypes(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	address := server.Listener.Addr().String()
-	untrusted := errorOf((&tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}}).DialContext(t.Context(), "tcp", address))
+	untrusted := errorOf(
+		(&tls.Dialer{
+			Config: &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12},
+		}).DialContext(t.Context(), "tcp", address),
+	)
 	_ = arrives[*tls.CertificateVerificationError](t, untrusted)
 	if e := arrives[x509.UnknownAuthorityError](t, untrusted); !e.Cert.Equal(server.Certificate()) {
 		t.Error("the certificate has changed")
 	}
 
-	late := &url.Error{Op: "Get", URL: server.URL, Err: errorOf((&net.Dialer{Deadline: time.Unix(1, 0)}).DialContext(t.Context(), "tcp", address))}
-	if e := arrives[net.Error](t, late); !e.Timeout() || !errors.Is(late, context.DeadlineExceeded) || !errors.Is(e, context.DeadlineExceeded) {
+	late := &url.Error{
+		Op:  "Get",
+		URL: server.URL,
+		Err: errorOf((&net.Dialer{Deadline: time.Unix(1, 0)}).DialContext(t.Context(), "tcp", address)),
+	}
+	if e := arrives[net.Error](t, late); !e.Timeout() || !errors.Is(late, context.DeadlineExceeded) ||
+		!errors.Is(e, context.DeadlineExceeded) {
 		t.Errorf("it came as %#v", e)
 	}
 }
@@ -110,7 +122,8 @@ func TestAStatusKeepsItsCodeAndDetails(t *testing.T) {
 	for _, err := range []error{want.Err(), fmt.Errorf("look up: %w", want.Err()), &apiError{want}} {
 		got := sent(t, sent(t, err))
 		s, ok := status.FromError(got)
-		if !ok || s.Code() != want.Code() || len(s.Details()) != 1 || !proto.Equal(s.Proto().GetDetails()[0], want.Proto().GetDetails()[0]) ||
+		if !ok || s.Code() != want.Code() || len(s.Details()) != 1 ||
+			!proto.Equal(s.Proto().GetDetails()[0], want.Proto().GetDetails()[0]) ||
 			!errors.Is(got, want.Err()) {
 			t.Errorf("%v came as %v", err, s)
 		}

@@ -83,7 +83,9 @@ func clip(s string, most int) string {
 // ToValue makes an ErrorValue of what a user's function returned.
 func ToValue(err error) *mobulav1.ErrorValue {
 	v := &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: Clip(err.Error()), Execution: mobulav1.Execution_EXECUTION_FAILED,
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
+		Message:   Clip(err.Error()),
+		Execution: mobulav1.Execution_EXECUTION_FAILED,
 	}
 	AddCauses(v, err)
 	return v

@@ -68,7 +68,8 @@ func TestErrorsOfUsersCrossAsThemselves(t *testing.T) {
 			if got.Error() != err.Error() {
 				t.Errorf("the text is %q, want %q", got, err)
 			}
-			if got.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED || got.Value.GetExecution() != mobulav1.Execution_EXECUTION_FAILED {
+			if got.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED ||
+				got.Value.GetExecution() != mobulav1.Execution_EXECUTION_FAILED {
 				t.Errorf("kind %v, %v", got.Value.GetKind(), got.Value.GetExecution())
 			}
 		})
@@ -104,10 +105,12 @@ func TestErrorsThatCannotBeComparedCross(t *testing.T) {
 func TestErrorOfAnotherTaskIsTheCause(t *testing.T) {
 	t.Parallel()
 	inner := sent(t, fmt.Errorf("inner: %w", &shortError{3, 4}))
-	inner.Value.Function, inner.Value.Stack, inner.Value.Attempt, inner.Value.CallSite = "m.Inner", "goroutine 7", 2, "main.go:5"
+	inner.Value.Function, inner.Value.Stack, inner.Value.Attempt, inner.Value.CallSite = "m.Inner",
+		"goroutine 7", 2, "main.go:5"
 	got := sent(t, fmt.Errorf("outer: %w", inner))
 	cause := got.Value.GetCause()
-	if cause.GetFunction() != "m.Inner" || cause.GetStack() != "goroutine 7" || cause.GetAttempt() != 2 || cause.GetCallSite() != "main.go:5" {
+	if cause.GetFunction() != "m.Inner" || cause.GetStack() != "goroutine 7" || cause.GetAttempt() != 2 ||
+		cause.GetCallSite() != "main.go:5" {
 		t.Errorf("the cause is %v", cause)
 	}
 	if e, ok := errors.AsType[*shortError](got); !ok || e.Want != 4 {
@@ -180,7 +183,8 @@ func TestAnErrorOfAProgramThatKnowsMoreIsItsText(t *testing.T) {
 
 func TestANameOfAnErrorIsGivenOnce(t *testing.T) {
 	t.Parallel()
-	if RegisterSentinel("coretest.ErrClosed", io.EOF) == nil || RegisterErrorType[anyError]("coretest.ErrClosed") == nil {
+	if RegisterSentinel("coretest.ErrClosed", io.EOF) == nil ||
+		RegisterErrorType[anyError]("coretest.ErrClosed") == nil {
 		t.Error("a name was given twice")
 	}
 	if RegisterSentinel("coretest.Many2", listError{}) == nil {

@@ -47,6 +47,7 @@ func remakeStatus(l *mobulav1.ErrorLink) error {
 		return nil
 	}
 	p := status.New(codes.Code(sent.Code), l.GetMessage()).Proto()
-	_ = proto.UnmarshalOptions{Merge: true}.Unmarshal(sent.Proto, p) // Without the details, the code and the text remain.
+	// Without the details, the code and the text remain.
+	_ = proto.UnmarshalOptions{Merge: true}.Unmarshal(sent.Proto, p)
 	return status.ErrorProto(p)
 }

@@ -18,8 +18,8 @@ import (
 	"syscall"
 )
 
-// errorTypes are the errors that have a name in every program that registers them: the users' own, and the common ones of the standard library.
-// Errors without a name are known only among processes of one program (see link).
+// errorTypes are the errors that have a name in every program that registers them: the users' own, and the common ones
+// of the standard library. Errors without a name are known only among processes of one program (see link).
 var errorTypes = standardErrors()
 
 type errorRegistry struct {
@@ -38,24 +38,53 @@ type registeredError struct {
 
 // standardErrors returns a registry of what a program expects to find without a word.
 func standardErrors() *errorRegistry {
-	r := &errorRegistry{byName: make(map[string]registeredError), byType: make(map[reflect.Type]string), sentinels: make(map[error]string)}
+	r := &errorRegistry{
+		byName:    make(map[string]registeredError),
+		byType:    make(map[reflect.Type]string),
+		sentinels: make(map[error]string),
+	}
 	for name, err := range map[string]error{
-		"context.Canceled": context.Canceled, "context.DeadlineExceeded": context.DeadlineExceeded,
-		"errors.ErrUnsupported": errors.ErrUnsupported,
-		"io.EOF":                io.EOF, "io.ErrUnexpectedEOF": io.ErrUnexpectedEOF, "io.ErrClosedPipe": io.ErrClosedPipe,
-		"io.ErrShortWrite": io.ErrShortWrite, "io.ErrShortBuffer": io.ErrShortBuffer, "io.ErrNoProgress": io.ErrNoProgress,
-		"fs.ErrNotExist": fs.ErrNotExist, "fs.ErrExist": fs.ErrExist, "fs.ErrPermission": fs.ErrPermission, "fs.ErrInvalid": fs.ErrInvalid,
-		"fs.ErrClosed": fs.ErrClosed, "os.ErrDeadlineExceeded": os.ErrDeadlineExceeded, "os.ErrProcessDone": os.ErrProcessDone,
-		"net.ErrClosed": net.ErrClosed, "strconv.ErrRange": strconv.ErrRange, "strconv.ErrSyntax": strconv.ErrSyntax,
+		"context.Canceled": context.Canceled,
+
+		"context.DeadlineExceeded": context.DeadlineExceeded,
+		"errors.ErrUnsupported":    errors.ErrUnsupported,
+		"io.EOF":                   io.EOF,
+
+		"io.ErrUnexpectedEOF": io.ErrUnexpectedEOF,
+
+		"io.ErrClosedPipe": io.ErrClosedPipe,
+		"io.ErrShortWrite": io.ErrShortWrite,
+
+		"io.ErrShortBuffer": io.ErrShortBuffer,
+
+		"io.ErrNoProgress": io.ErrNoProgress,
+		"fs.ErrNotExist":   fs.ErrNotExist,
+
+		"fs.ErrExist": fs.ErrExist,
+
+		"fs.ErrPermission": fs.ErrPermission,
+
+		"fs.ErrInvalid": fs.ErrInvalid,
+		"fs.ErrClosed":  fs.ErrClosed,
+
+		"os.ErrDeadlineExceeded": os.ErrDeadlineExceeded,
+
+		"os.ErrProcessDone": os.ErrProcessDone,
+		"net.ErrClosed":     net.ErrClosed,
+
+		"strconv.ErrRange": strconv.ErrRange,
+
+		"strconv.ErrSyntax": strconv.ErrSyntax,
 		"csv.ErrFieldCount": csv.ErrFieldCount, // csv.ParseError compares its cause with ==
 	} {
 		r.byName[name] = registeredError{sentinel: err, standard: true}
 		r.sentinels[err] = name
 	}
 	for _, t := range []reflect.Type{
-		reflect.TypeFor[syscall.Errno](), reflect.TypeFor[*fs.PathError](), reflect.TypeFor[*os.LinkError](), reflect.TypeFor[*os.SyscallError](),
-		reflect.TypeFor[*strconv.NumError](), reflect.TypeFor[*net.DNSError](),
-		reflect.TypeFor[*net.OpError](), reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*url.Error](), // errors.As finds these as a net.Error too
+		reflect.TypeFor[syscall.Errno](), reflect.TypeFor[*fs.PathError](), reflect.TypeFor[*os.LinkError](),
+		reflect.TypeFor[*os.SyscallError](), reflect.TypeFor[*strconv.NumError](), reflect.TypeFor[*net.DNSError](),
+		// errors.As finds these as a net.Error too
+		reflect.TypeFor[*net.OpError](), reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*url.Error](),
 	} {
 		name := t.String() // "*fs.PathError"
 		r.byName[name] = registeredError{typ: t, standard: true}
@@ -64,7 +93,8 @@ func standardErrors() *errorRegistry {
 	return r
 }
 
-// RegisterErrorType lets errors of type T cross to programs that register the same name, and lets retry options name them.
+// RegisterErrorType lets errors of type T cross to programs that register the same name, and lets retry options name
+// them.
 func RegisterErrorType[T error](name string) error {
 	t := reflect.TypeFor[T]()
 	if t.Kind() == reflect.Interface {

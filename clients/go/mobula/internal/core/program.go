@@ -6,7 +6,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// programFuncs are the functions of other Go programs that this process has named. Each is made once, since a session knows a template by its Func.
+// programFuncs are the functions of other Go programs that this process has named. Each is made once, since a session
+// knows a template by its Func.
 var programFuncs = struct {
 	mu     sync.Mutex // guards the field below
 	byName map[[2]string]*Func
@@ -20,7 +21,13 @@ func OfProgram(program, name string) *Func {
 	if f := programFuncs.byName[key]; f != nil {
 		return f
 	}
-	f := &Func{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: name, Returns: 1, Program: program, options: new(mobulav1.Options)}
+	f := &Func{
+		Kind:    mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION,
+		Name:    name,
+		Returns: 1,
+		Program: program,
+		options: new(mobulav1.Options),
+	}
 	f.plain = template{f: f, options: f.options, key: f}
 	programFuncs.byName[key] = f
 	return f

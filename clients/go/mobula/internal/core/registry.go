@@ -1,5 +1,5 @@
-// Package core holds what the public Go API, the generated stubs and the worker share: the registry of remote functions, calls under construction, the task
-// that a context belongs to, and errors as values.
+// Package core holds what the public Go API, the generated stubs and the worker share: the registry of remote
+// functions, calls under construction, the task that a context belongs to, and errors as values.
 package core
 
 import (
@@ -41,17 +41,21 @@ type Func struct {
 	Returns     int
 	Stream      bool   // its only result is a stream of values
 	Class       *Class // the class of a constructor or a method
-	// Language is the language of the function; unset means Go. A cross-language function is not registered (see Python), and its results are portable.
+	// Language is the language of the function; unset means Go. A cross-language function is not registered (see
+	// Python), and its results are portable.
 	Language mobulav1.Language
-	// Program is the absolute path of the program that serves a Go function of another program. It is empty for all other functions.
+	// Program is the absolute path of the program that serves a Go function of another program. It is empty for all
+	// other functions.
 	Program string
-	// Believed is the contract that the stubs of a cross-language function expect. If it is empty, calls are not checked.
+	// Believed is the contract that the stubs of a cross-language function expect. If it is empty, calls are not
+	// checked.
 	Believed    string
 	Function    FunctionHandler
 	Constructor ConstructorHandler
 	Method      MethodHandler
 
-	signature reflect.Type // a function type with the parameters and results that are sent; nil if the generated code predates this field
+	// A function type with the parameters and results that are sent; nil if the generated code predates this field.
+	signature reflect.Type
 	options   *mobulav1.Options
 	plain     template // the template of a call without options
 	err       error    // why it cannot be called
@@ -74,7 +78,8 @@ var registry struct {
 	setup   WorkerSetup       // nil if the program has no set-up function
 }
 
-// Register adds a function to the registry. A package variable cannot return an error, so the function's calls and Problems report any mistake.
+// Register adds a function to the registry. A package variable cannot return an error, so the function's calls and
+// Problems report any mistake.
 func Register(f *Func, options []Option, types []reflect.Type) *Func {
 	f.options = &mobulav1.Options{Streaming: f.Stream}
 	for _, o := range options {
@@ -108,7 +113,8 @@ func Register(f *Func, options []Option, types []reflect.Type) *Func {
 	return f
 }
 
-// CrossLanguage completes a function that another language serves. It is not registered, because this process does not serve it.
+// CrossLanguage completes a function that another language serves. It is not registered, because this process does not
+// serve it.
 func CrossLanguage(f *Func, options []Option) *Func {
 	f.options = &mobulav1.Options{Streaming: f.Stream}
 	for _, o := range options {
@@ -215,8 +221,15 @@ func (t *template) Template() *mobulav1.Template {
 		believed = t.f.ownContract()
 	}
 	return &mobulav1.Template{
-		Class: class, Kind: t.f.Kind, Name: t.f.Name, Language: language, Fingerprint: t.f.Fingerprint,
-		NumReturns: uint32(t.f.Returns), Options: t.options, Portable: language != mobulav1.Language_LANGUAGE_GO || t.f.Program != "", Executable: t.f.Program,
-		Contract: believed,
+		Class:       class,
+		Kind:        t.f.Kind,
+		Name:        t.f.Name,
+		Language:    language,
+		Fingerprint: t.f.Fingerprint,
+		NumReturns:  uint32(t.f.Returns),
+		Options:     t.options,
+		Portable:    language != mobulav1.Language_LANGUAGE_GO || t.f.Program != "",
+		Executable:  t.f.Program,
+		Contract:    believed,
 	}
 }

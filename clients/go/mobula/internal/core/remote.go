@@ -10,11 +10,14 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// store puts a large value into the object store. A remote driver uploads the value, and any other process writes it to shared memory.
+// store puts a large value into the object store. A remote driver uploads the value, and any other process writes it to
+// shared memory.
 func (rt *Runtime) store(ctx context.Context, e codec.Encoded) (*mobulav1.Block, error) {
 	remote := rt.Session.Remote()
 	if remote == nil {
-		return rt.Session.Store(ctx, codec.StoredSize(e), func(dst []byte) error { return codec.WriteStoredWith(dst, e, copyInto) }, Blocker(ctx, rt))
+		return rt.Session.Store(ctx, codec.StoredSize(e), func(dst []byte) error {
+			return codec.WriteStoredWith(dst, e, copyInto)
+		}, Blocker(ctx, rt))
 	}
 	parts, err := codec.StoredParts(e)
 	if err != nil {
@@ -24,9 +27,12 @@ func (rt *Runtime) store(ctx context.Context, e codec.Encoded) (*mobulav1.Block,
 }
 
 // openRemote is Open for a remote driver, which downloads a stored value.
-func (rt *Runtime) openRemote(ctx context.Context, remote *session.Remote, o *session.Object, encoded []byte) (Opened, error) {
+func (rt *Runtime) openRemote(
+	ctx context.Context, remote *session.Remote, o *session.Object, encoded []byte,
+) (Opened, error) {
 	var m mobulav1.Value
-	if m.UnmarshalVTUnsafe(encoded) != nil || m.GetBlock() == nil || m.GetFormat() != mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK {
+	if m.UnmarshalVTUnsafe(encoded) != nil || m.GetBlock() == nil ||
+		m.GetFormat() != mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK {
 		return rt.Open(encoded)
 	}
 	stored, err := remote.Download(ctx, m.GetBlock())

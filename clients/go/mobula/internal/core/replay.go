@@ -9,7 +9,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Arrived returns the encoded values of the arguments, which the function cannot have changed. They are valid until in is closed.
+// Arrived returns the encoded values of the arguments, which the function cannot have changed. They are valid until in
+// is closed.
 func Arrived(in *Args) []codec.Encoded {
 	values := make([]codec.Encoded, len(in.opened))
 	for i := range in.opened {
@@ -18,7 +19,8 @@ func Arrived(in *Args) []codec.Encoded {
 	return values
 }
 
-// Replay calls the function of a saved task, and returns its results or the items of its stream. If ran is true, err comes from the function.
+// Replay calls the function of a saved task, and returns its results or the items of its stream. If ran is true, err
+// comes from the function.
 func Replay(ctx context.Context, t *taskfile.Task) (results []any, ran bool, err error) {
 	if t.Language != "Go" {
 		return nil, false, fmt.Errorf("%s is a %s function: replay it in a %[2]s program", t.Function, t.Language)
@@ -28,8 +30,9 @@ func Replay(ctx context.Context, t *taskfile.Task) (results []any, ran bool, err
 		return nil, false, Unknown(t.Function)
 	}
 	if now := taskfile.Signature(f.Fingerprint); now != t.Signature {
-		return nil, false, fmt.Errorf("the signature of %s has changed since the task was saved (fingerprint %s, now %s): "+
-			"replay it with the earlier parameters and results", f.Name, t.Signature, now)
+		return nil,
+			false, fmt.Errorf("the signature of %s has changed since the task was saved (fingerprint %s, now %s): "+
+				"replay it with the earlier parameters and results", f.Name, t.Signature, now)
 	}
 	in := &Args{fn: f, opened: []Opened{{Encoded: t.Values[0]}}}
 	for i, position := range t.Positions {
@@ -48,7 +51,8 @@ func Replay(ctx context.Context, t *taskfile.Task) (results []any, ran bool, err
 	return results, in.Complete(), err
 }
 
-// keep appends a result or an item of a replayed task. Inlining would copy it into each instance of its generic callers.
+// keep appends a result or an item of a replayed task. Inlining would copy it into each instance of its generic
+// callers.
 //
 //go:noinline
 func keep(out *Results, v any) { *out.replayed = append(*out.replayed, v) }

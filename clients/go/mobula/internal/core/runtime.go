@@ -26,7 +26,8 @@ type Runtime struct {
 	Metrics *usermetrics.Report
 	// Worker is notified of gets that block; nil in a driver.
 	Worker Worker
-	// CatchUp waits until the worker output received so far is written, or until a timeout. It is nil in a worker, and if worker output is not printed.
+	// CatchUp waits until the worker output received so far is written, or until a timeout. It is nil in a worker, and
+	// if worker output is not printed.
 	CatchUp func()
 	// AnyRef builds the public type of a ref or a handle that is decoded into an empty interface.
 	AnyRef func(codec.RefSource, codec.Ref) (any, error)
@@ -69,12 +70,13 @@ func Leave(rt *Runtime) {
 	choose()
 }
 
-// choose sets the default to the first runtime whose session is still open. If there is none it takes a closed one, so that calls report why it closed. It
-// needs opened.mu.
+// choose sets the default to the first runtime whose session is still open. If there is none it takes a closed one, so
+// that calls report why it closed. It needs opened.mu.
 func choose() {
 	var first *Runtime
 	for _, rt := range opened.all {
-		if rt.Session.Err() == nil || rt.Driver != nil && len(rt.Driver.Addresses) > 0 && rt.Driver.State().State != Closed {
+		if rt.Session.Err() == nil ||
+			rt.Driver != nil && len(rt.Driver.Addresses) > 0 && rt.Driver.State().State != Closed {
 			current.Store(rt)
 			return
 		}
@@ -89,9 +91,12 @@ func choose() {
 func Default() *Runtime { return current.Load() }
 
 // ErrNoRuntime means that no session was opened.
-var ErrNoRuntime = errors.New("mobula is not initialised: call mobula.Init first, and pass on the context that it returns")
+var ErrNoRuntime = errors.New(
+	"mobula is not initialised: call mobula.Init first, and pass on the context that it returns",
+)
 
-// ErrReturned is the cause with which a task's context is cancelled when the task has returned. The tasks that it submitted continue.
+// ErrReturned is the cause with which a task's context is cancelled when the task has returned. The tasks that it
+// submitted continue.
 var ErrReturned = errors.New("the task has returned")
 
 type contextKey struct{}
@@ -116,7 +121,8 @@ func WithRuntime(ctx context.Context, rt *Runtime) context.Context {
 	return &scope{Context: ctx, rt: rt}
 }
 
-// WithTask returns a context that carries a running task. The context is stored in the task, so a task can have only one.
+// WithTask returns a context that carries a running task. The context is stored in the task, so a task can have only
+// one.
 func WithTask(ctx context.Context, rt *Runtime, t *Task) context.Context {
 	t.scope = scope{Context: ctx, rt: rt, task: t}
 	return &t.scope
@@ -158,8 +164,9 @@ func (t *Task) ExitActor() { t.exit.Store(true) }
 // Exits reports whether ExitActor was called.
 func (t *Task) Exits() bool { return t.exit.Load() }
 
-// child derives the id of a task that t submits. An equal call gets the same id in every attempt, so that a retried task finds the work of the first
-// attempt. The id is the hash of the parent, the function, the encoded arguments and the number of equal calls before it.
+// child derives the id of a task that t submits. An equal call gets the same id in every attempt, so that a retried
+// task finds the work of the first attempt. The id is the hash of the parent, the function, the encoded arguments and
+// the number of equal calls before it.
 func (t *Task) child(f *Func, args []byte, refs []session.RefArg) id.Task {
 	h := sha256.New()
 	var n [8]byte

@@ -18,7 +18,8 @@ import (
 const (
 	// schemaMax is the size limit of a schema together with a contract. Both must fit in one frame.
 	schemaMax = 1000 << 10
-	// connectTimeout is how long a driver waits for modules to be compared with its stubs. A module that takes longer is compared when it is called.
+	// connectTimeout is how long a driver waits for modules to be compared with its stubs. A module that takes longer
+	// is compared when it is called.
 	connectTimeout = 10 * time.Second
 )
 
@@ -35,10 +36,17 @@ func RegisterModule(language mobulav1.Language, name, believed string) *Module {
 	if language == mobulav1.Language_LANGUAGE_TYPESCRIPT {
 		m.prefix = name + "#"
 	}
-	if set, err := contract.Parse(believed); err == nil { // if the contract does not parse, no node could read it either
+	// If the contract does not parse, no node could read it either.
+	if set, err := contract.Parse(believed); err == nil {
 		m.funcs = set.Funcs
 	}
-	m.connect = CrossLanguage(&Func{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: m.prefix + contract.Connect, Language: language, Returns: 1, Believed: believed}, nil)
+	m.connect = CrossLanguage(&Func{
+		Kind:     mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION,
+		Name:     m.prefix + contract.Connect,
+		Language: language,
+		Returns:  1,
+		Believed: believed,
+	}, nil)
 	m.connect.options.NumCpus, m.connect.options.MaxRetries = new(int64), new(int32)
 	registry.mu.Lock()
 	defer registry.mu.Unlock()
@@ -68,8 +76,9 @@ func RegisterSchema(path, schema string) {
 	registry.schemas[path] = schema
 }
 
-// Connect stores a driver's schemas with its job, and compares its cross-language stubs with their modules. It fails only for stale stubs. A module that
-// cannot be loaded now is no error, because it may never be called, or only on another node.
+// Connect stores a driver's schemas with its job, and compares its cross-language stubs with their modules. It fails
+// only for stale stubs. A module that cannot be loaded now is no error, because it may never be called, or only on
+// another node.
 func (rt *Runtime) Connect(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(WithRuntime(ctx, rt), connectTimeout)
 	defer cancel()
@@ -105,7 +114,8 @@ func (rt *Runtime) PutSchemas(ctx context.Context) {
 	}
 }
 
-// Compare answers a call of contract.Connect. It returns an error if a package of this program does not satisfy the caller's contract.
+// Compare answers a call of contract.Connect. It returns an error if a package of this program does not satisfy the
+// caller's contract.
 func (rt *Runtime) Compare(ctx context.Context, path, believed string) error {
 	registry.mu.RLock()
 	schema := registry.schemas[path]
@@ -118,7 +128,11 @@ func (rt *Runtime) putSchema(ctx context.Context, schema, believed string) error
 	if schema == "" || len(schema)+len(believed) > schemaMax {
 		return nil
 	}
-	r, err := rt.Session.Query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_ServedModule{ServedModule: &mobulav1.ServedModule{Schema: schema, Contract: believed, File: os.Args[0]}}})
+	r, err := rt.Session.Query(ctx, &mobulav1.Query{
+		Kind: &mobulav1.Query_ServedModule{
+			ServedModule: &mobulav1.ServedModule{Schema: schema, Contract: believed, File: os.Args[0]},
+		},
+	})
 	if r.GetError() != nil {
 		return &Error{Value: r.GetError()}
 	}

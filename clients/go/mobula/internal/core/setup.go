@@ -2,10 +2,11 @@ package core
 
 import "context"
 
-// WorkerSetup runs the set-up functions of a program. It is an interface so that programs without such functions do not link the code.
+// WorkerSetup runs the set-up functions of a program. It is an interface so that programs without such functions do not
+// link the code.
 type WorkerSetup interface {
-	// Start runs the functions that have not succeeded yet, unless that is under way. It returns at once. When all have succeeded, it calls
-	// ready once, before the attempt is done.
+	// Start runs the functions that have not succeeded yet, unless that is under way. It returns at once. When all have
+	// succeeded, it calls ready once, before the attempt is done.
 	Start(rt *Runtime, ready func()) *SetupAttempt
 	// TearDown undoes the functions that have succeeded, and returns when ctx is done at the latest.
 	TearDown(ctx context.Context)

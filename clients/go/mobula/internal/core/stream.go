@@ -17,8 +17,8 @@ var ErrUnread = errors.New("nobody reads the stream any more")
 
 // Yielder receives the items of a stream, in order.
 type Yielder interface {
-	// Yield waits until the next item may be sent, then encodes and sends it. The wait stops when the call's context is done. Yield returns ErrUnread if
-	// the reader wants no more items.
+	// Yield waits until the next item may be sent, then encodes and sends it. The wait stops when the call's context is
+	// done. Yield returns ErrUnread if the reader wants no more items.
 	Yield(encode func() ([]byte, error)) error
 	// Pace waits until the reader has caught up as far as the call's options require.
 	Pace() error
@@ -97,7 +97,8 @@ func Streaming(f *Func) *Func {
 	return crossLanguageFunc(pythonName{language: f.Language, kind: f.Kind, name: f.Name, stream: true}, class)
 }
 
-// Take is like Get, for an object that nobody else holds. It releases the object immediately, unless the value contains refs, which depend on it.
+// Take is like Get, for an object that nobody else holds. It releases the object immediately, unless the value contains
+// refs, which depend on it.
 func Take[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error) {
 	var v T
 	bare := true
@@ -113,9 +114,11 @@ func Take[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error)
 	return v, err
 }
 
-// NextItem waits for the next item of a stream and returns it. After the last item it returns nil and the stream's error, if there is one.
+// NextItem waits for the next item of a stream and returns it. After the last item it returns nil and the stream's
+// error, if there is one.
 func NextItem(ctx context.Context, rt *Runtime, s *session.Stream) (*session.Object, error) {
-	if err := cause.Of(ctx); err != nil && !s.End().Ready() { // Next never waits, and so never sees this, while the producer is ahead.
+	// Next never waits, and so never sees this, while the producer is ahead.
+	if err := cause.Of(ctx); err != nil && !s.End().Ready() {
 		return nil, rt.waitError(ctx, s.End(), err)
 	}
 	o, err := s.Next(ctx, Blocker(ctx, rt))

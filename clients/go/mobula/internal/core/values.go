@@ -52,7 +52,8 @@ func (rt *Runtime) discard(encoded []byte) error {
 	return rt.Session.Discard(m.GetBlock())
 }
 
-// seal builds an encoded Value. A value that is too long to go inline is written to the object store. The caller owns the result.
+// seal builds an encoded Value. A value that is too long to go inline is written to the object store. The caller owns
+// the result.
 func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byte, error) {
 	m := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: e.Refs}
 	many := len(e.Refs) > wire.RefsPerFrame*id.ObjectSize
@@ -127,7 +128,8 @@ func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 	return o, nil
 }
 
-// heldRefs returns the refs of a stored value. It prefers the node's list to that of the stored layout, because the holds are on those refs.
+// heldRefs returns the refs of a stored value. It prefers the node's list to that of the stored layout, because the
+// holds are on those refs.
 func heldRefs(m *mobulav1.Value, stored []byte) []byte {
 	if string(m.GetRefs()) == wire.RefsOmitted {
 		return bytes.Clone(stored)
@@ -135,19 +137,22 @@ func heldRefs(m *mobulav1.Value, stored []byte) []byte {
 	return m.GetRefs()
 }
 
-// awaitFinalOutput waits until the output that explains why a process exited has been printed. Many programs exit as soon as they see the error.
+// awaitFinalOutput waits until the output that explains why a process exited has been printed. Many programs exit as
+// soon as they see the error.
 func (rt *Runtime) awaitFinalOutput(e *mobulav1.ErrorValue) {
 	if rt.CatchUp == nil {
 		return
 	}
 	switch e.GetKind() { //nolint:exhaustive // the others are not about processes
-	case mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_WORKER_START:
+	case mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+		mobulav1.ErrorKind_ERROR_KIND_WORKER_START:
 		rt.CatchUp()
 	}
 }
 
 // errPickled is the error of a pickled value, which only Python can read.
-var errPickled = errors.New("the value cannot be read here: it is pickled, and only Python opens pickles; in Python, create it " +
+var errPickled = errors.New("the value cannot be read here: it is pickled, and only Python opens pickles; " +
+	"in Python, create it " +
 	"with put(value, portable=True) or in a task with the option portable=True")
 
 // RefSource creates handles for the refs inside one value.
@@ -226,8 +231,8 @@ func decode[T any](e codec.Encoded, o codec.Options) (T, error) {
 	return v, nil
 }
 
-// waitError converts the error of a get whose context is done to a runtime error that says what happens to the task. errors.Is still finds the context's
-// cause.
+// waitError converts the error of a get whose context is done to a runtime error that says what happens to the task.
+// errors.Is still finds the context's cause.
 func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) error {
 	if ctx.Err() != nil {
 		rt.watch.fire(ctx)
@@ -248,7 +253,9 @@ func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) 
 
 // badValue is the error of a value that does not have the type that the caller wants.
 func badValue(err error) error {
-	return &Error{Value: &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: err.Error()}, Cause: err}
+	return &Error{
+		Value: &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: err.Error()}, Cause: err,
+	}
 }
 
 // Results collects the results of a running call, in order.

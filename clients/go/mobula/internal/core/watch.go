@@ -10,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/cause"
 )
 
-// watches carries the cancellation of contexts to the tasks that were submitted with them. There is one watch per context, not one
-// per task: contexts are few and calls are many.
+// watches carries the cancellation of contexts to the tasks that were submitted with them. There is one watch per
+// context, not one per task: contexts are few and calls are many.
 type watches struct {
 	mu  sync.Mutex // guards all
 	all map[<-chan struct{}]*watch
@@ -49,7 +49,8 @@ func (w *watches) add(ctx context.Context, o *session.Object, sequence uint64) {
 	}
 }
 
-// stopAll stops watching all contexts. A context that outlives the session would otherwise keep the whole session in memory.
+// stopAll stops watching all contexts. A context that outlives the session would otherwise keep the whole session in
+// memory.
 func (w *watches) stopAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,8 +66,8 @@ func (x *watch) drop() {
 	x.prune = max(pruneFirst, 2*len(x.tasks))
 }
 
-// fire cancels what still runs, unless the context ended because the task that it belonged to has returned. A wait that ended with the context calls it
-// too, to know what becomes of the task: whoever is first does the work.
+// fire cancels what still runs, unless the context ended because the task that it belonged to has returned. A wait that
+// ended with the context calls it too, to know what becomes of the task: whoever is first does the work.
 func (w *watches) fire(ctx context.Context) {
 	why := cause.Of(ctx)
 	w.mu.Lock()

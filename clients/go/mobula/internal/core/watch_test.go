@@ -32,7 +32,9 @@ func runtimeOn(t testing.TB, change ...func(*mobulav1.Welcome)) (*nodetest.Node,
 	return n, rt
 }
 
-var work = Register(&Func{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: "coretest.Work", Params: []string{"x"}, Returns: 1}, nil, nil)
+var work = Register(&Func{
+	Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: "coretest.Work", Params: []string{"x"}, Returns: 1,
+}, nil, nil)
 
 // begin submits a call of work with ctx and returns its result.
 func begin(ctx context.Context, t testing.TB) *session.Object {
@@ -67,7 +69,8 @@ func TestTheEndOfAContextCancelsWhatWasSubmittedWithItAndStillRuns(t *testing.T)
 	defer cancelOuter()
 	inner, cancelInner := context.WithCancel(outer)
 	defer cancelInner()
-	first, done, second := begin(inner, t), begin(inner, t), begin(context.WithValue(inner, contextKey{}, inner.Value(contextKey{})), t)
+	first, done, second := begin(inner, t), begin(inner, t),
+		begin(context.WithValue(inner, contextKey{}, inner.Value(contextKey{})), t)
 	beside := begin(outer, t)
 	n.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 2, Value: nothing(t)})
 	if _, err := done.Await(nodetest.Context(t), nil); err != nil {
@@ -208,7 +211,8 @@ func TestACallWithAContextThatHasEndedIsNotSubmitted(t *testing.T) {
 	}
 }
 
-func TestAContextDoesNotKeepAClosedRuntimeInMemory(t *testing.T) { //nolint:paralleltest // Leave sets the process's default runtime
+//nolint:paralleltest // Leave sets the process's default runtime
+func TestAContextDoesNotKeepAClosedRuntimeInMemory(t *testing.T) {
 	closed := func() weak.Pointer[Runtime] {
 		rt := new(Runtime)
 		rt.watch.add(t.Context(), new(session.Object), 1)

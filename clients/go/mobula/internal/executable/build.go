@@ -22,7 +22,8 @@ const (
 	namedFiles = "command-line-arguments"
 	// stackMax is how many callers are searched for the directory of the source.
 	stackMax = 64
-	// outputDelay is how long the output of a go command that was killed is still read. Its compilers may keep the pipe open.
+	// outputDelay is how long the output of a go command that was killed is still read. Its compilers may keep the pipe
+	// open.
 	outputDelay = time.Second
 )
 
@@ -42,16 +43,19 @@ func thisProgram() (program, error) {
 	}
 	p := program{settings: info.Settings}
 	p.path, p.isTest = strings.CutSuffix(info.Path, ".test")
-	if dir := mainDir(); dir != "" && !p.isTest { // The function main of a test is generated, and a test runs in the directory of its package.
+	// The function main of a test is generated, and a test runs in the directory of its package.
+	if dir := mainDir(); dir != "" && !p.isTest {
 		p.places = append(p.places, dir)
 	}
-	if dir, err := os.Getwd(); err == nil && p.path != namedFiles { // Without an import path, another program there would go unnoticed.
+	// Without an import path, another program there would go unnoticed.
+	if dir, err := os.Getwd(); err == nil && p.path != namedFiles {
 		p.places = append(p.places, dir)
 	}
 	return p, nil
 }
 
-// mainDir returns the directory in which package main was compiled. It returns "" if no caller is in that package, or after -trimpath.
+// mainDir returns the directory in which package main was compiled. It returns "" if no caller is in that package, or
+// after -trimpath.
 func mainDir() string {
 	pcs := make([]uintptr, stackMax)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(0, pcs)])
@@ -92,18 +96,21 @@ func (p program) findSource(ctx context.Context, system System) (string, error) 
 		pattern = "."
 	}
 	for _, place := range p.places {
-		if dir, err := p.run(ctx, place, system, []string{"list"}, "-e", "-find", "-f", "{{.Dir}}", pattern); err == nil && dir != "" {
+		if dir, err := p.run(ctx, place, system, []string{"list"}, "-e", "-find", "-f", "{{.Dir}}",
+			pattern); err == nil && dir != "" {
 			return dir, nil
 		}
 	}
 	if err := cause.Of(ctx); err != nil {
 		return "", err
 	}
-	return "", fmt.Errorf("the source of %s is neither where the program was built nor in the module of the working directory", p.path)
+	return "", fmt.Errorf(
+		"the source of %s is neither where the program was built nor in the module of the working directory", p.path,
+	)
 }
 
-// run runs a go command with the settings of the program's own build, and returns its standard output. It leaves out the settings that need cgo or
-// that belong to the driver's processor.
+// run runs a go command with the settings of the program's own build, and returns its standard output. It leaves out
+// the settings that need cgo or that belong to the driver's processor.
 func (p program) run(ctx context.Context, dir string, system System, command []string, args ...string) (string, error) {
 	var flags []string
 	env := []string{"GOOS=" + system.OS, "GOARCH=" + system.Arch, "CGO_ENABLED=0"}

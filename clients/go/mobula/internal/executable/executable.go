@@ -1,5 +1,5 @@
-// Package executable provides the executable of a remote driver's workers. Workers are the driver's own program, but the nodes may have another
-// operating system or processor than the driver's machine.
+// Package executable provides the executable of a remote driver's workers. Workers are the driver's own program, but
+// the nodes may have another operating system or processor than the driver's machine.
 package executable
 
 import (
@@ -23,7 +23,8 @@ func (s System) String() string { return s.OS + "/" + s.Arch }
 type Config struct {
 	// System is that of the nodes.
 	System System
-	// Given is the path of an executable that the user has built for the nodes. If it is empty, Provide uses or builds this program.
+	// Given is the path of an executable that the user has built for the nodes. If it is empty, Provide uses or builds
+	// this program.
 	Given string
 	// Dir is the directory into which Provide builds. The caller removes it.
 	Dir string
@@ -49,7 +50,8 @@ func Provide(ctx context.Context, c Config) (string, error) {
 // machines has the field e_machine of ELF files for each GOARCH that nodes run on.
 var machines = map[string]uint16{"amd64": 62, "arm64": 183}
 
-// check returns an error if a file is not an executable for a system. It reads the header itself, because debug/elf adds a megabyte to a program.
+// check returns an error if a file is not an executable for a system. It reads the header itself, because debug/elf
+// adds a megabyte to a program.
 func check(path string, system System) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -48,13 +48,20 @@ func TestProgramThatFitsTheNodesIsNotBuiltAgain(t *testing.T) {
 func TestGivenExecutableMustFitTheNodes(t *testing.T) {
 	t.Parallel()
 	elf := "\x7fELF" + strings.Repeat("\x00", 14)
-	dir := write(t, map[string]string{"arm64": elf + "\xb7\x00", "amd64": elf + "\x3e\x00", "macos": "\xcf\xfa\xed\xfe" + elf, "empty": ""})
+	dir := write(t, map[string]string{
+		"arm64": elf + "\xb7\x00", "amd64": elf + "\x3e\x00", "macos": "\xcf\xfa\xed\xfe" + elf, "empty": "",
+	})
 	for name, want := range map[string]string{
-		"arm64": "", "amd64": "another processor than arm64", "macos": "not an executable for Linux", "empty": "not an executable for Linux", "missing": "no such file",
+		"arm64":   "",
+		"amd64":   "another processor than arm64",
+		"macos":   "not an executable for Linux",
+		"empty":   "not an executable for Linux",
+		"missing": "no such file",
 	} {
 		given := filepath.Join(dir, name)
 		path, err := Provide(t.Context(), Config{System: System{OS: "linux", Arch: "arm64"}, Given: given})
-		if want == "" && (err != nil || path != given) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if want == "" && (err != nil || path != given) ||
+			want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %q and %v, want the error %q", name, path, err, want)
 		}
 	}
@@ -69,7 +76,10 @@ func TestProgramIsBuiltWithItsOwnSettings(t *testing.T) {
 	})
 	p := program{
 		path: "example.com/app/cmd/run", places: []string{filepath.Join(module, "deleted"), t.TempDir(), module},
-		settings: []debug.BuildSetting{{Key: "-tags", Value: "extra"}, {Key: "-ldflags", Value: "-X main.version=v7"}, {Key: "-race", Value: "true"}},
+		settings: []debug.BuildSetting{
+			{Key: "-tags", Value: "extra"}, {Key: "-ldflags", Value: "-X main.version=v7"},
+			{Key: "-race", Value: "true"},
+		},
 	}
 	var source string
 	c := Config{System: here, Dir: t.TempDir(), Building: func(dir string) { source = dir }}
@@ -77,7 +87,8 @@ func TestProgramIsBuiltWithItsOwnSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), path).CombinedOutput(); string(out) != "v7 extra" || source != filepath.Join(module, "cmd", "run") {
+	if out, err := exec.CommandContext(t.Context(), path).CombinedOutput(); string(out) != "v7 extra" ||
+		source != filepath.Join(module, "cmd", "run") {
 		t.Errorf("the program from %s prints %q (%v)", source, out, err)
 	}
 
@@ -86,7 +97,8 @@ func TestProgramIsBuiltWithItsOwnSettings(t *testing.T) {
 		t.Errorf("a build that fails returns %v, want the compiler's message", err)
 	}
 	p.path = "example.com/app/cmd/other"
-	if _, err := p.build(t.Context(), c); err == nil || !strings.Contains(err.Error(), "the source of example.com/app/cmd/other is neither") {
+	if _, err := p.build(t.Context(), c); err == nil ||
+		!strings.Contains(err.Error(), "the source of example.com/app/cmd/other is neither") {
 		t.Errorf("a build without source returns %v", err)
 	}
 }
@@ -119,7 +131,8 @@ func TestProgramFindsItsOwnSource(t *testing.T) {
 		"from a package, in another directory": {"-trimpath=false", want, t.TempDir()},
 		"without its paths, in its module":     {"-trimpath", want, filepath.Dir(want)},
 	} {
-		out, err := exec.CommandContext(t.Context(), "go", append(append([]string{"run"}, args...), t.TempDir())...).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "go",
+			append(append([]string{"run"}, args...), t.TempDir())...).CombinedOutput()
 		if err != nil || string(out) != want {
 			t.Errorf("%s: the program builds %s (%v), want %s", name, out, err, want)
 		}
@@ -128,7 +141,8 @@ func TestProgramFindsItsOwnSource(t *testing.T) {
 
 func TestBuildNeedsTheGoCommand(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	if _, err := Provide(t.Context(), Config{System: System{OS: "linux", Arch: "other"}}); err == nil || !strings.Contains(err.Error(), "not on PATH") {
+	if _, err := Provide(t.Context(), Config{System: System{OS: "linux", Arch: "other"}}); err == nil ||
+		!strings.Contains(err.Error(), "not on PATH") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package nodetest is a node that does what a test says: the other end of a client's session, on a socket pair, with every frame sent and
-// expected by hand.
+// Package nodetest is a node that does what a test says: the other end of a client's session, on a socket pair, with
+// every frame sent and expected by hand.
 package nodetest
 
 import (
@@ -30,7 +30,8 @@ const (
 	WindowCount = 131_072
 )
 
-// New returns a node that has welcomed its client already, and the client's end of the socket. The changes are made to the Welcome.
+// New returns a node that has welcomed its client already, and the client's end of the socket. The changes are made to
+// the Welcome.
 func New(tb testing.TB, change ...func(*mobulav1.Welcome)) (*Node, net.Conn) {
 	tb.Helper()
 	n, client := Silent(tb)
@@ -86,8 +87,9 @@ func (n *Node) Write(b []byte) {
 
 // background are the frames that a client sends when it likes, and that a test need not expect.
 var background = []mobulav1.FrameKind{
-	mobulav1.FrameKind_FRAME_KIND_HELLO, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, mobulav1.FrameKind_FRAME_KIND_CALL_SITE,
-	mobulav1.FrameKind_FRAME_KIND_RELEASE, mobulav1.FrameKind_FRAME_KIND_UNPIN, mobulav1.FrameKind_FRAME_KIND_CREDIT,
+	mobulav1.FrameKind_FRAME_KIND_HELLO, mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+	mobulav1.FrameKind_FRAME_KIND_CALL_SITE, mobulav1.FrameKind_FRAME_KIND_RELEASE,
+	mobulav1.FrameKind_FRAME_KIND_UNPIN, mobulav1.FrameKind_FRAME_KIND_CREDIT,
 }
 
 // Receive reads the next frame, which must be of that kind, into m.
@@ -102,8 +104,8 @@ func (n *Node) Receive(kind mobulav1.FrameKind, m interface{ UnmarshalVT([]byte)
 	}
 }
 
-// Next reads the next frame that is of one of the kinds or that a client does not send of its own accord. The payload is valid until the
-// next read.
+// Next reads the next frame that is of one of the kinds or that a client does not send of its own accord. The payload
+// is valid until the next read.
 func (n *Node) Next(kinds ...mobulav1.FrameKind) (mobulav1.FrameKind, []byte) {
 	n.tb.Helper()
 	if err := n.conn.NetConn().SetReadDeadline(time.Now().Add(frameTimeout)); err != nil {

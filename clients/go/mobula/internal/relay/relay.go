@@ -1,5 +1,6 @@
-// Package relay starts the process that connects a remote driver to its cluster. That process is "mobula relay", so a user's program links no
-// code for HTTP or WebSockets. To the driver, the relay's directory looks like that of a node; see docs/internals/protocol/remote-drivers.md.
+// Package relay starts the process that connects a remote driver to its cluster. That process is "mobula relay", so a
+// user's program links no code for HTTP or WebSockets. To the driver, the relay's directory looks like that of a node;
+// see docs/internals/protocol/remote-drivers.md.
 package relay
 
 import (
@@ -25,12 +26,14 @@ const (
 	envBinary = "MOBULA_BINARY"
 	// startTimeout bounds the wait for the relay's first line. The relay itself gives up connecting after 30 seconds.
 	startTimeout = 2 * time.Minute
-	// exitTimeout is how long Close waits. A relay whose connection is down stays longer, to deliver the driver's last frames.
+	// exitTimeout is how long Close waits. A relay whose connection is down stays longer, to deliver the driver's last
+	// frames.
 	exitTimeout = 2 * time.Second
 	// lineMax is the longest first line in bytes.
 	lineMax = 64 << 10
 
-	installHint = "run \"make build\" in a clone of Mobula's repository, and put bin/mobula on PATH or name it in " + envBinary
+	installHint = "run \"make build\" in a clone of Mobula's repository, and put bin/mobula on PATH or name it in " +
+		envBinary
 )
 
 // IsRemote reports whether an address is that of a cluster's gateway.
@@ -61,7 +64,8 @@ type Process struct {
 func Start(ctx context.Context, address string, failover bool) (*Process, error) {
 	program, err := exec.LookPath(cmp.Or(os.Getenv(envBinary), "mobula"))
 	if err != nil {
-		return nil, failure(mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, installHint, "a remote driver needs the mobula program: %v", err)
+		return nil, failure(mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, installHint,
+			"a remote driver needs the mobula program: %v", err)
 	}
 	cmd := exec.Command(program, "relay", address) //nolint:noctx // The relay outlives ctx.
 	if failover {
@@ -81,7 +85,8 @@ func Start(ctx context.Context, address string, failover bool) (*Process, error)
 	first := make(chan []byte, 1)
 	go func() { // It finishes when the relay exits.
 		defer close(p.exited)
-		line, _ := bufio.NewReader(io.LimitReader(stdout, lineMax)).ReadBytes('\n') // An incomplete line is not valid JSON.
+		// An incomplete line is not valid JSON.
+		line, _ := bufio.NewReader(io.LimitReader(stdout, lineMax)).ReadBytes('\n')
 		first <- line
 		_ = cmd.Wait() // The line or the session reports why the relay has exited.
 	}()
@@ -89,7 +94,8 @@ func Start(ctx context.Context, address string, failover bool) (*Process, error)
 	case line := <-first:
 		err = p.parse(line, program)
 	case <-time.After(startTimeout):
-		err = failure(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, installHint, "%s relay did not answer within %v", program, startTimeout)
+		err = failure(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, installHint, "%s relay did not answer within %v",
+			program, startTimeout)
 	case <-ctx.Done():
 		err = fmt.Errorf("connect to %s: %w", address, cause.Of(ctx))
 	}
@@ -116,7 +122,8 @@ func (p *Process) parse(line []byte, program string) error {
 		kind := mobulav1.ErrorKind(mobulav1.ErrorKind_value["ERROR_KIND_"+e.Kind])
 		return failure(cmp.Or(kind, mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE), e.Hint, "%s", e.Message)
 	case err != nil || report.Dir == "":
-		return failure(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, installHint, "%s started no relay: it may be an older version of the mobula program", program)
+		return failure(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, installHint,
+			"%s started no relay: it may be an older version of the mobula program", program)
 	}
 	p.Info = report.Info
 	return nil
@@ -132,5 +139,12 @@ func (p *Process) Close() {
 }
 
 func failure(kind mobulav1.ErrorKind, hint, format string, args ...any) error {
-	return &core.Error{Value: &mobulav1.ErrorValue{Kind: kind, Message: fmt.Sprintf(format, args...), Hint: hint, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}}
+	return &core.Error{
+		Value: &mobulav1.ErrorValue{
+			Kind:      kind,
+			Message:   fmt.Sprintf(format, args...),
+			Hint:      hint,
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		},
+	}
 }

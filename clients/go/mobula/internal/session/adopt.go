@@ -16,22 +16,24 @@ import (
 // errOtherDriver is the error of an object that comes from another call of Init.
 var errOtherDriver = errors.New("the ref or the actor handle belongs to another session")
 
-// adoptions lets a session use the objects of its driver's earlier sessions. docs/internals/protocol/recovery.md describes the node's side.
+// adoptions lets a session use the objects of its driver's earlier sessions. docs/internals/protocol/recovery.md
+// describes the node's side.
 type adoptions struct {
 	mu      sync.Mutex                         // guards the fields below; it may be taken while Session.mu is held
 	aliases map[id.Object]id.Object            // the actors that GetIfExists has found for this session's handles
 	handles map[weak.Pointer[Object]]*adoption // by the earlier handle
 }
 
-// adoption is the handle of an actor in a later session. It lives as long as the earlier handle, unless the node fails to find the actor.
+// adoption is the handle of an actor in a later session. It lives as long as the earlier handle, unless the node fails
+// to find the actor.
 type adoption struct {
 	handle  Object
 	hold    *Object // nil until the node has answered
 	cleanup runtime.Cleanup
 }
 
-// Adopt returns the object that stands for o in s. For a ref, it waits until the node has borrowed the object. An actor can be called at once,
-// because the node queues the calls until it has found the actor.
+// Adopt returns the object that stands for o in s. For a ref, it waits until the node has borrowed the object. An actor
+// can be called at once, because the node queues the calls until it has found the actor.
 func Adopt(ctx context.Context, s *Session, o *Object, isActor bool) (*Object, error) {
 	switch {
 	case o.s == s:

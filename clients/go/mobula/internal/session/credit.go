@@ -11,7 +11,8 @@ import (
 // ErrQueueFull means that the node gave no credit for more work before the caller's ctx was done.
 var ErrQueueFull = errors.New("the job's queue at the node is full")
 
-// credit tracks how much the session may send. The node grants running totals of bytes and of Submit and Put frames. Guarded by the session's mu.
+// credit tracks how much the session may send. The node grants running totals of bytes and of Submit and Put frames.
+// Guarded by the session's mu.
 type credit struct {
 	bytes, count         uint64 // granted in total
 	usedBytes, usedCount uint64
@@ -58,7 +59,8 @@ func unblock(b Blocker, blocked bool) {
 	}
 }
 
-// reserveLocked takes credit for one frame of the given size. It waits for credit until ctx is done, and releases mu while it waits.
+// reserveLocked takes credit for one frame of the given size. It waits for credit until ctx is done, and releases mu
+// while it waits.
 func (s *Session) reserveLocked(ctx context.Context, size uint64, b Blocker) error {
 	c := &s.credit
 	blocked := false

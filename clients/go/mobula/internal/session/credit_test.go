@@ -38,16 +38,18 @@ func (a *account) spend(kind mobulav1.FrameKind, payload []byte) *mobulav1.Credi
 	return &mobulav1.Credit{Bytes: a.grantedBytes, Count: a.grantCount, Acked: a.count}
 }
 
-// TestCreditOfABusySessionNeverDriftsAway sends many windows full of frames, some of which are refused on the way, to a node that counts.
-// A client that counts differently, by however little, ends up waiting for ever or overdraws.
+// TestCreditOfABusySessionNeverDriftsAway sends many windows full of frames, some of which are refused on the way, to a
+// node that counts. A client that counts differently, by however little, ends up waiting for ever or overdraws.
 func TestCreditOfABusySessionNeverDriftsAway(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		window, frames uint64
 		rounds, bytes  int
 	}{
-		"small frames in a small window":  {window: 4 << 10, frames: 64, rounds: 3000, bytes: 20},
-		"large frames in the real window": {window: nodetest.WindowBytes, frames: nodetest.WindowCount, rounds: 20, bytes: 900 << 10},
+		"small frames in a small window": {window: 4 << 10, frames: 64, rounds: 3000, bytes: 20},
+		"large frames in the real window": {
+			window: nodetest.WindowBytes, frames: nodetest.WindowCount, rounds: 20, bytes: 900 << 10,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -76,7 +78,12 @@ func busy(t *testing.T, s *session.Session, rounds, bytes, window int) {
 	actor := &session.Actor{Object: s.Held(s.NextID().Object(0)), Class: "A"}
 	for range rounds {
 		_, err := s.Submit(ctx, &session.Submission{
-			Template: function("f"), TaskID: s.NextID(), Args: make([]byte, bytes), Actor: actor, CallerPC: caller(), Parent: 7,
+			Template: function("f"),
+			TaskID:   s.NextID(),
+			Args:     make([]byte, bytes),
+			Actor:    actor,
+			CallerPC: caller(),
+			Parent:   7,
 		}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -126,7 +133,8 @@ func TestWithoutCreditASubmissionWaitsAndThenTheQueueIsFull(t *testing.T) {
 	}
 	n.Receive(mobulav1.FrameKind_FRAME_KIND_SUBMIT, new(mobulav1.Submit))
 	n.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{Bytes: nodetest.WindowBytes, Count: 4})
-	n.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{Bytes: 1, Count: 1}) // an old grant takes nothing away
+	// An old grant takes nothing away.
+	n.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{Bytes: 1, Count: 1})
 	all.Wait()
 	for want := uint64(2); want <= 4; want++ { // a submission that failed has no number
 		var m mobulav1.Submit

@@ -21,7 +21,8 @@ func TestWhoFindsTheConnectionEndedBeforeTheSessionDoesIsToldThatItIsLost(t *tes
 	s.conn.Fail(io.ErrClosedPipe)
 	err = s.putLocked(new(mobulav1.Put), 0)
 	s.mu.Unlock()
-	if lost, ok := errors.AsType[*LostError](err); !ok || lost.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_NODE_LOST {
+	if lost, ok := errors.AsType[*LostError](err); !ok ||
+		lost.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_NODE_LOST {
 		t.Errorf("put: %v, want that the node is lost", err)
 	}
 	<-s.Done()

@@ -45,7 +45,8 @@ func FuzzFramesOfTheNode(f *testing.F) {
 		packed(mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Pid: 1, Lines: []string{"x"}}),
 		packed(mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: 1, Segment: 1, Bytes: mebibyte}),
 		packed(mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: 1, Bytes: 1 << 62}),
-		packed(mobulav1.FrameKind_FRAME_KIND_FREED, &mobulav1.Freed{Blocks: []*mobulav1.Block{{Segment: 1, Offset: 64, Size: 1 << 62}}, GiveBack: true}),
+		packed(mobulav1.FrameKind_FRAME_KIND_FREED,
+			&mobulav1.Freed{Blocks: []*mobulav1.Block{{Segment: 1, Offset: 64, Size: 1 << 62}}, GiveBack: true}),
 		packed(mobulav1.FrameKind_FRAME_KIND_SEGMENT, &mobulav1.Segment{Segment: 1, Size: 1}),
 		packed(mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, &mobulav1.SegmentGone{Segment: 1}),
 		packed(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "x"}),
@@ -53,7 +54,8 @@ func FuzzFramesOfTheNode(f *testing.F) {
 		{0, 0, 0},
 	} {
 		f.Add(script)
-		f.Add(append(packed(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 1, Value: value("y")}), script...))
+		f.Add(append(packed(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 1, Value: value("y")}),
+			script...))
 	}
 	f.Fuzz(func(t *testing.T, script []byte) {
 		n, s := open(t)
@@ -73,7 +75,8 @@ func FuzzFramesOfTheNode(f *testing.F) {
 				t.Errorf("Wait: %v", err)
 			}
 		})
-		all.Go(func() { _, _ = s.Query(ctx, new(mobulav1.Query)) })                                     // answered or not
+		// answered or not
+		all.Go(func() { _, _ = s.Query(ctx, new(mobulav1.Query)) })
 		all.Go(func() { _, _ = s.Store(ctx, mebibyte, func([]byte) error { return nil }, nil) })        // as above
 		all.Go(func() { _, _ = s.Put(ctx, s.NextID(), make([]byte, wire.MaxPayload/2), new(counter)) }) // as above
 		n.Write(unpacked(script))

@@ -13,7 +13,8 @@ import (
 const (
 	// releaseBatch is how many releases are sent at once at the latest.
 	releaseBatch = 1024
-	// releaseBurst is the number of releases from which a whole batch is expected, because a collection frees many handles at once.
+	// releaseBurst is the number of releases from which a whole batch is expected, because a collection frees many
+	// handles at once.
 	releaseBurst = 32
 	// releaseDelay is how long a release may wait to be batched.
 	releaseDelay = 5 * time.Millisecond
@@ -47,7 +48,8 @@ type slab struct {
 // watch releases the objects when the last handle of the slab is collected.
 func (r *releases) watch(objects []Object) {
 	o := &objects[0]
-	o.cleanup = runtime.AddCleanup(o, func(sl slab) { sl.r.add(sl.first, sl.n) }, slab{r: r, first: o.id, n: uint32(len(objects))})
+	o.cleanup = runtime.AddCleanup(o, func(sl slab) { sl.r.add(sl.first, sl.n) },
+		slab{r: r, first: o.id, n: uint32(len(objects))})
 }
 
 // add notes n objects of one task, from first on, for release.
@@ -129,8 +131,8 @@ func (r *releases) flush() {
 	r.s.conn.Kick()
 }
 
-// Release gives up the handle's hold before the collector would. Handles of a task with several results are released together with
-// the last of them; a ref that came inside a value has no hold of its own.
+// Release gives up the handle's hold before the collector would. Handles of a task with several results are released
+// together with the last of them; a ref that came inside a value has no hold of its own.
 func (o *Object) Release() {
 	if o.keep != nil || o.shared || o.released.Swap(true) {
 		return
@@ -167,13 +169,14 @@ func (sc *Scope) Object(oid id.Object) *Object {
 // taskHold is the hold that a process keeps on refs that it got as a task's arguments.
 type taskHold struct{ s *Session }
 
-// NewTaskScope returns the scope of a running task's arguments. Refs from it stay valid after the task: Keep takes the holds.
+// NewTaskScope returns the scope of a running task's arguments. Refs from it stay valid after the task: Keep takes the
+// holds.
 func (s *Session) NewTaskScope(packed []byte) *Scope {
 	return &Scope{s: s, hold: &taskHold{s: s}, ids: packed}
 }
 
-// Keep is called when the task ends, before its Done is sent: the process takes holds of its own on the refs of the arguments, and
-// drops them when none of the handles is left.
+// Keep is called when the task ends, before its Done is sent: the process takes holds of its own on the refs of the
+// arguments, and drops them when none of the handles is left.
 func (sc *Scope) Keep() {
 	h, ok := sc.hold.(*taskHold)
 	if !ok || len(sc.ids) == 0 {

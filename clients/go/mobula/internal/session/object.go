@@ -19,14 +19,15 @@ const (
 	stateUnknown uint32 = iota
 	// statePending: a result or an answer will come.
 	statePending
-	// stateReady: the object is ready at the node; its value is not here, or it is stored and store.places may know where.
+	// stateReady: the object is ready at the node; its value is not here, or it is stored and store.places may know
+	// where.
 	stateReady
 	// stateHere: value is set.
 	stateHere
 )
 
-// Object is this process's handle of an object. The process's hold on the object is dropped when the handle is collected or released. For a ref that
-// arrived inside a value, the hold is dropped with that value's handle.
+// Object is this process's handle of an object. The process's hold on the object is dropped when the handle is
+// collected or released. For a ref that arrived inside a value, the hold is dropped with that value's handle.
 type Object struct {
 	s        *Session
 	id       id.Object
@@ -63,11 +64,13 @@ type Awaited struct {
 const (
 	// AskedMax is the most objects that are reported to the node when a wait begins.
 	AskedMax = 16
-	// AwaitedMax is the most objects that are reported for a long wait. A wait for more objects is not checked for deadlock.
+	// AwaitedMax is the most objects that are reported for a long wait. A wait for more objects is not checked for
+	// deadlock.
 	AwaitedMax = 1000
 )
 
-// Frame describes the missing objects for the node. It returns nil if none is missing, or if more than the given number are.
+// Frame describes the missing objects for the node. It returns nil if none is missing, or if more than the given number
+// are.
 func (a *Awaited) Frame(most int) *mobulav1.Awaited {
 	if a == nil {
 		return nil
@@ -105,13 +108,15 @@ func (o *Object) Session() *Session { return o.s }
 // Ready reports whether the outcome is known to this process.
 func (o *Object) Ready() bool { return o.state.Load() >= stateReady }
 
-// EndWith names the flag that is set when the context of the task's submission is done. Only the submitter calls it, before it shares the handle.
+// EndWith names the flag that is set when the context of the task's submission is done. Only the submitter calls it,
+// before it shares the handle.
 func (o *Object) EndWith(ended *atomic.Bool) { o.ended = ended }
 
 // TaskEnds reports whether the context of the task's submission is done, which cancels the task.
 func (o *Object) TaskEnds() bool { return o.ended != nil && o.ended.Load() }
 
-// Blocker is notified when a task is about to wait and when it continues, so that the task can release its CPU while it is blocked.
+// Blocker is notified when a task is about to wait and when it continues, so that the task can release its CPU while it
+// is blocked.
 type Blocker interface {
 	// Block says that the task waits. The argument describes the objects, and is nil if the wait is not for objects.
 	Block(on *Awaited)
@@ -119,7 +124,8 @@ type Blocker interface {
 	Unblock(on *Awaited)
 }
 
-// Await waits for the value and returns its encoded form. The caller passes that to EndRead when it is done with it. A nil Blocker is allowed.
+// Await waits for the value and returns its encoded form. The caller passes that to EndRead when it is done with it. A
+// nil Blocker is allowed.
 func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 	s := o.s
 	for o.state.Load() != stateHere {
@@ -136,7 +142,13 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 			s.mu.Unlock()
 			break
 		}
-		w := &waiter{ch: make(chan struct{}), need: 1, here: true, poll: b == nil && s.remote == nil && s.pending.count == 1, on: Awaited{one: o}}
+		w := &waiter{
+			ch:   make(chan struct{}),
+			need: 1,
+			here: true,
+			poll: b == nil && s.remote == nil && s.pending.count == 1,
+			on:   Awaited{one: o},
+		}
 		o.addWaiterLocked(w)
 		s.mu.Unlock()
 		if err := s.wait(ctx, w, b); err != nil {
@@ -183,11 +195,12 @@ func (s *Session) Err() error {
 	return s.err
 }
 
-// Wait waits until k of the objects are ready or ctx is done, and returns how many are ready, up to k. Running out of time is not an error here.
+// Wait waits until k of the objects are ready or ctx is done, and returns how many are ready, up to k. Running out of
+// time is not an error here.
 //
-// If the caller waits for just one more object, its waiter stays registered for the next Wait, which is usually for the remaining objects. A loop that
-// takes results one by one then does not register with all of them each time. As a result, the waiter may be woken by an object that is not in the current
-// list.
+// If the caller waits for just one more object, its waiter stays registered for the next Wait, which is usually for the
+// remaining objects. A loop that takes results one by one then does not register with all of them each time. As a
+// result, the waiter may be woken by an object that is not in the current list.
 func (s *Session) Wait(ctx context.Context, objects []*Object, k int, b Blocker) (int, error) {
 	s.mu.Lock()
 	var w *waiter
@@ -313,7 +326,8 @@ func (s *Session) resolveLocked(o *Object, value []byte) {
 	o.tellLocked()
 }
 
-// lendLocked gives a value that overflows the job's budget to the object's waiters. The object does not keep it, so a later get asks again.
+// lendLocked gives a value that overflows the job's budget to the object's waiters. The object does not keep it, so a
+// later get asks again.
 func (o *Object) lendLocked(value []byte) {
 	o.state.CompareAndSwap(statePending, stateReady)
 	for _, w := range o.waiters {
@@ -331,7 +345,8 @@ func (o *Object) tellLocked() {
 	o.waiters = nil
 }
 
-// placedLocked records that the location of an object's value is known. If the handle does not hold the object, the location is forgotten with the handle.
+// placedLocked records that the location of an object's value is known. If the handle does not hold the object, the
+// location is forgotten with the handle.
 func (s *Session) placedLocked(o *Object) {
 	if o.state.Load() != stateHere {
 		o.state.Store(stateReady)

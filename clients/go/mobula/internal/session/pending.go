@@ -5,13 +5,14 @@ import "slices"
 // pendingBlock is how many submissions share one block.
 const pendingBlock = 256
 
-// pending holds the submissions that still lack results, by sequence number. The sequence counts from 1 without gaps. With blocks of pointers instead of a
-// map, a million submissions take 8 MB.
+// pending holds the submissions that still lack results, by sequence number. The sequence counts from 1 without gaps.
+// With blocks of pointers instead of a map, a million submissions take 8 MB.
 type pending struct {
 	count   int // of the submissions
 	blocks  map[uint64]*block
 	several map[uint64][]Object // the results of submissions that have more than one
-	streams map[uint64]*items   // the items of streaming submissions, whose only result in the blocks is the stream's end
+	// The items of streaming submissions, whose only result in the blocks is the stream's end.
+	streams map[uint64]*items
 }
 
 type block struct {
@@ -20,7 +21,9 @@ type block struct {
 }
 
 func newPending() pending {
-	return pending{blocks: make(map[uint64]*block), several: make(map[uint64][]Object), streams: make(map[uint64]*items)}
+	return pending{
+		blocks: make(map[uint64]*block), several: make(map[uint64][]Object), streams: make(map[uint64]*items),
+	}
 }
 
 // at returns a submission's block, which may be nil, the number of that block and the index in it.
@@ -53,7 +56,8 @@ func (p *pending) object(sequence uint64, index uint32) *Object {
 	return nil
 }
 
-// removeIfComplete removes a submission if all its results have arrived. Removing the last submission of a block frees the block.
+// removeIfComplete removes a submission if all its results have arrived. Removing the last submission of a block frees
+// the block.
 func (p *pending) removeIfComplete(sequence uint64) {
 	if objects := p.several[sequence]; objects != nil {
 		for i := range objects {

@@ -58,7 +58,8 @@ func TestPendingHasWhatIsNotReady(t *testing.T) {
 						complete = complete && several[at.sequence][i].Ready()
 					}
 					if got := p.object(at.sequence, at.index); complete && got != nil || !complete && got != o {
-						t.Fatalf("result %d of submission %d is %p, want %p, or nothing if it is complete: %v", at.index, at.sequence, got, o, complete)
+						t.Fatalf("result %d of submission %d is %p, want %p, or nothing if it is complete: %v",
+							at.index, at.sequence, got, o, complete)
 					}
 				}
 				if p.object(0, 0) != nil || p.object(last+1, 0) != nil || last > 0 && p.object(last, 3) != nil {

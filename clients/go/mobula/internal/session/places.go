@@ -5,9 +5,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// place is the location of a stored value. The node pins the value each time it sends the location to this process. The process unpins it the same number
-// of times when the handles are gone, or when memory is short and the node wants to spill values to disk. If the process needs the value later, it asks
-// again.
+// place is the location of a stored value. The node pins the value each time it sends the location to this process. The
+// process unpins it the same number of times when the handles are gone, or when memory is short and the node wants to
+// spill values to disk. If the process needs the value later, it asks again.
 type place struct {
 	value    []byte // the encoded Value
 	pins     int
@@ -15,7 +15,8 @@ type place struct {
 	unwanted bool // the place is forgotten when its last reader is done
 }
 
-// blockIn returns the block of an encoded Value, or nil if the value is inline. In an inline value, the metadata follows the format.
+// blockIn returns the block of an encoded Value, or nil if the value is inline. In an inline value, the metadata
+// follows the format.
 func blockIn(encoded []byte) *mobulav1.Block {
 	const meta = 2<<3 | 2 // the tag of the metadata field
 	if len(encoded) < 3 || encoded[2] == meta {

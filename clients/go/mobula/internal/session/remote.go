@@ -22,7 +22,8 @@ const (
 )
 
 const (
-	// transfersMax limits the uploads in progress, and likewise the downloads. Each needs a descriptor. Further transfers wait.
+	// transfersMax limits the uploads in progress, and likewise the downloads. Each needs a descriptor. Further
+	// transfers wait.
 	transfersMax = 32
 	// endGrace is how long a transfer that has failed waits for the end of the session, which then says why.
 	endGrace = 5 * time.Second
@@ -36,20 +37,26 @@ type RemoteConfig struct {
 	Dir string
 }
 
-// Remote takes the place of shared memory for a remote driver. It copies large values to and from the node's object store through the relay, with
-// one connection for each value. Its methods may be called from any goroutine.
+// Remote takes the place of shared memory for a remote driver. It copies large values to and from the node's object
+// store through the relay, with one connection for each value. Its methods may be called from any goroutine.
 type Remote struct {
 	RemoteConfig
 
-	s                  *Session
-	uploads, downloads chan struct{} // semaphores; they are separate because an upload may wait for room that a download frees
+	s *Session
+	// semaphores; they are separate because an upload may wait for room that a download frees
+	uploads, downloads chan struct{}
 }
 
 func newRemote(s *Session) *Remote {
 	if s.config.Remote == nil {
 		return nil
 	}
-	return &Remote{RemoteConfig: *s.config.Remote, s: s, uploads: make(chan struct{}, transfersMax), downloads: make(chan struct{}, transfersMax)}
+	return &Remote{
+		RemoteConfig: *s.config.Remote,
+		s:            s,
+		uploads:      make(chan struct{}, transfersMax),
+		downloads:    make(chan struct{}, transfersMax),
+	}
 }
 
 // Remote returns nil if the session's node is on this machine.
@@ -93,7 +100,8 @@ func (r *Remote) begin(ctx context.Context, semaphore chan struct{}, op uint32, 
 	return t, nil
 }
 
-// Upload is Session.Store for a remote driver. The parts are the stored layout of the value, and are not used after Upload has returned.
+// Upload is Session.Store for a remote driver. The parts are the stored layout of the value, and are not used after
+// Upload has returned.
 func (r *Remote) Upload(ctx context.Context, parts net.Buffers) (*mobulav1.Block, error) {
 	block := new(mobulav1.Block)
 	for _, part := range parts {
@@ -104,13 +112,15 @@ func (r *Remote) Upload(ctx context.Context, parts net.Buffers) (*mobulav1.Block
 		return nil, r.failure(ctx, "upload", err)
 	}
 	answer := make(chan *mobulav1.Grant, 1)
-	go func() { // It finishes when the relay closes the connection. That is soon after the relay has read the last byte.
+	// It finishes when the relay closes the connection. That is soon after the relay has read the last byte.
+	go func() {
 		defer t.close()
 		answer <- readGrant(t)
 	}()
 	patient, cancel := withGrantGrace(ctx)
 	defer cancel()
-	defer context.AfterFunc(patient, func() { _ = t.SetWriteDeadline(time.Unix(1, 0)) })() // The connection may be closed already.
+	// The connection may be closed already.
+	defer context.AfterFunc(patient, func() { _ = t.SetWriteDeadline(time.Unix(1, 0)) })()
 
 	_, _ = parts.WriteTo(t.UnixConn) // After a failure, the relay gives no answer.
 	_ = t.CloseWrite()               // Likewise.
@@ -149,7 +159,8 @@ func withGrantGrace(ctx context.Context) (context.Context, func()) {
 
 // readGrant returns the relay's answer to an upload, or nil if there is none.
 func readGrant(from io.Reader) *mobulav1.Grant {
-	encoded, _ := io.ReadAll(io.LimitReader(from, wire.MaxPayload)) // The answer is one write, so an error cannot cut it short.
+	// The answer is one write, so an error cannot cut it short.
+	encoded, _ := io.ReadAll(io.LimitReader(from, wire.MaxPayload))
 	g := new(mobulav1.Grant)
 	if len(encoded) == 0 || g.UnmarshalVT(encoded) != nil {
 		return nil
@@ -172,7 +183,8 @@ func (r *Remote) Download(ctx context.Context, b *mobulav1.Block) ([]byte, error
 	return stored, nil
 }
 
-// failure returns the error of a transfer that has failed. The usual reasons are that ctx is done and that the session has ended.
+// failure returns the error of a transfer that has failed. The usual reasons are that ctx is done and that the session
+// has ended.
 func (r *Remote) failure(ctx context.Context, verb string, err error) error {
 	select {
 	case <-ctx.Done():
@@ -181,7 +193,8 @@ func (r *Remote) failure(ctx context.Context, verb string, err error) error {
 		return r.s.ended(err)
 	case <-time.After(endGrace):
 		return &LostError{Value: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: fmt.Sprintf("%s a value through the relay to %s: %v", verb, r.Address, err),
+			Kind:    mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+			Message: fmt.Sprintf("%s a value through the relay to %s: %v", verb, r.Address, err),
 		}}
 	}
 }
@@ -189,8 +202,9 @@ func (r *Remote) failure(ctx context.Context, verb string, err error) error {
 // lostError is the error of a session whose relay has exited without saying why.
 func (r *Remote) lostError(why error) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
-		Message:   fmt.Sprintf("the session with %s, through the relay (pid %d), ended: %v", r.Address, r.s.welcome.GetNodePid(), why),
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message: fmt.Sprintf("the session with %s, through the relay (pid %d), ended: %v", r.Address,
+			r.s.welcome.GetNodePid(), why),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 		Hint:      "check that the cluster is running, and submit the work again",
 	}

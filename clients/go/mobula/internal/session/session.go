@@ -1,8 +1,9 @@
-// Package session is a Go client's half of the session protocol: it submits, waits, puts, holds and releases on behalf of a driver or
-// a worker. It knows objects and encoded values; Go types and errors belong to the packages above.
+// Package session is a Go client's half of the session protocol: it submits, waits, puts, holds and releases on behalf
+// of a driver or a worker. It knows objects and encoded values; Go types and errors belong to the packages above.
 //
-// One goroutine reads. Everything that frames change is guarded by Session.mu; frames that depend on an order (a submission and its
-// sequence number) are appended to the connection while mu is held. Lock order: Session.mu, then the connection's own locks.
+// One goroutine reads. Everything that frames change is guarded by Session.mu; frames that depend on an order (a
+// submission and its sequence number) are appended to the connection while mu is held. Lock order: Session.mu, then the
+// connection's own locks.
 package session
 
 import (
@@ -32,8 +33,8 @@ const resultWindow = 64 << 20
 // handshakeTimeout bounds the time from dialling to Welcome. It allows for an overloaded machine.
 const handshakeTimeout = time.Minute
 
-// WorkerHandler gets the frames that only a worker understands. It is called by the reading goroutine and must not block; the
-// payload is valid until it returns.
+// WorkerHandler gets the frames that only a worker understands. It is called by the reading goroutine and must not
+// block; the payload is valid until it returns.
 type WorkerHandler interface {
 	Frame(kind mobulav1.FrameKind, payload []byte) error
 }
@@ -255,7 +256,11 @@ func (s *Session) Close(ctx context.Context, failure string) error {
 	s.releases.flush()
 	goodbye := &mobulav1.Goodbye{Reason: "closed by the client"}
 	if failure != "" {
-		goodbye.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: failure, Execution: mobulav1.Execution_EXECUTION_FAILED}
+		goodbye.Error = &mobulav1.ErrorValue{
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+			Message:   failure,
+			Execution: mobulav1.Execution_EXECUTION_FAILED,
+		}
 	}
 	s.mu.Lock() // Goodbye must follow an acknowledgement of output that is being sent.
 	err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, goodbye)
@@ -345,8 +350,9 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 			return err
 		}
 		return &EndedError{Reason: g.GetReason(), Cause: g.GetError()}
-	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT, mobulav1.FrameKind_FRAME_KIND_FREED,
-		mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, mobulav1.FrameKind_FRAME_KIND_COLLECT:
+	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT,
+		mobulav1.FrameKind_FRAME_KIND_FREED, mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE,
+		mobulav1.FrameKind_FRAME_KIND_COLLECT:
 		return s.store.frameLocked(kind, payload)
 	default:
 		if s.config.Worker != nil {
@@ -426,8 +432,9 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 		return s.remote.lostError(cmp.Or(s.err, s.conn.Err()))
 	}
 	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
-		Message:   fmt.Sprintf("the connection to the node manager (pid %d) ended: %v", s.welcome.GetNodePid(), cmp.Or(s.err, s.conn.Err())),
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message: fmt.Sprintf("the connection to the node manager (pid %d) ended: %v", s.welcome.GetNodePid(),
+			cmp.Or(s.err, s.conn.Err())),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 		Hint:      "the node's log says why it stopped; submit the work again when a node runs",
 	}

@@ -120,16 +120,21 @@ func TestASubmissionSaysWhatIsCalledOnceAndIsNumbered(t *testing.T) {
 	n, s := open(t)
 	first, second := submit(t, s, 1), submit(t, s, 2)
 	var tmpl mobulav1.Template
-	if kind, payload := n.Next(mobulav1.FrameKind_FRAME_KIND_TEMPLATE); kind != mobulav1.FrameKind_FRAME_KIND_TEMPLATE || tmpl.UnmarshalVT(payload) != nil {
+	if kind, payload := n.Next(
+		mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+	); kind != mobulav1.FrameKind_FRAME_KIND_TEMPLATE || tmpl.UnmarshalVT(payload) != nil {
 		t.Fatalf("the client sent %v first, want the template", kind)
 	}
 	for sequence := uint64(1); sequence <= 2; sequence++ {
 		var m mobulav1.Submit
-		if kind, payload := n.Next(mobulav1.FrameKind_FRAME_KIND_TEMPLATE); kind != mobulav1.FrameKind_FRAME_KIND_SUBMIT || m.UnmarshalVT(payload) != nil {
+		if kind, payload := n.Next(
+			mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+		); kind != mobulav1.FrameKind_FRAME_KIND_SUBMIT || m.UnmarshalVT(payload) != nil {
 			t.Fatalf("the client sent %v, want a submission", kind)
 		}
 		if m.GetSequence() != sequence || m.GetTemplate() != tmpl.GetId() {
-			t.Errorf("submission %d of template %d, want %d of %d", m.GetSequence(), m.GetTemplate(), sequence, tmpl.GetId())
+			t.Errorf("submission %d of template %d, want %d of %d", m.GetSequence(), m.GetTemplate(),
+				sequence, tmpl.GetId())
 		}
 	}
 	n.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 2, Index: 1, Value: value("second b")})
@@ -234,7 +239,8 @@ func TestARefusalIsATypedError(t *testing.T) {
 		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Message: "run go generate",
 	}})
 	_, err := session.Open(nodetest.Context(t), nc, session.Config{Hello: new(mobulav1.Hello)})
-	if r, ok := errors.AsType[*session.RefusedError](err); !ok || r.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS {
+	if r, ok := errors.AsType[*session.RefusedError](err); !ok ||
+		r.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS {
 		t.Errorf("Open: %v, want a RefusedError with the node's reason", err)
 	}
 }
@@ -243,10 +249,15 @@ func TestAHandshakeThatGoesWrongIsAnError(t *testing.T) {
 	t.Parallel()
 	for name, say := range map[string]func(*nodetest.Node){
 		"the node hangs up": (*nodetest.Node).Hangup,
-		"another frame":     func(n *nodetest.Node) { n.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, new(mobulav1.Credit)) },
-		"no job":            func(n *nodetest.Node) { n.Send(mobulav1.FrameKind_FRAME_KIND_WELCOME, new(mobulav1.Welcome)) },
+		"another frame": func(n *nodetest.Node) {
+			n.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, new(mobulav1.Credit))
+		},
+		"no job": func(n *nodetest.Node) {
+			n.Send(mobulav1.FrameKind_FRAME_KIND_WELCOME, new(mobulav1.Welcome))
+		},
 		"a short root": func(n *nodetest.Node) {
-			n.Send(mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{JobId: make([]byte, 16), IdRoot: []byte("7 bytes")})
+			n.Send(mobulav1.FrameKind_FRAME_KIND_WELCOME,
+				&mobulav1.Welcome{JobId: make([]byte, 16), IdRoot: []byte("7 bytes")})
 		},
 		"no message": func(n *nodetest.Node) {
 			n.Write([]byte{1, 0, 0, 0, byte(mobulav1.FrameKind_FRAME_KIND_WELCOME), 0, 0, 0, 0xff})
@@ -269,7 +280,8 @@ func TestAHandshakeThatGoesWrongIsAnError(t *testing.T) {
 		_, nc := nodetest.Silent(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
-		if _, err := session.Open(ctx, nc, session.Config{Hello: new(mobulav1.Hello)}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := session.Open(ctx, nc, session.Config{Hello: new(mobulav1.Hello)}); !errors.Is(err,
+			context.DeadlineExceeded) {
 			t.Errorf("Open: %v, want the deadline", err)
 		}
 	})
@@ -284,13 +296,18 @@ type end struct {
 
 // ends are all ways for a session to end.
 var ends = []end{
-	{"the node hangs up", func(_ *testing.T, n *nodetest.Node, _ *session.Session) { n.Hangup() }, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST},
+	{
+		"the node hangs up", func(_ *testing.T, n *nodetest.Node, _ *session.Session) { n.Hangup() },
+		mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+	},
 	{"the node says goodbye", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
 		n.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "shutting down"})
 	}, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST},
 	{"the job is stopped", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
 		n.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Error: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: "the job was stopped", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
+			Message:   "the job was stopped",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 		}})
 	}, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED},
 	{"the node sends garbage", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
@@ -321,8 +338,8 @@ func TestTheErrorAfterAGoodbyeGivesTheReasonAndNamesNoFrame(t *testing.T) {
 	}
 }
 
-// waiting starts everything that can wait for the node. It returns how each wait ended, by its name; the map may be read when the function
-// that comes with it has returned.
+// waiting starts everything that can wait for the node. It returns how each wait ended, by its name; the map may be
+// read when the function that comes with it has returned.
 func waiting(t *testing.T, s *session.Session, n *nodetest.Node) (outcomes map[string]any, wait func()) {
 	t.Helper()
 	outcomes = make(map[string]any)
@@ -372,7 +389,9 @@ func waiting(t *testing.T, s *session.Session, n *nodetest.Node) (outcomes map[s
 		return err
 	})
 	begin("a submission that waits for credit", func() any {
-		_, err := s.Submit(ctx, &session.Submission{Template: function("g"), TaskID: s.NextID(), Args: make([]byte, nodetest.WindowBytes)}, nil)
+		_, err := s.Submit(ctx, &session.Submission{
+			Template: function("g"), TaskID: s.NextID(), Args: make([]byte, nodetest.WindowBytes),
+		}, nil)
 		if lost, ok := errors.AsType[*session.LostError](err); ok {
 			return lost.Value.GetKind()
 		}
@@ -442,7 +461,8 @@ func refused(t *testing.T, s *session.Session, want mobulav1.ErrorKind) {
 	if got := await(t, late); got != want.String() {
 		t.Errorf("a ref that was never asked for is %v, want %v", got, want)
 	}
-	if k, err := s.Wait(ctx, []*session.Object{s.NewScope(nil).Object(s.NextID().Object(0))}, 1, nil); k != 1 || err != nil {
+	if k, err := s.Wait(ctx, []*session.Object{s.NewScope(nil).Object(s.NextID().Object(0))}, 1, nil); k != 1 ||
+		err != nil {
 		t.Errorf("Wait: %d ready (%v), want 1", k, err)
 	}
 	if s.Err() == nil {
@@ -523,7 +543,8 @@ func TestQueriesAreAnsweredByTheirNumbers(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 10 {
 		all.Go(func() {
-			r, err := s.Query(nodetest.Context(t), &mobulav1.Query{Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: fmt.Sprint(i)}}})
+			r, err := s.Query(nodetest.Context(t),
+				&mobulav1.Query{Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: fmt.Sprint(i)}}})
 			if err != nil || r.GetText() != fmt.Sprint(i) {
 				t.Errorf("query %d: %q (%v)", i, r.GetText(), err)
 			}
@@ -590,14 +611,19 @@ func TestWhatTheNodeMustNotSendEndsTheSession(t *testing.T) {
 			n.Write([]byte{9, 0, 0, 0, byte(mobulav1.FrameKind_FRAME_KIND_RESULT)})
 			n.Hangup()
 		},
-		"what is for workers":                frame(mobulav1.FrameKind_FRAME_KIND_EXECUTE, new(mobulav1.Execute)),
-		"what is for nodes":                  frame(mobulav1.FrameKind_FRAME_KIND_SUBMIT, new(mobulav1.Submit)),
-		"a second welcome":                   frame(mobulav1.FrameKind_FRAME_KIND_WELCOME, new(mobulav1.Welcome)),
-		"a result of no submission":          frame(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 2}),
-		"a result that a task does not have": frame(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 1, Index: 1}),
-		"an answer about half an object":     frame(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{ObjectId: make([]byte, 19)}),
-		"a segment without its descriptor":   frame(mobulav1.FrameKind_FRAME_KIND_SEGMENT, &mobulav1.Segment{Segment: 1, Size: 1 << 20}),
-		"room that was not taken is freed":   frame(mobulav1.FrameKind_FRAME_KIND_FREED, &mobulav1.Freed{Blocks: []*mobulav1.Block{{Segment: 1, Size: 64}}}),
+		"what is for workers": frame(mobulav1.FrameKind_FRAME_KIND_EXECUTE, new(mobulav1.Execute)),
+		"what is for nodes":   frame(mobulav1.FrameKind_FRAME_KIND_SUBMIT, new(mobulav1.Submit)),
+		"a second welcome":    frame(mobulav1.FrameKind_FRAME_KIND_WELCOME, new(mobulav1.Welcome)),
+		"a result of no submission": frame(mobulav1.FrameKind_FRAME_KIND_RESULT,
+			&mobulav1.Result{Sequence: 2}),
+		"a result that a task does not have": frame(mobulav1.FrameKind_FRAME_KIND_RESULT,
+			&mobulav1.Result{Sequence: 1, Index: 1}),
+		"an answer about half an object": frame(mobulav1.FrameKind_FRAME_KIND_RESULT,
+			&mobulav1.Result{ObjectId: make([]byte, 19)}),
+		"a segment without its descriptor": frame(mobulav1.FrameKind_FRAME_KIND_SEGMENT,
+			&mobulav1.Segment{Segment: 1, Size: 1 << 20}),
+		"room that was not taken is freed": frame(mobulav1.FrameKind_FRAME_KIND_FREED,
+			&mobulav1.Freed{Blocks: []*mobulav1.Block{{Segment: 1, Size: 64}}}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

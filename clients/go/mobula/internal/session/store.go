@@ -16,8 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// store is the process's part of the node's object store. It writes to its own segments and reads the segments of all processes. It is the writer's
-// Granter: requests go to the node as frames, and answers come back through frameLocked.
+// store is the process's part of the node's object store. It writes to its own segments and reads the segments of all
+// processes. It is the writer's Granter: requests go to the node as frames, and answers come back through frameLocked.
 type store struct {
 	s      *Session
 	writer *segment.Writer
@@ -50,7 +50,8 @@ func (st *store) init(s *Session) {
 	st.writer = segment.NewWriter(segment.WriterConfig{}, st)
 }
 
-// close releases everything after the session has closed. A failure has no consequence: the process just keeps its mappings.
+// close releases everything after the session has closed. A failure has no consequence: the process just keeps its
+// mappings.
 func (st *store) close() {
 	_ = st.writer.Close()
 	_ = st.mapper.Close()
@@ -64,8 +65,8 @@ func (st *store) failLocked() {
 	}
 }
 
-// grantGrace is how long a request for room still waits after its deadline. The node knows the deadline, and its answer says what fills the store.
-// On a busy machine that answer can be late by several hundred milliseconds.
+// grantGrace is how long a request for room still waits after its deadline. The node knows the deadline, and its answer
+// says what fills the store. On a busy machine that answer can be late by several hundred milliseconds.
 const grantGrace = time.Second
 
 // GrantError is the node's refusal of room in the object store.
@@ -138,7 +139,8 @@ func (st *store) withdraw(id uint64, ch chan grant) {
 	_, open := st.requests[id]
 	delete(st.requests, id)
 	if open {
-		_ = s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &mobulav1.GrantRequest{Id: id, Withdraw: true}) // fails only with the session
+		// fails only with the session
+		_ = s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &mobulav1.GrantRequest{Id: id, Withdraw: true})
 	}
 	s.mu.Unlock()
 	s.conn.Kick()
@@ -165,7 +167,8 @@ func (st *store) Announce(g segment.Grant, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	return st.s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT, &mobulav1.Segment{Segment: g.Segment, Size: g.Length}, f)
+	return st.s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT,
+		&mobulav1.Segment{Segment: g.Segment, Size: g.Length}, f)
 }
 
 // GiveBack implements segment.Granter.
@@ -246,16 +249,18 @@ func (st *store) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 }
 
 const (
-	// paceParts divides the bytes that a client held when memory was short. The client collects garbage unasked each time it has received one such part.
+	// paceParts divides the bytes that a client held when memory was short. The client collects garbage unasked each
+	// time it has received one such part.
 	paceParts = 4
 	// paceMin is the smallest such part.
 	paceMin = 8 << 20
-	// collectRest is the minimum pause after a collection, as a multiple of the collection's duration. It limits the time spent on collections.
+	// collectRest is the minimum pause after a collection, as a multiple of the collection's duration. It limits the
+	// time spent on collections.
 	collectRest = 10
 )
 
-// cameLocked counts a stored value that has arrived. If memory has been short before, the client collects garbage whenever enough has arrived to make
-// another shortage likely. A shortage would make other processes wait too.
+// cameLocked counts a stored value that has arrived. If memory has been short before, the client collects garbage
+// whenever enough has arrived to make another shortage likely. A shortage would make other processes wait too.
 func (st *store) cameLocked(size uint64) {
 	if st.pace == 0 {
 		return
@@ -266,7 +271,8 @@ func (st *store) cameLocked(size uint64) {
 	}
 }
 
-// collect runs the garbage collector, because unreachable handles may keep memory that the node needs. Only one collection runs at a time.
+// collect runs the garbage collector, because unreachable handles may keep memory that the node needs. Only one
+// collection runs at a time.
 func (st *store) collect() {
 	if st.collecting.Swap(true) {
 		return
@@ -289,10 +295,12 @@ func blockOf(b *mobulav1.Block) segment.Block {
 	return segment.Block{Segment: b.GetSegment(), Offset: b.GetOffset(), Size: b.GetSize()}
 }
 
-// grantBlockDelay is how long a task keeps its CPU while it waits for room. The node usually has room, and answers sooner.
+// grantBlockDelay is how long a task keeps its CPU while it waits for room. The node usually has room, and answers
+// sooner.
 const grantBlockDelay = time.Millisecond
 
-// releaseCPULater notifies the blocker if a wait lasts longer than grantBlockDelay. The caller calls over when the wait is over. A nil Blocker is allowed.
+// releaseCPULater notifies the blocker if a wait lasts longer than grantBlockDelay. The caller calls over when the wait
+// is over. A nil Blocker is allowed.
 func (s *Session) releaseCPULater(b Blocker) (over func()) {
 	if b == nil {
 		return func() {}
@@ -312,7 +320,9 @@ func (s *Session) releaseCPULater(b Blocker) (over func()) {
 }
 
 // Store writes an object of size bytes into shared memory and returns its block. It waits for room until ctx is done.
-func (s *Session) Store(ctx context.Context, size int, write func(dst []byte) error, b Blocker) (*mobulav1.Block, error) {
+func (s *Session) Store(
+	ctx context.Context, size int, write func(dst []byte) error, b Blocker,
+) (*mobulav1.Block, error) {
 	w := s.store.writer
 	block, dst, err := w.Alloc(uint64(size))
 	if _, full := errors.AsType[*segment.NeedGrantError](err); full {

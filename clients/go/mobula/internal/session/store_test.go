@@ -151,7 +151,8 @@ func TestARefusalOfRoomIsTheNodesError(t *testing.T) {
 		Kind: mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, Message: "full",
 	}})
 	got := <-writing
-	if g, ok := errors.AsType[*session.GrantError](got.err); !ok || g.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL {
+	if g, ok := errors.AsType[*session.GrantError](got.err); !ok ||
+		g.Value.GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL {
 		t.Errorf("Store: %v, want the node's error", got.err)
 	}
 }

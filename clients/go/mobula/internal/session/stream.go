@@ -11,11 +11,12 @@ import (
 // nobodyReads is what a reader that will read no more says that it has read.
 const nobodyReads = 1 << 63
 
-// Stream is the reader's end of a streaming call. Object 0 of its task is its end; items are the objects from 1 on. When the last Stream is collected
-// whose items are not all taken, the node hears that nobody reads them.
+// Stream is the reader's end of a streaming call. Object 0 of its task is its end; items are the objects from 1 on.
+// When the last Stream is collected whose items are not all taken, the node hears that nobody reads them.
 type Stream struct{ *items }
 
-// items are those of a stream that have come and were not taken. The session knows them, and not the Stream, until the stream has ended.
+// items are those of a stream that have come and were not taken. The session knows them, and not the Stream, until the
+// stream has ended.
 type items struct {
 	end *Object
 
@@ -103,7 +104,8 @@ func (s *Session) closeItems(i *items) {
 
 // consumedLocked tells the node how far a stream was read. A session that has ended has nobody to tell.
 func (s *Session) consumedLocked(i *items, count uint64) {
-	if s.conn.Send(mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: i.end.id[:], Items: count}) == nil {
+	if s.conn.Send(mobulav1.FrameKind_FRAME_KIND_CONSUMED,
+		&mobulav1.Consumed{ObjectId: i.end.id[:], Items: count}) == nil {
 		s.conn.Kick()
 	}
 }

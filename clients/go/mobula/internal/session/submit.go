@@ -73,12 +73,12 @@ type submitFrame struct {
 // submits are reused, because a frame is needed only until it is appended to the connection.
 var submits = sync.Pool{New: func() any { return new(submitFrame) }}
 
-// laterFields is the most that the fields of a Submit take that are set after its credit was taken: sequence, template, call site.
-// The node counts whole payloads; a client that spends a little more than it sends never overdraws.
+// laterFields is the most that the fields of a Submit take that are set after its credit was taken: sequence, template,
+// call site. The node counts whole payloads; a client that spends a little more than it sends never overdraws.
 const laterFields = 11 + 6 + 6
 
-// Submit sends a submission and returns its results' handles. It fails without sending when ctx ends before there is credit, when the
-// session has ended, or when the frame would be too large.
+// Submit sends a submission and returns its results' handles. It fails without sending when ctx ends before there is
+// credit, when the session has ended, or when the frame would be too large.
 func (s *Session) Submit(ctx context.Context, sub *Submission, b Blocker) ([]Object, error) {
 	f, _ := submits.Get().(*submitFrame)
 	defer submits.Put(f)
@@ -202,13 +202,15 @@ func (s *Session) callSiteLocked(pc uintptr) (uint32, error) {
 
 // Cancel asks the node to end the task that makes the object.
 func (s *Session) Cancel(o *Object, force, recursive bool) error {
-	return s.tell(mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: o.id[:], Force: force, Recursive: recursive})
+	return s.tell(mobulav1.FrameKind_FRAME_KIND_CANCEL,
+		&mobulav1.Cancel{ObjectId: o.id[:], Force: force, Recursive: recursive})
 }
 
 // Kill asks the node to end an actor.
 func (s *Session) Kill(a *Actor, noRestart bool) error {
 	aid := a.ID()
-	return s.tell(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: aid[:], NoRestart: noRestart, FromHandle: true})
+	return s.tell(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
+		&mobulav1.KillActor{ActorId: aid[:], NoRestart: noRestart, FromHandle: true})
 }
 
 // startQueryLocked appends a query to the connection, and returns the channel that gets its reply.

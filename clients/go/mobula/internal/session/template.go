@@ -20,7 +20,8 @@ type TemplateSource interface {
 
 type templateKey = any
 
-// templatesMax is how many templates a session keeps registered. A program may make more: one for each name of an actor.
+// templatesMax is how many templates a session keeps registered. A program may make more: one for each name of an
+// actor.
 const templatesMax = 4096
 
 // templates are those that the node knows by number. Guarded by the session's mu.
@@ -30,8 +31,8 @@ type templates struct {
 	next    int           // place in keys of the one that goes next, when there are templatesMax
 }
 
-// take returns a number for a new template. When all are used it is that of the one that was registered longest ago, and reports that the
-// node must be told first that this one goes.
+// take returns a number for a new template. When all are used it is that of the one that was registered longest ago,
+// and reports that the node must be told first that this one goes.
 func (t *templates) take() (number uint32, used bool) {
 	if len(t.keys) < templatesMax {
 		t.keys = append(t.keys, nil)
@@ -47,8 +48,8 @@ func (t *templates) take() (number uint32, used bool) {
 	return uint32(at + 1), key != nil
 }
 
-// templateLocked returns the number of a template, registering it first if it is new. Whoever asks names it in the next frame: nobody else can
-// have it given back in between.
+// templateLocked returns the number of a template, registering it first if it is new. Whoever asks names it in the next
+// frame: nobody else can have it given back in between.
 func (s *Session) templateLocked(src TemplateSource) (uint32, error) {
 	t, key := &s.templates, src.Key()
 	if n, ok := t.numbers[key]; ok {
@@ -62,7 +63,9 @@ func (s *Session) templateLocked(src TemplateSource) (uint32, error) {
 		return 0, errors.New("the node has an earlier version, which has no time limits and retry delays: upgrade it")
 	}
 	if m.GetOptions().GetRetryDelayMaxNs() != 0 && !s.Welcome().GetRetryBackoff() {
-		return 0, errors.New("the node has an earlier version, whose retries cannot back off: upgrade it, or remove retry_delay_max")
+		return 0, errors.New(
+			"the node has an earlier version, whose retries cannot back off: upgrade it, or remove retry_delay_max",
+		)
 	}
 	number, used := t.take()
 	if used {

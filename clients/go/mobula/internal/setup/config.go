@@ -11,11 +11,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// configBytesMax limits an encoded configuration. As text it has 4/3 of that size, and Linux limits a variable to 128 KiB.
+// configBytesMax limits an encoded configuration. As text it has 4/3 of that size, and Linux limits a variable to 128
+// KiB.
 const configBytesMax = 64 << 10
 
-// Variable returns the name of the workers' environment variable that has the configuration for a set-up function. No listing shows the
-// variables of a job.
+// Variable returns the name of the workers' environment variable that has the configuration for a set-up function. No
+// listing shows the variables of a job.
 func Variable(function string) string {
 	sum := sha256.Sum256([]byte(function))
 	return fmt.Sprintf("%s%X", variables.Prefix, sum[:8])
@@ -33,7 +34,10 @@ func Encode[C any](config C) (string, error) {
 	case len(f.Refs) > 0:
 		return "", errors.New("it has a ref or an actor's handle: pass those as arguments of calls")
 	case size > configBytesMax:
-		return "", fmt.Errorf("it has %d bytes, and the limit is %d: pass large data with Put, or pass the path of a file", size, configBytesMax)
+		return "", fmt.Errorf(
+			"it has %d bytes, and the limit is %d: pass large data with Put, or pass the path of a file",
+			size, configBytesMax,
+		)
 	}
 	b, err := v.MarshalVT()
 	return base64.StdEncoding.EncodeToString(b), err

@@ -1,4 +1,5 @@
-// Package setup runs the functions with the directive //mobula:setup in a worker, and carries their configurations there.
+// Package setup runs the functions with the directive //mobula:setup in a worker, and carries their configurations
+// there.
 package setup
 
 import (
@@ -34,10 +35,11 @@ type runner struct {
 	mu        sync.Mutex  // guards the fields below
 	functions []*function // in the order of their packages' initialization
 	succeeded int
-	ctx       context.Context //nolint:containedctx // It is the root context, with the values of the functions that have succeeded.
-	cancel    context.CancelFunc
-	attempt   *core.SetupAttempt // the latest, or nil
-	failed    time.Time          // when it failed; zero if it runs or has succeeded
+	//nolint:containedctx // It is the root context, with the values of the functions that have succeeded.
+	ctx     context.Context
+	cancel  context.CancelFunc
+	attempt *core.SetupAttempt // the latest, or nil
+	failed  time.Time          // when it failed; zero if it runs or has succeeded
 }
 
 // Register adds a set-up function to the program.
@@ -77,7 +79,10 @@ func (r *runner) run(ctx context.Context, a *core.SetupAttempt, functions []*fun
 	defer close(a.Done)
 	for _, f := range functions {
 		slow := time.AfterFunc(slowAfter, func() {
-			core.Warn(fmt.Sprintf("the set-up function %s has run for %v, and this worker starts no call until it returns", f.name, slowAfter))
+			core.Warn(fmt.Sprintf(
+				"the set-up function %s has run for %v, and this worker starts no call until it returns", f.name,
+				slowAfter,
+			))
 		})
 		var next context.Context
 		var teardown func() error
@@ -125,7 +130,8 @@ func failure(name string, err error) error {
 		Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		Message: core.Clip(fmt.Sprintf("the worker's set-up function %s failed: %v", name, err)),
 	}
-	if <-protect(func() error { core.AddCauses(v, err); return nil }) != nil { // A method of the user's error has panicked.
+	// A method of the user's error has panicked.
+	if <-protect(func() error { core.AddCauses(v, err); return nil }) != nil {
 		v.Chain = nil
 	}
 	return &core.Error{Value: v}

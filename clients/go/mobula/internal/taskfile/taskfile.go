@@ -62,7 +62,8 @@ type shape struct {
 // Signature returns the signature of a Go function with that fingerprint.
 func Signature(fingerprint uint64) string { return fmt.Sprintf("%016x", fingerprint) }
 
-// Write writes a task to its job's first free file in dir, and returns the path. If an earlier attempt has a file, it returns that path instead.
+// Write writes a task to its job's first free file in dir, and returns the path. If an earlier attempt has a file, it
+// returns that path instead.
 func Write(dir string, t *Task) (string, error) {
 	start, body, err := encode(t)
 	if err != nil {
@@ -91,7 +92,9 @@ func encode(t *Task) (start []byte, body [][]byte, err error) {
 		if len(v.Refs) > 0 {
 			return nil, nil, errors.New("its arguments contain refs or actor handles")
 		}
-		d.Shapes = append(d.Shapes, shape{Format: int32(mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK), Buffers: uint(len(v.Buffers))})
+		d.Shapes = append(d.Shapes, shape{
+			Format: int32(mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK), Buffers: uint(len(v.Buffers)),
+		})
 		whole.Buffers = append(append(whole.Buffers, v.Meta), v.Buffers...)
 	}
 	if whole.Meta, err = json.Marshal(&d); err != nil {
@@ -178,7 +181,8 @@ func decode(data []byte) (*Task, error) {
 	case len(data) < bodyAt:
 		return nil, errors.New("the file is truncated")
 	case data[len(magic)] != version:
-		return nil, fmt.Errorf("the file has format %d, but this version of Mobula reads only format %d", data[len(magic)], version)
+		return nil, fmt.Errorf("the file has format %d, but this version of Mobula reads only format %d",
+			data[len(magic)], version)
 	}
 	if size := binary.LittleEndian.Uint64(data[sizeAt:]); uint64(len(data)) < size {
 		return nil, fmt.Errorf("the file is truncated: it has %d of %d bytes", len(data), size)

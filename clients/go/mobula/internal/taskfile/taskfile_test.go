@@ -81,7 +81,8 @@ func FuzzDecode(f *testing.F) {
 		f.Add(sample(f, language))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if data = bytes.Clone(data); len(data) >= bodyAt { // Without a valid checksum, no input would reach the body's decoder.
+		// Without a valid checksum, no input would reach the body's decoder.
+		if data = bytes.Clone(data); len(data) >= bodyAt {
 			copy(data[checksumAt:], checksum(data[:checksumAt], data[bodyAt:]))
 		}
 		first, err := decode(data)

@@ -1,7 +1,8 @@
-// Package usermetrics keeps the metrics that a program records, and writes them to the folder from which its node serves them.
+// Package usermetrics keeps the metrics that a program records, and writes them to the folder from which its node
+// serves them.
 //
-// services/metrics defines the format. A process rewrites its file soon after each change. It also locks a second file, from which the node can tell when
-// the process has exited.
+// services/metrics defines the format. A process rewrites its file soon after each change. It also locks a second file,
+// from which the node can tell when the process has exited.
 package usermetrics
 
 import (
@@ -33,7 +34,8 @@ const (
 )
 
 const (
-	// seriesMax limits the combinations of label values of one metric. More are a mistake, such as an id as a label value.
+	// seriesMax limits the combinations of label values of one metric. More are a mistake, such as an id as a label
+	// value.
 	seriesMax = 10_000
 	// writeDelay is how long changes are collected before they are written.
 	writeDelay = 500 * time.Millisecond
@@ -51,7 +53,14 @@ type Metric struct {
 
 // Define returns a metric. It panics if the definition is invalid.
 func Define(kind Kind, name, help string, bounds []float64, labels []string) *Metric {
-	m := &Metric{kind: kind, name: name, help: help, labels: slices.Clone(labels), bounds: slices.Clone(bounds), key: fmt.Sprint(kind, " ", name, labels, bounds)}
+	m := &Metric{
+		kind:   kind,
+		name:   name,
+		help:   help,
+		labels: slices.Clone(labels),
+		bounds: slices.Clone(bounds),
+		key:    fmt.Sprint(kind, " ", name, labels, bounds),
+	}
 	if err := m.validate(); err != nil {
 		panic(fmt.Sprintf("mobula: metric %q: %v", name, err))
 	}
@@ -61,7 +70,9 @@ func Define(kind Kind, name, help string, bounds []float64, labels []string) *Me
 func (m *Metric) validate() error {
 	valid := regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
 	if !valid.MatchString(strings.ReplaceAll(m.name, ":", "_")) {
-		return errors.New("a name must consist of letters, digits, underscores and colons, and must not start with a digit")
+		return errors.New(
+			"a name must consist of letters, digits, underscores and colons, and must not start with a digit",
+		)
 	}
 	for i, label := range m.labels {
 		if !valid.MatchString(label) || slices.Contains(m.labels[:i], label) {
@@ -82,7 +93,8 @@ func (m *Metric) validate() error {
 // FirstError reports whether it is called for the first time, so that a caller warns about a metric only once.
 func (m *Metric) FirstError() bool { return !m.failed.Swap(true) }
 
-// Report holds the values that one session has recorded. A nil Report drops them. Its methods may be called from any goroutine.
+// Report holds the values that one session has recorded. A nil Report drops them. Its methods may be called from any
+// goroutine.
 type Report struct {
 	dir, worker string
 
@@ -105,7 +117,8 @@ type recorded struct {
 	byLabels map[string]*series
 }
 
-// series has the values for one combination of labels: one number, or for a histogram the count of each bucket and then the sum.
+// series has the values for one combination of labels: one number, or for a histogram the count of each bucket and then
+// the sum.
 type series struct {
 	Tags   []string `json:"tags"`
 	Values []number `json:"values"`
@@ -124,7 +137,8 @@ func (n number) MarshalJSON() ([]byte, error) {
 	return []byte(text), nil
 }
 
-// Open returns a report to the node with that address, or nil if the node serves no metrics. worker is the worker's id, or "" for a driver.
+// Open returns a report to the node with that address, or nil if the node serves no metrics. worker is the worker's id,
+// or "" for a driver.
 func Open(address, worker string) *Report {
 	dir := filepath.Join(filepath.Dir(strings.TrimPrefix(address, "unix:")), "metrics")
 	if info, err := os.Stat(dir); address == "" || err != nil || !info.IsDir() {
@@ -133,11 +147,13 @@ func Open(address, worker string) *Report {
 	return &Report{dir: dir, worker: worker, metrics: make(map[string]*recorded)}
 }
 
-// Record adds a value to a counter or a histogram, or sets a gauge. It is not a method, so that a program without metrics does not link it.
+// Record adds a value to a counter or a histogram, or sets a gauge. It is not a method, so that a program without
+// metrics does not link it.
 func Record(r *Report, m *Metric, value float64, labelValues []string) error {
 	switch {
 	case len(labelValues) != len(m.labels):
-		return fmt.Errorf("metric %s has the labels %v, so a value with %d label values is not recorded", m.name, m.labels, len(labelValues))
+		return fmt.Errorf("metric %s has the labels %v, so a value with %d label values is not recorded", m.name,
+			m.labels, len(labelValues))
 	case m.kind == Counter && (value < 0 || math.IsNaN(value)):
 		return fmt.Errorf("counter %s only grows, so %v is not added", m.name, value)
 	case r == nil:
@@ -184,7 +200,14 @@ func (r *Report) seriesOf(m *Metric, labelValues []string) (*series, error) {
 	}
 	rec := r.metrics[m.key]
 	if rec == nil {
-		rec = &recorded{Name: m.name, Kind: m.kind, Help: m.help, Tags: m.labels, Bounds: m.bounds, byLabels: make(map[string]*series)}
+		rec = &recorded{
+			Name:     m.name,
+			Kind:     m.kind,
+			Help:     m.help,
+			Tags:     m.labels,
+			Bounds:   m.bounds,
+			byLabels: make(map[string]*series),
+		}
 		r.metrics[m.key] = rec
 	}
 	key := strings.Join(labelValues, "\xff") // That byte does not occur in UTF-8.
@@ -222,7 +245,8 @@ func (r *Report) createLock() error {
 	return nil
 }
 
-// write replaces the file if there are unwritten changes. It needs mu. It ignores errors, because the folder disappears when its node stops.
+// write replaces the file if there are unwritten changes. It needs mu. It ignores errors, because the folder disappears
+// when its node stops.
 func (r *Report) write() {
 	if r.timer == nil {
 		return
@@ -233,7 +257,8 @@ func (r *Report) write() {
 	for _, rec := range r.metrics {
 		metrics = append(metrics, rec)
 	}
-	// The node reads only the first 16 MiB. With the smallest metrics first, a metric with very many series hides no other metric.
+	// The node reads only the first 16 MiB. With the smallest metrics first, a metric with very many series hides no
+	// other metric.
 	slices.SortFunc(metrics, func(a, b *recorded) int { return len(a.Series) - len(b.Series) })
 	text, err := json.Marshal(struct {
 		Worker  string      `json:"worker"`

@@ -7,10 +7,12 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// A blocked call releases its CPU, because nested gets would otherwise deadlock. A get whose context names its call is counted in that call. Any other get
-// is anonymous, and is counted in Worker.anonymousGets. For each anonymous get, some running call is a substitute: it releases its CPU in place of the call
-// that is really blocked. If the substitute finishes or blocks, another call takes over, so the number of released CPUs equals the number of blocked calls.
-// The node still considers the lane of the really blocked call busy, and revokes the calls queued there after its RevokeAfterNs.
+// A blocked call releases its CPU, because nested gets would otherwise deadlock. A get whose context names its call is
+// counted in that call. Any other get is anonymous, and is counted in Worker.anonymousGets. For each anonymous get,
+// some running call is a substitute: it releases its CPU in place of the call that is really blocked. If the substitute
+// finishes or blocks, another call takes over, so the number of released CPUs equals the number of blocked calls. The
+// node still considers the lane of the really blocked call busy, and revokes the calls queued there after its
+// RevokeAfterNs.
 
 // calls is a list of calls. A running call is in Worker.busy or in Worker.substitutes. A blocked call is in no list.
 type calls struct {
@@ -76,8 +78,9 @@ func (w *Worker) balance() {
 	}
 }
 
-// releaseCPU tells the node that a call is blocked, and returns the calls queued behind it. If asked is set and that object is ready, the node does not
-// release the CPU. It needs mu, so that the frames keep their order. A send error is ignored, because a closed session also stops the wait.
+// releaseCPU tells the node that a call is blocked, and returns the calls queued behind it. If asked is set and that
+// object is ready, the node does not release the CPU. It needs mu, so that the frames keep their order. A send error is
+// ignored, because a closed session also stops the wait.
 func (w *Worker) releaseCPU(c *call, asked *mobulav1.Awaited, awaited ...*mobulav1.Awaited) {
 	c.asked = asked != nil
 	m := mobulav1.Blocked{Handle: c.handle, Asked: asked, Awaited: awaited}
@@ -93,8 +96,8 @@ func (w *Worker) reacquireCPU(c *call) {
 	w.rt.Session.Kick()
 }
 
-// blocker releases the CPU of one call while the call is blocked. Several goroutines of a call may block at the same time, and the CPU stays released while
-// at least one does. Goroutines that outlive their call have no CPU to release.
+// blocker releases the CPU of one call while the call is blocked. Several goroutines of a call may block at the same
+// time, and the CPU stays released while at least one does. Goroutines that outlive their call have no CPU to release.
 type blocker struct {
 	w *Worker
 	c *call

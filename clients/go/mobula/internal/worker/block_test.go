@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// trackReleased receives Blocked and Unblocked frames, and records in released which calls have released their CPUs. It stops at the call's outcome, or
-// after one frame if handle is 0.
+// trackReleased receives Blocked and Unblocked frames, and records in released which calls have released their CPUs. It
+// stops at the call's outcome, or after one frame if handle is 0.
 func (h *host) trackReleased(released map[uint64]bool, handle uint64) {
 	h.t.Helper()
 	for {
@@ -154,7 +154,8 @@ func TestACallSaysWhatItWaitsForUntilItWaitsForMore(t *testing.T) {
 		h.Receive(mobulav1.FrameKind_FRAME_KIND_GET, &get)
 		var blocked mobulav1.Blocked
 		h.Receive(mobulav1.FrameKind_FRAME_KIND_BLOCKED, &blocked)
-		if said := blocked.GetAsked().GetObjectIds(); i == 0 && !bytes.Equal(said, get.GetObjectIds()) || i == 1 && said != nil {
+		if said := blocked.GetAsked().GetObjectIds(); i == 0 && !bytes.Equal(said, get.GetObjectIds()) ||
+			i == 1 && said != nil {
 			t.Errorf("get %d: the call says that it waits for %x", i, said)
 		}
 		if i == 0 {

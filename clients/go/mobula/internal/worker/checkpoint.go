@@ -45,6 +45,9 @@ func (w *Worker) save(ctx context.Context, aid id.Actor, k checkpointer) {
 		err = w.rt.Checkpoint(context.WithoutCancel(ctx), aid, state)
 	}
 	if err != nil {
-		core.Warn(fmt.Sprintf("the state of actor %v was not saved; if the actor restarts, it gets the previously saved state: %v", aid, err))
+		core.Warn(fmt.Sprintf(
+			"the state of actor %v was not saved; if the actor restarts, it gets the previously saved state: %v", aid,
+			err,
+		))
 	}
 }

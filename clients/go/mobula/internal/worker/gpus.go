@@ -16,16 +16,16 @@ const (
 	keepVisibleVariable = "RAY_EXPERIMENTAL_NOSET_CUDA_VISIBLE_DEVICES"
 )
 
-// gpus are the GPUs of this process. They are assigned at most once, because CUDA reads CUDA_VISIBLE_DEVICES only once: an actor keeps its GPUs, and
-// the process exits after a task that has some.
+// gpus are the GPUs of this process. They are assigned at most once, because CUDA reads CUDA_VISIBLE_DEVICES only once:
+// an actor keeps its GPUs, and the process exits after a task that has some.
 type gpus struct {
 	mu      sync.Mutex
 	indexes []uint32 // in the node's list; guarded by mu
 	ids     []string // CUDA's names for them; guarded by mu
 }
 
-// assign returns the GPUs with which the node has started the process. A node of an earlier version starts it with all GPUs, and assign
-// then restricts it to those of its first call that has some.
+// assign returns the GPUs with which the node has started the process. A node of an earlier version starts it with all
+// GPUs, and assign then restricts it to those of its first call that has some.
 func (g *gpus) assign(indexes []uint32) (assigned []uint32, ids []string, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

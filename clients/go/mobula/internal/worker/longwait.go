@@ -8,9 +8,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// The worker reports what a call waits for only if the wait is long. The node then checks for a deadlock. Most gets therefore cost no frame.
+// The worker reports what a call waits for only if the wait is long. The node then checks for a deadlock. Most gets
+// therefore cost no frame.
 
-// longWaitTick is how often the worker checks its gets. A get is first reported after one to two ticks, and then at growing intervals.
+// longWaitTick is how often the worker checks its gets. A get is first reported after one to two ticks, and then at
+// growing intervals.
 const longWaitTick = 2 * time.Second
 
 // awaits are the current waits of a call.

@@ -14,7 +14,8 @@ type permit struct {
 	expiry atomic.Pointer[time.Time] // nil before the first permit
 }
 
-// acquire writes the pending frames, and then renews the permit if it has expired. If it fails, the call must not start.
+// acquire writes the pending frames, and then renews the permit if it has expired. If it fails, the call must not
+// start.
 func (p *permit) acquire(s *session.Session) error {
 	if err := s.Flush(); err != nil {
 		return err
@@ -23,7 +24,8 @@ func (p *permit) acquire(s *session.Session) error {
 	if expiry := p.expiry.Load(); expiry != nil && now.Before(*expiry) {
 		return nil
 	}
-	r, err := s.Query(context.Background(), &mobulav1.Query{Kind: &mobulav1.Query_StartPermit{StartPermit: &mobulav1.StartPermit{}}})
+	r, err := s.Query(context.Background(),
+		&mobulav1.Query{Kind: &mobulav1.Query_StartPermit{StartPermit: &mobulav1.StartPermit{}}})
 	if err != nil {
 		return err
 	}

@@ -29,8 +29,10 @@ func TestCallsThatReuseMemoryDoNotSeeEachOther(t *testing.T) {
 		ctx := <-kept
 		_, task := core.From(ctx)
 		_, limited := ctx.Deadline()
-		if cpus, has := task.Resources["CPU"]; task.ID != (id.Task{i}) || limited != (i%2 == 0) || has != limited || has && cpus != int64(i) {
-			t.Errorf("call %d has the id %v and the resources %v; has a deadline: %v", i, task.ID, task.Resources, limited)
+		if cpus, has := task.Resources["CPU"]; task.ID != (id.Task{i}) || limited != (i%2 == 0) || has != limited ||
+			has && cpus != int64(i) {
+			t.Errorf("call %d has the id %v and the resources %v; has a deadline: %v", i, task.ID,
+				task.Resources, limited)
 		}
 		task.Blocker.Block(nil) // A goroutine may outlive its call.
 		task.Blocker.Unblock(nil)

@@ -35,13 +35,17 @@ type outcome struct {
 }
 
 // errGoexit is the outcome of a function that neither returned nor panicked.
-var errGoexit = &userError{errors.New("the function exited its goroutine without returning: it called runtime.Goexit, as FailNow of package testing does")}
+var errGoexit = &userError{
+	errors.New("the function exited its goroutine without returning: it called runtime.Goexit, " +
+		"as FailNow of package testing does"),
+}
 
-// clockStart is the origin of the times of calls. The time since it takes one reading of the clock, and time.Now takes two.
+// clockStart is the origin of the times of calls. The time since it takes one reading of the clock, and time.Now takes
+// two.
 var clockStart = time.Now()
 
-// run executes one call and appends its outcome. If user code panics or exits the goroutine, the task fails and the worker continues. In the second case
-// run does not return, but it still appends the outcome.
+// run executes one call and appends its outcome. If user code panics or exits the goroutine, the task fails and the
+// worker continues. In the second case run does not return, but it still appends the outcome.
 func (w *Worker) run(c *call) {
 	o, _ := outcomes.Get().(*outcome)
 	o.err = errGoexit // stays unless invoke replaces it
@@ -105,7 +109,9 @@ func (w *Worker) finish(c *call, o *outcome, started time.Duration) {
 // tooLarge replaces an outcome that does not fit a frame with an error that says so.
 func (w *Worker) tooLarge(c *call, done *mobulav1.Done, err error) {
 	done.Failed, done.ErrorNames = true, nil
-	done.Results = [][]byte{errorvalue.Encode(w.failure(c, fmt.Errorf("results of %s: %w", c.tmpl.frame.GetName(), err), true))}
+	done.Results = [][]byte{
+		errorvalue.Encode(w.failure(c, fmt.Errorf("results of %s: %w", c.tmpl.frame.GetName(), err), true)),
+	}
 	_ = w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_DONE, done) // if this fails too, the session has ended
 }
 
@@ -125,8 +131,10 @@ func (p *panicked) Unwrap() error {
 }
 
 // errLent is the panic of a function that wrote to a borrowed argument, or used it after returning.
-var errLent = errors.New("an argument that is read in place was modified, or was used after its call had returned: view= in the annotation makes the " +
-	"argument read-only and valid only until the function returns; copy the data to keep or change it, or remove the parameter from view=")
+var errLent = errors.New("an argument that is read in place was modified, " +
+	"or was used after its call had returned: view= in the annotation makes the " +
+	"argument read-only and valid only until the function returns; copy the data to keep or change it, " +
+	"or remove the parameter from view=")
 
 // explain returns the value of a panic. It replaces a fault in borrowed memory with errLent.
 func (w *Worker) explain(v any) any {
@@ -150,8 +158,8 @@ func (u *userError) Exception() (name, stack string) {
 	return fmt.Sprintf("%T", u.err), ""
 }
 
-// invoke decodes the arguments, runs the function and encodes its results into o. If user code exits the goroutine, the fields that invoke has not set yet
-// keep their values.
+// invoke decodes the arguments, runs the function and encodes its results into o. If user code exits the goroutine, the
+// fields that invoke has not set yet keep their values.
 func (w *Worker) invoke(c *call, o *outcome) {
 	f := c.tmpl.f
 	if c.tmpl.frame.GetExecutable() != "" { // otherwise this is the driver's program, and the driver has done it
@@ -169,8 +177,10 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		o.err = err
 		return
 	}
-	if want := max(1, int(c.tmpl.frame.GetNumReturns())); c.tmpl.frame.GetPortable() && want != f.Returns { // stubs know the number, and callers in other languages state it
-		o.err = fmt.Errorf("%s has %d results, and the call wants %d: give it num_returns=%d", f.Name, f.Returns, want, f.Returns)
+	// stubs know the number, and callers in other languages state it
+	if want := max(1, int(c.tmpl.frame.GetNumReturns())); c.tmpl.frame.GetPortable() && want != f.Returns {
+		o.err = fmt.Errorf("%s has %d results, and the call wants %d: give it num_returns=%d", f.Name,
+			f.Returns, want, f.Returns)
 		return
 	}
 	if w.threads != nil && f.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
@@ -242,7 +252,8 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 	switch {
 	case err != nil && out.Failed():
 		return nil, &userError{err: err}
-	case err == nil && len(out.Values) == 0 && f.Returns == 1 && c.tmpl.frame.GetPortable(): // a function without results; nil says so in every language
+	case err == nil && len(out.Values) == 0 && f.Returns == 1 && c.tmpl.frame.GetPortable():
+		// a function without results; nil says so in every language
 		core.Set[any](out, nil)
 		err = out.Err()
 	case err == nil && len(out.Values) == 0 && f.Returns == 1: // the stub reads a struct{}
@@ -339,8 +350,13 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 			c.waitedNs = max(1, time.Now().UnixNano()-sent)
 		}
 		ctx, span = tracer.Start(ctx, telemetry.Run, telemetry.Attributes{
-			Function: c.tmpl.frame.GetName(), Name: c.tmpl.frame.GetOptions().GetName(), Task: tid, Attempt: m.GetAttempt(), Actor: t.Actor,
-			Incarnation: m.GetIncarnation(), Queued: time.Duration(m.GetQueuedNs() + c.waitedNs),
+			Function:    c.tmpl.frame.GetName(),
+			Name:        c.tmpl.frame.GetOptions().GetName(),
+			Task:        tid,
+			Attempt:     m.GetAttempt(),
+			Actor:       t.Actor,
+			Incarnation: m.GetIncarnation(),
+			Queued:      time.Duration(m.GetQueuedNs() + c.waitedNs),
 		})
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -369,12 +385,13 @@ func (w *Worker) failure(c *call, err error, ran bool) *mobulav1.ErrorValue {
 	if ran {
 		e.Execution = mobulav1.Execution_EXECUTION_FAILED
 	}
-	e.Function, e.TaskId, e.Attempt, e.Pid = c.tmpl.frame.GetName(), c.frame.GetTaskId(), c.frame.GetAttempt(), int32(os.Getpid())
+	e.Function, e.TaskId, e.Attempt, e.Pid = c.tmpl.frame.GetName(), c.frame.GetTaskId(),
+		c.frame.GetAttempt(), int32(os.Getpid())
 	return e
 }
 
-// valueOf builds an error value that does not say yet whether the call ran. Reading a user's error may panic: a nil pointer of a type that implements error
-// is a common mistake.
+// valueOf builds an error value that does not say yet whether the call ran. Reading a user's error may panic: a nil
+// pointer of a type that implements error is a common mistake.
 func valueOf(err error) (e *mobulav1.ErrorValue) {
 	defer func() {
 		if v := recover(); v != nil {

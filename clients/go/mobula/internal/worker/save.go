@@ -11,8 +11,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// saveForReplay saves a function task that has failed by itself, if the environment requests that. The hint of e then names the file, or says why there
-// is none. The arguments must still be open.
+// saveForReplay saves a function task that has failed by itself, if the environment requests that. The hint of e then
+// names the file, or says why there is none. The arguments must still be open.
 func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 	dir := os.Getenv(taskfile.Variable)
 	if dir == "" || c.tmpl.f.Function == nil || isOfOtherWork(e.GetCause()) {
@@ -25,9 +25,15 @@ func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 		return
 	}
 	t := &taskfile.Task{
-		Language: "Go", Function: c.tmpl.f.Name, Signature: taskfile.Signature(c.tmpl.f.Fingerprint),
-		ID: c.task.ID.String(), Job: w.rt.Session.Job().String(), Node: hex.EncodeToString(w.rt.Session.Welcome().GetNodeId()),
-		Attempt: c.task.Attempt, Error: e.GetMessage(), Values: core.Arrived(in),
+		Language:  "Go",
+		Function:  c.tmpl.f.Name,
+		Signature: taskfile.Signature(c.tmpl.f.Fingerprint),
+		ID:        c.task.ID.String(),
+		Job:       w.rt.Session.Job().String(),
+		Node:      hex.EncodeToString(w.rt.Session.Welcome().GetNodeId()),
+		Attempt:   c.task.Attempt,
+		Error:     e.GetMessage(),
+		Values:    core.Arrived(in),
 	}
 	for _, r := range c.frame.GetResolved() {
 		t.Positions = append(t.Positions, r.GetPosition())
@@ -47,10 +53,14 @@ func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 // isOfOtherWork reports whether an error says that another task has failed, or that an actor or an object was lost.
 func isOfOtherWork(e *mobulav1.ErrorValue) bool {
 	switch e.GetKind() { // The other kinds say that the task's own request was refused.
-	case mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED,
-		mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
-		mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
-		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST:
+	case mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED,
+		mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED,
+		mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
+		mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+		mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
+		mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST:
 		return true
 	default:
 		return false

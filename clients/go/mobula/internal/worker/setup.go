@@ -6,7 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// awaitSetup returns the context from which the context of a call is derived. If the program has set-up functions, it first waits for them.
+// awaitSetup returns the context from which the context of a call is derived. If the program has set-up functions, it
+// first waits for them.
 func (w *Worker) awaitSetup(c *call) (context.Context, error) {
 	if w.setup == nil {
 		return context.Background(), nil
@@ -35,7 +36,9 @@ func (w *Worker) awaitSetup(c *call) (context.Context, error) {
 }
 
 // runWithin runs a call inside a middleware. It returns the actor that a constructor has created.
-func (w *Worker) runWithin(ctx context.Context, m core.Middleware, c *call, in *core.Args, out *core.Results) (state any, err error) {
+func (w *Worker) runWithin(
+	ctx context.Context, m core.Middleware, c *call, in *core.Args, out *core.Results,
+) (state any, err error) {
 	var own error
 	err = m(ctx, func(ctx context.Context) error {
 		state, own = w.runFunction(ctx, c, in, out)

@@ -29,8 +29,9 @@ type closure struct {
 	done chan struct{}
 }
 
-// Shutdown closes the actors and undoes the set-up, before the process exits. The worker starts no more calls. It also sends no more outcomes, so the node treats
-// the calls that Shutdown interrupts like those of a worker that has exited, and not as errors of their functions.
+// Shutdown closes the actors and undoes the set-up, before the process exits. The worker starts no more calls. It also
+// sends no more outcomes, so the node treats the calls that Shutdown interrupts like those of a worker that has exited,
+// and not as errors of their functions.
 func (w *Worker) Shutdown() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
@@ -93,7 +94,9 @@ func (w *Worker) dropActor(aid id.Actor) {
 		w.closing[aid] = c
 	}
 	w.mu.Unlock()
-	running := w.interrupt(fmt.Sprintf("actor %v has ended", aid), func(c *call) bool { return string(c.frame.GetActorId()) == string(aid[:]) })
+	running := w.interrupt(fmt.Sprintf("actor %v has ended", aid), func(c *call) bool {
+		return string(c.frame.GetActorId()) == string(aid[:])
+	})
 	if closer == nil {
 		return
 	}
@@ -136,7 +139,8 @@ func (w *Worker) interrupt(reason string, chosen func(*call) bool) (running []*c
 	return running
 }
 
-// awaitReturns waits until the calls have returned, for at most returnTimeout. It polls, so that calls need not signal their end.
+// awaitReturns waits until the calls have returned, for at most returnTimeout. It polls, so that calls need not signal
+// their end.
 func (w *Worker) awaitReturns(running []*call) {
 	ctx, cancel := context.WithTimeout(context.Background(), returnTimeout)
 	defer cancel()
@@ -150,7 +154,8 @@ func (w *Worker) awaitReturns(running []*call) {
 	}
 }
 
-// awaitPredecessor waits until the previous incarnation of an actor is closed, if it lived in this process. Both may use the same files.
+// awaitPredecessor waits until the previous incarnation of an actor is closed, if it lived in this process. Both may
+// use the same files.
 func (w *Worker) awaitPredecessor(ctx context.Context, aid id.Actor) {
 	w.mu.Lock()
 	c := w.closing[aid]

@@ -13,8 +13,8 @@ import (
 // modulePath begins the names of the functions of this module.
 const modulePath = "github.com/mobula-dev/mobula/"
 
-// Stacks returns the stacks of all goroutines. It finds the call that a goroutine runs by the argument of its frame of run, so that calls
-// need not record their goroutines.
+// Stacks returns the stacks of all goroutines. It finds the call that a goroutine runs by the argument of its frame of
+// run, so that calls need not record their goroutines.
 func (w *Worker) Stacks() stacks.Snapshot {
 	running := make(map[string]*call)
 	w.mu.Lock() // No call may finish between the dump and this list.
@@ -43,7 +43,9 @@ func (w *Worker) Stacks() stacks.Snapshot {
 // threadOf describes a goroutine. If it runs user code for a call, the worker's own outer frames are left out.
 func threadOf(g stacks.Goroutine, running map[string]*call) stacks.Thread {
 	t, calls := stacks.Thread{Name: g.Name}, g.Calls
-	if i := slices.IndexFunc(calls, func(c stacks.Call) bool { return strings.HasSuffix(c.Function, "/internal/worker.(*Worker).run") }); i >= 0 {
+	if i := slices.IndexFunc(calls, func(c stacks.Call) bool {
+		return strings.HasSuffix(c.Function, "/internal/worker.(*Worker).run")
+	}); i >= 0 {
 		_, pointer, _ := strings.Cut(calls[i].Args, ", ")
 		if c := running[strings.TrimSuffix(pointer, "?")]; c != nil {
 			t.Task, t.Function = hex.EncodeToString(c.frame.GetTaskId()), c.tmpl.frame.GetName()
@@ -65,6 +67,9 @@ func isUserCode(c stacks.Call) bool {
 
 // isInternal reports whether a frame belongs to Go's runtime or to Mobula's.
 func isInternal(c stacks.Call) bool {
-	return slices.ContainsFunc([]string{"runtime.", "os/signal.", modulePath + "internal/", modulePath + "clients/go/mobula.", modulePath + "clients/go/mobula/"},
+	return slices.ContainsFunc([]string{
+		"runtime.", "os/signal.", modulePath + "internal/", modulePath + "clients/go/mobula.",
+		modulePath + "clients/go/mobula/",
+	},
 		func(prefix string) bool { return strings.HasPrefix(c.Function, prefix) })
 }

@@ -21,8 +21,8 @@ const (
 	nobodyReads = 1 << 63
 )
 
-// stream sends the items of one call. It may be ahead of its reader by as much as the process has credit for, and always by one item. The option
-// backpressure further limits the number of items.
+// stream sends the items of one call. It may be ahead of its reader by as much as the process has credit for, and
+// always by one item. The option backpressure further limits the number of items.
 type stream struct {
 	w     *Worker
 	c     *call
@@ -32,8 +32,8 @@ type stream struct {
 
 var _ core.Yielder = (*stream)(nil)
 
-// Yield implements core.Yielder. An item is encoded only when there is credit, so that a waiting item takes no room. If other calls have spent the credit
-// by then, Yield waits again.
+// Yield implements core.Yielder. An item is encoded only when there is credit, so that a waiting item takes no room. If
+// other calls have spent the credit by then, Yield waits again.
 func (s *stream) Yield(encode func() ([]byte, error)) error {
 	if s.items == math.MaxUint32 {
 		return errors.New("a stream can have at most 4,294,967,295 items")
@@ -64,12 +64,14 @@ func (s *stream) Pace() error {
 // mayYield reports whether there is credit for an item, or none is needed. It needs Worker.mu.
 func (s *stream) mayYield() bool { return s.w.itemsUsed < s.w.itemsGranted || s.c.read >= s.items }
 
-// send appends an item to the connection and spends the credit for it. It needs Worker.mu, so that the node counts in the same order.
+// send appends an item to the connection and spends the credit for it. It needs Worker.mu, so that the node counts in
+// the same order.
 func (s *stream) send(value []byte) bool {
 	s.items++
 	s.w.itemsUsed += session.SizeOf(value) + itemOverhead
 	m := mobulav1.Yield{Handle: s.c.handle, Index: uint32(s.items), Value: value}
-	_ = s.w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_YIELD, &m) // it fails only with the session, and then the process exits
+	// It fails only with the session, and then the process exits.
+	_ = s.w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_YIELD, &m)
 	return true
 }
 

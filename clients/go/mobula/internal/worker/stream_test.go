@@ -32,7 +32,8 @@ func startStreams(t *testing.T, credit uint64, options *mobulav1.Options) *host 
 	t.Helper()
 	h := start(t, func(w *mobulav1.Welcome) { w.ItemCreditBytes = credit })
 	options.Streaming = true
-	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: aStream, Kind: aFunction, Name: "workertest.Repeat", Options: options})
+	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+		&mobulav1.Template{Id: aStream, Kind: aFunction, Name: "workertest.Repeat", Options: options})
 	return h
 }
 
@@ -81,7 +82,8 @@ func TestBackpressureHoldsWhateverTheCredit(t *testing.T) {
 func TestAStreamIsNotTakenForAResult(t *testing.T) {
 	t.Parallel()
 	h := start(t)
-	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: aStream, Kind: aFunction, Name: "workertest.Repeat"})
+	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+		&mobulav1.Template{Id: aStream, Kind: aFunction, Name: "workertest.Repeat"})
 	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{
 		Id: aStream + 1, Kind: aFunction, Name: "workertest.Run", Options: &mobulav1.Options{Streaming: true},
 	})

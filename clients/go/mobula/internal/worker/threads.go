@@ -16,7 +16,8 @@ const (
 	unitsPerCPU = 10_000
 )
 
-// threads keeps the GOMAXPROCS of an isolated worker at the CPUs of its task or actor. One process may serve tasks with different requests.
+// threads keeps the GOMAXPROCS of an isolated worker at the CPUs of its task or actor. One process may serve tasks with
+// different requests.
 type threads struct {
 	mu      sync.Mutex // guards the fields below
 	current int
@@ -39,7 +40,8 @@ func (t *threads) begin(m *mobulav1.Execute) {
 	if t.running++; want > t.current || want < t.current && t.running == 1 {
 		t.current = want
 		runtime.GOMAXPROCS(want)
-		_ = os.Setenv("GOMAXPROCS", strconv.Itoa(want)) // It is for subprocesses, and cannot fail with this name and value.
+		// It is for subprocesses, and cannot fail with this name and value.
+		_ = os.Setenv("GOMAXPROCS", strconv.Itoa(want))
 	}
 }
 

@@ -1,8 +1,9 @@
-// Package worker runs tasks and actors inside a worker process: it takes Execute frames from the session, runs the registered
-// functions on lanes, and sends their outcomes back.
+// Package worker runs tasks and actors inside a worker process: it takes Execute frames from the session, runs the
+// registered functions on lanes, and sends their outcomes back.
 //
-// A lane runs one call after another on its own goroutine, which exits when the lane is empty. An actor with max_concurrency above one runs its calls on
-// that many goroutines. Each concurrency group of an actor is a further lane. Worker.mu guards everything, and user code runs without it.
+// A lane runs one call after another on its own goroutine, which exits when the lane is empty. An actor with
+// max_concurrency above one runs its calls on that many goroutines. Each concurrency group of an actor is a further
+// lane. Worker.mu guards everything, and user code runs without it.
 package worker
 
 import (
@@ -110,13 +111,19 @@ type call struct {
 // New returns a worker. Attach must be called before frames arrive.
 func New() *Worker {
 	return &Worker{
-		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
-		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}), threads: newThreads(),
-		setup: core.SetupOr(nil),
+		templates: make(map[uint32]*template),
+		lanes:     make(map[uint32]*lane),
+		actors:    make(map[id.Actor]*actor),
+		closing:   make(map[id.Actor]*closure),
+		calls:     make(map[uint64]*call),
+		exit:      make(chan struct{}),
+		threads:   newThreads(),
+		setup:     core.SetupOr(nil),
 	}
 }
 
-// PaceCollector makes a busy shared worker collect garbage less often. A node may have thousands of isolated workers, so those must stay small.
+// PaceCollector makes a busy shared worker collect garbage less often. A node may have thousands of isolated workers,
+// so those must stay small.
 func (w *Worker) PaceCollector(ctx context.Context) {
 	if w.threads == nil {
 		gcpace.Start(ctx, gcpace.Garbage{Min: 16 << 20})
@@ -130,7 +137,8 @@ func (w *Worker) Attach(rt *core.Runtime) {
 	w.rt, w.itemsGranted = rt, cmp.Or(rt.Session.Welcome().GetItemCreditBytes(), math.MaxUint64)
 }
 
-// WhenSetUp calls f once the program's set-up functions have succeeded, or at once if it has none. It must be called before frames arrive.
+// WhenSetUp calls f once the program's set-up functions have succeeded, or at once if it has none. It must be called
+// before frames arrive.
 func (w *Worker) WhenSetUp(f func()) {
 	if w.onSetUp = f; w.setup == nil {
 		f()
@@ -286,7 +294,8 @@ func (w *Worker) runLane(l *lane) {
 	}
 }
 
-// pollForCall sends the outcome of a call that came alone, and waits briefly for the caller's next call. It releases mu while it waits.
+// pollForCall sends the outcome of a call that came alone, and waits briefly for the caller's next call. It releases mu
+// while it waits.
 func (w *Worker) pollForCall() {
 	w.idle.Store(true)
 	w.mu.Unlock()

@@ -52,7 +52,8 @@ func run(ctx context.Context, in *core.Args, out *core.Results) error {
 		core.Set(out, name)
 		return out.Err()
 	}
-	if err := f.(func(context.Context) error)(ctx); err != nil { //nolint:errcheck,forcetypeassert // body stores nothing else
+	//nolint:errcheck,forcetypeassert // body stores nothing else
+	if err := f.(func(context.Context) error)(ctx); err != nil {
 		return out.Fail(err)
 	}
 	core.Set(out, name)
@@ -64,7 +65,8 @@ type shop struct{ name string }
 
 func (s *shop) Close() error {
 	if f, ok := bodies.Load(s.name + " closes"); ok {
-		return f.(func(context.Context) error)(context.Background()) //nolint:errcheck,forcetypeassert // body stores nothing else
+		//nolint:errcheck,forcetypeassert // body stores nothing else
+		return f.(func(context.Context) error)(context.Background())
 	}
 	return nil
 }
@@ -76,19 +78,27 @@ const (
 )
 
 var functions = map[mobulav1.TemplateKind]*core.Func{
-	aFunction: core.Register(&core.Func{Kind: aFunction, Name: "workertest.Run", Returns: 1, Params: []string{"name"}, Function: run}, nil, nil),
-	anActor: core.Register(&core.Func{Kind: anActor, Name: "workertest.NewShop", Returns: 1, Constructor: func(ctx context.Context, in *core.Args) (any, error) {
-		name := core.Next[string](in)
-		if f, ok := bodies.Load(name); ok {
-			return &shop{name}, f.(func(context.Context) error)(ctx) //nolint:errcheck,forcetypeassert // body stores nothing else
-		}
-		return &shop{name}, in.Err()
-	}}, nil, nil),
+	aFunction: core.Register(&core.Func{
+		Kind: aFunction, Name: "workertest.Run", Returns: 1, Params: []string{"name"}, Function: run,
+	}, nil, nil),
+	anActor: core.Register(&core.Func{Kind: anActor,
+		Name:    "workertest.NewShop",
+		Returns: 1,
+		Constructor: func(ctx context.Context, in *core.Args) (any, error) {
+			name := core.Next[string](in)
+			if f, ok := bodies.Load(name); ok {
+				//nolint:errcheck,forcetypeassert // body stores nothing else
+				return &shop{name}, f.(func(context.Context) error)(ctx)
+			}
+			return &shop{name}, in.Err()
+		}}, nil, nil),
 	aMethod: core.Register(&core.Func{Kind: aMethod, Name: "workertest.Shop.Run", Returns: 1,
-		Method: func(ctx context.Context, _ any, in *core.Args, out *core.Results) error { return run(ctx, in, out) }}, nil, nil),
+		Method: func(ctx context.Context, _ any, in *core.Args, out *core.Results) error { return run(ctx, in, out) }},
+		nil, nil),
 }
 
-// start starts a worker. Template k is of kind k; template 10+n is the actor with max_concurrency n; template 99 is not in this program.
+// start starts a worker. Template k is of kind k; template 10+n is the actor with max_concurrency n; template 99 is not
+// in this program.
 func start(t testing.TB, welcome ...func(*mobulav1.Welcome)) *host {
 	t.Helper()
 	n, nc := nodetest.New(t, welcome...)
@@ -111,7 +121,8 @@ func start(t testing.TB, welcome ...func(*mobulav1.Welcome)) *host {
 	n.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{
 		Id: 14, Kind: anActor, Name: functions[anActor].Name, Options: &mobulav1.Options{MaxConcurrency: 4},
 	})
-	n.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: 99, Kind: aFunction, Name: "workertest.Elsewhere"})
+	n.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE,
+		&mobulav1.Template{Id: 99, Kind: aFunction, Name: "workertest.Elsewhere"})
 	return h
 }
 
@@ -128,7 +139,9 @@ func (h *host) call(lane, template uint32, arg string, change ...func(*mobulav1.
 	handles.last++
 	handle := handles.last
 	handles.mu.Unlock()
-	m := &mobulav1.Execute{Handle: handle, Lane: lane, Template: template, TaskId: make([]byte, 16), Attempt: 1, Args: args(h.t, arg)}
+	m := &mobulav1.Execute{
+		Handle: handle, Lane: lane, Template: template, TaskId: make([]byte, 16), Attempt: 1, Args: args(h.t, arg),
+	}
 	for _, c := range change {
 		c(m)
 	}
@@ -254,10 +267,12 @@ func TestAnEndOfTheGoroutineIsTheCallsFailureAndTheLaneGoesOn(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	exit := h.body("exit", func(context.Context) error { runtime.Goexit(); return nil })
-	first, second, third := h.call(1, uint32(aFunction), exit), h.call(1, uint32(aFunction), exit), h.call(1, uint32(aFunction), "after")
+	first, second, third := h.call(1, uint32(aFunction), exit), h.call(1, uint32(aFunction), exit),
+		h.call(1, uint32(aFunction), "after")
 	for _, handle := range []uint64{first, second} {
 		e := h.failed(handle, "runtime.Goexit")
-		if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED || e.GetExecution() != mobulav1.Execution_EXECUTION_FAILED {
+		if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED ||
+			e.GetExecution() != mobulav1.Execution_EXECUTION_FAILED {
 			t.Errorf("kind %v, %v", e.GetKind(), e.GetExecution())
 		}
 	}
@@ -322,23 +337,33 @@ func TestFailuresOfFunctionsAreTheirsAndNotTheWorkers(t *testing.T) {
 		body  func(context.Context) error
 		words string
 	}{
-		"an error":                      {func(context.Context) error { return errors.New("no luck") }, "no luck"},
-		"an error that is a list":       {func(context.Context) error { return listError{"a", "b"} }, "a, b"},
-		"an error that is a nil":        {func(context.Context) error { var e *nilError; return e }, "panics when it is read"},
-		"an error of a megabyte":        {func(context.Context) error { return errors.New(strings.Repeat("long ", 1<<18)) }, "long long"},
-		"an error that is not UTF-8":    {func(context.Context) error { return errors.New("broken \xff") }, "broken \uFFFD"},
-		"a panic":                       {func(context.Context) error { panic("ouch") }, "panic: ouch"},
-		"a panic with an error":         {func(context.Context) error { panic(listError{"a"}) }, "panic: a"},
-		"a panic of the runtime":        {func(context.Context) error { return listError{nobody(7)[7]} }, "index out of range"},
+		"an error":                {func(context.Context) error { return errors.New("no luck") }, "no luck"},
+		"an error that is a list": {func(context.Context) error { return listError{"a", "b"} }, "a, b"},
+		"an error that is a nil": {
+			func(context.Context) error { var e *nilError; return e }, "panics when it is read",
+		},
+		"an error of a megabyte": {
+			func(context.Context) error { return errors.New(strings.Repeat("long ", 1<<18)) }, "long long",
+		},
+		"an error that is not UTF-8": {
+			func(context.Context) error { return errors.New("broken \xff") }, "broken \uFFFD",
+		},
+		"a panic":               {func(context.Context) error { panic("ouch") }, "panic: ouch"},
+		"a panic with an error": {func(context.Context) error { panic(listError{"a"}) }, "panic: a"},
+		"a panic of the runtime": {
+			func(context.Context) error { return listError{nobody(7)[7]} }, "index out of range",
+		},
 		"a panic with nothing":          {func(context.Context) error { panic(nil) }, "panic called with nil"},
 		"a panic that panics when read": {func(context.Context) error { var e *nilError; panic(e) }, "panic"},
 	} {
 		handle := h.call(1, uint32(aFunction), h.body(name, c.body))
 		e := h.failed(handle, c.words)
-		if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED || e.GetFunction() != "workertest.Run" || e.GetPid() == 0 || e.GetAttempt() != 1 {
+		if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED || e.GetFunction() != "workertest.Run" ||
+			e.GetPid() == 0 || e.GetAttempt() != 1 {
 			t.Errorf("%s: %v", name, e)
 		}
-		if strings.HasPrefix(name, "a panic") && !strings.Contains(e.GetStack(), "worker_test.go") && c.words != "panic" {
+		if strings.HasPrefix(name, "a panic") && !strings.Contains(e.GetStack(), "worker_test.go") &&
+			c.words != "panic" {
 			t.Errorf("%s: the stack does not name the place:\n%s", name, e.GetStack())
 		}
 	}
@@ -371,14 +396,17 @@ func TestACallWhoseResultCannotBeSentHasRun(t *testing.T) {
 	}
 	number := uint32(50)
 	for words, set := range results {
-		f := core.Register(&core.Func{Kind: aFunction, Name: "workertest." + words, Returns: 20, Function: func(_ context.Context, in *core.Args, out *core.Results) error {
-			core.Next[string](in)
-			if err := in.Err(); err != nil {
-				return err
-			}
-			set(out)
-			return out.Err()
-		}}, nil, nil)
+		f := core.Register(&core.Func{Kind: aFunction,
+			Name:    "workertest." + words,
+			Returns: 20,
+			Function: func(_ context.Context, in *core.Args, out *core.Results) error {
+				core.Next[string](in)
+				if err := in.Err(); err != nil {
+					return err
+				}
+				set(out)
+				return out.Err()
+			}}, nil, nil)
 		h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: number, Kind: aFunction, Name: f.Name})
 		call := h.call(1, number, "x")
 		number++
@@ -392,12 +420,15 @@ func TestResultsThatAreLongTogetherNeedRoomInTheStore(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	h.ok(h.call(1, uint32(aFunction), strings.Repeat("x", 99<<10)))
-	many := core.Register(&core.Func{Kind: aFunction, Name: "workertest.Many", Returns: 20, Function: func(_ context.Context, _ *core.Args, out *core.Results) error {
-		for range 20 {
-			core.Set(out, strings.Repeat("x", 99<<10))
-		}
-		return out.Err()
-	}}, nil, nil)
+	many := core.Register(&core.Func{Kind: aFunction,
+		Name:    "workertest.Many",
+		Returns: 20,
+		Function: func(_ context.Context, _ *core.Args, out *core.Results) error {
+			for range 20 {
+				core.Set(out, strings.Repeat("x", 99<<10))
+			}
+			return out.Err()
+		}}, nil, nil)
 	h.Send(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: 50, Kind: aFunction, Name: many.Name})
 	call := h.call(1, 50, "x")
 	var request mobulav1.GrantRequest
@@ -410,7 +441,8 @@ func TestResultsThatAreLongTogetherNeedRoomInTheStore(t *testing.T) {
 			t.Fatalf("the worker sent %v", kind)
 		}
 	}
-	h.Send(mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: request.GetId(), Error: &mobulav1.ErrorValue{Message: "there is no room"}})
+	h.Send(mobulav1.FrameKind_FRAME_KIND_GRANT,
+		&mobulav1.Grant{Id: request.GetId(), Error: &mobulav1.ErrorValue{Message: "there is no room"}})
 	var unblocked mobulav1.Unblocked
 	h.Receive(mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, &unblocked)
 	h.failed(call, "there is no room")
@@ -419,7 +451,9 @@ func TestResultsThatAreLongTogetherNeedRoomInTheStore(t *testing.T) {
 
 func TestAnEndedActorsLaneIsFreeForOthers(t *testing.T) {
 	t.Parallel()
-	for name, template := range map[string]uint32{"that ran one call at a time": uint32(anActor), "that ran four at a time": 14} {
+	for name, template := range map[string]uint32{
+		"that ran one call at a time": uint32(anActor), "that ran four at a time": 14,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := start(t)
@@ -477,7 +511,8 @@ func TestACallThatIsCancelledBeforeItBeginsDoesNotRun(t *testing.T) {
 	first, second := h.call(1, uint32(aFunction), g.name), h.call(1, uint32(aFunction), g.name)
 	g.wait(t)
 	for _, handle := range []uint64{second, first, 1 << 60} { // the last is nobody's
-		h.Send(mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK, &mobulav1.CancelTask{Handle: handle, Reason: fmt.Sprint("enough of ", handle)})
+		h.Send(mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK,
+			&mobulav1.CancelTask{Handle: handle, Reason: fmt.Sprint("enough of ", handle)})
 	}
 	h.failed(first, fmt.Sprint("enough of ", first))
 	h.failed(second, fmt.Sprint("enough of ", second))
@@ -490,7 +525,9 @@ func TestADeadlineEndsTheContextOfACall(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	g := h.gate("slow")
-	e := h.failed(h.call(1, uint32(aFunction), g.name, func(m *mobulav1.Execute) { m.TimeoutNs = int64(20 * time.Millisecond) }), "deadline exceeded")
+	e := h.failed(h.call(1, uint32(aFunction), g.name, func(m *mobulav1.Execute) {
+		m.TimeoutNs = int64(20 * time.Millisecond)
+	}), "deadline exceeded")
 	if !errors.Is(core.FromValue(e), context.DeadlineExceeded) {
 		t.Error("errors.Is does not find the deadline")
 	}
@@ -500,7 +537,8 @@ func TestRevokeGivesBackWhatHasNotBegun(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	g := h.gate("first")
-	first, second, third := h.call(1, uint32(aFunction), g.name), h.call(1, uint32(aFunction), "x"), h.call(1, uint32(aFunction), "y")
+	first, second, third := h.call(1, uint32(aFunction), g.name), h.call(1, uint32(aFunction), "x"),
+		h.call(1, uint32(aFunction), "y")
 	g.wait(t)
 	for _, want := range [][]uint64{{second, third}, nil} {
 		h.Send(mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: 1})
@@ -549,7 +587,8 @@ func TestABlockedCallReleasesItsCPUAndReturnsItsQueue(t *testing.T) {
 	if blocked.GetHandle() != waits || !slices.Equal(blocked.GetReturned(), []uint64{behind}) {
 		t.Errorf("blocked: %v, want call %d with %d behind it", &blocked, waits, behind)
 	}
-	h.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{ObjectId: asked.GetObjectIds(), Value: result(t, "value")})
+	h.Send(mobulav1.FrameKind_FRAME_KIND_RESULT,
+		&mobulav1.Result{ObjectId: asked.GetObjectIds(), Value: result(t, "value")})
 	var unblocked mobulav1.Unblocked
 	h.Receive(mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, &unblocked)
 	if unblocked.GetHandle() != waits || <-outcome != nil {
@@ -592,9 +631,14 @@ func FuzzFramesOfTheNode(f *testing.F) {
 		}
 		f.Add(uint16(kind), b)
 	}
-	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE, &mobulav1.Execute{Handle: 1, Lane: 1, Template: 1, TaskId: make([]byte, 16), Args: args(f, "x")})
-	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE, &mobulav1.Execute{Handle: 1, Template: uint32(aMethod), ActorId: make([]byte, 16), TaskId: make([]byte, 16), Args: args(f, "x")})
-	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE, &mobulav1.Execute{Handle: 1, Template: uint32(aMethod), Resolved: []*mobulav1.ResolvedArg{{Position: 9, Value: args(f, "x")}}})
+	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE,
+		&mobulav1.Execute{Handle: 1, Lane: 1, Template: 1, TaskId: make([]byte, 16), Args: args(f, "x")})
+	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE, &mobulav1.Execute{
+		Handle: 1, Template: uint32(aMethod), ActorId: make([]byte, 16), TaskId: make([]byte, 16), Args: args(f, "x"),
+	})
+	add(mobulav1.FrameKind_FRAME_KIND_EXECUTE, &mobulav1.Execute{
+		Handle: 1, Template: uint32(aMethod), Resolved: []*mobulav1.ResolvedArg{{Position: 9, Value: args(f, "x")}},
+	})
 	add(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: 1, Kind: 77, Name: functions[anActor].Name})
 	add(mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: 1})
 	add(mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK, &mobulav1.CancelTask{Handle: 1})

@@ -10,7 +10,18 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, Unpack
 
 from mobula import _values
 from mobula._calls.bind import bind_class
-from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, may_have_tensors, put_large
+from mobula._calls.call import (
+    ACTOR,
+    INLINE_MAX,
+    ISOLATED,
+    NAME_MAX,
+    PYTHON,
+    Call,
+    call_site,
+    full_name,
+    may_have_tensors,
+    put_large,
+)
 from mobula._calls.code import Code
 from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
 from mobula._calls.handle import ActorHandle, check_namespace, look_up
@@ -36,14 +47,20 @@ class ActorClassInheritanceException(TypeError):
 
 
 class ActorClass(Generic[T]):
-    """A class whose instances are actors, each in its own process. ``.remote(...)`` creates an actor and immediately returns a handle."""
+    """A class whose instances are actors, each in its own process.
+
+    ``.remote(...)`` creates an actor and immediately returns a handle.
+    """
 
     def __init__(self, cls: type[T], options: Mapping[str, Any]) -> None:
         """Creates an actor class. The options must have been checked. Raises TypeError for an abstract class."""
         abstract = sorted(getattr(cls, "__abstractmethods__", ()))
         if abstract:
             many = "s" if len(abstract) > 1 else ""
-            raise TypeError(f"Can't instantiate abstract class ActorClass({cls.__name__}) with abstract method{many} {', '.join(abstract)}")
+            raise TypeError(
+                f"Can't instantiate abstract class ActorClass({cls.__name__}) with abstract method{many} "
+                f"{', '.join(abstract)}"
+            )
         self._set(cls, dict(options))
 
     def _set(self, cls: type[T], options: dict[str, Any]) -> None:
@@ -69,8 +86,10 @@ class ActorClass(Generic[T]):
 
     def __mro_entries__(self, bases: tuple[Any, ...]) -> NoReturn:
         raise ActorClassInheritanceException(
-            f"Attempted to define a subclass of actor class '{self._class.__name__}'. Inheriting from actor classes is not currently supported. "
-            "You can instead inherit from a non-actor base class and make the derived class an actor class (with @ray.remote)."
+            f"Attempted to define a subclass of actor class '{self._class.__name__}'. "
+            "Inheriting from actor classes is not currently supported. "
+            "You can instead inherit from a non-actor base class and make the derived class an actor class (with "
+            "@ray.remote)."
         )
 
     @property
@@ -101,7 +120,9 @@ class ActorClass(Generic[T]):
         return sorted({*super().__dir__(), *dir(self._class)})
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[T]:
-        """Creates an actor and immediately returns its handle. If the constructor fails, the first method call raises the error.
+        """Creates an actor and immediately returns its handle.
+
+        If the constructor fails, the first method call raises the error.
 
         Raises TypeError if the arguments do not match the constructor, and ValueError if the name is taken.
         """
@@ -156,7 +177,11 @@ class ActorClass(Generic[T]):
         if span is not None:
             span.end(None, actor_id)
         handle: ActorHandle[T] = ActorHandle(
-            actor_id, description, s, retries=options.get("max_task_retries") or 0, limit=options.get("max_pending_calls") or -1
+            actor_id,
+            description,
+            s,
+            retries=options.get("max_task_retries") or 0,
+            limit=options.get("max_pending_calls") or -1,
         )
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))
 
@@ -166,9 +191,14 @@ class ActorClass(Generic[T]):
         return cls.remote(*(args or ()), **(kwargs or {}))
 
     def _code_digest(self) -> str:
-        """Returns the digests of the class if ``get_if_exists`` may compare them. The libraries check the versions of their own actors."""
+        """Returns the digests of the class if ``get_if_exists`` may compare them.
+
+        The libraries check the versions of their own actors.
+        """
         options = self._default_options
-        if not (options.get("get_if_exists") or options.get("lifetime") == "detached") or self._class_name.startswith(("mobula.", "ray.")):
+        if not (options.get("get_if_exists") or options.get("lifetime") == "detached") or self._class_name.startswith(
+            ("mobula.", "ray.")
+        ):
             return ""
         from mobula._calls import code_digest
 
@@ -203,21 +233,30 @@ class ActorClass(Generic[T]):
         return other
 
     def bind(self, /, *args: Any, **kwargs: Any) -> ClassNode:
-        """Returns a graph node that creates the actor when the graph runs. Methods can be bound on the node. See `mobula.dag`."""
+        """Returns a graph node that creates the actor when the graph runs.
+
+        Methods can be bound on the node. See `mobula.dag`.
+        """
         return bind_class(self, args, kwargs)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _blank_class, (), (self._class, self._default_options)
 
     def __setstate__(self, state: tuple[type[T], dict[str, Any]]) -> None:
-        self._class, self._default_options = state  # the rest is set on first use, because the class may be incomplete now
+        # the rest is set on first use, because the class may be incomplete now
+        self._class, self._default_options = state
 
     def __repr__(self) -> str:
         return f"ActorClass({self._class.__name__})"
 
 
-def _existing(options: Mapping[str, Any], name: str, namespace: str | None, digest: str = "") -> ActorHandle[Any] | None:
-    """Returns the actor with this name if ``get_if_exists`` is set, or None if the name is free. Raises ValueError if the name is taken."""
+def _existing(
+    options: Mapping[str, Any], name: str, namespace: str | None, digest: str = ""
+) -> ActorHandle[Any] | None:
+    """Returns the actor with this name if ``get_if_exists`` is set, or None if the name is free.
+
+    Raises ValueError if the name is taken.
+    """
     if not options.get("get_if_exists"):
         _replace_orphan(name, namespace)
     try:
@@ -229,7 +268,8 @@ def _existing(options: Mapping[str, Any], name: str, namespace: str | None, dige
             _warn_if_different(handle._mobula_id, name, digest, theirs)
         return handle
     raise ActorAlreadyExistsError(
-        f"The name {name} (namespace={namespace}) is already taken. Please use a different name or get the existing actor using "
+        f"The name {name} (namespace={namespace}) is already taken. "
+        "Please use a different name or get the existing actor using "
         f"ray.get_actor('{name}', namespace='{namespace}')"
     )
 
@@ -241,7 +281,11 @@ def _replace_orphan(name: str, namespace: str | None) -> None:
     from mobula._values import errors
 
     def refused(e: value_pb2.ErrorValue) -> BaseException:
-        return NotImplementedError(e.message) if e.kind == value_pb2.ERROR_KIND_INVALID_ARGUMENT else errors.from_error_value(e)
+        return (
+            NotImplementedError(e.message)
+            if e.kind == value_pb2.ERROR_KIND_INVALID_ARGUMENT
+            else errors.from_error_value(e)
+        )
 
     request = session_pb2.GetActor(name=name, namespace=namespace or "").SerializeToString()
     with contextlib.suppress(NotImplementedError):  # A node of an earlier version refuses the request as invalid.
@@ -262,7 +306,9 @@ def _warn_if_different(actor_id: bytes, name: str, ours: str, theirs: str) -> No
         )
 
 
-def _await_name(handle: ActorHandle[Any], s: Session, name: str, namespace: str | None, get_if_exists: bool) -> ActorHandle[Any]:
+def _await_name(
+    handle: ActorHandle[Any], s: Session, name: str, namespace: str | None, get_if_exists: bool
+) -> ActorHandle[Any]:
     """Waits until the name of a new actor is registered, and returns the handle of the actor that has the name.
 
     Raises ActorAlreadyExistsError if another actor took the name first and ``get_if_exists`` is false.
@@ -304,7 +350,9 @@ def actor_template(name: str, options: Mapping[str, Any], description: Class) ->
     t.description = f"{options.get('max_task_retries') or 0} {limit} {description.text}".encode()
     out = t.options
     fill_common(out, options)
-    specified = any(options.get(k) is not None for k in ("num_gpus", "accelerator_type")) or bool(options.get("resources"))
+    specified = any(options.get(k) is not None for k in ("num_gpus", "accelerator_type")) or bool(
+        options.get("resources")
+    )
     if options.get("num_cpus") is None and specified:
         out.num_cpus = UNITS  # as in Ray, an actor holds one CPU if it has other resources, and otherwise none
     check_fits(options, name, out, 0)
@@ -333,14 +381,17 @@ def _fill_concurrency(out: task_pb2.Options, options: Mapping[str, Any], descrip
     for m in description.methods.values():
         group = m.options.get("concurrency_group")
         if group is not None and group not in groups:
-            raise ValueError(f"method {m.name} is in concurrency group {group!r}, which is not among the groups {sorted(groups)}")
+            raise ValueError(
+                f"method {m.name} is in concurrency group {group!r}, which is not among the groups {sorted(groups)}"
+            )
     out_of_order = options.get("allow_out_of_order_execution")
     if out_of_order is None:
         out_of_order = description.is_async or concurrency > 1
     if not out_of_order and (description.is_async or concurrency > 1):
         kind = "async" if description.is_async else "multi-threaded"
         raise ValueError(
-            f"If you're using {kind} actors, Ray can't execute actor tasks in order. Set `allow_out_of_order_execution=True` to allow "
+            f"If you're using {kind} actors, Ray can't execute actor tasks in order. "
+            "Set `allow_out_of_order_execution=True` to allow "
             "out-of-order execution."
         )
     if concurrency != 1:
@@ -349,12 +400,22 @@ def _fill_concurrency(out: task_pb2.Options, options: Mapping[str, Any], descrip
 
 
 class ForeignActorClass:
-    """An actor class in another language, given by name. ``.remote(...)`` creates an actor. Its arguments and results are plain data.
+    """An actor class in another language, given by name.
+
+    ``.remote(...)`` creates an actor. Its arguments and results are plain data.
 
     Stored pickles contain the name of this class, so the name must not change.
     """
 
-    def __init__(self, name: str, constructor: str, language: int, options: Mapping[str, Any], executable: str = "", contract: str = "") -> None:
+    def __init__(
+        self,
+        name: str,
+        constructor: str,
+        language: int,
+        options: Mapping[str, Any],
+        executable: str = "",
+        contract: str = "",
+    ) -> None:
         self._class_name = name
         self._constructor_name = constructor
         self._language = language
@@ -364,10 +425,15 @@ class ForeignActorClass:
         self._call: Call | None = None
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> NoReturn:
-        raise TypeError(f"Actors cannot be instantiated directly. Instead of '{self._class_name}()', use '{self._class_name}.remote()'.")
+        raise TypeError(
+            f"Actors cannot be instantiated directly. Instead of '{self._class_name}()', "
+            f"use '{self._class_name}.remote()'."
+        )
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[Any]:
-        """Creates an actor and immediately returns its handle. If the constructor fails, the first method call raises the error.
+        """Creates an actor and immediately returns its handle.
+
+        If the constructor fails, the first method call raises the error.
 
         Raises TypeError for arguments that are not plain data, and ValueError if the name is taken.
         """
@@ -396,7 +462,11 @@ class ForeignActorClass:
         s.failures.handled((made._id,))  # method calls report a failed creation
         s.hold(made._id)
         handle: ActorHandle[Any] = ActorHandle(
-            made._id[:16], cls, s, retries=options.get("max_task_retries") or 0, limit=options.get("max_pending_calls") or -1
+            made._id[:16],
+            cls,
+            s,
+            retries=options.get("max_task_retries") or 0,
+            limit=options.get("max_pending_calls") or -1,
         )
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))
 
@@ -404,23 +474,35 @@ class ForeignActorClass:
         """Returns a copy of this class with other options. Raises ValueError or TypeError for invalid options."""
         merged = {**self._default_options, **options}
         check_actor(merged, in_options=True)
-        return ForeignActorClass(self._class_name, self._constructor_name, self._language, merged, self._executable, self._contract)
+        return ForeignActorClass(
+            self._class_name, self._constructor_name, self._language, merged, self._executable, self._contract
+        )
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return ForeignActorClass, (self._class_name, self._constructor_name, self._language, self._default_options, self._executable, self._contract)
+        return ForeignActorClass, (
+            self._class_name,
+            self._constructor_name,
+            self._language,
+            self._default_options,
+            self._executable,
+            self._contract,
+        )
 
     def __repr__(self) -> str:
         return f"ForeignActorClass({self._class_name})"
 
 
 def exit_actor() -> NoReturn:
-    """Exits the current actor when the running call has unwound. This call and all later calls fail with the actor's death.
+    """Exits the current actor when the running call has unwound.
+
+    This call and all later calls fail with the actor's death.
 
     Raises TypeError outside of an actor.
     """
     worker = process.worker
     if worker is None or not worker.actor_id:
         raise TypeError(
-            "exit_actor API is called on a non-actor worker. Call this API inside an actor methods if you'd like to exit the actor gracefully."
+            "exit_actor API is called on a non-actor worker. "
+            "Call this API inside an actor methods if you'd like to exit the actor gracefully."
         )
     worker.exit_actor()

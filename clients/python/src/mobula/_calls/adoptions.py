@@ -20,13 +20,21 @@ _Owner = ObjectRef[Any] | ActorHandle[Any]
 
 
 class Adoptions:
-    """What a session has taken over from the sessions before it. Ids never repeat, so an adopted id can only mean the same object."""
+    """What a session has taken over from the sessions before it.
+
+    Ids never repeat, so an adopted id can only mean the same object.
+    """
 
     def __init__(self, s: Session, previous: Session) -> None:
         self._session = s
         earlier = () if previous.adoptions is None else previous.adoptions._earlier
-        self._earlier: list[weakref.ref[Session]] = [weakref.ref(previous), *(old for old in earlier if old() is not None)]  # the newest first
-        # The holds in this session, by the id() of an old ref for as long as it lives, or of an old handle until the node has replied.
+        # the newest first
+        self._earlier: list[weakref.ref[Session]] = [
+            weakref.ref(previous),
+            *(old for old in earlier if old() is not None),
+        ]
+        # The holds in this session, by the id() of an old ref for as long as it lives, or of an old handle until the
+        # node has replied.
         self._holds: dict[int, tuple[weakref.ref[_Owner], ObjectRef[Any]]] = {}
 
     def follows(self, other: object) -> bool:
@@ -41,7 +49,8 @@ class Adoptions:
     def adopt(self, owners: object) -> None:
         """Lets the session use the refs and handles in nested lists and tuples. It does not wait.
 
-        Raises the error that has closed the session of a ref. The node reports an actor that is gone through the actor's calls.
+        Raises the error that has closed the session of a ref. The node reports an actor that is gone through the
+        actor's calls.
         """
         if isinstance(owners, list | tuple):
             for owner in owners:
@@ -50,7 +59,11 @@ class Adoptions:
             if self.follows(owners._session):
                 owners._session.check()
                 self._ask(owners, owners._id)
-        elif isinstance(owners, ActorHandle) and (hold := owners._mobula_hold) is not None and self.follows(hold._session):
+        elif (
+            isinstance(owners, ActorHandle)
+            and (hold := owners._mobula_hold) is not None
+            and self.follows(hold._session)
+        ):
             if not self._session.adopts:
                 hold._session.check()
             self._ask(owners, hold._id)

@@ -34,14 +34,14 @@ def get(object_refs: ListOf[ObjectRef[T]], *, timeout: float | None = None) -> l
 def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bool = False) -> Any:
     """Returns the value of a ref, or the values of a list of refs in the same order.
 
-    Arrays are read-only views of shared memory. The call waits without limit, or for ``timeout`` seconds. A timeout of 0 does not wait.
-    A remote driver then still downloads a value that is ready, however long that takes.
+    Arrays are read-only views of shared memory. The call waits without limit, or for ``timeout`` seconds. A timeout of
+    0 does not wait. A remote driver then still downloads a value that is ready, however long that takes.
 
     Raises:
         GetTimeoutError: the timeout has passed.
         ValueError, TypeError: the argument is not a ref or a list of refs.
-        Exception: the error of the first failed ref, without waiting for later refs. If a task raised an exception, the error is both a RayTaskError
-            and an instance of that exception's class.
+        Exception: the error of the first failed ref, without waiting for later refs. If a task raised an exception, the
+            error is both a RayTaskError and an instance of that exception's class.
     """
     try:
         if isinstance(object_refs, ObjectRef):
@@ -74,7 +74,11 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
         if process.worker is not None:
             _warn_in_loop()
         values = _get_list(s, ids, timeout)
-        return values if plain else [v if ref._read is None else ref._read(v) for ref, v in zip(object_refs, values, strict=True)]
+        return (
+            values
+            if plain
+            else [v if ref._read is None else ref._read(v) for ref, v in zip(object_refs, values, strict=True)]
+        )
     except exceptions.GetTimeoutError as e:
         from mobula._session.shared_types import GetTimeout
 
@@ -84,7 +88,10 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
 
 
 def _get_list(s: Session, ids: list[bytes], timeout: float | None) -> list[Any]:
-    """Returns the values of objects. Without a timeout, it unpacks the first values while the tasks of the later ones still run."""
+    """Returns the values of objects.
+
+    Without a timeout, it unpacks the first values while the tasks of the later ones still run.
+    """
     values: list[Any] = []
 
     def unpack(stored: list[Stored]) -> None:
@@ -105,7 +112,9 @@ def _check_session(s: Any) -> None:
             from mobula._values import errors
 
             raise errors.from_error_value(s.why())
-        raise exceptions.SessionClosedError("the ref belongs to a session that has ended, so its object is gone. Create the object again.")
+        raise exceptions.SessionClosedError(
+            "the ref belongs to a session that has ended, so its object is gone. Create the object again."
+        )
 
 
 def _get_other(x: Any, timeout: float | None) -> Any:
@@ -114,7 +123,10 @@ def _get_other(x: Any, timeout: float | None) -> Any:
     if hasattr(type(x), "_mobula_get"):
         return x._mobula_get(timeout)
     session()
-    raise ValueError(f"Invalid type of object refs, {type(x)}, is given. 'object_refs' must either be an ObjectRef or a list of ObjectRefs. ")
+    raise ValueError(
+        f"Invalid type of object refs, {type(x)}, is given. "
+        "'object_refs' must either be an ObjectRef or a list of ObjectRefs. "
+    )
 
 
 def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
@@ -130,7 +142,12 @@ def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
 def _warn_in_loop() -> None:
     """Warns once that a blocking get stops the event loop of an async actor."""
     worker = process.worker
-    if worker is None or not worker.is_async or worker.warned or threading.current_thread() is not threading.main_thread():
+    if (
+        worker is None
+        or not worker.is_async
+        or worker.warned
+        or threading.current_thread() is not threading.main_thread()
+    ):
         return
     worker.warned = True
     if os.environ.get("RAY_WARN_BLOCKING_GET_INSIDE_ASYNC") == "0":
@@ -138,7 +155,8 @@ def _warn_in_loop() -> None:
     import warnings
 
     warnings.warn(
-        "Using blocking ray.get inside async actor. This blocks the event loop. Please use `await` on object ref with asyncio.gather if you "
+        "Using blocking ray.get inside async actor. This blocks the event loop. "
+        "Please use `await` on object ref with asyncio.gather if you "
         "want to yield execution to the event loop instead.",
         stacklevel=3,
     )
@@ -151,11 +169,14 @@ def put(value: T, *, portable: bool = False, _owner: Any = None, _tensor_transpo
     """
     if isinstance(value, ObjectRef):
         raise TypeError(
-            "Calling 'put' on an ray.ObjectRef is not allowed. If you really want to do this, you can wrap the ray.ObjectRef in a list and "
+            "Calling 'put' on an ray.ObjectRef is not allowed. If you really want to do this, "
+            "you can wrap the ray.ObjectRef in a list and "
             "call 'put' on it."
         )
     if _owner is not None:
-        raise ValueError("_owner is not supported: objects do not belong to processes, so they outlive the process that put them")
+        raise ValueError(
+            "_owner is not supported: objects do not belong to processes, so they outlive the process that put them"
+        )
     s = process.session or session()
     packed = _values.pack(value, portable=portable)
     return ObjectRef(s.put(packed, call_site=call_site(s, sys._getframe(1))), s)
@@ -173,13 +194,19 @@ def wait(
 ) -> tuple[list[Ref], list[Ref]]: ...
 @overload
 def wait(
-    ray_waitables: list[ObjectRefGenerator[T]], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+    ray_waitables: list[ObjectRefGenerator[T]],
+    *,
+    num_returns: int = 1,
+    timeout: float | None = None,
+    fetch_local: bool = True,
 ) -> tuple[list[ObjectRefGenerator[T]], list[ObjectRefGenerator[T]]]: ...
 @overload
 def wait(
     ray_waitables: list[Waitable], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
 ) -> tuple[list[Waitable], list[Waitable]]: ...
-def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True) -> tuple[list[Any], list[Any]]:
+def wait(
+    ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+) -> tuple[list[Any], list[Any]]:
     """Waits until ``num_returns`` of the refs are ready, or for ``timeout`` seconds.
 
     A stream is ready when its next item is ready, and once it has ended.
@@ -205,7 +232,9 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
     if ids is None:
         for x in ray_waitables:
             if not isinstance(x, (ObjectRef, ObjectRefGenerator)):
-                raise TypeError(f"wait() expected a list of ray.ObjectRef or ray.ObjectRefGenerator, got list containing {type(x)}")
+                raise TypeError(
+                    f"wait() expected a list of ray.ObjectRef or ray.ObjectRefGenerator, got list containing {type(x)}"
+                )
         streams = any(isinstance(x, ObjectRefGenerator) for x in ray_waitables)
     s = session()
     if not ray_waitables:
@@ -226,7 +255,8 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
     else:
         chosen = s.waits.first(ids, num_returns, timeout)
         if len(chosen) <= _FEW:
-            others = ray_waitables.copy()  # only one pass over all refs, which dominates a loop that takes results one by one
+            # only one pass over all refs, which dominates a loop that takes results one by one
+            others = ray_waitables.copy()
             taken = [others.pop(at) for at in reversed(chosen)]
             if len(others) <= _WAITED_MAX:
                 for at in reversed(chosen):
@@ -248,7 +278,10 @@ def _session_of(waitable: Waitable) -> Session:
 
 
 def _wait_across_sessions(waitables: Sequence[Waitable], count: int, timeout: float | None) -> list[bool]:
-    """Waits for refs and streams of which some belong to an earlier session. It polls, because a thread can wait in only one session."""
+    """Waits for refs and streams of which some belong to an earlier session.
+
+    It polls, because a thread can wait in only one session.
+    """
     import time
 
     deadline = float("inf") if timeout is None else time.monotonic() + timeout
@@ -256,7 +289,12 @@ def _wait_across_sessions(waitables: Sequence[Waitable], count: int, timeout: fl
     for x in waitables:
         groups.setdefault(_session_of(x), []).append(x)
     while True:
-        ready = {x for s, group in groups.items() for x, is_ready in zip(group, _wait_streams(s, group, len(group), 0), strict=True) if is_ready}
+        ready = {
+            x
+            for s, group in groups.items()
+            for x, is_ready in zip(group, _wait_streams(s, group, len(group), 0), strict=True)
+            if is_ready
+        }
         if len(ready) >= count or time.monotonic() >= deadline:
             return [x in ready for x in waitables]
         time.sleep(_POLL_SECONDS)
@@ -271,7 +309,9 @@ def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: flo
     s.ask([x for x in awaited if isinstance(x, bytes)], False)
     in_time = True
     while True:
-        ready = [x._ended or x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables]
+        ready = [
+            x._ended or x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables
+        ]
         if sum(ready) >= count or not in_time:
             return ready
         missing = [a for a, is_ready in zip(awaited, ready, strict=True) if not is_ready]
@@ -279,18 +319,23 @@ def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: flo
 
 
 def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = True) -> None:
-    """Cancels a task. A task that has not started is dropped. A running task gets a KeyboardInterrupt, or is killed with ``force``.
+    """Cancels a task.
 
-    A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task is cancelled. A
-    generator method stops at its next item.
+    A task that has not started is dropped. A running task gets a KeyboardInterrupt, or is killed with ``force``.
 
-    With ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError, unless it finished first.
-    Raises TypeError if the argument is not a ref, and ValueError for ``force`` with an actor method.
+    A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task
+    is cancelled. A generator method stops at its next item.
+
+    With ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError,
+    unless it finished first. Raises TypeError if the argument is not a ref, and ValueError for ``force`` with an actor
+    method.
     """
     if isinstance(ray_waitable, ObjectRefGenerator):
         ray_waitable = ray_waitable._generator_ref
     if not isinstance(ray_waitable, ObjectRef):
-        raise TypeError(f"ray.cancel() only supported for object refs. For actors, try ray.kill(). Got: {type(ray_waitable)}.")
+        raise TypeError(
+            f"ray.cancel() only supported for object refs. For actors, try ray.kill(). Got: {type(ray_waitable)}."
+        )
     if force and ray_waitable._method:
         raise ValueError("force=True is not supported for actor tasks.")
     s = session()
@@ -306,9 +351,12 @@ class _StubActor(Protocol):
 
 
 def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool = True) -> None:
-    """Kills an actor immediately. Running calls fail, and exit handlers do not run. ``no_restart=False`` uses one of the actor's restarts.
+    """Kills an actor immediately.
 
-    That also holds while the constructor runs. With ``no_restart=False``, nothing happens to an actor that still waits for its process.
+    Running calls fail, and exit handlers do not run. ``no_restart=False`` uses one of the actor's restarts.
+
+    That also holds while the constructor runs. With ``no_restart=False``, nothing happens to an actor that still waits
+    for its process.
 
     Raises ValueError if the argument is not an actor handle.
     """
@@ -322,7 +370,8 @@ def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool
         from mobula.exceptions import ActorHandleNotFoundError
 
         raise ActorHandleNotFoundError(
-            "ActorHandle objects are not valid across Ray sessions. The actor handle was created in an earlier session, which was ended by "
+            "ActorHandle objects are not valid across Ray sessions. "
+            "The actor handle was created in an earlier session, which was ended by "
             "ray.shutdown(). Please create a new actor handle in the current session."
         )
     if s.reconnects and s.lost:

@@ -1,4 +1,7 @@
-"""The W3C form of baggage. OpenTelemetry's own propagator writes a space as a plus sign, which other languages do not decode."""
+"""The W3C form of baggage.
+
+OpenTelemetry's own propagator writes a space as a plus sign, which other languages do not decode.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ _TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
 def encode(entries: Mapping[str, object]) -> str:
-    """Returns the header. It leaves out the entries that do not fit, and those whose keys the standard does not allow."""
+    """Returns the header.
+
+    It leaves out the entries that do not fit, and those whose keys the standard does not allow.
+    """
     kept: list[str] = []
     room = _BYTES_MAX + 1
     for key, value in entries.items():

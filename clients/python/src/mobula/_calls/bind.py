@@ -1,7 +1,7 @@
 """Creates the graph nodes that ``.bind()`` returns.
 
-Graphs use remote functions and actors, so `graph` is a higher layer than the modules that offer ``.bind()``. This module is the only one
-in `_calls` that imports a higher layer, and it does so on first use.
+Graphs use remote functions and actors, so `graph` is a higher layer than the modules that offer ``.bind()``. This
+module is the only one in `_calls` that imports a higher layer, and it does so on first use.
 """
 
 from __future__ import annotations
@@ -30,8 +30,13 @@ def bind_class(cls: ActorClass[Any], args: tuple[Any, ...], kwargs: Mapping[str,
     return ClassNode(cls, args, kwargs)
 
 
-def bind_method(method: ActorMethod, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
-    """Returns the node for a method call on an existing actor. If ``num_returns`` is above 1, returns one node for each result."""
+def bind_method(
+    method: ActorMethod, args: tuple[Any, ...], kwargs: Mapping[str, Any]
+) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
+    """Returns the node for a method call on an existing actor.
+
+    If ``num_returns`` is above 1, returns one node for each result.
+    """
     from mobula._calls.graph.nodes import bind_method
 
     return bind_method(method, args, kwargs)

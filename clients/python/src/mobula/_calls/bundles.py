@@ -1,6 +1,7 @@
 """Checks the bundles of a placement group, and converts them to and from the protocol.
 
-A bundle chooses its node only through its label selector. A resource such as ``node:10.0.0.1`` becomes a condition of that selector.
+A bundle chooses its node only through its label selector. A resource such as ``node:10.0.0.1`` becomes a condition of
+that selector.
 """
 
 from __future__ import annotations
@@ -24,19 +25,37 @@ def check_bundles(bundles: object) -> None:
         if not isinstance(bundle, Mapping):
             raise ValueError(f"{_BUNDLES} Got the bundle {bundle!r}.")
         for name, quantity in bundle.items():
-            if not isinstance(name, str) or isinstance(quantity, bool) or not isinstance(quantity, int | float) or quantity < 0:
+            if (
+                not isinstance(name, str)
+                or isinstance(quantity, bool)
+                or not isinstance(quantity, int | float)
+                or quantity < 0
+            ):
                 raise ValueError(f"{_BUNDLES} Got {name!r}: {quantity!r}.")
             options.check_finite(name, quantity)
         if not any(bundle.values()):
-            raise ValueError(f"Bundles cannot be an empty dictionary or resources with only 0 values. Got the bundle {dict(bundle)!r}.")
+            raise ValueError(
+                "Bundles cannot be an empty dictionary or resources with only 0 values. "
+                f"Got the bundle {dict(bundle)!r}."
+            )
 
 
-def encode_bundles(bundles: Sequence[Mapping[str, float]], selectors: Sequence[Mapping[str, str]] | None) -> list[session_pb2.Bundle]:
-    """Converts checked bundles. Raises ValueError if a bundle has two conditions on one label, or if the node would ignore a selector."""
+def encode_bundles(
+    bundles: Sequence[Mapping[str, float]], selectors: Sequence[Mapping[str, str]] | None
+) -> list[session_pb2.Bundle]:
+    """Converts checked bundles.
+
+    Raises ValueError if a bundle has two conditions on one label, or if the node would ignore a selector.
+    """
     connected = session()
-    encoded = [_encode(bundle, selectors[i] if selectors else {}, standalone=not connected.network_address) for i, bundle in enumerate(bundles)]
+    encoded = [
+        _encode(bundle, selectors[i] if selectors else {}, standalone=not connected.network_address)
+        for i, bundle in enumerate(bundles)
+    ]
     if not connected.bundle_selectors and any(bundle.label_selector for bundle in encoded):
-        raise ValueError("a bundle chooses its node, which this program's node is too old to support: upgrade the cluster")
+        raise ValueError(
+            "a bundle chooses its node, which this program's node is too old to support: upgrade the cluster"
+        )
     return encoded
 
 
@@ -49,7 +68,10 @@ def _encode(bundle: Mapping[str, float], selector: Mapping[str, str], *, standal
                 continue  # The only node is the one that is named.
             label, condition = options.node_selector(name)
             if out.label_selector.get(label, condition) != condition:
-                raise ValueError(f"the bundle {dict(bundle)!r} has two conditions on the label {label}: {out.label_selector[label]} and {condition}")
+                raise ValueError(
+                    f"the bundle {dict(bundle)!r} has two conditions on the label {label}: "
+                    f"{out.label_selector[label]} and {condition}"
+                )
             out.label_selector[label] = condition
         elif quantity:
             out.resources[name] = int(quantity) if name == "memory" else options.units(quantity)
@@ -61,4 +83,6 @@ def _encode(bundle: Mapping[str, float], selector: Mapping[str, str], *, standal
 def decode_bundle(bundle: session_pb2.Bundle) -> dict[str, float]:
     """Returns the quantities that the program has asked for, by name."""
     units = {**bundle.resources, **bundle.node_resources}
-    return {name: float(amount) if name == "memory" else amount / options.UNITS for name, amount in units.items() if amount}
+    return {
+        name: float(amount) if name == "memory" else amount / options.UNITS for name, amount in units.items() if amount
+    }

@@ -1,4 +1,7 @@
-"""Reads from bytecode what a function or a module imports, and whether it changes the settings that imports depend on."""
+"""Reads from bytecode what a function or a module imports.
+
+It also reads whether it changes the settings that imports depend on.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ class Import(NamedTuple):
     """A module that an import statement names."""
 
     name: str
-    """With the leading dots of a relative import. For ``from a import b`` it is both ``a`` and ``a.b``, which may not be a module."""
+    """With the leading dots of a relative import.
+
+    For ``from a import b`` it is both ``a`` and ``a.b``, which may not be a module.
+    """
     certain: bool
     """No branch skips the statement."""
     early: bool
@@ -28,7 +34,10 @@ class Import(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """The imports of a code object in their order, and the names that it uses. Each name is mapped to whether no branch skips its use."""
+    """The imports of a code object in their order, and the names that it uses.
+
+    Each name is mapped to whether no branch skips its use.
+    """
 
     imports: list[Import]
     names: dict[str, bool]
@@ -74,7 +83,10 @@ def nested(code: CodeType) -> Iterator[CodeType]:
 
 
 def changes_settings(code: CodeType) -> bool:
-    """Reports whether the code, or any code inside it, may change environment variables, the import path or the table of modules."""
+    """Reports whether code may change environment variables, the import path or the table of modules.
+
+    Code that is nested in it counts too.
+    """
     for part in nested(code):
         names = {*part.co_names, *part.co_freevars}
         if names & _SETTERS:
@@ -84,24 +96,36 @@ def changes_settings(code: CodeType) -> bool:
             for at, instruction in enumerate(instructions):
                 if instruction.opcode not in dis.hasname or instruction.argval not in _TABLES:
                     continue
-                if (instruction.argval == "environ" or _last_name(instructions[at - 1]) == "sys") and not _is_harmless(instructions[at + 1 : at + 3]):
+                if (instruction.argval == "environ" or _last_name(instructions[at - 1]) == "sys") and not _is_harmless(
+                    instructions[at + 1 : at + 3]
+                ):
                     return True
     return False
 
 
 def _last_name(instruction: dis.Instruction) -> object:
-    """Returns the last name that an instruction loads. From Python 3.13 on, one instruction may have two local variables."""
+    """Returns the last name that an instruction loads.
+
+    From Python 3.13 on, one instruction may have two local variables.
+    """
     return instruction.argval[-1] if instruction.opname.count("FAST") == 2 else instruction.argval
 
 
 def _is_harmless(following: Sequence[dis.Instruction]) -> bool:
-    """Reports whether the two instructions after the load of a table only read it, or set a variable that no import reads."""
+    """Reports whether the two instructions after the load of a table are harmless.
+
+    They are if they only read it, or set a variable that no import reads.
+    """
     first = following[0]
     second = following[-1]
     if first.opname in ("LOAD_ATTR", "LOAD_METHOD"):
         return first.argval in _READERS or (first.argval == "setdefault" and second.argval in _READ_LATE)
     if first.opname.startswith("LOAD_"):
-        return second.opname == "BINARY_SUBSCR" or (second.opname, second.argrepr) == ("BINARY_OP", "[]") or first.argval in _READ_LATE
+        return (
+            second.opname == "BINARY_SUBSCR"
+            or (second.opname, second.argrepr) == ("BINARY_OP", "[]")
+            or first.argval in _READ_LATE
+        )
     return first.opname == "CONTAINS_OP"
 
 

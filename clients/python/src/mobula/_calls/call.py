@@ -40,7 +40,10 @@ DYNAMIC = b"dynamic"
 """The description of a template with ``num_returns="dynamic"``, whose calls return all items at once."""
 
 INLINE_MAX = 100 << 10
-"""The most bytes of arguments that are sent inline as they are. Above this, large arguments are put, and the worker reads them from shared memory."""
+"""The most bytes of arguments that are sent inline as they are.
+
+Above this, large arguments are put, and the worker reads them from shared memory.
+"""
 
 TENSORS = "mobula._values.tensors"
 """The module that a process imports when it first sends or receives a tensor. The pickle of a tensor has its name."""
@@ -62,7 +65,10 @@ _no_arguments = tags.SUBMIT_ARGS + varint(len(NO_ARGUMENTS)) + NO_ARGUMENTS, Fal
 """What `encode_arguments` returns for a call without arguments. This shortcut also works without the loops in C."""
 
 CONNECT = "<connect>"
-"""A function that every module has and that does nothing. A driver calls it to check the contract of the whole module."""
+"""A function that every module has and that does nothing.
+
+A driver calls it to check the contract of the whole module.
+"""
 
 
 def is_generator(function: Any) -> bool:
@@ -86,19 +92,30 @@ class Call:
     """The state that many calls of a function or method share within one session."""
 
     __slots__ = (
-        "count", "display_name", "field", "for_tensors", "large", "name", "portable", "registered", "returns", "session", "streaming", "template",
+        "count", "display_name", "field", "for_tensors", "large", "name", "portable", "registered", "returns",
+        "session", "streaming", "template",
     )  # fmt: skip
 
-    def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False, display_name: str = "") -> None:
+    def __init__(
+        self,
+        s: Session,
+        template: Template,
+        name: str,
+        returns: int | str,
+        portable: bool = False,
+        display_name: str = "",
+    ) -> None:
         self.session = s
         self.name = name
         self.display_name = display_name  # the option `name`, if the template does not have it
         self.returns = returns  # a number, "streaming" or "dynamic"
-        self.count = returns if isinstance(returns, int) and returns > 0 else 1  # the number of results that the node keeps
+        # the number of results that the node keeps
+        self.count = returns if isinstance(returns, int) and returns > 0 else 1
         self.streaming = returns == "streaming"
         self.portable = portable
         self.large = False  # the last call had large arguments, so the next call probably has too
-        self.for_tensors: Callable[[], Template] | None = None  # registers the template whose workers have torch, if they do not yet
+        # registers the template whose workers have torch, if they do not yet
+        self.for_tensors: Callable[[], Template] | None = None
         self._use(template)
 
     def _use(self, template: Template) -> None:
@@ -117,10 +134,18 @@ class Call:
             self._use(register())
 
     def submit(self, args: tuple[Any, ...], kwargs: dict[str, Any], actor_id: bytes = b"") -> Any:
-        """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
+        """Submits a call whose arguments were checked, and returns the result of `.remote`.
+
+        The call site is two frames up.
+        """
         s = self.session
         task = current.get()
-        plain = self.field and not kwargs and process.tracer is None and (task is None or not (task.execute.traceparent or task.execute.baggage))
+        plain = (
+            self.field
+            and not kwargs
+            and process.tracer is None
+            and (task is None or not (task.execute.traceparent or task.execute.baggage))
+        )
         encoded = (encode_arguments(args, ObjectRef) if args else _no_arguments) if plain else None
         if encoded is None and self.large:
             args, kwargs = self._put_if_large(args, kwargs)
@@ -195,7 +220,10 @@ class Call:
         return refs if returns else None
 
     def _put_if_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
-        """Replaces each argument that exceeds the inline limit on its own by a ref. Such an argument is then serialized only once."""
+        """Replaces each argument that exceeds the inline limit on its own by a ref.
+
+        Such an argument is then serialized only once.
+        """
         self.large = False
 
         def put(x: Any) -> Any:
@@ -221,7 +249,10 @@ def may_have_tensors(arguments: _values.Packed, ref_args: list[tuple[int, bytes]
 
 
 def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Returns the arguments with each large one replaced by a ref. Smaller arguments are replaced too if the inline total is too large."""
+    """Returns the arguments with each large one replaced by a ref.
+
+    Smaller arguments are replaced too if the inline total is too large.
+    """
     inline = 0
 
     def put(x: Any) -> Any:
@@ -259,7 +290,9 @@ def _site_field(number: int) -> bytes:
 
 def full_name(thing: Any) -> str:
     """Returns the display name of a function or class, which is its module and its qualified name."""
-    return fitting_name(f"{getattr(thing, '__module__', None) or '__main__'}.{getattr(thing, '__qualname__', type(thing).__name__)}")
+    return fitting_name(
+        f"{getattr(thing, '__module__', None) or '__main__'}.{getattr(thing, '__qualname__', type(thing).__name__)}"
+    )
 
 
 def fitting_name(name: str) -> str:
@@ -279,5 +312,6 @@ def set_returns(t: task_pb2.Template, returns: int | str, options: Mapping[str, 
             t.options.generator_backpressure = clamp(limit)
     elif returns == "dynamic":
         t.description = DYNAMIC
-        if process.session is None or process.session.collects_items:  # an earlier node would treat the task as a stream
+        # an earlier node would treat the task as a stream
+        if process.session is None or process.session.collects_items:
             t.options.streaming = t.collects_items = True

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 _DEFINITION_WARN = 10 << 20
 _RECENT_MAX = 64
-"""How many templates of a function stay registered although no caller uses them. Each set of options has one template."""
+"""How many templates of a function stay registered although no caller uses them.
+
+Each set of options has one template.
+"""
 
 
 class Definitions:
@@ -35,7 +38,8 @@ class Definitions:
             import warnings
 
             warnings.warn(
-                f"the code of {name} has {packed.size >> 20} MiB: it captures large objects. Put them first and pass their refs.",
+                f"the code of {name} has {packed.size >> 20} MiB: it captures large objects. "
+                "Put them first and pass their refs.",
                 stacklevel=6,
             )
         import hashlib
@@ -57,26 +61,30 @@ definitions = Definitions()
 
 
 class Code:
-    """The state of a function or class in one session: the object with its code, and the templates that were used recently.
+    """The state of a function or class in one session.
 
-    All copies that ``options`` creates share this state, so a loop of calls with options registers nothing again. When the last copy is gone, the
-    node and the workers forget the function.
+    It consists of the object with its code, and the templates that were used recently.
+
+    All copies that ``options`` creates share this state, so a loop of calls with options registers nothing again. When
+    the last copy is gone, the node and the workers forget the function.
     """
 
     __slots__ = ("_definition", "_names", "_recent", "awaits_tensors", "imports")
 
     def __init__(self) -> None:
         self._definition: ObjectRef[Any] | None = None
-        self.imports: tuple[str, ...] | None = None  # the slow packages that its workers need; None before the first call
-        self.awaits_tensors = False  # `imports` lacks torch, and is computed again for the first call that may have tensors
+        # the slow packages that its workers need; None before the first call
+        self.imports: tuple[str, ...] | None = None
+        # `imports` lacks torch, and is computed again for the first call that may have tensors
+        self.awaits_tensors = False
         self._recent: dict[bytes, Template] = {}
         self._names: set[str] = set()
 
     def admits_name(self, name: str) -> bool:
         """Reports whether a display name gets a template of its own. Only the first names of a function do.
 
-        The node has a queue and an estimate of the duration for each template. That suits a few names that stand for kinds of work, but it is slow if
-        each call has another name.
+        The node has a queue and an estimate of the duration for each template. That suits a few names that stand for
+        kinds of work, but it is slow if each call has another name.
         """
         if len(self._names) < _RECENT_MAX:
             self._names.add(name)

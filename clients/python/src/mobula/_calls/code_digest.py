@@ -1,7 +1,7 @@
 """Digests of an actor class, with which ``get_if_exists`` tells that an existing actor runs other code.
 
-A digest must not depend on the folder, the process or the hash seed. So it covers code, and no value that was computed at run time.
-The node computes the digests of code that is given by name (nodemanager/codedigest).
+A digest must not depend on the folder, the process or the hash seed. So it covers code, and no value that was computed
+at run time. The node computes the digests of code that is given by name (nodemanager/codedigest).
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ def digests_of(cls: type) -> str:
 def differ(ours: str, theirs: str) -> bool:
     """Reports whether any method that both have used has given different digests."""
     by_method = {method: digest for method, _, digest in (entry.partition(":") for entry in theirs.split())}
-    return any(by_method.get(method, digest) != digest for method, _, digest in (entry.partition(":") for entry in ours.split()))
+    return any(
+        by_method.get(method, digest) != digest
+        for method, _, digest in (entry.partition(":") for entry in ours.split())
+    )
 
 
 def _digest(parts: Iterable[str]) -> str:
@@ -45,10 +48,17 @@ def _digest(parts: Iterable[str]) -> str:
 def _methods(cls: type) -> Iterator[str]:
     """Describes the names and constants in the methods of a class. It needs no source.
 
-    The instructions are left out, because Python compiles the same method differently depending on the imports of its module.
+    The instructions are left out, because Python compiles the same method differently depending on the imports of its
+    module.
     """
     for name, member in sorted(vars(cls).items()):
-        function = member.fget if isinstance(member, property) else member.__func__ if isinstance(member, staticmethod | classmethod) else member
+        function = (
+            member.fget
+            if isinstance(member, property)
+            else member.__func__
+            if isinstance(member, staticmethod | classmethod)
+            else member
+        )
         if isinstance(function, FunctionType) and function.__code__.co_name == name:
             yield f"{name} {_describe(function.__code__)}"
 
@@ -65,14 +75,21 @@ def _describe(constant: object) -> str:
 
 
 def _source(cls: type) -> str:
-    """Returns the syntax of a class, and of the definitions in its module that it uses. It is empty if that is not known for certain."""
+    """Returns the syntax of a class, and of the definitions in its module that it uses.
+
+    It is empty if that is not known for certain.
+    """
     module = _parse(getattr(sys.modules.get(cls.__module__), "__file__", None) or "")
-    used: list[ast.AST] = [node for node in ast.walk(module) if isinstance(node, ast.ClassDef) and node.name == cls.__name__]
+    used: list[ast.AST] = [
+        node for node in ast.walk(module) if isinstance(node, ast.ClassDef) and node.name == cls.__name__
+    ]
     if len(used) != 1:
         return ""
     unused = [(statement, _defined(statement)) for statement in module.body if statement is not used[0]]
     for node in used:  # The list grows.
-        wanted = _names(node, ast.Load) - _names(node, ast.Store) - {n.arg for n in ast.walk(node) if isinstance(n, ast.arg)}
+        wanted = (
+            _names(node, ast.Load) - _names(node, ast.Store) - {n.arg for n in ast.walk(node) if isinstance(n, ast.arg)}
+        )
         used += [statement for statement, names in unused if names & wanted]
         unused = [(statement, names) for statement, names in unused if not names & wanted]
     return "\n".join(sorted(map(ast.dump, used)))

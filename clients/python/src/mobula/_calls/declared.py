@@ -1,6 +1,7 @@
 """Converts the plain data that another language sent to the type that an annotation declares.
 
-Results of generated stubs and arguments of remote functions are converted by the same readers. A reader leaves a value of another kind as it is.
+Results of generated stubs and arguments of remote functions are converted by the same readers. A reader leaves a value
+of another kind as it is.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ _MAPS = (dict, abc.Mapping, abc.MutableMapping)
 
 
 class Array:
-    """Replaces numpy's NDArray when annotations are evaluated, because generated packages import numpy only for type checkers."""
+    """Replaces numpy's NDArray when annotations are evaluated.
+
+    Generated packages import numpy only for type checkers.
+    """
 
     def __class_getitem__(cls, element: Any) -> types.GenericAlias:
         return types.GenericAlias(cls, element if isinstance(element, tuple) else (element,))
@@ -66,13 +70,21 @@ def returned(function: Any) -> Any:
 
 
 def tags_of(hints: dict[str, Any]) -> dict[str, Any]:
-    """Returns the fields that are annotated with a Literal of one value, with those values. Such a field can tell the cases of a union apart."""
-    literals = {name: typing.get_args(hint) for name, hint in hints.items() if typing.get_origin(hint) is typing.Literal}
+    """Returns the fields that are annotated with a Literal of one value, with those values.
+
+    Such a field can tell the cases of a union apart.
+    """
+    literals = {
+        name: typing.get_args(hint) for name, hint in hints.items() if typing.get_origin(hint) is typing.Literal
+    }
     return {name: values[0] for name, values in literals.items() if len(values) == 1}
 
 
 def reader_of(hint: Any, aliases: tuple[Any, ...] = ()) -> Reader | None:
-    """Returns the reader of a type, or None if its values need no conversion. ``aliases`` are the type aliases that are being expanded."""
+    """Returns the reader of a type, or None if its values need no conversion.
+
+    ``aliases`` are the type aliases that are being expanded.
+    """
     origin = typing.get_origin(hint) or hint
     args = typing.get_args(hint)
     if isinstance(hint, typing.NewType):
@@ -98,7 +110,10 @@ def reader_of(hint: Any, aliases: tuple[Any, ...] = ()) -> Reader | None:
 
 
 def _reader_of_union(hints: tuple[Any, ...], aliases: tuple[Any, ...]) -> Reader | None:
-    """Returns the reader of a union. Only the elements tell its lists or its maps apart, so ``list[A] | list[B]`` is read as ``list[A | B]``."""
+    """Returns the reader of a union.
+
+    Only the elements tell its lists or its maps apart, so ``list[A] | list[B]`` is read as ``list[A | B]``.
+    """
     for origins, unknown in ((_LISTS, (Any,)), (_MAPS, (Any, Any))):
         alike = [hint for hint in hints if (typing.get_origin(hint) or hint) in origins]
         if len(alike) > 1:
@@ -231,7 +246,10 @@ class _Map:
 
 
 class _Numbers:
-    """Reads arrays of numbers. A nil array is empty. Elements get the declared type unless that would lose their fractions."""
+    """Reads arrays of numbers.
+
+    A nil array is empty. Elements get the declared type unless that would lose their fractions.
+    """
 
     __slots__ = ("dtype",)
 
@@ -246,12 +264,20 @@ class _Numbers:
             if self.dtype is None or value.dtype == self.dtype:
                 return value
             if not numpy.can_cast(value.dtype, self.dtype):
-                return value.astype(self.dtype) if numpy.dtype(self.dtype).kind in "fc" and value.dtype.kind in "iuf" else value
+                return (
+                    value.astype(self.dtype)
+                    if numpy.dtype(self.dtype).kind in "fc" and value.dtype.kind in "iuf"
+                    else value
+                )
         elif value is None:
             value = []
         elif type(value) is bytes:  # a []uint8 of Go or a Uint8Array of TypeScript
             return self(numpy.frombuffer(value, "uint8"))
-        elif self.dtype is not None and numpy.dtype(self.dtype).kind in "biu" and any(type(v) is float for v in numpy.asarray(value, object).flat):
+        elif (
+            self.dtype is not None
+            and numpy.dtype(self.dtype).kind in "biu"
+            and any(type(v) is float for v in numpy.asarray(value, object).flat)
+        ):
             return numpy.asarray(value)
         return numpy.asarray(value, self.dtype)
 
@@ -277,7 +303,10 @@ class _Union:
         matching = [read for read in self.alternatives if _takes(read, value)]
         if len(matching) > 1 and _is_array(value):
             matching.sort(key=lambda read: not isinstance(read, _Numbers))
-        elif isinstance(value, dict) and len(structures := [read for read in matching if isinstance(read, _Structure)]) > 1:
+        elif (
+            isinstance(value, dict)
+            and len(structures := [read for read in matching if isinstance(read, _Structure)]) > 1
+        ):
             return _read_case(structures, value, may_be_map=len(structures) < len(matching))
         elif len(matching) > 1 and type(value) is dict:  # a structure or a map
             matching = [read for read in matching if not isinstance(read, _Structure) or read.holds(value)]
@@ -286,7 +315,10 @@ class _Union:
 
 
 def _read_case(structures: list[_Structure], value: dict[Any, Any], *, may_be_map: bool) -> Any:
-    """Reads a map as the structure whose tags it has. If nothing in the map says which structure it is, it stays a map."""
+    """Reads a map as the structure whose tags it has.
+
+    If nothing in the map says which structure it is, it stays a map.
+    """
     tagged = [read for read in structures if read.has_tags_of(value)]
     if len(tagged) == 1:
         return tagged[0](value)
@@ -324,9 +356,12 @@ class _Field(NamedTuple):
 
 
 class _Structure:
-    """Reads maps as a dataclass or a TypedDict. A dataclass ignores the fields that it does not have, because a newer program may have added them.
+    """Reads maps as a dataclass or a TypedDict.
 
-    A missing field has its default. In a generated class, a missing field without a default has the zero value of its type.
+    A dataclass ignores the fields that it does not have, because a newer program may have added them.
+
+    A missing field has its default. In a generated class, a missing field without a default has the zero value of its
+    type.
     """
 
     def __init__(self, cls: Any) -> None:
@@ -346,7 +381,14 @@ class _Structure:
             read = reader_of(hints[f.name] if f.default is not None else typing.Optional[hints[f.name]])  # noqa: UP045 - not every hint has `|`
             required = f.default is dataclasses.MISSING and f.default_factory is dataclasses.MISSING
             if f.init:
-                fields.append(_Field(f.name, names.get(f.name, f.name), read, _zero(hints[f.name], read) if required and self.generated else None))
+                fields.append(
+                    _Field(
+                        f.name,
+                        names.get(f.name, f.name),
+                        read,
+                        _zero(hints[f.name], read) if required and self.generated else None,
+                    )
+                )
         return fields
 
     @functools.cached_property
@@ -384,7 +426,8 @@ class _Structure:
                         given[name] = zero()
                     continue
                 if self.is_dict:
-                    if sent.startswith("_") != name.startswith("_"):  # "_id" is another key than "id", which may really be missing
+                    # "_id" is another key than "id", which may really be missing
+                    if sent.startswith("_") != name.startswith("_"):
                         continue
                     value, sent = {(name if k == sent else k): v for k, v in value.items()}, name
             given[name] = value[sent] if read is None else read(value[sent])
@@ -395,7 +438,10 @@ _structure = functools.lru_cache(maxsize=4096)(_Structure)
 
 
 def _other_keys(value: dict[Any, Any], known: Collection[str]) -> dict[str, str]:
-    """Returns the keys that are not the exact name of a field, by their folded form. Of two spellings the first wins, as in the other languages."""
+    """Returns the keys that are not the exact name of a field, by their folded form.
+
+    Of two spellings the first wins, as in the other languages.
+    """
     return {_fold(key): key for key in reversed(value) if type(key) is str and key not in known}
 
 

@@ -35,13 +35,17 @@ def remote(thing: Callable[P, R], /) -> typed.RemoteFunction[P, R]: ...
 @overload
 def remote(**options: Unpack[typed.Options]) -> typed.Decorator: ...
 @overload
-def remote(*, num_returns: Literal[1] | None = None, **options: Unpack[typed.TaskOptions]) -> typed.FunctionDecorator: ...
+def remote(
+    *, num_returns: Literal[1] | None = None, **options: Unpack[typed.TaskOptions]
+) -> typed.FunctionDecorator: ...
 @overload
 def remote(*, num_returns: typed.Many, **options: Unpack[typed.TaskOptions]) -> typed.ReturnsDecorator[typed.Refs]: ...
 @overload
 def remote(*, num_returns: Literal["streaming"], **options: Unpack[typed.TaskOptions]) -> typed.StreamDecorator: ...
 @overload
-def remote(*, num_returns: Literal["dynamic"], **options: Unpack[typed.TaskOptions]) -> typed.ReturnsDecorator[typed.Dynamic]: ...
+def remote(
+    *, num_returns: Literal["dynamic"], **options: Unpack[typed.TaskOptions]
+) -> typed.ReturnsDecorator[typed.Dynamic]: ...
 @overload
 def remote(*, num_returns: Literal[0], **options: Unpack[typed.TaskOptions]) -> typed.ReturnsDecorator[None]: ...
 @overload
@@ -53,14 +57,14 @@ def remote(*args: Any, **options: Any) -> Any:
 
     Each call of a remote function runs as a task, and each instance of a remote class is an actor.
 
-    Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy, name, runtime_env,
-    scheduling_strategy, priority, enable_task_events and _labels.
+    Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy,
+    name, runtime_env, scheduling_strategy, priority, enable_task_events and _labels.
 
-    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, retry_delay_max, time_limit, max_calls and
-    _generator_backpressure_num_objects.
+    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, retry_delay_max, time_limit,
+    max_calls and _generator_backpressure_num_objects.
 
-    Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups, allow_out_of_order_execution,
-    lifetime, namespace and get_if_exists.
+    Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups,
+    allow_out_of_order_execution, lifetime, namespace and get_if_exists.
 
     Raises:
         TypeError: the argument is neither a function nor a class, or an option has the wrong type.
@@ -69,7 +73,8 @@ def remote(*args: Any, **options: Any) -> Any:
     if len(args) == 1 and not options and callable(args[0]):
         return _make(args[0], {})
     assert not args and options, (
-        "The @ray.remote decorator must be applied either with no arguments and no parentheses, for example '@ray.remote', or it must be "
+        "The @ray.remote decorator must be applied either with no arguments and no parentheses, "
+        "for example '@ray.remote', or it must be "
         f"applied using some of the arguments in the list {[*TASK, *ACTOR]}, for example '@ray.remote(num_returns=2, "
         'resources={"CustomResource": 1})\'.'
     )
@@ -95,12 +100,16 @@ def _is_cython(thing: Any) -> bool:
     return type(thing).__name__ in ("cython_function_or_method", "fused_cython_function")
 
 
-def go_function(name: str, /, *, executable: str | os.PathLike[str] | None = None, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:
-    """Returns a remote Go function by its name, "import/path.Function". The program must have stubs from ``mobula-gen``.
+def go_function(
+    name: str, /, *, executable: str | os.PathLike[str] | None = None, **options: Unpack[typed.AnyTaskOptions]
+) -> ForeignFunction:
+    """Returns a remote Go function by its name, "import/path.Function".
 
-    Arguments and results must be portable, such as plain data, arrays, times, dataclasses and refs. A function with several results needs
-    ``num_returns``, and one that returns an ``iter.Seq`` needs ``num_returns="streaming"``. If the function fails, getting its ref raises an
-    exception that is both a RayTaskError and a CrossLanguageError.
+    The program must have stubs from ``mobula-gen``.
+
+    Arguments and results must be portable, such as plain data, arrays, times, dataclasses and refs. A function with
+    several results needs ``num_returns``, and one that returns an ``iter.Seq`` needs ``num_returns="streaming"``. If
+    the function fails, getting its ref raises an exception that is both a RayTaskError and a CrossLanguageError.
 
     Args:
         name: the function's name. For a main package, use the import path of its directory.
@@ -115,7 +124,12 @@ def go_function(name: str, /, *, executable: str | os.PathLike[str] | None = Non
 
 
 def go_actor(
-    name: str, /, *, executable: str | os.PathLike[str] | None = None, constructor: str = "", **options: Unpack[typed.ActorOptions]
+    name: str,
+    /,
+    *,
+    executable: str | os.PathLike[str] | None = None,
+    constructor: str = "",
+    **options: Unpack[typed.ActorOptions],
 ) -> ForeignActorClass:
     """Returns a Go actor class by its name, "import/path.Type". Its methods keep their Go names.
 

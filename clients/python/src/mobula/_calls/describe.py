@@ -24,7 +24,9 @@ class Method:
 
     __slots__ = ("calls", "decorator", "high", "is_generator", "low", "name", "options", "signature")
 
-    def __init__(self, name: str, signature: Signature, generator: bool, options: dict[str, Any], decorator: Any = None) -> None:
+    def __init__(
+        self, name: str, signature: Signature, generator: bool, options: dict[str, Any], decorator: Any = None
+    ) -> None:
         self.name = name
         self.signature = signature
         self.low = signature.low
@@ -32,7 +34,8 @@ class Method:
         self.is_generator = generator
         self.options = options
         self.decorator = decorator
-        self.calls: tuple[Session, dict[int, Call]] | None = None  # cached for the last session, by the actor's max_task_retries
+        # cached for the last session, by the actor's max_task_retries
+        self.calls: tuple[Session, dict[int, Call]] | None = None
 
 
 class Class:
@@ -55,7 +58,9 @@ class Class:
             if isinstance(o.get("retry_exceptions"), (list, tuple)):
                 from mobula._values import errors
 
-                o["retry_exceptions"] = [x if isinstance(x, str) else errors.class_name(x) for x in o["retry_exceptions"]]
+                o["retry_exceptions"] = [
+                    x if isinstance(x, str) else errors.class_name(x) for x in o["retry_exceptions"]
+                ]
             return o
 
         data = {n: [m.signature.to_json(), m.is_generator, options(m)] for n, m in self.methods.items()}
@@ -65,7 +70,10 @@ class Class:
 _classes: WeakValueDictionary[str, Class] = WeakValueDictionary()
 """The classes that are still referenced, by their text."""
 _recent: dict[str, Class] = {}
-"""Keeps the most recent classes alive even without handles. A handle that arrives repeatedly then reuses its class and its registered calls."""
+"""Keeps the most recent classes alive even without handles.
+
+A handle that arrives repeatedly then reuses its class and its registered calls.
+"""
 _RECENT_MAX = 128
 
 

@@ -15,7 +15,10 @@ _BYTES_MAX = 200
 
 
 def label(text: str) -> str:
-    """Returns a text as the name of a class. Listings drop what precedes a dot or a slash. ``label`` in services/serve does the same."""
+    """Returns a text as the name of a class.
+
+    Listings drop what precedes a dot or a slash. ``label`` in services/serve does the same.
+    """
     return text.replace(".", "_").replace("/", ":").encode(errors="replace")[:_BYTES_MAX].decode(errors="ignore")
 
 
@@ -29,7 +32,10 @@ def training_name(trainer: Any) -> str:
 
 
 def named_class(cls: ActorClass[Any], name: str, *, only_tasks: bool = False) -> ActorClass[Any]:
-    """Returns a copy of a class whose tasks are "name.method". With ``only_tasks``, its actors keep their class, which Go checks in a lookup."""
+    """Returns a copy of a class whose tasks are "name.method".
+
+    With ``only_tasks``, its actors keep their class, which Go checks in a lookup.
+    """
     other = cls.options()
     other._description = describe(cls._class, label(name))
     if not only_tasks:
@@ -38,14 +44,23 @@ def named_class(cls: ActorClass[Any], name: str, *, only_tasks: bool = False) ->
 
 
 def name_calls(handle: ActorHandle[Any], name: str) -> None:
-    """Gives all further calls of a handle the option ``name``. Unlike ``options``, it adds nothing to the cost of a call."""
+    """Gives all further calls of a handle the option ``name``.
+
+    Unlike ``options``, it adds nothing to the cost of a call.
+    """
     cls = handle._mobula_class
-    methods = {key: Method(key, m.signature, m.is_generator, {**m.options, "name": label(name)}, m.decorator) for key, m in cls.methods.items()}
+    methods = {
+        key: Method(key, m.signature, m.is_generator, {**m.options, "name": label(name)}, m.decorator)
+        for key, m in cls.methods.items()
+    }
     handle._mobula_class = Class(cls.name, methods, cls.is_async)
 
 
 def named_method(handle: ActorHandle[Any], method: str, name: str) -> ActorMethod:
-    """Returns a method whose calls have the option ``name``, as "Class.name". Unlike ``options``, it builds no template for each call."""
+    """Returns a method whose calls have the option ``name``, as "Class.name".
+
+    Unlike ``options``, it builds no template for each call.
+    """
     return ActorMethod(handle, _describe_named(handle._mobula_class, method, name))
 
 

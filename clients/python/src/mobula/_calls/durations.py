@@ -29,11 +29,18 @@ def bad_retry_delay(value: float | None) -> str | None:
 
 def bad_retry_delay_max(value: float | None) -> str | None:
     """Says what is wrong with the limit of a backoff, or returns None."""
-    return None if bad_retry_delay(value) is None else f"retry_delay_max must be a number of seconds from 0 to 365 days, not {value!r}."
+    return (
+        None
+        if bad_retry_delay(value) is None
+        else f"retry_delay_max must be a number of seconds from 0 to 365 days, not {value!r}."
+    )
 
 
 def fill_durations(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
-    """Writes the options into a ``task_pb2.Options``. Raises ValueError if the node of the open session would ignore them."""
+    """Writes the options into a ``task_pb2.Options``.
+
+    Raises ValueError if the node of the open session would ignore them.
+    """
     limit = options.get("time_limit")
     delay = options.get("retry_delay")
     if (limit or delay) and process.session is not None and not process.session.time_options:
@@ -44,5 +51,7 @@ def fill_durations(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
         out.retry_delay_ns = round(delay * 1e9)
     if most := options.get("retry_delay_max"):
         if process.session is not None and not process.session.retry_backoff:
-            raise ValueError("The node has an earlier version, whose retries cannot back off. Upgrade it, or remove retry_delay_max.")
+            raise ValueError(
+                "The node has an earlier version, whose retries cannot back off. Upgrade it, or remove retry_delay_max."
+            )
         out.retry_delay_max_ns = max(1, round(most * 1e9))

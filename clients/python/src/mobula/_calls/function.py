@@ -7,10 +7,30 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, ParamSpec, TypeVar, Unpack
 
 from mobula._calls.bind import bind_function
-from mobula._calls.call import FUNCTION, ISOLATED, PYTHON, Call, fitting_name, full_name, is_coroutine, is_generator, set_returns
+from mobula._calls.call import (
+    FUNCTION,
+    ISOLATED,
+    PYTHON,
+    Call,
+    fitting_name,
+    full_name,
+    is_coroutine,
+    is_generator,
+    set_returns,
+)
 from mobula._calls.code import Code
 from mobula._calls.durations import fill_durations
-from mobula._calls.options import UNITS, captured, check_fits, check_task, clamp, fill_common, fill_retries, max_retries_default, num_returns
+from mobula._calls.options import (
+    UNITS,
+    captured,
+    check_fits,
+    check_task,
+    clamp,
+    fill_common,
+    fill_retries,
+    max_retries_default,
+    num_returns,
+)
 from mobula._calls.signature import ANYTHING, Signature, signature_of
 from mobula._session.process import Capture, process, session
 
@@ -35,7 +55,8 @@ class RemoteFunction(Generic[P, R_co]):
         """Creates a remote function. The options must have been checked."""
         if is_coroutine(function):
             raise ValueError(
-                "'async def' should not be used for remote tasks. You can wrap the async function with `asyncio.run(f())`, "
+                "'async def' should not be used for remote tasks. "
+                "You can wrap the async function with `asyncio.run(f())`, "
                 "or make it a method of an actor."
             )
         self._set(function, dict(options))
@@ -49,7 +70,8 @@ class RemoteFunction(Generic[P, R_co]):
         self._low, self._high = signature.low, signature.high
         self._code = Code()
         self._call: Call | None = None
-        self._original: RemoteFunction[P, R_co] | None = None  # the function from which this copy differs only in the option `name`
+        # the function from which this copy differs only in the option `name`
+        self._original: RemoteFunction[P, R_co] | None = None
         self._captures: dict[bytes, Call] = {}  # by the placement group of the caller
         self._decorator = getattr(function, "__ray_invocation_decorator__", None)
         for name in ("__module__", "__name__", "__qualname__", "__doc__"):
@@ -59,14 +81,17 @@ class RemoteFunction(Generic[P, R_co]):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         raise TypeError(
-            f"Remote functions cannot be called directly. Instead of running '{self._function_name}()', try '{self._function_name}.remote()'."
+            f"Remote functions cannot be called directly. Instead of running '{self._function_name}()', "
+            f"try '{self._function_name}.remote()'."
         )
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Submits a call and returns its ref. Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
+        """Submits a call and returns its ref.
 
-        Arguments that are refs are replaced by their values before the call runs. Raises TypeError if the arguments do not match the signature or
-        cannot be serialized.
+        Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
+
+        Arguments that are refs are replaced by their values before the call runs. Raises TypeError if the arguments do
+        not match the signature or cannot be serialized.
         """
         call = self._call
         if call is None or call.session is not process.session:
@@ -106,7 +131,10 @@ class RemoteFunction(Generic[P, R_co]):
         return other
 
     def bind(self, /, *args: Any, **kwargs: Any) -> FunctionNode:
-        """Returns a graph node that calls the function when the graph runs. The arguments may be other nodes. See `mobula.dag`."""
+        """Returns a graph node that calls the function when the graph runs.
+
+        The arguments may be other nodes. See `mobula.dag`.
+        """
         return bind_function(self, args, kwargs)
 
     def _connect(self) -> Call:
@@ -115,10 +143,17 @@ class RemoteFunction(Generic[P, R_co]):
         return call
 
     def _renamed_call(self) -> Call | None:
-        """Returns the original function's call with this copy's name, if the two can share a template. That saves encoding the options."""
+        """Returns the original function's call with this copy's name, if the two can share a template.
+
+        That saves encoding the options.
+        """
         original = self._original
         s = session()
-        if original is None or not s.submit_names or self._code.admits_name(name := fitting_name(self._options["name"])):
+        if (
+            original is None
+            or not s.submit_names
+            or self._code.admits_name(name := fitting_name(self._options["name"]))
+        ):
             return None
         call = original._call
         if call is None or call.session is not s:
@@ -136,7 +171,13 @@ class RemoteFunction(Generic[P, R_co]):
             name, template.options.name = template.options.name, ""
         code = self._code
         awaits_tensors = self._code.awaits_tensors
-        call = Call(s, code.register(s, template, self._function, self._function_name), self._function_name, returns, display_name=name)
+        call = Call(
+            s,
+            code.register(s, template, self._function, self._function_name),
+            self._function_name,
+            returns,
+            display_name=name,
+        )
         if awaits_tensors:
             call.for_tensors = partial(code.register_for_tensors, s, template, self._function, self._function_name)
         return call
@@ -197,7 +238,9 @@ def task_template(name: str, options: Mapping[str, Any], returns: int | str) -> 
     return t
 
 
-def cross_language_call(name: str, language: int, options: Mapping[str, Any], executable: str, contract: str = "") -> Call:
+def cross_language_call(
+    name: str, language: int, options: Mapping[str, Any], executable: str, contract: str = ""
+) -> Call:
     """Returns the call of a function in another language, for the current session."""
     s = session()
     returns = num_returns(options.get("num_returns"), False)
@@ -217,7 +260,9 @@ class ForeignFunction:
 
     def __init__(self, name: str, language: int, options: Mapping[str, Any], executable: str = "") -> None:
         if options.get("num_returns") == "dynamic":
-            raise ValueError(f'num_returns of {name} must be a number or "streaming": only Python functions support "dynamic"')
+            raise ValueError(
+                f'num_returns of {name} must be a number or "streaming": only Python functions support "dynamic"'
+            )
         self._function_name = name
         self._language = language
         self._executable = executable  # an absolute path; empty for the driver's own program
@@ -232,7 +277,9 @@ class ForeignFunction:
         """Submits a call and returns its ref. Raises TypeError for arguments that are not plain data."""
         call = self._call
         if call is None or call.session is not process.session:
-            self._call = call = cross_language_call(self._function_name, self._language, self._options, self._executable)
+            self._call = call = cross_language_call(
+                self._function_name, self._language, self._options, self._executable
+            )
         return call.submit(args, {})
 
     def options(self, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:

@@ -37,15 +37,29 @@ def check_namespace(namespace: Any) -> None:
 
 
 class ActorHandle(Generic[T]):
-    """A handle of an actor. ``handle.method.remote(...)`` calls a method. The actor stays alive while any handle of it exists.
+    """A handle of an actor.
+
+    ``handle.method.remote(...)`` calls a method. The actor stays alive while any handle of it exists.
 
     Handles can be passed to tasks and actors, which may keep them.
     """
 
-    __slots__ = ("__dict__", "__weakref__", "_mobula_class", "_mobula_hold", "_mobula_id", "_mobula_limit", "_mobula_pending", "_mobula_retries")
+    __slots__ = (
+        "__dict__",
+        "__weakref__",
+        "_mobula_class",
+        "_mobula_hold",
+        "_mobula_id",
+        "_mobula_limit",
+        "_mobula_pending",
+        "_mobula_retries",
+    )
 
     def __init__(self, actor_id: bytes, cls: Class, s: Session | None, *, retries: int = 0, limit: int = -1) -> None:
-        """Creates a handle that takes over the caller's hold on the actor. If the session is None, the handle has no hold."""
+        """Creates a handle that takes over the caller's hold on the actor.
+
+        If the session is None, the handle has no hold.
+        """
         self._mobula_id = actor_id
         self._mobula_class = cls
         self._mobula_hold: ObjectRef[Any] | None = None if s is None else ObjectRef(actor_id + INDEX_0, s)
@@ -91,7 +105,10 @@ class ActorHandle(Generic[T]):
 
 
 def _load_handle(number: int | bytes, text: str, retries: int, limit: int) -> ActorHandle[Any]:
-    """Creates the handle with this number in the value that is being unpacked. Pickles of handles name this function."""
+    """Creates the handle with this number in the value that is being unpacked.
+
+    Pickles of handles name this function.
+    """
     return held_handle(_values.ref_at(number), class_of_text(text), retries, limit)
 
 
@@ -123,13 +140,18 @@ class ActorMethod:
 
         def __call__(self, /, *args, **kwargs):
             name = self._method.name
-            raise TypeError(f"Actor methods cannot be called directly. Instead of running 'object.{name}()', try 'object.{name}.remote()'.")
+            raise TypeError(
+                f"Actor methods cannot be called directly. Instead of running 'object.{name}()', "
+                f"try 'object.{name}.remote()'."
+            )
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Submits a call and returns its ref. Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
+        """Submits a call and returns its ref.
 
-        Raises TypeError if the arguments do not match the signature or cannot be serialized, and PendingCallsLimitExceeded if the actor's
-        ``max_pending_calls`` is reached.
+        Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
+
+        Raises TypeError if the arguments do not match the signature or cannot be serialized, and
+        PendingCallsLimitExceeded if the actor's ``max_pending_calls`` is reached.
         """
         m = self._method
         handle = self._handle
@@ -151,7 +173,10 @@ class ActorMethod:
         return limited(handle, call, args, kwargs)
 
     def options(self, **options: Unpack[typed.AnyMethodCallOptions]) -> ActorMethod:
-        """Returns a copy of this method with other options for its calls. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this method with other options for its calls.
+
+        Raises ValueError or TypeError for invalid options.
+        """
         # Any method in another language may be a generator.
         yields = self._method.is_generator or isinstance(self._handle._mobula_class, CrossLanguageClass)
         check_method_call(options, is_generator=yields)
@@ -162,7 +187,10 @@ class ActorMethod:
         return m.remote(*(args or ()), **(kwargs or {}))
 
     def bind(self, /, *args: Any, **kwargs: Any) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
-        """Returns a graph node that calls the method when the graph runs, or one node per result if ``num_returns`` is above 1. See `mobula.dag`."""
+        """Returns a graph node that calls the method when the graph runs.
+
+        If ``num_returns`` is above 1, it returns one node for each result. See `mobula.dag`.
+        """
         return bind_method(self, args, kwargs)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -230,7 +258,9 @@ def bind_call(m: Method, handle: ActorHandle[Any], overrides: Mapping[str, Any],
         out.name = fitting_name(options["name"])
     for label, value in (options.get("_labels") or {}).items():
         out.labels[str(label)] = str(value)
-    return Call(s, s.registry.template(t.SerializeToString(deterministic=True)), t.name, returns, portable=cross_language)
+    return Call(
+        s, s.registry.template(t.SerializeToString(deterministic=True)), t.name, returns, portable=cross_language
+    )
 
 
 def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -248,7 +278,8 @@ def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs:
         from mobula.exceptions import PendingCallsLimitExceeded
 
         raise PendingCallsLimitExceeded(
-            f"The task {call.name} could not be submitted to {handle!r} because more than {handle._mobula_limit} tasks are queued on the actor. "
+            f"The task {call.name} could not be submitted to {handle!r} because more than {handle._mobula_limit} "
+            "tasks are queued on the actor. "
             "This limit can be adjusted with the `max_pending_calls` actor option."
         )
     out = call.submit(args, kwargs, handle._mobula_id)
@@ -275,8 +306,10 @@ def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
         if e.kind not in (value_pb2.ERROR_KIND_NOT_FOUND, value_pb2.ERROR_KIND_ACTOR_DIED):
             return errors.from_error_value(e)
         return ValueError(
-            f"Failed to look up actor with name '{name}'. This could because 1. You are trying to look up a named actor you didn't "
-            f"create. 2. The named actor died. 3. You did not use a namespace matching the namespace of the actor. ({e.message})"
+            f"Failed to look up actor with name '{name}'. This could because 1. "
+            "You are trying to look up a named actor you didn't "
+            "create. 2. The named actor died. 3. You did not use a namespace matching the namespace of the actor. "
+            f"({e.message})"
         )
 
     s = session()
@@ -288,7 +321,9 @@ def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:
     """Creates an actor handle from the template that created the actor."""
     if not template.description:
-        return ActorHandle(actor_id, CrossLanguageClass(getattr(template, "class"), template.language, template.executable), s)
+        return ActorHandle(
+            actor_id, CrossLanguageClass(getattr(template, "class"), template.language, template.executable), s
+        )
     retries, limit, text = template.description.decode().split(" ", 2)
     return ActorHandle(actor_id, class_of_text(text), s, retries=int(retries), limit=int(limit))
 

@@ -10,10 +10,14 @@ from mobula._calls.options import bad_selector
 def check_selectors(option: str, selectors: object, count: int) -> None:
     """Raises ValueError unless the value of an option is a list of ``count`` valid label selectors."""
     if not isinstance(selectors, list) or len(selectors) != count:
-        raise ValueError(f"{option} must be a list with one label selector for each of the {count} bundles, not {selectors!r}")
+        raise ValueError(
+            f"{option} must be a list with one label selector for each of the {count} bundles, not {selectors!r}"
+        )
     for selector in selectors:
         if not isinstance(selector, Mapping) or not all(isinstance(value, str) for value in selector.values()):
-            raise ValueError(f'each selector of {option} must be a dict of strings, such as {{"zone": "a"}}, not {selector!r}')
+            raise ValueError(
+                f'each selector of {option} must be a dict of strings, such as {{"zone": "a"}}, not {selector!r}'
+            )
         if wrong := bad_selector(selector):
             raise ValueError(f"{option}: {wrong}")
 

@@ -22,7 +22,9 @@ METHOD_ATTRIBUTE = "__mobula_method__"
 
 
 class Actor:
-    """A base class that lets type checkers check calls of the methods that ``@method`` decorates. It has no effect at run time.
+    """A base class that lets type checkers check calls of the methods that ``@method`` decorates.
+
+    It has no effect at run time.
 
     A type checker treats a handle of such an actor as the class itself, ``type[Counter]``.
     """
@@ -33,23 +35,37 @@ class Actor:
 
 
 @overload
-def method(function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /) -> typed.Method[P, Coroutine[Any, Any, R], ObjectRef[R]]: ...
+def method(
+    function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /
+) -> typed.Method[P, Coroutine[Any, Any, R], ObjectRef[R]]: ...
 @overload
-def method(function: Callable[Concatenate[Any, P], Iterator[Y]], /) -> typed.Method[P, Iterator[Y], ObjectRefGenerator[Y]]: ...
+def method(
+    function: Callable[Concatenate[Any, P], Iterator[Y]], /
+) -> typed.Method[P, Iterator[Y], ObjectRefGenerator[Y]]: ...
 @overload
-def method(function: Callable[Concatenate[Any, P], AsyncIterator[Y]], /) -> typed.Method[P, AsyncIterator[Y], ObjectRefGenerator[Y]]: ...
+def method(
+    function: Callable[Concatenate[Any, P], AsyncIterator[Y]], /
+) -> typed.Method[P, AsyncIterator[Y], ObjectRefGenerator[Y]]: ...
 @overload
 def method(function: Callable[Concatenate[Any, P], R], /) -> typed.Method[P, R, ObjectRef[R]]: ...
 @overload
-def method(*, num_returns: Literal[1] | None = None, **options: Unpack[typed.MethodOptions]) -> typed.MethodDecorator: ...
+def method(
+    *, num_returns: Literal[1] | None = None, **options: Unpack[typed.MethodOptions]
+) -> typed.MethodDecorator: ...
 @overload
-def method(*, num_returns: typed.Many, **options: Unpack[typed.MethodOptions]) -> typed.ReturnsMethodDecorator[typed.Refs]: ...
+def method(
+    *, num_returns: typed.Many, **options: Unpack[typed.MethodOptions]
+) -> typed.ReturnsMethodDecorator[typed.Refs]: ...
 @overload
 def method(*, num_returns: Literal["streaming"], **options: Unpack[typed.MethodOptions]) -> typed.MethodDecorator: ...
 @overload
-def method(*, num_returns: Literal["dynamic"], **options: Unpack[typed.MethodOptions]) -> typed.ReturnsMethodDecorator[typed.Dynamic]: ...
+def method(
+    *, num_returns: Literal["dynamic"], **options: Unpack[typed.MethodOptions]
+) -> typed.ReturnsMethodDecorator[typed.Dynamic]: ...
 @overload
-def method(*, num_returns: Literal[0], **options: Unpack[typed.MethodOptions]) -> typed.ReturnsMethodDecorator[None]: ...
+def method(
+    *, num_returns: Literal[0], **options: Unpack[typed.MethodOptions]
+) -> typed.ReturnsMethodDecorator[None]: ...
 @overload
 def method(*, num_returns: int | str, **options: Unpack[typed.MethodOptions]) -> typed.ReturnsMethodDecorator[Any]: ...
 def method(*args: Any, **kwargs: Any) -> Any:
@@ -78,5 +94,7 @@ def method(*args: Any, **kwargs: Any) -> Any:
         f"{list(METHOD)}, for example '@ray.method(num_returns=2)'."
     )
     for key in kwargs:
-        assert key in METHOD, f"Unexpected keyword argument to @ray.method: '{key}'. The supported keyword arguments are {list(METHOD)}"
+        assert key in METHOD, (
+            f"Unexpected keyword argument to @ray.method: '{key}'. The supported keyword arguments are {list(METHOD)}"
+        )
     return annotate

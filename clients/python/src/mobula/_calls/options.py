@@ -1,7 +1,8 @@
 """The options of tasks, actors and methods: their names, their valid values, and their encoding in a template.
 
-The tables and the error types follow Ray. An unknown keyword or an invalid value is a ValueError, and a value of the wrong type is a TypeError. If
-this client accepts an option that the node does not support, the node rejects it and never ignores it.
+The tables and the error types follow Ray. An unknown keyword or an invalid value is a ValueError, and a value of the
+wrong type is a TypeError. If this client accepts an option that the node does not support, the node rejects it and
+never ignores it.
 """
 
 from __future__ import annotations
@@ -13,7 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 from mobula._calls.durations import bad_retry_delay, bad_retry_delay_max, bad_time_limit
 from mobula._calls.priority import bad_priority, check_node_applies
-from mobula._calls.strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupBase, PlacementGroupSchedulingStrategy
+from mobula._calls.strategies import (
+    NodeAffinitySchedulingStrategy,
+    NodeLabelSchedulingStrategy,
+    PlacementGroupBase,
+    PlacementGroupSchedulingStrategy,
+)
 from mobula._session.process import Capture, process
 
 if TYPE_CHECKING:
@@ -56,8 +62,16 @@ class Option:
 
 def _count(name: str, *, infinite: bool = True, default: int | None = None) -> Option:
     """Returns an option for a non-negative integer. With ``infinite``, -1 means no limit."""
-    low, words = (-1, "0, -1 or a positive integer, where -1 represents infinity") if infinite else (0, "0 or a positive integer")
-    return Option((int, _NONE), lambda x: None if x is None or x >= low else f"The keyword '{name}' only accepts None, {words}.", default)
+    low, words = (
+        (-1, "0, -1 or a positive integer, where -1 represents infinity")
+        if infinite
+        else (0, "0 or a positive integer")
+    )
+    return Option(
+        (int, _NONE),
+        lambda x: None if x is None or x >= low else f"The keyword '{name}' only accepts None, {words}.",
+        default,
+    )
 
 
 def check_finite(name: str, quantity: float | None) -> None:
@@ -103,14 +117,16 @@ def bad_selector(selector: Mapping[str, str] | None) -> str | None:
     for key, value in (selector or {}).items():
         if not isinstance(key, str) or re.fullmatch(_LABEL_KEY, key) is None:
             return (
-                f"Invalid label key name `{key}`. Name must be 63 chars or less beginning and ending with an alphanumeric character "
+                f"Invalid label key name `{key}`. Name must be 63 chars or less beginning and ending with an "
+                "alphanumeric character "
                 "([a-z0-9A-Z]) with dashes (-), underscores (_), dots (.), and alphanumerics between."
             )
         if value is not None and not isinstance(value, str):
             return f"The selector of label {key} must be a string, but is of type {type(value)}"
         if value and re.fullmatch(_SELECTOR, value) is None:
             return (
-                f"Invalid label selector value `{value}`. The label selector value should contain optional operators and a label value. "
+                f"Invalid label selector value `{value}`. The label selector value should contain optional operators "
+                "and a label value. "
                 "Supported operators are: ! and {'in'}."
             )
     return None
@@ -130,8 +146,10 @@ def _bad_num_returns(value: Any) -> str | None:
     if value is None or value in ("dynamic", "streaming") or (isinstance(value, int) and value >= 0):
         return None
     return (
-        "Default None. When None is passed, the default value is 1 for a task and actor task, and 'streaming' for generator tasks and "
-        "generator actor tasks. The keyword 'num_returns' only accepts None, a non-negative integer, 'streaming' (for generators), or "
+        "Default None. When None is passed, the default value is 1 for a task and actor task, "
+        "and 'streaming' for generator tasks and "
+        "generator actor tasks. The keyword 'num_returns' only accepts None, a non-negative integer, "
+        "'streaming' (for generators), or "
         "'dynamic'."
     )
 
@@ -149,7 +167,8 @@ def _bad_retry_exceptions(value: Any) -> str | None:
 def _bad_backpressure(value: int | None) -> str | None:
     if value == 0:
         return (
-            "_generator_backpressure_num_objects=0 is not allowed. Use a value > 0. If the value is equal to 1, the behavior is identical "
+            "_generator_backpressure_num_objects=0 is not allowed. Use a value > 0. If the value is equal to 1, "
+            "the behavior is identical "
             "to Python generator (generator 1 object whenever `next` is called). Use -1 to disable this feature."
         )
     return None
@@ -162,13 +181,17 @@ def _strategy_types(value: Any) -> str | None:
         return None
     if not isinstance(value, _STRATEGIES):
         names = sorted(strategy.__name__ for strategy in _STRATEGIES)
-        raise TypeError(f"The type of keyword 'scheduling_strategy' must be one of {names}, but received type {type(value)}")
+        raise TypeError(
+            f"The type of keyword 'scheduling_strategy' must be one of {names}, but received type {type(value)}"
+        )
     return None
 
 
 def _placement_group_types(value: Any) -> str | None:
     if value is not None and not isinstance(value, str) and not isinstance(value, PlacementGroupBase):
-        raise TypeError(f"The type of keyword 'placement_group' must be PlacementGroup or None, but received type {type(value)}")
+        raise TypeError(
+            f"The type of keyword 'placement_group' must be PlacementGroup or None, but received type {type(value)}"
+        )
     return None
 
 
@@ -201,7 +224,9 @@ TASK = {
     "num_cpus": _quantity("num_cpus", 1),
     "num_returns": Option((int, str, _NONE), _bad_num_returns),
     "portable": Option(bool, default=False),
-    "object_store_memory": Option((int, _NONE), lambda x: None if x is None else "Setting 'object_store_memory' is not implemented for tasks"),
+    "object_store_memory": Option(
+        (int, _NONE), lambda x: None if x is None else "Setting 'object_store_memory' is not implemented for tasks"
+    ),
     "retry_exceptions": Option((bool, list, tuple), _bad_retry_exceptions, False),
     "retry_delay": Option((float, int, _NONE), bad_retry_delay),
     "retry_delay_max": Option((float, int, _NONE), bad_retry_delay_max),
@@ -209,7 +234,9 @@ TASK = {
     "_generator_backpressure_num_objects": Option((int, _NONE), _bad_backpressure),
     "_num_objects_per_yield": Option(
         (int, _NONE),
-        lambda x: None if x in (None, 1) else "Mobula creates one object per yield: _num_objects_per_yield can only be 1",
+        lambda x: (
+            None if x in (None, 1) else "Mobula creates one object per yield: _num_objects_per_yield can only be 1"
+        ),
         1,
     ),
 }
@@ -219,12 +246,15 @@ ACTOR = {
     **_COMMON,
     "concurrency_groups": Option((list, dict, _NONE)),
     "enable_tensor_transport": Option(
-        (bool, _NONE), lambda x: "Mobula has no tensor transport: enable_tensor_transport can only be False" if x else None
+        (bool, _NONE),
+        lambda x: "Mobula has no tensor transport: enable_tensor_transport can only be False" if x else None,
     ),
     "lifetime": Option(
         (str, _NONE),
         lambda x: (
-            None if x in (None, "detached", "non_detached") else "actor `lifetime` argument must be one of 'detached', 'non_detached' and 'None'."
+            None
+            if x in (None, "detached", "non_detached")
+            else "actor `lifetime` argument must be one of 'detached', 'non_detached' and 'None'."
         ),
     ),
     "max_concurrency": _count("max_concurrency", infinite=False),
@@ -236,7 +266,11 @@ ACTOR = {
     "allow_out_of_order_execution": Option((bool, _NONE)),
     "_actor_generator_backpressure_num_objects": Option(
         (int, _NONE),
-        lambda x: None if x in (None, -1) else "Mobula has no backpressure per actor: use _generator_backpressure_num_objects of its methods",
+        lambda x: (
+            None
+            if x in (None, -1)
+            else "Mobula has no backpressure per actor: use _generator_backpressure_num_objects of its methods"
+        ),
     ),
 }
 """Options of actors."""
@@ -253,7 +287,8 @@ METHOD = {
     "_num_objects_per_yield": TASK["_num_objects_per_yield"],
     "enable_task_events": Option((bool, _NONE)),
     "tensor_transport": Option(
-        (str, _NONE), lambda x: None if x in (None, "object_store", "OBJECT_STORE") else f"Mobula has no tensor transport {x!r}"
+        (str, _NONE),
+        lambda x: None if x in (None, "object_store", "OBJECT_STORE") else f"Mobula has no tensor transport {x!r}",
     ),
 }
 """Options of methods, for ``@method``."""
@@ -279,12 +314,21 @@ def _check(options: Mapping[str, Any], table: Mapping[str, Option], what: str) -
         if option is None:
             raise ValueError(f"Invalid option keyword {keyword} for {what}. Valid ones are {list(table)}.")
         option.validate(keyword, value)
-    if options.get("placement_group", "default") not in ("default", None) and options.get("scheduling_strategy") is not None:
-        raise ValueError("Placement groups should be specified via the scheduling_strategy option. The placement_group option is deprecated.")
+    if (
+        options.get("placement_group", "default") not in ("default", None)
+        and options.get("scheduling_strategy") is not None
+    ):
+        raise ValueError(
+            "Placement groups should be specified via the scheduling_strategy option. "
+            "The placement_group option is deprecated."
+        )
 
 
 def check_task(options: Mapping[str, Any], *, in_options: bool, is_generator: bool) -> None:
-    """Raises ValueError or TypeError for invalid task options. ``in_options`` is true for the arguments of ``.options()``."""
+    """Raises ValueError or TypeError for invalid task options.
+
+    ``in_options`` is true for the arguments of ``.options()``.
+    """
     _check(options, TASK, "remote functions")
     if in_options and "max_calls" in options:
         raise ValueError("Setting 'max_calls' is not supported in '.options()'.")
@@ -292,7 +336,10 @@ def check_task(options: Mapping[str, Any], *, in_options: bool, is_generator: bo
 
 
 def check_actor(options: Mapping[str, Any], *, in_options: bool) -> None:
-    """Raises ValueError or TypeError for invalid actor options. ``in_options`` is true for the arguments of ``.options()``."""
+    """Raises ValueError or TypeError for invalid actor options.
+
+    ``in_options`` is true for the arguments of ``.options()``.
+    """
     _check(options, ACTOR, "actors")
     if in_options and "concurrency_groups" in options:
         raise ValueError("Setting 'concurrency_groups' is not supported in '.options()'.")
@@ -301,13 +348,20 @@ def check_actor(options: Mapping[str, Any], *, in_options: bool) -> None:
     if options.get("object_store_memory") is not None:
         import warnings
 
-        warnings.warn("Setting 'object_store_memory' for actors is deprecated: it reserves nothing.", DeprecationWarning, stacklevel=4)
+        warnings.warn(
+            "Setting 'object_store_memory' for actors is deprecated: it reserves nothing.",
+            DeprecationWarning,
+            stacklevel=4,
+        )
 
 
 def check_method_call(options: Mapping[str, Any], *, is_generator: bool) -> None:
     """Raises ValueError or TypeError for invalid options of a method call."""
     if "_num_objects_per_yield" in options:
-        raise ValueError("_num_objects_per_yield cannot be overridden per actor method call. Use @ray.method(_num_objects_per_yield=...) instead.")
+        raise ValueError(
+            "_num_objects_per_yield cannot be overridden per actor method call. "
+            "Use @ray.method(_num_objects_per_yield=...) instead."
+        )
     for keyword, value in options.items():
         option = METHOD_CALL.get(keyword)
         if option is None:
@@ -347,7 +401,9 @@ def fill_common(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
     resources = options.get("resources") or {}
     reserved = {"CPU", "GPU", "memory", "object_store_memory"} & set(resources)
     if reserved:
-        raise ValueError(f"The resources dictionary must not contain the key {' or '.join(map(repr, sorted(reserved)))}")
+        raise ValueError(
+            f"The resources dictionary must not contain the key {' or '.join(map(repr, sorted(reserved)))}"
+        )
     if options.get("num_cpus") is not None:
         out.num_cpus = units(options["num_cpus"])
     if options.get("num_gpus"):
@@ -380,14 +436,20 @@ def fill_common(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
 
 
 def node_names() -> tuple[str, str]:
-    """Returns the resource names that select this node by its address, as in ``resources={"node:10.0.0.1": 0.01}``, and that select the head."""
+    """Returns the resource names that select this node by its address, and that select the head.
+
+    A program uses them as in ``resources={"node:10.0.0.1": 0.01}``.
+    """
     from mobula._session.address import get_node_ip_address
 
     return f"node:{get_node_ip_address()}", HEAD
 
 
 def machine_names() -> set[str]:
-    """Returns all resources that a program may use for this node: those of `node_names`, and that of the machine's default address."""
+    """Returns all resources that a program may use for this node.
+
+    They are those of `node_names`, and that of the machine's default address.
+    """
     from mobula._session.address import default_address, gateway_host
 
     return set(node_names()) if gateway_host() else {*node_names(), f"node:{default_address()}"}
@@ -398,31 +460,44 @@ HEAD = "node:__internal_head__"
 
 
 def selects_node(name: str, quantity: float) -> bool:
-    """Reports whether a demand for a resource stands for a label selector. A node lists one unit of each resource that names it."""
+    """Reports whether a demand for a resource stands for a label selector.
+
+    A node lists one unit of each resource that names it.
+    """
     return name.startswith("node:") and 0 < quantity <= 1
 
 
 def node_selector(name: str) -> tuple[str, str]:
-    """Returns the label and the condition that select the node that a resource names: the head, this node, or another node by its address."""
+    """Returns the label and the condition that select the node that a resource names.
+
+    That is the head, this node, or another node by its address.
+    """
     from mobula._session.address import advertised_host
     from mobula._session.process import session
 
     if name == HEAD:
         return "mobula.dev/role", "!member"  # a standalone node has no role label
-    if name in machine_names() and name != f"node:{advertised_host()}":  # A node has only the address that it advertises as a label.
+    # A node has only the address that it advertises as a label.
+    if name in machine_names() and name != f"node:{advertised_host()}":
         return "mobula.dev/node-id", session().node_id.hex()
     return "mobula.dev/address", name.removeprefix("node:")
 
 
 def captured(options: Mapping[str, Any], capture: Capture) -> Mapping[str, Any]:
-    """Returns the options of a child task in a capturing placement group. The child runs in that group unless its options choose a placement."""
+    """Returns the options of a child task in a capturing placement group.
+
+    The child runs in that group unless its options choose a placement.
+    """
     if options.get("scheduling_strategy") is not None or options.get("placement_group", "default") != "default":
         return options
     return {**options, "scheduling_strategy": capture}
 
 
 def check_fits(options: Mapping[str, Any], name: str, out: task_pb2.Options, cpus: int) -> None:
-    """Raises ValueError if a task fits no bundle of its placement group, or not the chosen bundle. ``cpus`` is the task's default CPU demand."""
+    """Raises ValueError if a task fits no bundle of its placement group, or not the chosen bundle.
+
+    ``cpus`` is the task's default CPU demand.
+    """
     strategy: Any = options.get("scheduling_strategy")
     group = options.get("placement_group", "default")
     index = options.get("placement_group_bundle_index", -1)
@@ -433,11 +508,20 @@ def check_fits(options: Mapping[str, Any], name: str, out: task_pb2.Options, cpu
     if not bundles:
         return
     wants = {k: v / UNITS for k, v in out.resources.items()}
-    wants |= {"CPU": (out.num_cpus if out.HasField("num_cpus") else cpus) / UNITS, "GPU": out.num_gpus / UNITS, "memory": float(out.memory)}
+    wants |= {
+        "CPU": (out.num_cpus if out.HasField("num_cpus") else cpus) / UNITS,
+        "GPU": out.num_gpus / UNITS,
+        "memory": float(out.memory),
+    }
     wants = {k: v for k, v in wants.items() if v > 0}
-    if not any(all(bundle.get(k, 0) >= v for k, v in wants.items()) for bundle in (bundles if index < 0 else [bundles[index]])):
+    if not any(
+        all(bundle.get(k, 0) >= v for k, v in wants.items()) for bundle in (bundles if index < 0 else [bundles[index]])
+    ):
         where = "any bundles for the placement group" if index < 0 else f"bundle {index} of the placement group"
-        raise ValueError(f"Cannot schedule {name} with the placement group because the resource request {wants} cannot fit into {where}, {bundles}.")
+        raise ValueError(
+            f"Cannot schedule {name} with the placement group because the resource request {wants} cannot fit into "
+            f"{where}, {bundles}."
+        )
 
 
 def _fill_strategy(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
@@ -455,7 +539,10 @@ def _fill_strategy(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
         _fill_group(out, strategy, -1, True)
     elif isinstance(strategy, NodeAffinitySchedulingStrategy):
         if strategy._fail_on_unavailable:
-            raise ValueError("Mobula does not support _fail_on_unavailable: work waits for a busy node, so use wait with a timeout, and cancel")
+            raise ValueError(
+                "Mobula does not support _fail_on_unavailable: work waits for a busy node, "
+                "so use wait with a timeout, and cancel"
+            )
         try:
             node_id = bytes.fromhex(strategy.node_id)
         except ValueError:
@@ -486,7 +573,9 @@ def _fill_group(out: task_pb2.Options, group: Any, index: int, capture: bool | N
         raise TypeError(f"expected a placement group, got a {type(group).__name__}")
     count = getattr(group, "bundle_count", None)
     if count is not None and not -1 <= index < count:
-        raise ValueError(f"placement group bundle index {index} is invalid. Valid placement group indexes: 0-{count - 1}")
+        raise ValueError(
+            f"placement group bundle index {index} is invalid. Valid placement group indexes: 0-{count - 1}"
+        )
     out.scheduling_strategy.placement_group.placement_group_id = bytes.fromhex(group.id.hex())
     out.scheduling_strategy.placement_group.bundle_index = index
     out.scheduling_strategy.placement_group.capture_child_tasks = bool(capture)

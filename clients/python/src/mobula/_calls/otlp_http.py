@@ -1,4 +1,7 @@
-"""OpenTelemetry's exporter for OTLP over HTTP, with a transport that adds JSON and keeps the endpoint's query out of error messages."""
+"""OpenTelemetry's exporter for OTLP over HTTP, with another transport.
+
+The transport adds JSON and keeps the endpoint's query out of error messages.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,13 @@ from requests.adapters import HTTPAdapter
 __all__: list[str] = []
 
 
-def http_exporter(endpoint: str, headers: dict[str, str] | None, timeout_s: float, *, is_base: bool, as_json: bool) -> OTLPSpanExporter:
-    """Returns an exporter that sends to ``endpoint``. If ``is_base`` is true, the path of traces is added to the endpoint's path."""
+def http_exporter(
+    endpoint: str, headers: dict[str, str] | None, timeout_s: float, *, is_base: bool, as_json: bool
+) -> OTLPSpanExporter:
+    """Returns an exporter that sends to ``endpoint``.
+
+    If ``is_base`` is true, the path of traces is added to the endpoint's path.
+    """
     url = urlsplit(endpoint or "http://localhost:4318")
     if is_base:
         url = url._replace(path=f"{url.path.rstrip('/')}/v1/traces")
@@ -44,21 +52,32 @@ class _Transport(HTTPAdapter):
         except requests.RequestException as e:
             if not self._has_query:
                 raise
-            # The exporter logs the error, which shows the URL. The query may be a token. The error's type decides about a retry.
+            # The exporter logs the error, which shows the URL. The query may be a token. The error's type decides about
+            # a retry.
             raise type(e)(str(e).replace(urlsplit(request.url or "").query, "...")) from None
 
 
-_CODECS: dict[object, tuple[Any, Any]] = {"gzip": (gzip.decompress, gzip.compress), "deflate": (zlib.decompress, zlib.compress)}
+_CODECS: dict[object, tuple[Any, Any]] = {
+    "gzip": (gzip.decompress, gzip.compress),
+    "deflate": (zlib.decompress, zlib.compress),
+}
 
 
 def _to_json(request: requests.PreparedRequest) -> requests.PreparedRequest:
-    """Returns a request with the same spans in OTLP's JSON, which is protobuf's JSON with hexadecimal ids and numbers for enums.
+    """Returns a request with the same spans in OTLP's JSON.
+
+    That is protobuf's JSON with hexadecimal ids and numbers for enums.
 
     OpenTelemetry's exporter for JSON is in beta and requires one exact version of the other OpenTelemetry packages.
     """
     decompress, compress = _CODECS.get(request.headers.get("Content-Encoding"), (bytes, bytes))
     batch = MessageToDict(ExportTraceServiceRequest.FromString(decompress(request.body)), use_integers_for_enums=True)
-    spans = [span for resource in batch.get("resourceSpans", ()) for scope in resource.get("scopeSpans", ()) for span in scope.get("spans", ())]
+    spans = [
+        span
+        for resource in batch.get("resourceSpans", ())
+        for scope in resource.get("scopeSpans", ())
+        for span in scope.get("spans", ())
+    ]
     for span in spans:
         for item in (span, *span.get("links", ())):
             for key in item.keys() & {"traceId", "spanId", "parentSpanId"}:

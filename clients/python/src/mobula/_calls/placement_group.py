@@ -22,7 +22,10 @@ _STATES = {0: "PENDING", 1: "PENDING", 2: "CREATED", 3: "REMOVED"}
 
 
 class PlacementGroup(PlacementGroupBase):
-    """A handle of a placement group. Handles can be passed to tasks, actors and other jobs. They do not keep the group alive."""
+    """A handle of a placement group.
+
+    Handles can be passed to tasks, actors and other jobs. They do not keep the group alive.
+    """
 
     @staticmethod
     def empty() -> PlacementGroup:
@@ -91,15 +94,18 @@ def placement_group(
     bundle_label_selector: list[dict[str, str]] | None = None,
     topology_strategy: dict[str, str] | None = None,
 ) -> PlacementGroup:
-    """Reserves bundles of resources atomically. It returns immediately, and ``PlacementGroup.ready`` reports when they are reserved.
+    """Reserves bundles of resources atomically.
+
+    It returns immediately, and ``PlacementGroup.ready`` reports when they are reserved.
 
     Args:
         bundles: the resources of each bundle, as quantities by name: ``[{"CPU": 1}, {"CPU": 1, "GPU": 1}]``.
         strategy: how the bundles are placed on nodes: PACK (the default), SPREAD, STRICT_PACK or STRICT_SPREAD.
         name: a name within the namespace, for ``get_placement_group``.
         lifetime: ``"detached"`` for a group that outlives its job.
-        bundle_label_selector: for each bundle, the conditions on the labels of its node: ``[{"zone": "a"}, {}]``. The resources ``node:ADDRESS``
-            and ``node:__internal_head__`` in a bundle choose its node too.
+        bundle_label_selector: for each bundle, the conditions on the labels of its node:
+            ``[{"zone": "a"}, {}]``. The resources ``node:ADDRESS`` and ``node:__internal_head__`` in a bundle choose
+            its node too.
         topology_strategy: not supported. It must be None.
 
     Raises ``ValueError`` for an invalid argument, and ``RaySystemError`` if the name is taken.
@@ -112,7 +118,10 @@ def placement_group(
     if bundle_label_selector:
         check_selectors("bundle_label_selector", bundle_label_selector, len(bundles))
     if strategy not in VALID_PLACEMENT_GROUP_STRATEGIES:
-        raise ValueError(f"Invalid placement group strategy {strategy}. Supported strategies are: {sorted(VALID_PLACEMENT_GROUP_STRATEGIES)}.")
+        raise ValueError(
+            f"Invalid placement group strategy {strategy}. Supported strategies are: "
+            f"{sorted(VALID_PLACEMENT_GROUP_STRATEGIES)}."
+        )
     if lifetime not in (None, "detached"):
         raise ValueError(f"Placement group `lifetime` argument must be either `None` or 'detached'. Got {lifetime}.")
     request = session_pb2.CreatePlacementGroup(
@@ -140,7 +149,9 @@ class Info:
             "placement_group_id": info.placement_group_id.hex(),
             "name": info.name,
             "bundles": dict(enumerate(self.bundles)),
-            "bundles_to_node_id": {i: info.bundle_nodes[i].hex() if i < len(info.bundle_nodes) else "" for i in range(len(self.bundles))},
+            "bundles_to_node_id": {
+                i: info.bundle_nodes[i].hex() if i < len(info.bundle_nodes) else "" for i in range(len(self.bundles))
+            },
             "strategy": session_pb2.PlacementGroupStrategy.Name(info.strategy).removeprefix(_PREFIX),
             "state": _STATES[info.state],
             "stats": {"scheduling_state": info.reason},
@@ -160,7 +171,9 @@ def _find(id: bytes) -> Info:
 
 def remove_placement_group(placement_group: PlacementGroup) -> None:
     """Releases a group's resources, and stops the tasks and actors in it. Removing a group again does nothing."""
-    assert isinstance(placement_group, PlacementGroup), f"expected a placement group, got a {type(placement_group).__name__}"
+    assert isinstance(placement_group, PlacementGroup), (
+        f"expected a placement group, got a {type(placement_group).__name__}"
+    )
     request = session_pb2.RemovePlacementGroup(placement_group_id=placement_group.id.binary())
     ask(remove_placement_group=request, refused=_wrong)
 
@@ -176,7 +189,10 @@ def get_placement_group(placement_group_name: str) -> PlacementGroup:
 
 
 def placement_group_table(placement_group: PlacementGroup | None = None) -> dict[str, Any]:
-    """Returns the state of a group, or the states of the job's own groups and of its namespace's named or detached groups, by id."""
+    """Returns the state of a group, or the states of all groups by id.
+
+    Those are the job's own groups, and the named or detached groups of its namespace.
+    """
     if placement_group is not None:
         return _find(placement_group.id.binary()).table
     return {info.table["placement_group_id"]: info.table for info in _list()}

@@ -17,7 +17,10 @@ def bad_priority(value: object) -> str | None:
 
 
 def job_priority(given: int | None) -> int:
-    """Returns the priority of a new job: the argument, or else MOBULA_PRIORITY, or else 0. Raises ValueError if it is invalid."""
+    """Returns the priority of a new job: the argument, or else MOBULA_PRIORITY, or else 0.
+
+    Raises ValueError if it is invalid.
+    """
     if wrong := bad_priority(given):
         raise ValueError(wrong)
     if given is not None:

@@ -1,4 +1,7 @@
-"""Follows a function or a class to the modules that a worker imports for it. It imports nothing, and calls none of the program's code."""
+"""Follows a function or a class to the modules that a worker imports for it.
+
+It imports nothing, and calls none of the program's code.
+"""
 
 from __future__ import annotations
 
@@ -37,14 +40,17 @@ class Reach:
 
     def __init__(self, code: object, arguments: tuple[object, ...]) -> None:
         self.loaded: set[str] = set()  # the modules that unpickling imports
-        self.imported: set[tuple[str, bool]] = set()  # those of import statements, and whether each statement is expected to run
+        # those of import statements, and whether each statement is expected to run
+        self.imported: set[tuple[str, bool]] = set()
         self.names: set[str] = set()  # the globals and attributes that the code uses
         self.changes_settings = False
         self.has_refs = False
         self._root = code
         self._functions = self._containers = 0
         # Each entry has an object, whether it is expected to be called, and whether it is a part of the pickle.
-        self._queue: deque[tuple[Any, bool, bool]] = deque((thing, True, True) for thing in (code, *arguments[:_ITEMS_MAX]))
+        self._queue: deque[tuple[Any, bool, bool]] = deque(
+            (thing, True, True) for thing in (code, *arguments[:_ITEMS_MAX])
+        )
         seen: dict[tuple[int, bool, bool], object] = {}
         while self._queue and self._functions < _CODE_MAX:
             thing, runs, pickled = self._queue.popleft()
@@ -84,7 +90,10 @@ class Reach:
                 self.imported.add((module, False))
 
     def _enter(self, thing: Any, pickled: bool) -> bool | None:
-        """Notes the module of a function or class. Returns whether its contents are pickled, or None if they need no examination."""
+        """Notes the module of a function or class.
+
+        Returns whether its contents are pickled, or None if they need no examination.
+        """
         module = str(thing.__module__)
         by_name = module != "__main__" and _attributes(sys.modules.get(module)).get(thing.__qualname__) is thing
         own = _is_own(module) or (thing is self._root and not module.startswith("mobula."))
@@ -95,16 +104,24 @@ class Reach:
     def _class(self, cls: type, runs: bool, pickled: bool) -> None:
         if (inside := self._enter(cls, pickled)) is None:
             return
-        is_actor = issubclass(type(self._root), type) and any(cls is base for base in getattr(self._root, "__mro__", ()))
+        is_actor = issubclass(type(self._root), type) and any(
+            cls is base for base in getattr(self._root, "__mro__", ())
+        )
         self._queue.extend((base, runs, inside) for base in cls.__bases__)
-        self._queue.extend((value, runs and (is_actor or name in _ENTRY_METHODS), inside) for name, value in list(vars(cls).items()))
+        self._queue.extend(
+            (value, runs and (is_actor or name in _ENTRY_METHODS), inside) for name, value in list(vars(cls).items())
+        )
 
     def _function(self, function: FunctionType, runs: bool, pickled: bool) -> None:
         inside = self._enter(function, pickled)
         if inside is not None:
-            self._queue.extend((part, runs, inside) for part in (function.__defaults__, function.__kwdefaults__, *(function.__closure__ or ())))
+            self._queue.extend(
+                (part, runs, inside)
+                for part in (function.__defaults__, function.__kwdefaults__, *(function.__closure__ or ()))
+            )
         home = function.__globals__.get("__name__", "__main__")
-        if inside is None or (home != function.__module__ and not _is_own(home)):  # The second case is the wrapper of a package's decorator.
+        # The second case is the wrapper of a package's decorator.
+        if inside is None or (home != function.__module__ and not _is_own(home)):
             self._note(home, bool(inside))
             return
         if sys.version_info < (3, 14):  # Later versions would evaluate them.
@@ -125,7 +142,9 @@ class Reach:
                     if type(value) is ModuleType:
                         modules.append(value.__name__)
             for members in (_attributes(sys.modules.get(module)) for module in modules if _is_own(module)):
-                self._queue.extend((members.get(name), entered and certain, False) for name, certain in summary.names.items())
+                self._queue.extend(
+                    (members.get(name), entered and certain, False) for name, certain in summary.names.items()
+                )
 
 
 def _attributes(thing: object) -> dict[str, Any]:
@@ -138,7 +157,10 @@ def _attributes(thing: object) -> dict[str, Any]:
 
 
 def _parts(value: Any) -> list[object]:
-    """Returns the first items of a container, or the attributes of an instance of the program or of Mobula's libraries."""
+    """Returns the first items of a container.
+
+    It also returns the attributes of an instance of the program or of Mobula's libraries.
+    """
     kind = type(value)
     if issubclass(kind, dict):
         return list(islice(dict.values(value), _ITEMS_MAX))
@@ -159,7 +181,10 @@ class _Module(NamedTuple):
 
 
 def in_order(name: str, certain: bool, seen: set[tuple[str, bool]]) -> Iterator[tuple[str, bool]]:
-    """Yields the modules that an import loads through the program's own modules, each with whether it is certain, and SETTINGS_CHANGE."""
+    """Yields the modules that an import loads through the program's own modules.
+
+    Each comes with whether it is certain. It also yields SETTINGS_CHANGE.
+    """
     if (name, certain) in seen:
         return
     seen.add((name, certain))
@@ -198,7 +223,11 @@ def _read_file(name: str, path: str, package: str | None) -> _Module:
 
 def _absolute(imports: list[Import], package: str | None) -> list[Import]:
     depth = package.count(".") + 1 if package else 0
-    return [found._replace(name=resolve_name(found.name, package)) for found in imports if not found.name.startswith("." * (depth + 1))]
+    return [
+        found._replace(name=resolve_name(found.name, package))
+        for found in imports
+        if not found.name.startswith("." * (depth + 1))
+    ]
 
 
 def _find(name: str) -> ModuleSpec | None:
@@ -213,7 +242,8 @@ def _find(name: str) -> ModuleSpec | None:
     elif not parent:
         spec = PathFinder.find_spec(name)
     elif (outer := _find(parent)) is not None and outer.submodule_search_locations:
-        spec = PathFinder.find_spec(last, list(outer.submodule_search_locations))  # The full name would need the parent to be imported.
+        # The full name would need the parent to be imported.
+        spec = PathFinder.find_spec(last, list(outer.submodule_search_locations))
         if spec is not None:
             spec.name = name
     return None if spec is None or _is_installed(spec.origin) else spec

@@ -32,8 +32,9 @@ INDEX_0 = b"\0\0\0\0"
 class ObjectRef(Ref, Generic[T_co]):
     """A reference to a value that may not exist yet: the result of a task, or a value that was put.
 
-    The value, or the task's error, exists while any ref to it exists. ``get`` waits for the value, and ``await`` waits for it in asyncio. A ref that
-    is an argument of a call is replaced by its value before the call runs. A ref inside an argument stays a ref.
+    The value, or the task's error, exists while any ref to it exists. ``get`` waits for the value, and ``await`` waits
+    for it in asyncio. A ref that is an argument of a call is replaced by its value before the call runs. A ref inside
+    an argument stays a ref.
     """
 
     __slots__ = ()
@@ -189,7 +190,11 @@ def _stored_pickle(s: Session, object_id: bytes) -> bytes | None:
     s.hold(object_id)
     ref: ObjectRef[bytes] = ObjectRef(object_id, s)
     (stored,) = s.get((ref._id,), release_cpu=False)
-    return None if stored.format == _values.ERROR else cast("bytes", _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs))
+    return (
+        None
+        if stored.format == _values.ERROR
+        else cast("bytes", _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs))
+    )
 
 
 _unpacking: ContextVar[Session | None] = ContextVar("mobula_unpacking", default=None)
@@ -212,7 +217,10 @@ def holder_of(object_id: bytes) -> Session:
 
 
 class _Arrivals:
-    """Passes values to the thread of an asyncio loop. Values that arrive while a wake-up is pending share that wake-up."""
+    """Passes values to the thread of an asyncio loop.
+
+    Values that arrive while a wake-up is pending share that wake-up.
+    """
 
     __slots__ = ("_lock", "_loop", "_ready", "_scheduled", "_thread")
 
@@ -279,7 +287,10 @@ _foreign_loops: dict[int, _Arrivals] = {}
 
 
 class CallbackThread:
-    """A thread that runs the program's callbacks. They must not run on the thread that reads the session, because they may wait for it."""
+    """A thread that runs the program's callbacks.
+
+    They must not run on the thread that reads the session, because they may wait for it.
+    """
 
     def __init__(self, name: str) -> None:
         import queue
@@ -330,8 +341,13 @@ def _keep(object_id: bytes, owner: object) -> None:
     process.kept[object_id] = owner
 
 
-def install_ref_hooks(handle: type, to_wire: Callable[[Any], tuple[bytes, str | None]], from_wire: Callable[[bytes, str], object]) -> None:
-    """Registers how refs and actor handles are written to values and read from them. The module `handle` calls it on import."""
+def install_ref_hooks(
+    handle: type, to_wire: Callable[[Any], tuple[bytes, str | None]], from_wire: Callable[[bytes, str], object]
+) -> None:
+    """Registers how refs and actor handles are written to values and read from them.
+
+    The module `handle` calls it on import.
+    """
 
     def to(x: Any) -> tuple[bytes, str | None]:
         return (x._id, None) if isinstance(x, ObjectRef) else to_wire(x)

@@ -1,7 +1,8 @@
 """Whether arguments fit a function, decided in well under a microsecond and from plain data.
 
-A `Signature` is what a caller must know of a function's parameters. It is made from the function's code object, without `inspect`, and
-travels to other processes as JSON, so that a handle of an actor refuses wrong arguments where its user calls it.
+A `Signature` is what a caller must know of a function's parameters. It is made from the function's code object, without
+`inspect`, and travels to other processes as JSON, so that a handle of an actor refuses wrong arguments where its user
+calls it.
 """
 
 from __future__ import annotations
@@ -23,7 +24,15 @@ class Signature:
 
     __slots__ = ("high", "keyword_only", "low", "names", "positional_only", "required", "varkw")
 
-    def __init__(self, names: list[str], positional_only: int, required: int, keyword_only: dict[str, bool], varargs: bool, varkw: bool) -> None:
+    def __init__(
+        self,
+        names: list[str],
+        positional_only: int,
+        required: int,
+        keyword_only: dict[str, bool],
+        varargs: bool,
+        varkw: bool,
+    ) -> None:
         """Makes a signature.
 
         Args:
@@ -84,10 +93,14 @@ ANYTHING = Signature([], 0, 0, {}, True, True)
 def signature_of(function: Callable[..., Any], *, skip_first: bool = False) -> Signature:
     """Returns the signature of a function, without its first parameter if ``skip_first``.
 
-    A function that wraps another (``functools.wraps``) has the signature of the wrapped one. What has none that can be known
-    (some extension functions) gets :data:`ANYTHING`.
+    A function that wraps another (``functools.wraps``) has the signature of the wrapped one. What has none that can be
+    known (some extension functions) gets :data:`ANYTHING`.
     """
-    if type(function) is FunctionType and not hasattr(function, "__wrapped__") and not hasattr(function, "__signature__"):
+    if (
+        type(function) is FunctionType
+        and not hasattr(function, "__wrapped__")
+        and not hasattr(function, "__signature__")
+    ):
         return _from_code(function, skip_first)
     import inspect
 

@@ -1,8 +1,10 @@
-"""Chooses the packages that a zygote imports for a function or a class while its workers wait: torch, and what is used with it.
+"""Chooses the packages that a zygote imports for a function or a class while its workers wait.
 
-A package that is missed only costs time, because the worker imports it. A package that is imported too early may miss a setting. So if the
-program may change a setting before its own import, the package is not chosen, and its workers get nothing from the zygote that
-imports the driver's packages in the background.
+They are torch, and what is used with it.
+
+A package that is missed only costs time, because the worker imports it. A package that is imported too early may miss a
+setting. So if the program may change a setting before its own import, the package is not chosen, and its workers get
+nothing from the zygote that imports the driver's packages in the background.
 """
 
 from __future__ import annotations
@@ -29,14 +31,25 @@ _NEEDS: dict[str, tuple[str, ...]] = {
     "peft": (*_COMPILER, "transformers"),
     "timm": (*_COMPILER, "torchvision"),
 }
-"""The slow packages in the order of their import, each with the others that it loads. A fixed order lets lists share their first zygotes."""
+"""The slow packages in the order of their import, each with the others that it loads.
+
+A fixed order lets lists share their first zygotes.
+"""
 _ONLY_TORCH = frozenset({"accelerate", "diffusers", "lightning", "pytorch_lightning", "torchmetrics"})
-"""Packages that show the need for torch, but that each worker imports itself. Some of them read the rank of their process at import."""
+"""Packages that show the need for torch, but that each worker imports itself.
+
+Some of them read the rank of their process at import.
+"""
 _BESIDE = ("pandas", "sklearn")
 """Packages that are added for workers that wait in any case."""
 _LOADS_COMPILER = frozenset({"optim", "zero_grad", "_dynamo"})
-"""Names that show the use of an optimizer. The first optimizer of a process imports torch._dynamo, which takes as long as torch."""
-_MUST_BE_FIRST = frozenset({SETTINGS_CHANGE, "comet_ml", "dotenv", "eventlet", "gevent", "isaacgym", "sglang", "unsloth", "vllm"})
+"""Names that show the use of an optimizer.
+
+The first optimizer of a process imports torch._dynamo, which takes as long as torch.
+"""
+_MUST_BE_FIRST = frozenset(
+    {SETTINGS_CHANGE, "comet_ml", "dotenv", "eventlet", "gevent", "isaacgym", "sglang", "unsloth", "vllm"}
+)
 """Packages that configure or patch the packages that are imported after them."""
 _NAMES_MAX = 16
 
@@ -61,7 +74,10 @@ def chosen(options: task_pb2.Options) -> tuple[str, ...] | None:
 
 
 def predict(code: object, arguments: tuple[object, ...] = (), *, tensors: bool = False) -> tuple[str, ...]:
-    """Returns the packages for a function or class that is called with these arguments, or with tensors, in the order of their import."""
+    """Returns the packages for a function or class that is called with these arguments, or with tensors.
+
+    They are in the order of their import.
+    """
     try:
         reach = Reach(code, arguments)
         if tensors:
@@ -94,13 +110,18 @@ def _sets_before_import(reach: Reach) -> bool:
 
 
 def _needs_no_reading(roots: set[tuple[str, bool]]) -> bool:
-    """Reports whether this process has imported the same modules without torch, so that their files need not be read."""
-    return "torch" not in sys.modules and "transformers" not in sys.modules and all(name in sys.modules for name, certain in roots if certain)
+    """Reports whether this process has imported the same modules without torch. Their files then need not be read."""
+    return (
+        "torch" not in sys.modules
+        and "transformers" not in sys.modules
+        and all(name in sys.modules for name, certain in roots if certain)
+    )
 
 
 def _predict(reach: Reach) -> tuple[str, ...]:
     roots = {(name, True) for name in reach.loaded} | reach.imported
-    if reach.has_refs and TENSORS in sys.modules:  # This process has sent or received tensors, so the refs may have some.
+    # This process has sent or received tensors, so the refs may have some.
+    if reach.has_refs and TENSORS in sys.modules:
         roots.add(("torch", True))
     if _needs_no_reading(roots):
         return ()
@@ -120,5 +141,15 @@ def _predict(reach: Reach) -> tuple[str, ...]:
 
 
 def _first(module: str) -> str | None:
-    """Returns what the import of a module reaches first: torch, or something that must precede it. Returns None if it reaches neither."""
-    return next((name for name, certain in in_order(module, True, set()) if name in _MUST_BE_FIRST or (name == "torch" and certain)), None)
+    """Returns what the import of a module reaches first: torch, or something that must precede it.
+
+    Returns None if it reaches neither.
+    """
+    return next(
+        (
+            name
+            for name, certain in in_order(module, True, set())
+            if name in _MUST_BE_FIRST or (name == "torch" and certain)
+        ),
+        None,
+    )

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 class PlacementGroupBase:
     """The base class of PlacementGroup.
 
-    `options` recognizes a placement group by this class. It cannot import PlacementGroup, which calls a remote function that has options.
+    `options` recognizes a placement group by this class. It cannot import PlacementGroup, which calls a remote function
+    that has options.
     """
 
     id: PlacementGroupID
@@ -40,14 +41,21 @@ class PlacementGroupSchedulingStrategy:
 
 
 class NodeAffinitySchedulingStrategy:
-    """Runs on the node with the given hexadecimal id. With ``soft``, falls back to another node if that node cannot run the work."""
+    """Runs on the node with the given hexadecimal id.
 
-    def __init__(self, node_id: str, soft: bool, _spill_on_unavailable: bool = False, _fail_on_unavailable: bool = False) -> None:
+    With ``soft``, falls back to another node if that node cannot run the work.
+    """
+
+    def __init__(
+        self, node_id: str, soft: bool, _spill_on_unavailable: bool = False, _fail_on_unavailable: bool = False
+    ) -> None:
         self.node_id = node_id if isinstance(node_id, str) else node_id.hex()
         try:
             bytes.fromhex(self.node_id)
         except ValueError:
-            raise ValueError(f"Invalid node_id '{node_id}'. Node ID must be a valid hex string: ray.nodes() lists the ids.") from None
+            raise ValueError(
+                f"Invalid node_id '{node_id}'. Node ID must be a valid hex string: ray.nodes() lists the ids."
+            ) from None
         self.soft = soft
         self._spill_on_unavailable = _spill_on_unavailable
         self._fail_on_unavailable = _fail_on_unavailable
@@ -72,11 +80,15 @@ class _OneOf(_Condition):
     def __init__(self, *values: str) -> None:
         name = type(self).__name__
         if not values:
-            raise ValueError(f'The variadic parameter of the {name} operator must be a non-empty tuple: e.g. {name}("value1", "value2").')
+            raise ValueError(
+                f'The variadic parameter of the {name} operator must be a non-empty tuple: e.g. {name}("value1", '
+                '"value2").'
+            )
         for i, value in enumerate(values):
             if not isinstance(value, str):
                 raise ValueError(
-                    f'Type of value in position {i} for the {name} operator must be str (e.g. {name}("value1", "value2")) '
+                    f'Type of value in position {i} for the {name} operator must be str (e.g. {name}("value1", '
+                    '"value2")) '
                     f"but got {value!r} of type {type(value)}."
                 )
         super().__init__(*values)
@@ -113,21 +125,33 @@ class DoesNotExist(_Condition):
 
 
 class NodeLabelSchedulingStrategy:
-    """Runs on a node whose labels meet the ``hard`` conditions. Prefers nodes that also meet the ``soft`` conditions."""
+    """Runs on a node whose labels meet the ``hard`` conditions.
+
+    Prefers nodes that also meet the ``soft`` conditions.
+    """
 
     def __init__(self, hard: Mapping[str, Any], *, soft: Mapping[str, Any] | None = None) -> None:
         if not hard and not soft:
             raise ValueError("The `hard` and `soft` parameter of NodeLabelSchedulingStrategy cannot both be empty.")
         for conditions in (hard, soft or {}):
             if not isinstance(conditions, Mapping):
-                raise ValueError(f"conditions must be a map of labels to In, NotIn, Exists or DoesNotExist, not a {type(conditions).__name__}")
+                raise ValueError(
+                    "conditions must be a map of labels to In, NotIn, Exists or DoesNotExist, "
+                    f"not a {type(conditions).__name__}"
+                )
             for label, condition in conditions.items():
                 if not isinstance(label, str) or not isinstance(condition, _Condition):
-                    raise ValueError(f"conditions must map labels to In, NotIn, Exists or DoesNotExist, not {label!r}: {condition!r}")
+                    raise ValueError(
+                        f"conditions must map labels to In, NotIn, Exists or DoesNotExist, not {label!r}: {condition!r}"
+                    )
         self.hard = dict(hard)
         self.soft = dict(soft or {})
 
 
 SchedulingStrategyT = (
-    Literal["DEFAULT", "SPREAD"] | PlacementGroupSchedulingStrategy | NodeAffinitySchedulingStrategy | NodeLabelSchedulingStrategy | None
+    Literal["DEFAULT", "SPREAD"]
+    | PlacementGroupSchedulingStrategy
+    | NodeAffinitySchedulingStrategy
+    | NodeLabelSchedulingStrategy
+    | None
 )

@@ -40,10 +40,11 @@ class DynamicObjectRefGenerator:
 class ObjectRefGenerator(Generic[T_co]):
     """The stream of a generator task. Synchronous or async iteration gives the refs of the items as they are produced.
 
-    If the task fails, the last ref of the stream has the error. A stream belongs to the process that submitted the task. Its items can be passed to
-    other processes, but the stream cannot.
+    If the task fails, the last ref of the stream has the error. A stream belongs to the process that submitted the
+    task. Its items can be passed to other processes, but the stream cannot.
 
-    If you leave a loop over the stream and then drop the stream, the task finishes at its next item, unless you have called ``completed``.
+    If you leave a loop over the stream and then drop the stream, the task finishes at its next item, unless you have
+    called ``completed``.
     """
 
     __slots__ = ("__weakref__", "_awaited", "_ended", "_looped", "_made", "_ref", "_stream", "_taken")
@@ -90,7 +91,8 @@ class ObjectRefGenerator(Generic[T_co]):
                 item = following()
                 if item is None:
                     return None
-                self._made.extend(map(ObjectRef, (item,), (s,)))  # creates and stores the ref in one call, which an interrupt cannot split
+                # creates and stores the ref in one call, which an interrupt cannot split
+                self._made.extend(map(ObjectRef, (item,), (s,)))
             except BaseException:
                 if not self._made:
                     stream.taken = taken
@@ -146,9 +148,12 @@ class ObjectRefGenerator(Generic[T_co]):
         return future
 
     def completed(self) -> ObjectRef[int]:
-        """Returns a ref that is ready when the task has finished. Its value is the number of items, or the task's error.
+        """Returns a ref that is ready when the task has finished.
 
-        After this call, backpressure no longer blocks the task, because a caller that waits for the end might not read any items first.
+        Its value is the number of items, or the task's error.
+
+        After this call, backpressure no longer blocks the task, because a caller that waits for the end might not read
+        any items first.
         """
         self._awaited = True
         if not self._stream.ended:
@@ -201,7 +206,8 @@ class ObjectRefGenerator(Generic[T_co]):
 
     def __reduce__(self) -> tuple[Any, ...]:
         raise TypeError(
-            "An ObjectRefGenerator cannot be passed to another process: only the one that submitted the task can take its items. "
+            "An ObjectRefGenerator cannot be passed to another process: "
+            "only the one that submitted the task can take its items. "
             "Pass the refs of the items, or iterate in an actor that others call."
         )
 

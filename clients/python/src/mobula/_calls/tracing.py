@@ -1,10 +1,13 @@
-"""OpenTelemetry spans: ``submit f`` in the caller and ``run f`` in the worker. W3C trace context joins them with the node's spans.
+"""OpenTelemetry spans: ``submit f`` in the caller and ``run f`` in the worker.
+
+W3C trace context joins them with the node's spans.
 
 Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the
 ``OTEL_*`` variables name a collector. docs/clusters/tracing.md has the rules, which every process of a program follows.
 Tracing needs the extra otel. While it is off, a call only checks ``process.tracer``, and OpenTelemetry is not imported.
 
-In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of the run span.
+In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of
+the run span.
 """
 
 from __future__ import annotations
@@ -128,7 +131,9 @@ class Tracer:
         attributes = {**self._own, "mobula.function": function, "mobula.call_site": _call_site()}
         if name:
             attributes["mobula.name"] = name
-        span = self._tracer.start_span(f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes)
+        span = self._tracer.start_span(
+            f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes
+        )
         return Span(span, baggage=encode(entries))
 
     def run(self, execute: session_pb2.Execute, task: Task) -> Span:
@@ -167,7 +172,8 @@ class Tracer:
     def batch(self, callers: Sequence[Context]) -> Span:
         """Starts the span of work for several callers, and makes it the current span.
 
-        It is a child of the first caller's span, and links to those of the others. Its baggage is what all callers share.
+        It is a child of the first caller's span, and links to those of the others. Its baggage is what all callers
+        share.
         """
         from opentelemetry import baggage, context, trace
 
@@ -175,7 +181,9 @@ class Tracer:
         for key, value in baggage.get_all(parent).items():
             if any(baggage.get_baggage(key, other) != value for other in others):
                 parent = baggage.remove_baggage(key, parent)
-        span = self._tracer.start_span("batch", parent, links=[trace.Link(trace.get_current_span(c).get_span_context()) for c in others])
+        span = self._tracer.start_span(
+            "batch", parent, links=[trace.Link(trace.get_current_span(c).get_span_context()) for c in others]
+        )
         return Span(span, context.attach(trace.set_span_in_context(span, parent)))
 
     def close(self) -> None:
@@ -216,7 +224,9 @@ def headers(span: OTelSpan) -> tuple[str, str]:
     if not c.is_valid:
         return "", ""
     state = c.trace_state.to_header()
-    return f"00-{c.trace_id:032x}-{c.span_id:016x}-{int(c.trace_flags) & 0xFF:02x}", state if len(state) <= _STATE_MAX else ""
+    return f"00-{c.trace_id:032x}-{c.span_id:016x}-{int(c.trace_flags) & 0xFF:02x}", state if len(
+        state
+    ) <= _STATE_MAX else ""
 
 
 def _call_site() -> str:
@@ -262,7 +272,9 @@ def open_tracer(role: str) -> Tracer | None:
     except ModuleNotFoundError as e:
         from mobula._extras import PACKAGES
 
-        print(f"mobula: no tracing: OpenTelemetry is not installed ({e}): pip install {PACKAGES['otel']}", file=sys.stderr)
+        print(
+            f"mobula: no tracing: OpenTelemetry is not installed ({e}): pip install {PACKAGES['otel']}", file=sys.stderr
+        )
         return None
     except Exception as e:  # such as an unreadable certificate or an invalid endpoint
         print(f"mobula: no tracing: {e}", file=sys.stderr)
@@ -275,7 +287,10 @@ def open_tracer(role: str) -> Tracer | None:
 
 
 def call_hook(hook: str) -> None:
-    """Calls the function "module:function", which may set the program's TracerProvider. Its exceptions propagate to the program."""
+    """Calls the function "module:function", which may set the program's TracerProvider.
+
+    Its exceptions propagate to the program.
+    """
     import importlib
 
     module, _, name = hook.partition(":")
@@ -307,7 +322,10 @@ def _wanted() -> bool:
 
 
 def _make_provider(role: str, version: str) -> tuple[TracerProvider, Any]:
-    """Returns a provider that exports by OTLP as the variables specify, and a function that exports the remaining spans."""
+    """Returns a provider that exports by OTLP as the variables specify, and a function.
+
+    The function exports the remaining spans.
+    """
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
@@ -341,7 +359,10 @@ def _exporter() -> Any:
 
 
 def _move_user(endpoint: str, headers: str) -> tuple[str, dict[str, str] | None]:
-    """Moves the endpoint's user information into a basic authentication header. If the returned headers are None, the exporter chooses them."""
+    """Moves the endpoint's user information into a basic authentication header.
+
+    If the returned headers are None, the exporter chooses them.
+    """
     from base64 import b64encode
     from urllib.parse import unquote_to_bytes, urlsplit
 
@@ -366,11 +387,16 @@ def _port(endpoint: str) -> int | None:
 
 
 def _timeout_s() -> float:
-    """Returns the export timeout in seconds. The variable is in milliseconds, but the exporters would read it as seconds."""
+    """Returns the export timeout in seconds.
+
+    The variable is in milliseconds, but the exporters would read it as seconds.
+    """
     try:
         return float(_env("TIMEOUT") or 10_000) / 1000
     except ValueError:
-        raise ValueError(f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it must be a number of milliseconds") from None
+        raise ValueError(
+            f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it must be a number of milliseconds"
+        ) from None
 
 
 def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[protocols.Span | None, str, str, str]:
@@ -378,4 +404,8 @@ def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[prot
     if process.tracer is not None:
         span = process.tracer.submit(function, task, name)
         return span, span.traceparent, span.tracestate, span.baggage
-    return (None, "", "", "") if task is None else (None, task.execute.traceparent, task.execute.tracestate, task.execute.baggage)
+    return (
+        (None, "", "", "")
+        if task is None
+        else (None, task.execute.traceparent, task.execute.tracestate, task.execute.baggage)
+    )

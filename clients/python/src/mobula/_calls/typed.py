@@ -1,13 +1,28 @@
-"""The types that type checkers see for remote functions, actors and their options. This module is never imported at run time.
+"""The types that type checkers see for remote functions, actors and their options.
 
-`Submits` defines the arguments of ``.remote(...)``. Its first overload has the function's own parameters, which editors show. The other overloads let
-each of the first six arguments be a ref of its type. The type system cannot express a ref by keyword or after the sixth argument.
+This module is never imported at run time.
+
+`Submits` defines the arguments of ``.remote(...)``. Its first overload has the function's own parameters, which editors
+show. The other overloads let each of the first six arguments be a ref of its type. The type system cannot express a ref
+by keyword or after the sixth argument.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
-from typing import Any, Concatenate, Generic, Literal, ParamSpec, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, overload
+from typing import (
+    Any,
+    Concatenate,
+    Generic,
+    Literal,
+    ParamSpec,
+    Protocol,
+    TypeAlias,
+    TypedDict,
+    TypeVar,
+    Unpack,
+    overload,
+)
 
 from mobula._calls.actor import ActorClass
 from mobula._calls.graph.nodes import ClassMethodNode, ClassNode, FunctionNode
@@ -86,7 +101,10 @@ class Takes6(Protocol[B1, B2, B3, B4, B5, B6, Out_co]):
 
 
 class Submits(Generic[P, Out_co]):
-    """An object with ``.remote(...)``, which takes the function's arguments or refs of them, and returns immediately."""
+    """An object with ``.remote(...)``.
+
+    That method takes the function's arguments or refs of them, and returns immediately.
+    """
 
     def _types(self, *args: P.args, **kwargs: P.kwargs) -> Out_co:
         raise NotImplementedError
@@ -98,21 +116,39 @@ class Submits(Generic[P, Out_co]):
     @overload
     def remote(self: Takes2[A1, A2, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], /) -> Out: ...
     @overload
-    def remote(self: Takes3[A1, A2, A3, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], a3: A3 | ObjectRef[A3], /) -> Out: ...
-    @overload
     def remote(
-        self: Takes4[A1, A2, A3, A4, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], a3: A3 | ObjectRef[A3], a4: A4 | ObjectRef[A4], /
+        self: Takes3[A1, A2, A3, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], a3: A3 | ObjectRef[A3], /
     ) -> Out: ...
     @overload
     def remote(
-        self: Takes5[A1, A2, A3, A4, A5, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], a3: A3 | ObjectRef[A3], a4: A4 | ObjectRef[A4],
-        a5: A5 | ObjectRef[A5], /,
-    ) -> Out: ...  # fmt: skip
+        self: Takes4[A1, A2, A3, A4, Out],
+        a1: A1 | ObjectRef[A1],
+        a2: A2 | ObjectRef[A2],
+        a3: A3 | ObjectRef[A3],
+        a4: A4 | ObjectRef[A4],
+        /,
+    ) -> Out: ...
     @overload
     def remote(
-        self: Takes6[A1, A2, A3, A4, A5, A6, Out], a1: A1 | ObjectRef[A1], a2: A2 | ObjectRef[A2], a3: A3 | ObjectRef[A3],
-        a4: A4 | ObjectRef[A4], a5: A5 | ObjectRef[A5], a6: A6 | ObjectRef[A6], /,
-    ) -> Out: ...  # fmt: skip
+        self: Takes5[A1, A2, A3, A4, A5, Out],
+        a1: A1 | ObjectRef[A1],
+        a2: A2 | ObjectRef[A2],
+        a3: A3 | ObjectRef[A3],
+        a4: A4 | ObjectRef[A4],
+        a5: A5 | ObjectRef[A5],
+        /,
+    ) -> Out: ...
+    @overload
+    def remote(
+        self: Takes6[A1, A2, A3, A4, A5, A6, Out],
+        a1: A1 | ObjectRef[A1],
+        a2: A2 | ObjectRef[A2],
+        a3: A3 | ObjectRef[A3],
+        a4: A4 | ObjectRef[A4],
+        a5: A5 | ObjectRef[A5],
+        a6: A6 | ObjectRef[A6],
+        /,
+    ) -> Out: ...
     def remote(self, *args: Any, **kwargs: Any) -> Any:
         """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
         raise NotImplementedError
@@ -128,7 +164,9 @@ class RemoteFunction(Submits[P, ObjectRef[R_co]], Generic[P, R_co]):
         raise NotImplementedError
 
     @overload
-    def options(self, *, num_returns: Literal[1] | None = None, **options: Unpack[TaskOptions]) -> RemoteFunction[P, R_co]: ...
+    def options(
+        self, *, num_returns: Literal[1] | None = None, **options: Unpack[TaskOptions]
+    ) -> RemoteFunction[P, R_co]: ...
     @overload
     def options(self, *, num_returns: Many, **options: Unpack[TaskOptions]) -> RemoteTask[P, Refs]: ...
     @overload
@@ -157,10 +195,16 @@ class RemoteTask(Submits[P, Out_co]):
 
 
 class RemoteClass(Submits[P, type[ActorT]], Generic[P, ActorT]):
-    """An actor class whose actors' methods are typed. To a checker a handle is the class itself: ``handle.method.remote(...)``."""
+    """An actor class whose actors' methods are typed.
+
+    To a checker a handle is the class itself: ``handle.method.remote(...)``.
+    """
 
     def bind(self, *args: Any, **kwargs: Any) -> ClassNode:
-        """Returns a graph node that creates the actor when the graph runs. Methods can be bound on the node. See `mobula.dag`."""
+        """Returns a graph node that creates the actor when the graph runs.
+
+        Methods can be bound on the node. See `mobula.dag`.
+        """
         raise NotImplementedError
 
     def options(self, **options: Unpack[ActorOptions]) -> RemoteClass[P, ActorT]:
@@ -172,20 +216,31 @@ class RemoteMethod(Submits[P, Out_co]):
     """A method of an actor."""
 
     def bind(self, *args: Any, **kwargs: Any) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
-        """Returns the node of a call in a graph that runs later; with ``num_returns`` above 1 one per result. See `mobula.dag`."""
+        """Returns the node of a call in a graph that runs later; with ``num_returns`` above 1 one per result.
+
+        See `mobula.dag`.
+        """
         raise NotImplementedError
 
     @overload
     def options(self, **options: Unpack[MethodCallOptions]) -> RemoteMethod[P, Out_co]: ...
     @overload
-    def options(self, *, num_returns: int | str | None, **options: Unpack[MethodCallOptions]) -> RemoteMethod[P, Any]: ...
+    def options(
+        self, *, num_returns: int | str | None, **options: Unpack[MethodCallOptions]
+    ) -> RemoteMethod[P, Any]: ...
     def options(self, **options: Any) -> Any:
-        """Returns a copy of this method with other options for its calls. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this method with other options for its calls.
+
+        Raises ValueError or TypeError for invalid options.
+        """
         raise NotImplementedError
 
 
 class Method(Generic[P, R_co, Out_co]):
-    """A method decorated with ``@method``. Inside the actor it is called directly, and through a handle it is submitted."""
+    """A method decorated with ``@method``.
+
+    Inside the actor it is called directly, and through a handle it is submitted.
+    """
 
     @overload
     def __get__(self, instance: None, owner: Any) -> RemoteMethod[P, Out_co]: ...
@@ -200,7 +255,9 @@ class FunctionDecorator(Protocol):
     """The decorator that ``remote`` returns for task options."""
 
     @overload
-    def __call__(self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /) -> RemoteTask[P, ObjectRefGenerator[Y]]: ...
+    def __call__(
+        self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /
+    ) -> RemoteTask[P, ObjectRefGenerator[Y]]: ...
     @overload
     def __call__(self, thing: Callable[P, R], /) -> RemoteFunction[P, R]: ...
 
@@ -222,7 +279,9 @@ class Decorator(Protocol):
     @overload
     def __call__(self, thing: type[T], /) -> ActorClass[T]: ...
     @overload
-    def __call__(self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /) -> RemoteTask[P, ObjectRefGenerator[Y]]: ...
+    def __call__(
+        self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /
+    ) -> RemoteTask[P, ObjectRefGenerator[Y]]: ...
     @overload
     def __call__(self, thing: Callable[P, R], /) -> RemoteFunction[P, R]: ...
 
@@ -247,11 +306,17 @@ class MethodDecorator(Protocol):
     """The decorator that ``method`` returns for options."""
 
     @overload
-    def __call__(self, function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /) -> Method[P, Coroutine[Any, Any, R], ObjectRef[R]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /
+    ) -> Method[P, Coroutine[Any, Any, R], ObjectRef[R]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[Any, P], Iterator[Y]], /) -> Method[P, Iterator[Y], ObjectRefGenerator[Y]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[Any, P], Iterator[Y]], /
+    ) -> Method[P, Iterator[Y], ObjectRefGenerator[Y]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[Any, P], AsyncIterator[Y]], /) -> Method[P, AsyncIterator[Y], ObjectRefGenerator[Y]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[Any, P], AsyncIterator[Y]], /
+    ) -> Method[P, AsyncIterator[Y], ObjectRefGenerator[Y]]: ...
     @overload
     def __call__(self, function: Callable[Concatenate[Any, P], R], /) -> Method[P, R, ObjectRef[R]]: ...
 

@@ -17,11 +17,13 @@ TYPESCRIPT = 3
 
 
 def typescript_function(name: str, /, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:
-    """Returns a remote TypeScript or JavaScript function by its name, "module#function": ``typescript_function("./tools.js#square")``.
+    """Returns a remote TypeScript or JavaScript function by its name, "module#function".
 
-    The module is imported from the driver's working directory, where the npm package ``mobula`` must be installed. The module must export the
-    function or register it with ``remote``. The node runs it with the Node.js in the environment variable MOBULA_NODE, or else with ``node``.
-    Arguments and results must be portable, as for `go_function`.
+    An example is ``typescript_function("./tools.js#square")``.
+
+    The module is imported from the driver's working directory, where the npm package ``mobula`` must be installed. The
+    module must export the function or register it with ``remote``. The node runs it with the Node.js in the environment
+    variable MOBULA_NODE, or else with ``node``. Arguments and results must be portable, as for `go_function`.
 
     Raises:
         TypeError, ValueError: as in ``remote``. A name without a module raises ValueError.
@@ -43,5 +45,8 @@ def typescript_actor(name: str, /, **options: Unpack[typed.ActorOptions]) -> For
 def _checked(name: str) -> str:
     module, _, short = name.rpartition("#")
     if not module or not short:
-        raise ValueError(f'{name!r} is not the name of a TypeScript function or class, which has the form "module#name", as in "./tools.js#square"')
+        raise ValueError(
+            f'{name!r} is not the name of a TypeScript function or class, which has the form "module#name", '
+            'as in "./tools.js#square"'
+        )
     return name

@@ -107,7 +107,11 @@ class Channel(io.TextIOBase):
                 continue
             address = "ADDRESS" if "MOBULA_REMOTE_DRIVER" in os.environ else shlex.quote(process.info["address"])
             command = f"mobula debug --address {address} {place['task']}"
-            print(f"mobula: {place['function']} is paused at {self.location}. To attach, run: {command}", file=sys.stderr, flush=True)
+            print(
+                f"mobula: {place['function']} is paused at {self.location}. To attach, run: {command}",
+                file=sys.stderr,
+                flush=True,
+            )
             return
         raise NoTerminal(problem)
 

@@ -61,7 +61,10 @@ class Debugger(pdb.Pdb):
             self._channel.finish(reason)
 
     def _drop_frames(self) -> None:
-        """Breaks the cycles through ``f_trace``, which would keep the task's refs and handles alive. pdb's fields differ between versions."""
+        """Breaks the cycles through ``f_trace``, which would keep the task's refs and handles alive.
+
+        pdb's fields differ between versions.
+        """
         for name, value in list(vars(self).items()):
             if isinstance(value, FrameType):
                 setattr(self, name, None)
@@ -105,7 +108,12 @@ class Debugger(pdb.Pdb):
             print(reason, file=sys.stderr, flush=True)
             self.forget()
             self.close(reason)
-            if task is not None and task.cancelled and not task.actor_id and threading.current_thread() is threading.main_thread():
+            if (
+                task is not None
+                and task.cancelled
+                and not task.actor_id
+                and threading.current_thread() is threading.main_thread()
+            ):
                 raise KeyboardInterrupt from None  # pdb has caught the first one
         finally:
             self._paused = False

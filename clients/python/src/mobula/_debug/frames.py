@@ -30,9 +30,12 @@ def causes(error: BaseException | None) -> Iterator[BaseException]:
 
 
 def user_traceback(error: BaseException) -> TracebackType | None:
-    """Returns the first traceback of an exception or its causes that passes through user code, without the outer frames of the runtime.
+    """Returns the first traceback of an exception or its causes that passes through user code.
 
-    The libraries wrap the exceptions of user code. Their own actors also raise exceptions in normal operation, and those have no such traceback.
+    It leaves out the outer frames of the runtime.
+
+    The libraries wrap the exceptions of user code. Their own actors also raise exceptions in normal operation, and
+    those have no such traceback.
     """
     for cause in causes(error):
         tb = cause.__traceback__

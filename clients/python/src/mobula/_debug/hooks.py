@@ -1,4 +1,7 @@
-"""Connects a worker's tasks to debuggers and to the files of failed tasks. A worker imports this module only if it needs one of them."""
+"""Connects a worker's tasks to debuggers and to the files of failed tasks.
+
+A worker imports this module only if it needs one of them.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,10 @@ class Hooks:
         self._directory = directory and os.path.abspath(directory)
 
     def debugger(self) -> Debugger:
-        """Returns the debugger of the calling thread. It lasts until the task finishes, so a terminal stays attached between breakpoints."""
+        """Returns the debugger of the calling thread.
+
+        It lasts until the task finishes, so a terminal stays attached between breakpoints.
+        """
         from mobula._debug.debugger import Debugger
 
         task = current.get()
@@ -65,7 +71,10 @@ class Hooks:
             debugger.close(reason)
 
     def failed(self, task: Task, entry: Entry, e: BaseException, encoded: bytes) -> bytes:
-        """Saves a task and starts the post-mortem debugger, if the variables request that. Returns the task's encoded error."""
+        """Saves a task and starts the post-mortem debugger, if the variables request that.
+
+        Returns the task's encoded error.
+        """
         try:
             try:
                 if _is_own_failure(task, e) and not _is_internal(task, entry, e):
@@ -92,17 +101,29 @@ class Hooks:
 
 
 def _is_own_failure(task: Task, e: BaseException) -> bool:
-    """Reports whether a task has failed by itself, and not because of another task, a cancellation or pdb's ``quit``."""
-    return task.began and not task.cancelled and not any(isinstance(cause, BdbQuit) or _is_of_other_work(cause) for cause in frames.causes(e))
+    """Reports whether a task has failed by itself.
+
+    A failure because of another task, a cancellation or pdb's ``quit`` does not count.
+    """
+    return (
+        task.began
+        and not task.cancelled
+        and not any(isinstance(cause, BdbQuit) or _is_of_other_work(cause) for cause in frames.causes(e))
+    )
 
 
 def _is_of_other_work(e: BaseException) -> bool:
     """Reports whether an error says that another task has failed, or that an actor or an object was lost."""
-    return isinstance(e, RayTaskError) or (isinstance(e, RayError) and e.error is not None and e.error.kind in _KINDS_OF_OTHER_WORK)
+    return isinstance(e, RayTaskError) or (
+        isinstance(e, RayError) and e.error is not None and e.error.kind in _KINDS_OF_OTHER_WORK
+    )
 
 
 def _is_internal(task: Task, entry: Entry, e: BaseException) -> bool:
-    """Reports whether a failure belongs to a task that Mobula has submitted for itself. Such tasks also fail in normal operation."""
+    """Reports whether a failure belongs to a task that Mobula has submitted for itself.
+
+    Such tasks also fail in normal operation.
+    """
     if task.template.name.endswith(CONNECT):
         return True
     return str(getattr(entry.function, "__module__", "")).startswith("mobula.") and frames.user_traceback(e) is None
@@ -116,7 +137,10 @@ def wants_post_mortem() -> bool:
 def install() -> Hooks:
     """Returns the hooks of this worker. Raises RuntimeError in a process that a worker has forked."""
     if process.worker is None:
-        raise RuntimeError("a debugger cannot attach to a forked process, because it has no session: set the breakpoint in the task's own process")
+        raise RuntimeError(
+            "a debugger cannot attach to a forked process, because it has no session: "
+            "set the breakpoint in the task's own process"
+        )
     worker = cast("Worker", process.worker)
     with _installing:
         if worker.debug is None:
@@ -132,7 +156,8 @@ def break_at(frame: FrameType, header: str | None = None) -> None:
 def set_trace(breakpoint_uuid: bytes | None = None) -> None:
     """Pauses like ``breakpoint()``, whatever ``PYTHONBREAKPOINT`` says. Raises RuntimeError in a forked process.
 
-    Ray uses ``breakpoint_uuid`` to step into remote calls. Mobula cannot do that, so any value but None raises NotImplementedError.
+    Ray uses ``breakpoint_uuid`` to step into remote calls. Mobula cannot do that, so any value but None raises
+    NotImplementedError.
     """
     import pdb
 
@@ -145,7 +170,10 @@ def set_trace(breakpoint_uuid: bytes | None = None) -> None:
 
 
 def post_mortem() -> None:
-    """Pauses in the frames of the exception that is being handled. Raises ValueError if there is none, and RuntimeError in a forked process."""
+    """Pauses in the frames of the exception that is being handled.
+
+    Raises ValueError if there is none, and RuntimeError in a forked process.
+    """
     import pdb
 
     error = sys.exception()

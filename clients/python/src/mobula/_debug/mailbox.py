@@ -25,8 +25,8 @@ REPLACED = "replaced"
 class Mailbox:
     """Holds pdb's output since the last command, or the next command. It runs on the node of its task.
 
-    A terminal's handle would keep the actor alive. So the actor kills itself if the worker has exited, or if the task runs without a terminal.
-    It watches the worker's process, because native code in the task could delay heartbeats.
+    A terminal's handle would keep the actor alive. So the actor kills itself if the worker has exited, or if the task
+    runs without a terminal. It watches the worker's process, because native code in the task could delay heartbeats.
     """
 
     def __init__(self, pid: int) -> None:
@@ -67,7 +67,10 @@ class Mailbox:
             return command, time.monotonic() - self._seen
 
     def finish(self, output: str) -> None:
-        """Takes the worker's last output, and waits briefly until the terminal has it. The job may end as soon as the task does."""
+        """Takes the worker's last output, and waits briefly until the terminal has it.
+
+        The job may end as soon as the task does.
+        """
         with self._changed:
             self._state = FINISHED
             self._output = output

@@ -22,17 +22,20 @@ _BYTECODE = b"_make_function"  # cloudpickle names it in each pickle that contai
 
 
 def replay(path: str | os.PathLike[str], *, function: object = None) -> Any:
-    """Runs a failed task again in this process, and returns its result or raises its exception. A generator's items are returned as a list.
+    """Runs a failed task again in this process, and returns its result or raises its exception.
 
-    Workers save failed tasks if ``MOBULA_SAVE_FAILED_TASKS`` names a directory. The file contains pickles, so replay only files that you trust.
-    The runtime context is that of the caller, so ``get_task_id()`` returns None in a driver.
+    A generator's items are returned as a list.
+
+    Workers save failed tasks if ``MOBULA_SAVE_FAILED_TASKS`` names a directory. The file contains pickles, so replay
+    only files that you trust. The runtime context is that of the caller, so ``get_task_id()`` returns None in a driver.
 
     Args:
         path: the file that the task's error names.
         function: a function or remote function to call in place of the saved one. It must have the same parameters.
 
     Raises:
-        InvalidArgumentError: the file is damaged, needs another language or Python version, or was saved for other parameters.
+        InvalidArgumentError: the file is damaged, needs another language or Python version, or was saved for other
+            parameters.
         NotFoundError: the task was called by name, and this process cannot import the function.
         OSError: the file cannot be read.
     """
@@ -52,18 +55,24 @@ def signature_of(function: Callable[..., Any]) -> str:
 def prepare(saved: SavedTask, function: Any = None) -> partial[Any]:
     """Returns the function of a task, bound to its arguments."""
     if saved.language != "Python":
-        raise InvalidArgumentError(f"{saved.function} is a {saved.language} function: replay it in a {saved.language} program")
+        raise InvalidArgumentError(
+            f"{saved.function} is a {saved.language} function: replay it in a {saved.language} program"
+        )
     count = 1 + len(saved.positions)
     needed = saved.values if function is None else saved.values[:count]
     version = saved.python.get("version")
     if version != PYTHON_VERSION and any(v.format == _values.PICKLE5 and _BYTECODE in bytes(v.meta) for v in needed):
-        raise InvalidArgumentError(f"the task contains bytecode of Python {version}, which Python {PYTHON_VERSION} cannot run")
+        raise InvalidArgumentError(
+            f"the task contains bytecode of Python {version}, which Python {PYTHON_VERSION} cannot run"
+        )
     if function is None:
         function = run.argument(needed[count]) if len(needed) > count else _import(saved.function)
     if isinstance(function, RemoteFunction):
         function = function._function
     if (signature := signature_of(function)) != saved.signature:
-        raise InvalidArgumentError(f"the signature of {saved.function} was {saved.signature} when the task was saved, but is now {signature}")
+        raise InvalidArgumentError(
+            f"the signature of {saved.function} was {saved.signature} when the task was saved, but is now {signature}"
+        )
     args = _values.unpack_args(*needed[0][:4])
     typed = [position for position in saved.positions if args[position]]
     for position, value in zip(saved.positions, needed[1:count], strict=True):

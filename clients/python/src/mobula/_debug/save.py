@@ -49,7 +49,9 @@ def _values_of(s: Session, task: Task) -> list[Stored]:
 
     execute = task.execute
     values = [s.work.open_value(execute.args, execute)]
-    values += [s.work.open_value(r.value, execute, r.object_id) if r.value else get(r.object_id) for r in execute.resolved]
+    values += [
+        s.work.open_value(r.value, execute, r.object_id) if r.value else get(r.object_id) for r in execute.resolved
+    ]
     if task.template.definition:
         values.append(get(task.template.definition))
     if any(value.format == FORMAT_ERROR for value in values):

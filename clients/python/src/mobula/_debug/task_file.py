@@ -1,4 +1,7 @@
-"""Reads and writes the file of a failed task. docs/internals/values.md specifies the format, which the Go and TypeScript clients share."""
+"""Reads and writes the file of a failed task.
+
+The format is specified in docs/internals/values.md, and the Go and TypeScript clients share it.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,10 @@ _HEADER_BYTES = 64
 
 @dataclass(slots=True, frozen=True)
 class SavedTask:
-    """The content of a file. ``values`` has the argument list, a value for each of the ``positions``, and the definition if the task has one."""
+    """The content of a file.
+
+    ``values`` has the argument list, a value for each of the ``positions``, and the definition if the task has one.
+    """
 
     language: str
     function: str
@@ -43,7 +49,9 @@ class SavedTask:
 
 
 def write(directory: str, saved: SavedTask) -> str:
-    """Writes a task to its job's first free file, and returns the path. If an earlier attempt has a file, returns that path instead.
+    """Writes a task to its job's first free file, and returns the path.
+
+    If an earlier attempt has a file, returns that path instead.
 
     Raises ValueError if the task cannot be saved, and OSError.
     """
@@ -96,7 +104,10 @@ def _has_task(path: str, task_id: bytes) -> bool:
 
 
 def read(path: str | os.PathLike[str]) -> SavedTask:
-    """Returns the task in a file. Its values are read-only. Raises InvalidArgumentError if the file is not valid, and OSError."""
+    """Returns the task in a file.
+
+    Its values are read-only. Raises InvalidArgumentError if the file is not valid, and OSError.
+    """
     with open(path, "rb") as file:
         data = memoryview(file.read(BYTES_MAX + 1))
     if problem := _problem(data):

@@ -64,7 +64,10 @@ class Terminal:
         self._number = get(_submit(mailbox, "attach"), timeout=_CALL_SECONDS)
 
     def run(self) -> None:
-        """Passes commands and output until the task finishes or the user detaches. Raises ConnectionError and RayError."""
+        """Passes commands and output until the task finishes or the user detaches.
+
+        Raises ConnectionError and RayError.
+        """
         try:
             self._relay()
         except (EOFError, KeyboardInterrupt):
@@ -92,7 +95,10 @@ class Terminal:
         return state, output.encode(errors="backslashreplace").decode()
 
     def _read(self, prompt: str) -> str | None:
-        """Reads a command, or returns None if the task stops waiting. Heartbeats come from a signal handler, which can interrupt `input`."""
+        """Reads a command, or returns None if the task stops waiting.
+
+        Heartbeats come from a signal handler, which can interrupt `input`.
+        """
 
         def heartbeat(number: int, frame: object) -> None:
             if self._exchange(None)[0] != PAUSED:

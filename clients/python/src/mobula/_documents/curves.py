@@ -64,14 +64,19 @@ class Curves:
         self._curves: dict[str, _Curve] = {}
 
     def add(self, iteration: object, values: Mapping[str, float]) -> None:
-        """Records the numbers of a result. It ignores a result whose iteration the user has replaced by something else."""
+        """Records the numbers of a result.
+
+        It ignores a result whose iteration the user has replaced by something else.
+        """
         if not isinstance(iteration, int):
             return
         curves = self._curves
         for name, value in values.items():
             if name in curves:
                 curves[name].add(iteration, value)
-            elif name == self.goal or (len(curves) < METRICS_MAX and name != "time_this_iter_s" and not isinstance(value, bool)):
+            elif name == self.goal or (
+                len(curves) < METRICS_MAX and name != "time_this_iter_s" and not isinstance(value, bool)
+            ):
                 curves.setdefault(name, _Curve()).add(iteration, value)
 
     def describe(self, metrics: int = METRICS_MAX, points: int = POINTS_MAX + 1) -> dict[str, list[Point]]:

@@ -13,7 +13,10 @@ from mobula._session.status import BYTES_MAX, Document, StatusPublisher, Verbati
 
 _MINUTE = 60 // STEP_S
 _DETAILS = ((STEPS_KEPT, 50), (5 * _MINUTE, 20), (2 * _MINUTE, 10), (_MINUTE, 3), (0, 0))
-"""How many points and replicas a deployment may have in the document. The first pair with which all deployments fit is used."""
+"""How many points and replicas a deployment may have in the document.
+
+The first pair with which all deployments fit is used.
+"""
 
 
 class Row(NamedTuple):
@@ -25,8 +28,12 @@ class Row(NamedTuple):
     error: LastError | None = None
 
 
-def publisher(traffic: History, deployments: Callable[[], Mapping[str, tuple[Document, list[Document]]]], **fields: object) -> StatusPublisher:
-    """Returns the publisher of a controller. ``deployments`` returns the fields and the replicas of each deployment, by its key.
+def publisher(
+    traffic: History, deployments: Callable[[], Mapping[str, tuple[Document, list[Document]]]], **fields: object
+) -> StatusPublisher:
+    """Returns the publisher of a controller.
+
+    ``deployments`` returns the fields and the replicas of each deployment, by its key.
 
     A restarted controller replaces the document of the one before it.
     """
@@ -34,14 +41,20 @@ def publisher(traffic: History, deployments: Callable[[], Mapping[str, tuple[Doc
     def describe() -> Document:
         listed = deployments()
         steps = traffic.update(listed, time.time())
-        rows = [Row(own, traffic.points(key, steps), replicas, traffic.errors.get(key)) for key, (own, replicas) in listed.items()]
+        rows = [
+            Row(own, traffic.points(key, steps), replicas, traffic.errors.get(key))
+            for key, (own, replicas) in listed.items()
+        ]
         return {"name": "serve", "step_s": STEP_S, "until": steps.stop * STEP_S, "deployments": fit(rows), **fields}
 
     return StatusPublisher("serve", describe, rows="deployments", key="serve")
 
 
 def fit(rows: Sequence[Row]) -> list[Document]:
-    """Returns the rows with as much detail as a document holds. If some must be left out, those with errors come first."""
+    """Returns the rows with as much detail as a document holds.
+
+    If some must be left out, those with errors come first.
+    """
     for points, replicas in _DETAILS:
         described = [_describe(row, points, replicas) for row in rows]
         if len(json.dumps(described, default=lambda part: part.value)) < BYTES_MAX - 1024:
@@ -52,7 +65,10 @@ def fit(rows: Sequence[Row]) -> list[Document]:
 def _describe(row: Row, points: int, replicas: int) -> Document:
     described = {**row.fields, "replica_list": Verbatim(row.replicas[:replicas])}
     if minute := row.points[-_MINUTE:]:
-        described["last_minute"] = {"requests": sum(p.requests for p in minute), "errors": sum(p.errors for p in minute)}
+        described["last_minute"] = {
+            "requests": sum(p.requests for p in minute),
+            "errors": sum(p.errors for p in minute),
+        }
     if row.points and points:
         described["traffic"] = Verbatim(dict(zip(Point._fields, zip(*row.points[-points:], strict=True), strict=True)))
     if row.error is not None:

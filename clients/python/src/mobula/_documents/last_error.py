@@ -24,7 +24,11 @@ class LastError(TypedDict):
 
 def describe(error: BaseException, trace: TracebackType | None) -> LastError:
     """Returns the beginning of an exception's message, and the end of its stack without the frames of frameworks."""
-    frames = [entry for entry in traceback.walk_tb(trace) if str(entry[0].f_globals.get("__name__")).split(".")[0] not in _FRAMEWORKS]
+    frames = [
+        entry
+        for entry in traceback.walk_tb(trace)
+        if str(entry[0].f_globals.get("__name__")).split(".")[0] not in _FRAMEWORKS
+    ]
     stack = "".join(traceback.StackSummary.extract(iter(frames)).format()).rstrip()
     while isinstance(error, RayTaskError):
         error = error.cause

@@ -1,8 +1,8 @@
 """Counts the requests of deployments for the dashboard.
 
-Proxies and routers count the requests that they send, so that refused requests and the time in their queues count too. Each reports its latest
-samples to the controller. A report replaces the sender's earlier samples of the same steps, so it may be repeated or lost.
-services/serve/traffic.go is the proxy's side.
+Proxies and routers count the requests that they send, so that refused requests and the time in their queues count too.
+Each reports its latest samples to the controller. A report replaces the sender's earlier samples of the same steps, so
+it may be repeated or lost. services/serve/traffic.go is the proxy's side.
 """
 
 from __future__ import annotations
@@ -58,7 +58,11 @@ class Meter:
 
     def recent(self, now: float) -> dict[int, Sample]:
         """Returns copies of the samples to report."""
-        return {step: {**s, "latency": dict(s["latency"])} for step, s in self._steps.items() if step > now // STEP_S - _STEPS_REPORTED}
+        return {
+            step: {**s, "latency": dict(s["latency"])}
+            for step, s in self._steps.items()
+            if step > now // STEP_S - _STEPS_REPORTED
+        }
 
     def _at(self, now: float) -> Sample:
         if (step := int(now // STEP_S)) not in self._steps:
@@ -98,7 +102,8 @@ class History:
 
     def __init__(self, now: float) -> None:
         self._first = int(now // STEP_S)
-        self._samples: dict[tuple[str, int], dict[str, Sample]] = {}  # of the last minute, by deployment key and step, and then by sender
+        # of the last minute, by deployment key and step, and then by sender
+        self._samples: dict[tuple[str, int], dict[str, Sample]] = {}
         self._changed: set[tuple[str, int]] = set()
         self._points: dict[str, dict[int, Point]] = {}  # by deployment key and step
         self._heard: dict[str, float] = {}  # when each sender has last reported
@@ -118,14 +123,23 @@ class History:
         return sender in self._heard
 
     def update(self, keys: Collection[str], now: float) -> range:
-        """Adds up the new samples, and forgets old steps and other deployments. Returns the steps that all senders should have reported."""
+        """Adds up the new samples, and forgets old steps and other deployments.
+
+        Returns the steps that all senders should have reported.
+        """
         for key, step in self._changed:
             self._points.setdefault(key, {})[step] = _add_up(self._samples[key, step].values())
         self._changed.clear()
         end = int((now - 2 * REPORT_EVERY_S) // STEP_S)
-        self._points = {key: {step: p for step, p in self._points.get(key, {}).items() if step >= end - STEPS_KEPT} for key in keys}
+        self._points = {
+            key: {step: p for step, p in self._points.get(key, {}).items() if step >= end - STEPS_KEPT} for key in keys
+        }
         self._samples = {at: samples for at, samples in self._samples.items() if at[0] in keys and _is_open(at[1], now)}
-        self.errors = {key: error for key, error in self.errors.items() if key in keys and now - error["time"] < STEPS_KEPT * STEP_S}
+        self.errors = {
+            key: error
+            for key, error in self.errors.items()
+            if key in keys and now - error["time"] < STEPS_KEPT * STEP_S
+        }
         self._heard = {sender: at for sender, at in self._heard.items() if now - at < STEP_S}
         return range(max(self._first, end - STEPS_KEPT), end)
 

@@ -18,14 +18,17 @@ class TrainingStatus:
     """Publishes what a run has reported so far. Its owner finishes ``publisher``."""
 
     def __init__(self, name: str | None, path: str | None, workers: int | None) -> None:
-        self._fields: Document = {"name": name, "path": path, "workers": workers}  # It is replaced, because another thread may read it.
+        # It is replaced, because another thread may read it.
+        self._fields: Document = {"name": name, "path": path, "workers": workers}
         self._curves = Curves()
         self.failures = self.reports = 0
         self.publisher = StatusPublisher("train", self._describe)
 
     def note_workers(self, workers: Sequence[ActorHandle[Any]]) -> None:
         """Records the workers of a new group, by rank."""
-        self._update({"workers": len(workers), "actors": Verbatim([worker._actor_id.hex() for worker in workers[:_ACTORS_MAX]])})
+        self._update(
+            {"workers": len(workers), "actors": Verbatim([worker._actor_id.hex() for worker in workers[:_ACTORS_MAX]])}
+        )
 
     def note_report(self, metrics: Mapping[str, object], checkpoint: str | None) -> None:
         """Records the metrics of rank 0, and the path of their checkpoint."""
@@ -43,4 +46,9 @@ class TrainingStatus:
         self.publisher.changed()
 
     def _describe(self) -> Document:
-        return {**self._fields, "failures": self.failures, "reports": self.reports, "curves": Verbatim(self._curves.describe())}
+        return {
+            **self._fields,
+            "failures": self.failures,
+            "reports": self.reports,
+            "curves": Verbatim(self._curves.describe()),
+        }

@@ -34,12 +34,24 @@ class Row(NamedTuple):
     curves: Curves
 
 
-def describe(trials: Sequence[T], metric: str | None, mode: str | None, score: Callable[[T], float | None], row_of: Callable[[T], Row]) -> Document:
-    """Returns the fields that describe the trials. The running trials come first, and then those with the best score."""
+def describe(
+    trials: Sequence[T],
+    metric: str | None,
+    mode: str | None,
+    score: Callable[[T], float | None],
+    row_of: Callable[[T], Row],
+) -> Document:
+    """Returns the fields that describe the trials.
+
+    The running trials come first, and then those with the best score.
+    """
 
     def rank(trial: T) -> tuple[bool, float]:
         value = score(trial) if metric and mode else None
-        return trial.status != "RUNNING", math.inf if value is None or not -math.inf < value < math.inf else -value if mode == "max" else value
+        return (
+            trial.status != "RUNNING",
+            math.inf if value is None or not -math.inf < value < math.inf else -value if mode == "max" else value,
+        )
 
     def rows() -> Iterator[Document]:
         points = _POINTS_IN_ALL // max(1, min(len(trials), _DRAWN_MAX))

@@ -1,9 +1,13 @@
-"""What the libraries do with each of Ray's options, config keys and hooks: it is implemented, a hint that cannot change a result, or refused.
+"""What the libraries do with each of Ray's options, config keys and hooks.
 
-A library refuses what it does not implement with ``unsupported``. ``ray_keywords`` and ``refuse_attributes`` cover the keywords and the attributes
-that only Ray has. tests/libraries/ray_api compares the libraries with an installed Ray, and fails for a name that none of these covers.
+Each is implemented, a hint that cannot change a result, or refused.
 
-The modules ``data``, ``tune``, ``train`` and ``rl`` hold the table of Mobula's own options, whose format ``table`` describes. Only tests import them.
+A library refuses what it does not implement with ``unsupported``. ``ray_keywords`` and ``refuse_attributes`` cover the
+keywords and the attributes that only Ray has. tests/libraries/ray_api compares the libraries with an installed Ray, and
+fails for a name that none of these covers.
+
+The modules ``data``, ``tune``, ``train`` and ``rl`` hold the table of Mobula's own options, whose format ``table``
+describes. Only tests import them.
 """
 
 from __future__ import annotations
@@ -16,7 +20,10 @@ from typing import Any, TypeVar, cast
 
 from mobula._annotations import read_signature
 
-BRIDGE_ADVICE = "with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+BRIDGE_ADVICE = (
+    "with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own "
+    "libraries on Mobula"
+)
 
 _Callable = TypeVar("_Callable", bound=Callable[..., Any])
 _Class = TypeVar("_Class", bound=type)
@@ -26,7 +33,8 @@ def unsupported(what: str, advice: str = "", *, error: type[Exception] = ValueEr
     """Returns the error to raise for a feature of Ray's libraries that Mobula's libraries do not have.
 
     Args:
-        what: the feature, with the name that the program used, such as ``"use_fp16=True"`` or ``"the hook custom_loss"``.
+        what: the feature, with the name that the program used, such as
+            ``"use_fp16=True"`` or ``"the hook custom_loss"``.
         advice: what the program can do instead, without a full stop.
         error: the class of the error.
     """
@@ -59,21 +67,27 @@ def _is_neutral(value: object, neutral: object) -> bool:
     return value is None or (isinstance(value, (type(neutral), int, float)) and value == neutral)
 
 
-def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None, refuse_others: bool = False) -> Callable[[_Callable], _Callable]:
+def ray_keywords(
+    *, hints: str = "", refused: Mapping[str, object] | None = None, refuse_others: bool = False
+) -> Callable[[_Callable], _Callable]:
     """Returns a decorator that lets a function, a method or the constructor of a class take keywords that only Ray has.
 
     The decorator goes above ``@dataclass``, and below ``@classmethod``. The function never receives these keywords.
 
     Args:
-        hints: the keywords that cannot change a result, separated by spaces. A comment at the decorator gives the reason.
-        refused: the keywords that raise TypeError, each with the value that asks for what Mobula does anyway. That value and None are accepted.
+        hints: the keywords that cannot change a result, separated by spaces. A comment at the decorator gives the
+            reason.
+        refused: the keywords that raise TypeError, each with the value that asks for what Mobula does anyway. That
+            value and None are accepted.
         refuse_others: whether every unknown keyword is refused too. It is for functions that take ``**kwargs`` in Ray.
     """
 
     def decorate(target: Any) -> Any:
         function = cast(Any, target).__init__ if isinstance(target, type) else target
         own = frozenset(read_signature(function).parameters) if refuse_others else None
-        keywords = RayKeywords(target.__qualname__.removesuffix(".__init__"), frozenset(hints.split()), refused or {}, own)
+        keywords = RayKeywords(
+            target.__qualname__.removesuffix(".__init__"), frozenset(hints.split()), refused or {}, own
+        )
 
         @functools.wraps(function)
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -89,7 +103,10 @@ def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None
 
 
 class _RefusedAttribute:
-    """An attribute that only Ray's version of a class has. A subclass, its other bases or an instance may define their own."""
+    """An attribute that only Ray's version of a class has.
+
+    A subclass, its other bases or an instance may define their own.
+    """
 
     def __init__(self, cls: Any, name: str) -> None:
         self._cls = cls
@@ -104,7 +121,11 @@ class _RefusedAttribute:
 
 def _readable_names(instance: object) -> list[str]:
     """Is the ``__dir__`` of a class with refused attributes. Programs expect that they can read what ``dir`` lists."""
-    refused = {name for name in dir(type(instance)) if isinstance(inspect.getattr_static(instance, name, None), _RefusedAttribute)}
+    refused = {
+        name
+        for name in dir(type(instance))
+        if isinstance(inspect.getattr_static(instance, name, None), _RefusedAttribute)
+    }
     return [name for name in object.__dir__(instance) if name not in refused or hasattr(instance, name)]
 
 

@@ -7,7 +7,10 @@ from mobula.data import _settings
 
 
 def _config_keys() -> dict[str, Sequence[str]]:
-    """Returns the keys that pass through ``**options``, by the TypedDict that declares them, and the settings and hooks that only Ray has."""
+    """Returns the keys that pass through ``**options``, and the settings and hooks that only Ray has.
+
+    The keys are listed by the TypedDict that declares them.
+    """
     from mobula.data._engine.compute import ComputeOptions
     from mobula.data._engine.functions import FunctionOptions
     from mobula.data._io.files import FileOptions, ReadOptions
@@ -25,17 +28,27 @@ def _config_keys() -> dict[str, Sequence[str]]:
         (WriteOptions, ComputeOptions),
         (ParquetOptions, WriteOptions),
     ]:
-        keys[options.__name__] = [name for name in options.__annotations__ if name not in getattr(base, "__annotations__", ())]
+        keys[options.__name__] = [
+            name for name in options.__annotations__ if name not in getattr(base, "__annotations__", ())
+        ]
     return {
         **keys,
-        "DataContext": [*_settings.LOGGING_HINTS, *_settings.ENGINE_HINTS, *_settings.UNREAD_HINTS, *_settings.FIXED_SETTINGS["DataContext"]],
+        "DataContext": [
+            *_settings.LOGGING_HINTS,
+            *_settings.ENGINE_HINTS,
+            *_settings.UNREAD_HINTS,
+            *_settings.FIXED_SETTINGS["DataContext"],
+        ],
         "ExecutionOptions": [*_settings.LOCALITY_HINTS, *_settings.FIXED_SETTINGS["ExecutionOptions"]],
         "Datasource": _DATASOURCE_HINTS.split(),
         "FileBasedDatasource": _FILE_DATASOURCE_HINTS.split(),
     }
 
 
-_DATASOURCE_HINTS = "estimate_inmemory_data_size() apply_predicate() apply_projection() supports_predicate_pushdown() supports_projection_pushdown()"
+_DATASOURCE_HINTS = (
+    "estimate_inmemory_data_size() apply_predicate() apply_projection() supports_predicate_pushdown() "
+    "supports_projection_pushdown()"
+)
 _FILE_DATASOURCE_HINTS = "_rows_per_file() _NUM_THREADS_PER_TASK _FILE_EXTENSIONS"
 _WITH_HOOK = "type('Own', ($owner,), {'$option': lambda *arguments: None})"
 
@@ -77,10 +90,14 @@ TABLE = Table(
             "checkpoint_config": _CHECKPOINTS,
             "retried_io_errors": Tested("test_retried_io_errors_chooses_what_is_retried"),
             "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
-            "enable_fallback_to_arrow_object_ext_type": Tested("test_forbidding_pickled_columns_stops_only_a_program_that_has_some"),
+            "enable_fallback_to_arrow_object_ext_type": Tested(
+                "test_forbidding_pickled_columns_stops_only_a_program_that_has_some"
+            ),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
-            " ".join(_settings.ENGINE_HINTS): Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
+            " ".join(_settings.ENGINE_HINTS): Hint(
+                "It only tunes how Ray's engine stores, moves and schedules blocks."
+            ),
             " ".join(_settings.FIXED_SETTINGS["DataContext"]): Refused("setattr(DataContext(), '$option', 'on')"),
             " ".join(_settings.UNREAD_HINTS): Hint("Ray does not read it either."),
         },
@@ -88,7 +105,11 @@ TABLE = Table(
             "id_column checkpoint_path delete_checkpoint_on_success override_filesystem": _CHECKPOINTS,
             "checkpoint_version": Tested("test_a_new_version_accepts_a_change_and_keeps_the_rows"),
         },
-        "AutoscalingConfig": {" ".join(_settings.AutoscalingConfig.__match_args__): Hint("It only chooses when a pool of actors is resized.")},
+        "AutoscalingConfig": {
+            " ".join(_settings.AutoscalingConfig.__match_args__): Hint(
+                "It only chooses when a pool of actors is resized."
+            )
+        },
         "ExecutionOptions": {
             "resource_limits exclude_resources": _WORKERS,
             "preserve_order": Hint("Rows always keep their order."),
@@ -96,7 +117,9 @@ TABLE = Table(
             " ".join(_settings.LOCALITY_HINTS): Hint("It only chooses among the nodes on which a task may run."),
             "label_selector": Refused("setattr(ExecutionOptions(), '$option', {'zone': 'a'})"),
         },
-        "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {"cpu gpu object_store_memory memory": _WORKERS},
+        "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {
+            "cpu gpu object_store_memory memory": _WORKERS
+        },
         "Dataset": {"context": _CONTEXT, "num_blocks()": _RETURN},
         # Where operators run
         "ComputeOptions": {
@@ -104,21 +127,30 @@ TABLE = Table(
             "priority": Tested("test_the_priority_of_an_operator_orders_it_within_its_job"),
             "time_limit": Tested("test_a_time_limit_stops_a_slow_function_but_ignores_a_slow_reader"),
             "retry_delay retry_delay_max": Tested("test_an_operator_pauses_before_a_retry"),
-            "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy max_calls max_retries "
+            "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy "
+            "max_calls max_retries "
             "fallback_strategy retry_exceptions max_restarts max_task_retries max_concurrency ray_remote_args": Tested(
                 "test_the_options_of_tasks_and_actors_reach_the_runtime"
             ),
         },
         "ActorPoolStrategy": {
             "min_size max_size size initial_size max_tasks_in_flight_per_actor": _WORKERS,
-            "max_concurrent_calls_per_actor enable_true_multi_threading": Tested("test_an_actor_makes_concurrent_calls_if_its_strategy_says_so"),
+            "max_concurrent_calls_per_actor enable_true_multi_threading": Tested(
+                "test_an_actor_makes_concurrent_calls_if_its_strategy_says_so"
+            ),
         },
         "TaskPoolStrategy": {"size": _WORKERS},
-        "range range_tensor read_binary_files read_csv read_datasource read_images read_json read_numpy read_parquet read_sql read_text "
-        "Dataset.map Dataset.flat_map Dataset.map_batches Dataset.filter Dataset.add_column Dataset.with_column Dataset.with_columns "
-        "Dataset.select_columns Dataset.drop_columns Dataset.rename_columns Dataset.streaming_train_test_split GroupedData.map_groups "
-        "Dataset.write_datasink Dataset.write_parquet Dataset.write_csv Dataset.write_json Dataset.write_numpy Dataset.write_images "
-        "Dataset.write_sql Dataset.shuffle_batches GroupedData.with_column Preprocessor.transform": {"**options": _HANDED_ON},
+        "range range_tensor read_binary_files read_csv read_datasource read_images read_json read_numpy read_parquet "
+        "read_sql read_text "
+        "Dataset.map Dataset.flat_map Dataset.map_batches Dataset.filter Dataset.add_column Dataset.with_column "
+        "Dataset.with_columns "
+        "Dataset.select_columns Dataset.drop_columns Dataset.rename_columns Dataset.streaming_train_test_split "
+        "GroupedData.map_groups "
+        "Dataset.write_datasink Dataset.write_parquet Dataset.write_csv Dataset.write_json Dataset.write_numpy "
+        "Dataset.write_images "
+        "Dataset.write_sql Dataset.shuffle_batches GroupedData.with_column Preprocessor.transform": {
+            "**options": _HANDED_ON
+        },
         # Functions
         "FunctionOptions": {"fn_args fn_kwargs fn_constructor_args fn_constructor_kwargs": _FUNCTIONS},
         "Dataset.map_batches": {
@@ -133,9 +165,12 @@ TABLE = Table(
         "TaskContext": {"choices": Tested("test_a_task_context_keeps_the_choices_of_its_steps")},
         # Expressions
         "Expr": {"name needs": _EXPRESSIONS},
-        "Expr.is_null Expr.is_not_null Expr.cast Expr.ceil Expr.floor Expr.round Expr.trunc Expr.sign Expr.exp Expr.ln Expr.log2 Expr.log10 "
+        "Expr.is_null Expr.is_not_null Expr.cast Expr.ceil Expr.floor Expr.round Expr.trunc Expr.sign Expr.exp "
+        "Expr.ln Expr.log2 Expr.log10 "
         "Expr.sin Expr.cos Expr.tan Expr.asin Expr.acos Expr.atan": {"**kwargs": _EXPRESSIONS},
-        "Expr.abs Expr.negate": {"**kwargs": Hint("Arrow's functions take only memory_pool, and refuse other keywords.")},
+        "Expr.abs Expr.negate": {
+            "**kwargs": Hint("Arrow's functions take only memory_pool, and refuse other keywords.")
+        },
         "Expr.cast": {"target_type safe": _EXPRESSION_KEYWORDS},
         "Expr.power": {"other exponent": _EXPRESSION_KEYWORDS},
         "download": {"filesystem": Tested("test_download_reads_the_file_that_each_row_names")},
@@ -158,7 +193,9 @@ TABLE = Table(
         "Dataset.shuffle_batches": {"batch_size seed": Tested("test_shuffle_batches_keeps_each_row_in_its_batch")},
         "Dataset.split": {"equal": _REARRANGE},
         "Dataset.streaming_split": {"equal": Tested("test_readers_share_the_rows_even_when_they_read_in_turn")},
-        "Dataset.split Dataset.streaming_split": {"locality_hints": Hint("It only says on which nodes the readers run.")},
+        "Dataset.split Dataset.streaming_split": {
+            "locality_hints": Hint("It only says on which nodes the readers run.")
+        },
         "Dataset.train_test_split": {"shuffle seed stratify": _REARRANGE},
         "Dataset.streaming_train_test_split": {
             "seed": Tested("test_a_streaming_split_is_a_partition_in_every_run"),
@@ -171,15 +208,21 @@ TABLE = Table(
         "Dataset.schema Dataset.columns": {"fetch_if_missing": _RETURN},
         "DataIterator": {"_parts()": _RETURN},
         "DataIterator.iter_batches": {"batch_format **options": _RETURN},
-        "DataIterator.iter_torch_batches": {"dtypes device collate_fn pin_memory **options": Tested("test_options_of_torch_batches")},
+        "DataIterator.iter_torch_batches": {
+            "dtypes device collate_fn pin_memory **options": Tested("test_options_of_torch_batches")
+        },
         "BatchOptions": {
             "batch_size drop_last": _RETURN,
-            "local_shuffle_buffer_size local_shuffle_seed": Tested("test_a_local_shuffle_keeps_all_rows_and_follows_its_seed"),
+            "local_shuffle_buffer_size local_shuffle_seed": Tested(
+                "test_a_local_shuffle_keeps_all_rows_and_follows_its_seed"
+            ),
             "prefetch_batches": Hint("It only chooses how many batches are converted ahead."),
         },
         # Aggregations
         "Dataset.sum Dataset.min Dataset.max Dataset.mean Dataset.std "
-        "GroupedData.sum GroupedData.min GroupedData.max GroupedData.mean GroupedData.std": {"on ignore_nulls": _TOTALS},
+        "GroupedData.sum GroupedData.min GroupedData.max GroupedData.mean GroupedData.std": {
+            "on ignore_nulls": _TOTALS
+        },
         "Dataset.std GroupedData.std": {"ddof": _TOTALS},
         "Dataset.unique": {"ignore_nulls": _TOTALS},
         "AbsMax Count Max Min Quantile Std Unique": {"on ignore_nulls alias_name": _AGGREGATIONS},
@@ -199,7 +242,8 @@ TABLE = Table(
         # Preprocessors
         "Preprocessor": {"_fit() preferred_batch_format() _get_transform_config()": _PREPROCESSOR_HOOKS},
         "Preprocessor.transform": {"batch_size": _PREPROCESSOR_HOOKS},
-        "Categorizer CustomKBinsDiscretizer Normalizer PowerTransformer RobustScaler SimpleImputer Tokenizer TorchVisionPreprocessor "
+        "Categorizer CustomKBinsDiscretizer Normalizer PowerTransformer RobustScaler SimpleImputer Tokenizer "
+        "TorchVisionPreprocessor "
         "UniformKBinsDiscretizer": {"output_columns": _PREPROCESSORS},
         "Categorizer": {"max_categories": _PREPROCESSORS, "dtypes": _VECTORIZERS},
         "OrdinalEncoder": {"max_categories output_columns": _PREPROCESSORS},
@@ -209,7 +253,9 @@ TABLE = Table(
         "CountVectorizer HashingVectorizer": {"tokenization_fn output_columns": _VECTORIZERS},
         "CountVectorizer": {"max_features": _VECTORIZERS},
         "Preprocessor.fit_transform": {
-            "transform_num_cpus transform_memory transform_batch_size transform_concurrency": Tested("test_fit_transform_hands_on_its_options")
+            "transform_num_cpus transform_memory transform_batch_size transform_concurrency": Tested(
+                "test_fit_transform_hands_on_its_options"
+            )
         },
         "LabelEncoder": {"output_column": _PREPROCESSORS},
         "MaxAbsScaler": {"_center_and_spread()": _PREPROCESSOR_HOOKS},
@@ -225,16 +271,24 @@ TABLE = Table(
         "from_huggingface from_items ReadOptions": {"override_num_blocks parallelism": _CUT},
         "range_tensor": {"shape": _CUT},
         "FileOptions": {
-            "filesystem file_extensions ignore_missing_paths include_paths partitioning partition_filter shuffle arrow_open_stream_args": _FILES
+            (
+                "filesystem file_extensions ignore_missing_paths include_paths partitioning partition_filter shuffle "
+                "arrow_open_stream_args"
+            ): _FILES
         },
         "FileShuffleConfig": {"seed reseed_after_execution": _FILES},
         "Partitioning PathPartitionFilter.of": {"style base_dir field_names field_types": _FILES},
         "read_csv": {
-            "delimiter encoding read_options parse_options convert_options": Tested("test_options_go_before_what_a_file_shows"),
+            "delimiter encoding read_options parse_options convert_options": Tested(
+                "test_options_go_before_what_a_file_shows"
+            ),
             "infer_bytes": Tested("test_infer_bytes_limits_the_first_pass_and_a_later_misfit_is_an_error"),
             "decimal_point": Tested("test_an_option_of_csv_sets_only_what_it_names"),
         },
-        "read_json": {"encoding read_options parse_options infer_bytes": _READERS, "lines": Hint("The reader recognises JSON Lines by itself.")},
+        "read_json": {
+            "encoding read_options parse_options infer_bytes": _READERS,
+            "lines": Hint("The reader recognises JSON Lines by itself."),
+        },
         "read_images": {"size mode": Tested("test_images_of_any_size_with_their_folders_as_labels")},
         "read_numpy": {"allow_pickle": _READERS},
         "read_parquet": {
@@ -252,20 +306,26 @@ TABLE = Table(
         },
         "FilenameProvider": {
             "dataset_uuid file_format": _FILENAMES,
-            "get_filename_for_block() get_filename_for_row()": Refused(f"Dataset(None).write_csv(tmp_path, filename_provider={_WITH_HOOK}())"),
+            "get_filename_for_block() get_filename_for_row()": Refused(
+                f"Dataset(None).write_csv(tmp_path, filename_provider={_WITH_HOOK}())"
+            ),
         },
         "ParquetOptions": {
             "use_dictionary write_statistics": _PARQUET_SCHEMA,
             "version": _WRITERS,
-            "coerce_timestamps allow_truncated_timestamps use_deprecated_int96_timestamps data_page_size write_page_index": Tested(
-                "test_write_parquet_hands_its_options_to_arrow"
-            ),
+            (
+                "coerce_timestamps allow_truncated_timestamps use_deprecated_int96_timestamps data_page_size "
+                "write_page_index"
+            ): Tested("test_write_parquet_hands_its_options_to_arrow"),
         },
         "Dataset.write_parquet": {
             "partition_cols schema": _PARQUET_SCHEMA,
             "compression compression_level row_group_size arrow_parquet_args_fn": _WRITERS,
         },
-        "Dataset.write_csv": {"escape_formulas": Tested("test_write_csv_can_escape_formulas"), "write_options arrow_csv_args_fn": _WRITERS},
+        "Dataset.write_csv": {
+            "escape_formulas": Tested("test_write_csv_can_escape_formulas"),
+            "write_options arrow_csv_args_fn": _WRITERS,
+        },
         "Dataset.write_json": {
             "force_ascii": _WRITERS,
             "pandas_json_args_fn": Tested("test_write_json_takes_keywords_from_a_function"),
@@ -276,7 +336,9 @@ TABLE = Table(
         "Datasource": {
             "get_read_tasks() get_name()": _HOOKS,
             "supports_distributed_reads": _OWN_NODE,
-            _DATASOURCE_HINTS: Hint("It only lets Ray plan a read, or read fewer rows and columns that later operators drop."),
+            _DATASOURCE_HINTS: Hint(
+                "It only lets Ray plan a read, or read fewer rows and columns that later operators drop."
+            ),
             "create_reader() prepare_read()": Refused(f"read_datasource({_WITH_HOOK}())"),
         },
         "ReadTask": {"schema": Hint("The blocks of the task have their own schema.")},
@@ -287,7 +349,9 @@ TABLE = Table(
         },
         "BlockAccessor.to_numpy": {"columns": _STREAMS},
         "FileBasedDatasource BlockBasedFileDatasink RowBasedFileDatasink": {"open_stream_args": _STREAMS},
-        "BlockAccessor.iter_rows": {"public_row_format": Hint("Both of Ray's formats are mappings with the same values.")},
+        "BlockAccessor.iter_rows": {
+            "public_row_format": Hint("Both of Ray's formats are mappings with the same values.")
+        },
         "FileBasedDatasource": {
             "**options _read_stream() _open_input_source()": _HOOKS,
             _FILE_DATASOURCE_HINTS: Hint("It only describes the files, or says how many threads read them."),

@@ -1,4 +1,6 @@
-"""The format of the table of options. tests/libraries/test_option_table.py checks every entry, and that no entry is missing.
+"""The format of the table of options.
+
+The test tests/libraries/test_option_table.py checks every entry, and that no entry is missing.
 
 ```python
 TABLE = Table(
@@ -14,8 +16,8 @@ TABLE = Table(
 )
 ```
 
-An outer key lists owners: functions, classes (for the constructor, config keys and hooks) and methods. An inner key lists options that
-each of those owners has. An owner may occur in several keys. These need an entry:
+An outer key lists owners: functions, classes (for the constructor, config keys and hooks) and methods. An inner key
+lists options that each of those owners has. An owner may occur in several keys. These need an entry:
 
 | What | Written as |
 |---|---|
@@ -25,7 +27,8 @@ each of those owners has. An owner may occur in several keys. These need an entr
 | a method that is abstract, has an empty body, only raises NotImplementedError, or is named ``on_...`` | ``name()`` |
 | a key that ``Table.config_keys`` returns | ``name`` |
 
-The table may also list other methods as hooks, keys that pass through ``**name``, and refused options that only Ray has.
+The table may also list other methods as hooks, keys that pass through ``**name``, and refused options that only Ray
+has.
 """
 
 from __future__ import annotations
@@ -39,7 +42,10 @@ class Tested:
     """The option is implemented, and a test shows its effect."""
 
     test: str
-    """The name of a test function below tests/libraries. Its code, or a helper or table that it uses, must name the option."""
+    """The name of a test function below tests/libraries.
+
+    Its code, or a helper or table that it uses, must name the option.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,9 @@ QUERY_TIMEOUT_S = 5.0
 _REPORT_AGE_MAX_S = 60.0
 """The autoscaler reports every ten seconds. The rest allows for clocks that differ."""
 _RESTART_S = 30.0
-"""How long a process still expects the groups of an autoscaler that has stopped, so that a restart fails no waiting run."""
+"""How long a process still expects the groups of an autoscaler that has stopped, so that a restart fails no waiting
+run.
+"""
 _ADDABLE_MAX = 1000
 """The most nodes of one group that are planned with. KubeRay's default maximum is 2**31 - 1."""
 
@@ -41,7 +43,9 @@ class Machine:
         """Returns how many times some resources fit. Nothing counts as fitting once."""
         if selector and not matches(selector, self.labels):
             return 0
-        return min((_times(name, self.resources.get(name, 0), amount) for name, amount in needs.items() if amount), default=1)
+        return min(
+            (_times(name, self.resources.get(name, 0), amount) for name, amount in needs.items() if amount), default=1
+        )
 
 
 def _times(resource: str, room: float, amount: float) -> int:
@@ -86,7 +90,9 @@ def decode_groups(value: bytes, unix_s: float) -> dict[str, NodeGroup]:
         groups = {}
         for g in stored.get("groups", ()):
             resources = cluster._quantities({name: int(units) for name, units in g.get("resources", {}).items()})
-            groups[g["name"]] = NodeGroup(Machine(resources, g.get("labels", {}), g.get("failure", "")), g.get("min", 0), g.get("max", 0))
+            groups[g["name"]] = NodeGroup(
+                Machine(resources, g.get("labels", {}), g.get("failure", "")), g.get("min", 0), g.get("max", 0)
+            )
     except (ValueError, LookupError, TypeError, AttributeError):
         return {}
     return groups
@@ -119,13 +125,17 @@ class Capacity:
         sizes = Counter(_group_of(machine.labels) for machine in present)
         self.present = present
         self.groups = groups
-        self.addable = [group.machine for name, group in groups.items() for _ in range(min(group.most - sizes[name], _ADDABLE_MAX))]
+        self.addable = [
+            group.machine for name, group in groups.items() for _ in range(min(group.most - sizes[name], _ADDABLE_MAX))
+        ]
         self.possible = [*present, *self.addable]
 
     @classmethod
     def read(cls) -> Capacity:
         """Asks the cluster."""
-        return cls([Machine(node["Resources"], node["Labels"]) for node in cluster.nodes() if node["Alive"]], node_groups())
+        return cls(
+            [Machine(node["Resources"], node["Labels"]) for node in cluster.nodes() if node["Alive"]], node_groups()
+        )
 
     @property
     def at_most(self) -> str:
@@ -140,7 +150,10 @@ def is_removable(labels: Mapping[str, str], groups: Mapping[str, NodeGroup]) -> 
 
 
 def node_for_helpers() -> str:
-    """Returns the id of the node for a helper actor that outlives the work here. It is this node, or a server if this node is removable."""
+    """Returns the id of the node for a helper actor that outlives the work here.
+
+    It is this node, or a server if this node is removable.
+    """
     own = session().node_id.hex()
     if groups := node_groups():
         labels = {node["NodeID"]: node["Labels"] for node in cluster.nodes() if node["Alive"]}

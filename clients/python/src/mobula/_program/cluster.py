@@ -38,14 +38,18 @@ def cluster_resources() -> dict[str, float]:
 def available_resources() -> dict[str, float]:
     """Returns the free resources of all nodes together, by name. A resource that is used up is missing.
 
-    Each node is asked. A node that does not answer within three seconds counts with its last heartbeat, and without free store memory.
+    Each node is asked. A node that does not answer within three seconds counts with its last heartbeat, and without
+    free store memory.
     """
     _require_init("available_resources")
     return _sum(_resources_of(n, "free") for n in _list_nodes(current=True) if _takes_work(n))
 
 
 _settings: dict[tuple[bytes, int], tuple[int, int, int]] = {}
-"""The store capacity, metrics port and listing limit of each live node, by node id and epoch. They never change, so each node is asked only once."""
+"""The store capacity, metrics port and listing limit of each live node, by node id and epoch.
+
+They never change, so each node is asked only once.
+"""
 
 
 def _list_nodes(*, current: bool = False) -> Sequence[state_pb2.NodeInfo]:
@@ -53,7 +57,11 @@ def _list_nodes(*, current: bool = False) -> Sequence[state_pb2.NodeInfo]:
     from mobula._gen import state_pb2
 
     global _settings
-    found = _all_pages(state_pb2.ListNodesRequest(limit=10_000, scope=state_pb2.SCOPE_CLUSTER if current else None, without_clocks=True))
+    found = _all_pages(
+        state_pb2.ListNodesRequest(
+            limit=10_000, scope=state_pb2.SCOPE_CLUSTER if current else None, without_clocks=True
+        )
+    )
     known = _settings
     settings = {}
     for n in filter(_is_alive, found):
@@ -86,7 +94,9 @@ def listing_limit() -> int:
 
 def head_address() -> str:
     """Returns the ``host:port`` of a live server. This program's node must be in a cluster."""
-    return min((n.record.address for n in _list_nodes() if _is_alive(n) and is_head(n)), default=session().network_address)
+    return min(
+        (n.record.address for n in _list_nodes() if _is_alive(n) and is_head(n)), default=session().network_address
+    )
 
 
 def _is_alive(node: state_pb2.NodeInfo) -> bool:
@@ -96,7 +106,10 @@ def _is_alive(node: state_pb2.NodeInfo) -> bool:
 
 
 def _takes_work(node: state_pb2.NodeInfo) -> bool:
-    """Reports whether a node can get this program's tasks. A draining node gets them only from the programs that are connected to it."""
+    """Reports whether a node can get this program's tasks.
+
+    A draining node gets them only from the programs that are connected to it.
+    """
     from mobula._gen import controlplane_pb2
 
     return node.record.status == controlplane_pb2.NODE_STATUS_ALIVE or node.record.ref.node_id == session().node_id
@@ -119,7 +132,10 @@ def _sum(per_node: Iterable[Mapping[str, float]]) -> dict[str, float]:
 
 
 def address_of(node: state_pb2.NodeInfo) -> tuple[str, int]:
-    """Returns the host and the port at which other nodes reach a node; this machine's address, and 0, for one that is alone."""
+    """Returns the host and the port at which other nodes reach a node.
+
+    For a node that is alone, it returns this machine's address and 0.
+    """
     host, _, port = node.record.address.rpartition(":")
     if node.record.address.startswith("unix:"):
         return own_address(), 0
@@ -127,7 +143,10 @@ def address_of(node: state_pb2.NodeInfo) -> tuple[str, int]:
 
 
 class Addresses:
-    """The IP addresses of the machines of nodes, by the ids of the nodes. Others than this program's own are asked for when one is wanted."""
+    """The IP addresses of the machines of nodes, by the ids of the nodes.
+
+    Others than this program's own are asked for when one is wanted.
+    """
 
     def __init__(self) -> None:
         self._known = {session().node_id: own_address()}
@@ -178,7 +197,8 @@ def nodes() -> list[dict[str, Any]]:
                 "ObjectManagerPort": 0,
                 "ObjectStoreSocketName": "",
                 "RayletSocketName": r.address,
-                "MetricsExportPort": n.metrics_port or (metrics_port(address) if alive and here else 0),  # Older nodes report no port.
+                # Older nodes report no port.
+                "MetricsExportPort": n.metrics_port or (metrics_port(address) if alive and here else 0),
                 "MetricsAgentPort": 0,
                 "DashboardAgentListenPort": 0,
                 "RuntimeEnvAgentPort": 0,
@@ -206,9 +226,10 @@ def total_resources_per_node() -> dict[str, dict[str, float]]:
 def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
     """Returns the recently finished tasks as events for Chrome's trace viewer, or writes them to a JSON file.
 
-    Each task is a bar (``"ph": "X"``) in the row of its worker. Its start ``ts`` and its duration ``dur`` are in microseconds, and ``args`` has its
-    ids, state and attempt. Each node remembers its last 10,000 finished tasks. Times are converted to the clock of this program's node, with an
-    error of less than one round trip between the nodes.
+    Each task is a bar
+    (``"ph": "X"``) in the row of its worker. Its start ``ts`` and its duration ``dur`` are in microseconds, and
+    ``args`` has its ids, state and attempt. Each node remembers its last 10,000 finished tasks. Times are converted to
+    the clock of this program's node, with an error of less than one round trip between the nodes.
     """
     from mobula._gen import state_pb2, task_pb2
     from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing
@@ -232,16 +253,28 @@ def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
         else:
             name = names[-1]
             category = ".".join(names[-2:])
-        found.append({
-            "cat": f"task::{category}", "name": name, "ph": "X", "pid": addresses.of(t.node_id), "tid": f"worker:{t.worker_id.hex()}",
-            "ts": (t.begun_unix_ns - ahead.get(t.node_id, 0)) / 1000, "dur": (t.ended_unix_ns - t.begun_unix_ns) / 1000,
-            "cname": "terrible" if t.state == state_pb2.TASK_STATE_FAILED else "generic_work",
-            "args": {
-                "name": t.name or name, "task_id": t.task_id.hex(), "job_id": t.job_id.hex(), "actor_id": t.actor_id.hex() or None,
-                "node_id": t.node_id.hex(), "attempt": t.attempt, "state": state_pb2.TaskState.Name(t.state).removeprefix("TASK_STATE_"),
-                "worker_pid": t.pid,
-            },
-        })  # fmt: skip
+        found.append(
+            {
+                "cat": f"task::{category}",
+                "name": name,
+                "ph": "X",
+                "pid": addresses.of(t.node_id),
+                "tid": f"worker:{t.worker_id.hex()}",
+                "ts": (t.begun_unix_ns - ahead.get(t.node_id, 0)) / 1000,
+                "dur": (t.ended_unix_ns - t.begun_unix_ns) / 1000,
+                "cname": "terrible" if t.state == state_pb2.TASK_STATE_FAILED else "generic_work",
+                "args": {
+                    "name": t.name or name,
+                    "task_id": t.task_id.hex(),
+                    "job_id": t.job_id.hex(),
+                    "actor_id": t.actor_id.hex() or None,
+                    "node_id": t.node_id.hex(),
+                    "attempt": t.attempt,
+                    "state": state_pb2.TaskState.Name(t.state).removeprefix("TASK_STATE_"),
+                    "worker_pid": t.pid,
+                },
+            }
+        )
     if filename is None:
         return found
     import json

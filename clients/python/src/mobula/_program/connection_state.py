@@ -20,8 +20,8 @@ ConnectionState: TypeAlias = Literal["connected", "draining", "reconnecting", "c
 def connection_state() -> ConnectionState:
     """Returns the state of this program's connection. It neither waits nor connects.
 
-    Calls work while the state is "connected" or "draining". They fail at once while it is "reconnecting". The state is "closed" before ``init``,
-    after ``shutdown``, and after a loss from which this program does not recover.
+    Calls work while the state is "connected" or "draining". They fail at once while it is "reconnecting". The state is
+    "closed" before ``init``, after ``shutdown``, and after a loss from which this program does not recover.
     """
     s = process.session
     if s is None:
@@ -37,14 +37,20 @@ def _state_of(s: Session | None) -> ConnectionState:
 
 
 def needs_init() -> bool:
-    """Reports whether a library must call ``init``. While the program reconnects, that call could start another node."""
+    """Reports whether a library must call ``init``.
+
+    While the program reconnects, that call could start another node.
+    """
     return _state_of(process.session) == "closed"
 
 
 def watch_connection(callback: Callable[[ConnectionState], object]) -> Callable[[], None]:
-    """Calls ``callback`` with the new state after each change of `connection_state`, and returns a function that stops the calls.
+    """Calls ``callback`` with the new state after each change of `connection_state`.
 
-    The callbacks run in order on one background thread. They stay registered after ``shutdown``, and their exceptions are printed.
+    It returns a function that stops the calls.
+
+    The callbacks run in order on one background thread. They stay registered after ``shutdown``, and their exceptions
+    are printed.
     """
     if not callable(callback):
         raise TypeError(f"the callback must be callable, not {callback!r}")

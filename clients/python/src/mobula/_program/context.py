@@ -19,7 +19,10 @@ class RuntimeContext:
     """Describes the driver, task or actor in which the caller runs. Ids are hexadecimal."""
 
     def get(self) -> dict[str, Any]:
-        """Returns the namespace and the ids of the job, the node, the task and the actor. Ids that do not apply are left out."""
+        """Returns the namespace and the ids of the job, the node, the task and the actor.
+
+        Ids that do not apply are left out.
+        """
         out = {"job_id": self.job_id, "node_id": self.node_id, "namespace": self.namespace}
         for key, value in (("task_id", self.task_id), ("actor_id", self.actor_id)):
             if value is not None:
@@ -40,7 +43,10 @@ class RuntimeContext:
         return (s.job_id if process.worker is None else process.worker.worker_id).hex()
 
     def get_session_name(self) -> str:
-        """Returns a name of the cluster that is the same on all its nodes. Metrics have it as the label ``SessionName``."""
+        """Returns a name of the cluster that is the same on all its nodes.
+
+        Metrics have it as the label ``SessionName``.
+        """
         s = self._session("Session name")
         return f"session_{(s.cluster_id or s.node_id).hex()}"
 
@@ -216,7 +222,8 @@ class RuntimeContext:
     @property
     def gcs_address(self) -> str:
         """The address with which a program on any node of the cluster connects to it."""
-        if session().gateway and session().network_address:  # The gateway's address may be valid only on this driver's machine.
+        # The gateway's address may be valid only on this driver's machine.
+        if session().gateway and session().network_address:
             from mobula._program.cluster import head_address
 
             return head_address()
@@ -254,12 +261,18 @@ def _task_name(t: task_pb2.Template) -> str:
 
 
 def assigned_gpus() -> list[int | str]:
-    """Returns the GPUs of the running task or actor, as strings if the node's CUDA_VISIBLE_DEVICES lists them, and otherwise as numbers."""
+    """Returns the GPUs of the running task or actor.
+
+    They are strings if the node's CUDA_VISIBLE_DEVICES lists them, and otherwise numbers.
+    """
     return process.worker.gpu_ids() if process.worker is not None else []
 
 
 def visible_gpus() -> list[str]:
-    """Returns the GPUs that the vendor's variable lists, in the order in which frameworks number them. The list is empty without that variable."""
+    """Returns the GPUs that the vendor's variable lists, in the order in which frameworks number them.
+
+    The list is empty without that variable.
+    """
     variable = "CUDA_VISIBLE_DEVICES" if process.worker is None else process.worker.gpu_variable()
     return os.environ.get(variable, "").replace(",", " ").split()
 

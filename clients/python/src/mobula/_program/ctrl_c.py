@@ -1,4 +1,7 @@
-"""Keeps Ctrl-C from being lost. Python discards a KeyboardInterrupt that is raised in a finaliser, and every import runs one."""
+"""Keeps Ctrl-C from being lost.
+
+Python discards a KeyboardInterrupt that is raised in a finaliser, and every import runs one.
+"""
 
 from __future__ import annotations
 

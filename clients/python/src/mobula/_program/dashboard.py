@@ -19,7 +19,9 @@ def is_wanted(include: bool | None, host: str | None, port: int | None) -> bool:
     return bool(include) if include is not None else host is not None or port is not None
 
 
-def node_settings(serve: bool, host: str | None, port: int | None, history_dir: str | os.PathLike[str] | None) -> dict[str, object]:
+def node_settings(
+    serve: bool, host: str | None, port: int | None, history_dir: str | os.PathLike[str] | None
+) -> dict[str, object]:
     """Returns the settings of a new node, by the node's own names. Raises ValueError."""
     settings: dict[str, object] = {}
     if serve:
@@ -55,14 +57,19 @@ def address(directory: str) -> str:
 
 
 def remote_address(gateway: str, url: str) -> str:
-    """Returns what `address` does, for a remote driver that has reached a URL. The port of ``ray://`` has no dashboard."""
+    """Returns what `address` does, for a remote driver that has reached a URL.
+
+    The port of ``ray://`` has no dashboard.
+    """
     return "" if gateway.startswith("ray://") else url.removeprefix("http://")
 
 
 def announce_remote(address: str) -> None:
     """Prints where the dashboard of a remote cluster is."""
     where = f"is at {address}" if address else "is on its HTTP port"
-    print(f"The cluster's dashboard {where}. To log in, run `mobula dashboard` on its head.", file=sys.stderr, flush=True)
+    print(
+        f"The cluster's dashboard {where}. To log in, run `mobula dashboard` on its head.", file=sys.stderr, flush=True
+    )
 
 
 def announce(directory: str, *, owned: bool) -> None:
@@ -73,5 +80,8 @@ def announce(directory: str, *, owned: bool) -> None:
     elif owned:
         text = access["announcement"]
     else:
-        text = f"The running node serves the dashboard at {access['url']}. To log in, run: mobula dashboard --address {shlex.quote(directory)}\n"
+        text = (
+            f"The running node serves the dashboard at {access['url']}. To log in, run: "
+            f"mobula dashboard --address {shlex.quote(directory)}\n"
+        )
     print(text, end="", file=sys.stderr, flush=True)

@@ -10,7 +10,10 @@ _DIRECTORY_BYTES_MAX = 93
 
 
 def directories() -> list[str]:
-    """Returns the directories that ``mobula up`` may use on this machine if it is given none, the preferred one first."""
+    """Returns the directories that ``mobula up`` may use on this machine if it is given none.
+
+    The preferred one comes first.
+    """
     if runtime := os.environ.get("XDG_RUNTIME_DIR"):
         return [os.path.join(runtime, "mobula")]
     old = os.path.normpath(os.path.join(cache_directory(), "mobula"))

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
     from mobula._session.session import Session
 
 _HANDSHAKE_SECONDS = 5.0
-"""How long one of several local nodes may take to answer. A stopped process must not keep the driver from the others."""
+"""How long one of several local nodes may take to answer.
+
+A stopped process must not keep the driver from the others.
+"""
 
 
 class Opened(NamedTuple):
@@ -43,17 +46,29 @@ class Opened(NamedTuple):
 
     def snapshots(self) -> list[str]:
         """Returns the names of the runtime environment's snapshots, which depend only on their content."""
-        return [os.path.basename(uri) for uri in (self.environment.get("working_dir", ""), *self.environment.get("py_modules", ()))]
+        return [
+            os.path.basename(uri)
+            for uri in (self.environment.get("working_dir", ""), *self.environment.get("py_modules", ()))
+        ]
 
 
 class Dialer:
     """Opens any number of sessions with the options of one call of ``init``."""
 
     def __init__(
-        self, addresses: Sequence[str], hello: session_pb2.Hello, environment: dict[str, Any], handlers: dict[str, Any], *, failover: bool
+        self,
+        addresses: Sequence[str],
+        hello: session_pb2.Hello,
+        environment: dict[str, Any],
+        handlers: dict[str, Any],
+        *,
+        failover: bool,
     ) -> None:
         """With ``failover``, a remote driver gives up an unreachable node within seconds."""
-        self.addresses = [a if lookup.needs_lookup(a) and not os.path.exists(a) else os.path.abspath(a.removeprefix("unix:")) for a in addresses]
+        self.addresses = [
+            a if lookup.needs_lookup(a) and not os.path.exists(a) else os.path.abspath(a.removeprefix("unix:"))
+            for a in addresses
+        ]
         self._hello = hello
         self._environment = environment
         self._handlers = handlers
@@ -85,7 +100,11 @@ class Dialer:
                 continue
             self._hello.namespace, self._environment = opened.session.namespace, _with_absolute_paths(self._environment)
             return opened
-        raise failures[0] if len(failures) == 1 else ConnectionError("\n".join(["no address accepts a session:", *map(str, failures)]))
+        raise (
+            failures[0]
+            if len(failures) == 1
+            else ConnectionError("\n".join(["no address accepts a session:", *map(str, failures)]))
+        )
 
     def open_next(self, address: str, old: Session, *, moves: bool) -> Opened:
         """Opens the session that follows a lost one, or one on a draining node."""
@@ -109,7 +128,14 @@ class Dialer:
         directory = find_node(address) or ""
         return self._open_local(_join(directory, hello), hello, None, address, directory)
 
-    def _open_local(self, connection: socket.socket, hello: session_pb2.Hello, node: NodeProcess | None, address: str, directory: str) -> Opened:
+    def _open_local(
+        self,
+        connection: socket.socket,
+        hello: session_pb2.Hello,
+        node: NodeProcess | None,
+        address: str,
+        directory: str,
+    ) -> Opened:
         try:
             from mobula._session.session import Session
 
@@ -117,7 +143,13 @@ class Dialer:
             environment = add_environment(hello, self._environment, directory if node is None else node.directory)
             submission.adjust_hello(hello, environment)
             seconds = _HANDSHAKE_SECONDS if len(self.addresses) > 1 else None
-            return Opened(Session(connection, hello, handshake_seconds=seconds, **self._handlers), node, environment, address, directory)
+            return Opened(
+                Session(connection, hello, handshake_seconds=seconds, **self._handlers),
+                node,
+                environment,
+                address,
+                directory,
+            )
         except BaseException as e:  # also after Ctrl-C, so that no node or connection is left behind
             connection.close()
             if node is not None:
@@ -148,7 +180,7 @@ def _raise_if_refused(error: BaseException, peer: str) -> None:
 
 
 def _with_absolute_paths(environment: dict[str, Any]) -> dict[str, Any]:
-    """Returns a runtime environment that names the same directories after the program has changed its working directory."""
+    """Returns a runtime environment whose directories do not depend on the working directory."""
 
     def absolute(path: str) -> str:
         return os.path.abspath(path) if os.path.exists(path) else path
@@ -162,7 +194,10 @@ def _with_absolute_paths(environment: dict[str, Any]) -> dict[str, Any]:
 
 
 def split_addresses(address: str | Sequence[str] | None) -> list[str]:
-    """Returns the addresses that an argument of ``init`` or the environment names. Raises TypeError or ValueError for an invalid list."""
+    """Returns the addresses that an argument of ``init`` or the environment names.
+
+    Raises TypeError or ValueError for an invalid list.
+    """
     if isinstance(address, str | None):
         if (chosen := remote.chosen_address(address)) is None:
             return []
@@ -173,14 +208,20 @@ def split_addresses(address: str | Sequence[str] | None) -> list[str]:
     if not isinstance(address, Sequence) or not all(isinstance(each, str) for each in address):
         raise TypeError(f"address must be a string or a list of strings, not {address!r}")
     if not address or {"", "auto", "local"} & set(address):
-        raise ValueError(f'a list of addresses must name running nodes, and cannot be empty or contain "", "auto" or "local": {address!r}')
+        raise ValueError(
+            'a list of addresses must name running nodes, and cannot be empty or contain "", "auto" or "local": '
+            f"{address!r}"
+        )
     if len(set(map(remote.is_remote, address))) > 1:
         raise ValueError(f"the addresses must be all remote or all local: {address!r}")
     return list(dict.fromkeys(address))
 
 
 def find_node(address: str | None) -> str | None:
-    """Returns the directory of the node to join, or None if a node must be started. Raises ConnectionError if the requested node is not found."""
+    """Returns the directory of the node to join, or None if a node must be started.
+
+    Raises ConnectionError if the requested node is not found.
+    """
     address = remote.chosen_address(address)
     if address == "local":
         return None
@@ -203,7 +244,8 @@ def find_node(address: str | None) -> str | None:
 
 def _no_node(address: str) -> ConnectionError:
     return ConnectionError(
-        f"no Mobula node runs at {address}: start one with `mobula up`, or name another, by the address that it prints or its directory,"
+        f"no Mobula node runs at {address}: start one with `mobula up`, or name another, "
+        "by the address that it prints or its directory,"
         " in init(address=…) or MOBULA_ADDRESS"
     )
 

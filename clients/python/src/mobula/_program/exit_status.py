@@ -1,7 +1,8 @@
 """Finds the status with which a program exits after a SystemExit.
 
-Python shows that exception neither to ``sys.excepthook`` nor to exit handlers. So this module wraps ``sys.exit``, and keeps the main module's
-frame, whose last instruction tells whether the module has run to its end. The status of ``raise SystemExit(...)`` cannot be seen.
+Python shows that exception neither to ``sys.excepthook`` nor to exit handlers. So this module wraps ``sys.exit``, and
+keeps the main module's frame, whose last instruction tells whether the module has run to its end. The status of
+``raise SystemExit(...)`` cannot be seen.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ class _Request:
 
 
 class _Exit:
-    """Takes the place of ``sys.exit``. It is not a function, because a function that is stored in a class would become a method."""
+    """Takes the place of ``sys.exit``.
+
+    It is not a function, because a function that is stored in a class would become a method.
+    """
 
     def __init__(self, original: Callable[[Any], NoReturn]) -> None:
         self._original = original
@@ -59,7 +63,10 @@ def watch_main_module() -> None:
 
 
 def current() -> int | None:
-    """Returns the status of the SystemExit that has terminated the main module, 0 if there was none, and None if that cannot be seen."""
+    """Returns the status of the SystemExit that has terminated the main module.
+
+    It is 0 if there was none, and None if that cannot be seen.
+    """
     if threading.main_thread().is_alive() or hasattr(sys, "ps1"):
         return 0
     if _main_frame is None:

@@ -12,7 +12,10 @@ _noted: list[str] = []
 
 
 def note_uncaught(error: BaseException) -> None:
-    """Notes the exception that has terminated a program. It is for a launcher that catches the exception before the interpreter does."""
+    """Notes the exception that has terminated a program.
+
+    It is for a launcher that catches the exception before the interpreter does.
+    """
     _noted[:] = [_describe(error)]
 
 
@@ -30,7 +33,8 @@ def current_failure() -> str | None:
 
 def _uncaught() -> BaseException | None:
     """Returns the exception that has terminated the main module, or None."""
-    # Prompts, notebooks and pytest set these attributes too, and then continue. Of those, only a prompt catches in the outermost frame.
+    # Prompts, notebooks and pytest set these attributes too, and then continue. Of those, only a prompt catches in the
+    # outermost frame.
     error: BaseException | None = getattr(sys, "last_value", None)
     trace = getattr(sys, "last_traceback", None)
     return error if trace is not None and trace.tb_frame.f_back is None and not hasattr(sys, "ps1") else None
@@ -48,7 +52,10 @@ def _describe(error: BaseException | None) -> str:
 
 
 def _headline(error: BaseException) -> str:
-    """Returns the type and the message of an exception in one line. For the error of a task, they are those that the task raised."""
+    """Returns the type and the message of an exception in one line.
+
+    For the error of a task, they are those that the task raised.
+    """
     from mobula.exceptions import RayTaskError
 
     try:

@@ -13,7 +13,10 @@ _WRAP_ON = "\x1b[?7h"
 
 
 class Footer:
-    """The lines of several owners. The cursor rests at their start, so erasing them cannot erase what another thread has printed."""
+    """The lines of several owners.
+
+    The cursor rests at their start, so erasing them cannot erase what another thread has printed.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.RLock()  # guards the rest; a finalizer may remove lines while its thread draws

@@ -49,7 +49,10 @@ class Node:
         """Returns whether this node runs the control plane of its cluster."""
         from mobula._program.cluster import nodes
 
-        return any(node["NodeID"] == self.unique_id and node["Labels"].get("mobula.dev/role", "head") == "head" for node in nodes())
+        return any(
+            node["NodeID"] == self.unique_id and node["Labels"].get("mobula.dev/role", "head") == "head"
+            for node in nodes()
+        )
 
     head = property(is_head)
 

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 def make_remote_hello(namespace: str | None, logs: bool) -> Any:
-    """Returns the first message of a session, with nothing that is valid only on this machine. Of the environment, it has only Mobula's settings."""
+    """Returns the first message of a session, with nothing that is valid only on this machine.
+
+    Of the environment, it has only Mobula's settings.
+    """
     from mobula._gen import session_pb2
     from mobula._version import __version__
     from mobula._worker import preload
@@ -26,7 +29,8 @@ def make_remote_hello(namespace: str | None, logs: bool) -> Any:
         wants_logs=logs,
     )
     hello.worker_env.update({name: os.environ[name] for name in _SETTINGS if name in os.environ})
-    if "MOBULA_RAY" in os.environ or "MOBULA_RAY_LIBRARIES" in os.environ:  # The node's value must not override the driver's choice.
+    # The node's value must not override the driver's choice.
+    if "MOBULA_RAY" in os.environ or "MOBULA_RAY_LIBRARIES" in os.environ:
         hello.worker_env["MOBULA_RAY_LIBRARIES"] = os.environ.get("MOBULA_RAY_LIBRARIES", "")
     hello.worker_env[preload.VARIABLE] = preload.used()
     if preload.VARIABLE in os.environ:
@@ -47,14 +51,20 @@ def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) ->
             hello.worker_env["MOBULA_SAVE_FAILED_TASKS"] = os.path.abspath(saved)
     except OSError:  # it was removed: workers start in a scratch directory
         pass
-    for name, value in os.environ.items():  # workers of a node of its own are this program's; those of another node have that node's environment
-        if name.startswith(("OTEL_", "PYTHON")) or name in _PASSED_ON or (whole_environment and _is_ordinary(name, value)):
+    # workers of a node of its own are this program's; those of another node have that node's environment
+    for name, value in os.environ.items():
+        if (
+            name.startswith(("OTEL_", "PYTHON"))
+            or name in _PASSED_ON
+            or (whole_environment and _is_ordinary(name, value))
+        ):
             if name not in hello.worker_env:  # in older versions of protobuf, setdefault stores an empty string
                 hello.worker_env[name] = value
     hello.worker_env[import_path.PATH] = os.pathsep.join(_import_path())
     hello.worker_env[import_path.INSTALLED] = os.pathsep.join(import_path.installed())
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-    if os.path.basename(home) not in ("site-packages", "dist-packages"):  # workers must find this package before they know that path
+    # workers must find this package before they know that path
+    if os.path.basename(home) not in ("site-packages", "dist-packages"):
         paths = [p for p in os.environ.get("PYTHONPATH", "").split(os.pathsep) if p]
         if home not in paths:
             hello.worker_env["PYTHONPATH"] = os.pathsep.join([*paths, home])
@@ -76,9 +86,10 @@ def _is_ordinary(name: str, value: str) -> bool:
 
 
 _SETTINGS = (
-    "MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES",
-    "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE", "RAY_SERVE_RUN_SYNC_IN_THREADPOOL",
-    "MOBULA_DEBUG_WAIT_SECONDS", "MOBULA_SAVE_FAILED_TASKS", "PYTHONBREAKPOINT", "RAY_DEBUG_POST_MORTEM",
+    "MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES",
+    "RAY_TASK_MAX_RETRIES", "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE",
+    "RAY_SERVE_RUN_SYNC_IN_THREADPOOL", "MOBULA_DEBUG_WAIT_SECONDS", "MOBULA_SAVE_FAILED_TASKS", "PYTHONBREAKPOINT",
+    "RAY_DEBUG_POST_MORTEM",
     "MOBULA_SUBMISSION_UID", "MOBULA_SUBMISSION_ATTEMPT",
 )  # fmt: skip
 """The variables that the workers of every driver get."""
@@ -105,9 +116,13 @@ def check_environment(runtime_env: Mapping[str, Any] | None) -> dict[str, Any]:
     return _runtime_env.check_job(runtime_env)
 
 
-def add_environment(hello: Any, environment: dict[str, Any], directory: str, relay: Relay | None = None) -> dict[str, Any]:
+def add_environment(
+    hello: Any, environment: dict[str, Any], directory: str, relay: Relay | None = None
+) -> dict[str, Any]:
     """Writes the environment of the job into its Hello and returns it as tasks inherit it."""
-    under_uv = "UV_RUN_RECURSION_DEPTH" in os.environ and os.environ.get("RAY_ENABLE_UV_RUN_RUNTIME_ENV", "").lower() not in ("0", "false")
+    under_uv = "UV_RUN_RECURSION_DEPTH" in os.environ and os.environ.get(
+        "RAY_ENABLE_UV_RUN_RUNTIME_ENV", ""
+    ).lower() not in ("0", "false")
     sends_project = under_uv and not hello.owns_node and not environment.keys() & {"conda", "py_executable"}
     if not environment and not sends_project:
         return {}
@@ -147,7 +162,10 @@ def _note_copies(sent: Copies, given: Mapping[str, Any], resolved: Mapping[str, 
 
 
 def _uv_project(hello: Any, sent: Copies, directory: str, excludes: Sequence[str]) -> dict[str, Any]:
-    """Takes a snapshot of the project of ``uv run``, and returns the fields that describe it. There are none without a project."""
+    """Takes a snapshot of the project of ``uv run``, and returns the fields that describe it.
+
+    There are none without a project.
+    """
     from mobula._runtime_env import send, uv_project, uv_run
     from mobula._worker import import_path
 

@@ -16,8 +16,8 @@ from mobula.exceptions import RayError
 def create_helper(cls: type, options: Mapping[str, Any], *args: object) -> Any:
     """Creates an actor that needs no resources, and returns its handle.
 
-    If this node is removable, a task on a server creates the actor, so that the server also owns it. If that task fails, for example because
-    the server lacks a package, the actor is created here.
+    If this node is removable, a task on a server creates the actor, so that the server also owns it. If that task
+    fails, for example because the server lacks a package, the actor is created here.
     """
     node_id = node_for_helpers()
     if node_id != session().node_id.hex():

@@ -20,11 +20,17 @@ if TYPE_CHECKING:
     from mobula._program.dial import Opened
 
 _LAST_OUTPUT_SECONDS = 15.0
-"""How long shutdown waits for the node to send the last lines of workers, and then for them to be printed. It allows for an overloaded machine."""
+"""How long shutdown waits for the node to send the last lines of workers, and then for them to be printed.
+
+It allows for an overloaded machine.
+"""
 
 
 class Context(Mapping[str, Any]):
-    """The result of ``init``, with the addresses of the session. As a context manager, it closes the session on exit."""
+    """The result of ``init``, with the addresses of the session.
+
+    As a context manager, it closes the session on exit.
+    """
 
     def __init__(self, info: Mapping[str, Any]) -> None:
         from mobula._version import __version__
@@ -48,7 +54,9 @@ class Context(Mapping[str, Any]):
     def __enter__(self) -> Context:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         shutdown()
 
     def disconnect(self) -> None:
@@ -88,12 +96,14 @@ def init(
     """Opens this program's session. It joins a running node, or starts a node that stops with this process.
 
     Args:
-        address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a cluster's head joins this
-            machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine, or else the node that
-            another program's ``init`` has started. ``"local"`` starts a new node. The default
-            is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has started, and otherwise a new node.
-            ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a machine that is not a node.
-            Several nodes of one cluster are given as a list or with commas. The program uses the first one that answers.
+        address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a
+            cluster's head joins this machine's node of that cluster. ``"auto"`` joins the node of the only cluster on
+            this machine, or else the node that another program's ``init`` has started. ``"local"`` starts a new node.
+            The default is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has
+            started, and otherwise a new node.
+            ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a
+            machine that is not a node. Several nodes of one cluster are given as a list or with commas. The program
+            uses the first one that answers.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
         num_gpus: the GPUs of a new node. A fraction is rounded down, with a warning.
         resources: the custom resources of a new node, as quantities by name.
@@ -103,29 +113,35 @@ def init(
         ignore_reinit_error: whether a second call returns instead of raising.
         log_to_driver: whether this process prints worker output. The default is True.
         namespace: the namespace of named actors. The default is a new namespace.
-        priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY,
-            or else 0.
-        reconnect: whether a program that has joined a running node opens a new session after it has lost that node. By default it does,
-            unless MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits only seconds for an unreachable node.
+        priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The
+            default is MOBULA_PRIORITY, or else 0.
+        reconnect: whether a program that has joined a running node opens a new session after it has lost that node. By
+            default it does, unless MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits
+            only seconds for an unreachable node.
         runtime_env: the runtime environment of this program's workers.
-        object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
-        include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
-            only in a notebook, or if dashboard_host or dashboard_port is given. A running node keeps its own dashboard.
+        object_spilling_directory: where a new node spills objects when its object store is full. The default is a
+            directory for temporary files.
+        include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in.
+            By default, the node serves it only in a notebook, or if dashboard_host or dashboard_port is given. A
+            running node keeps its own dashboard.
         dashboard_host: the address on which a new node serves the dashboard. The default is 127.0.0.1.
         dashboard_port: the dashboard's port. The default is 8265. If the port is taken or 0, the node uses a free port.
-        history_dir: a directory in which a new node keeps a record of this job, for ``mobula dashboard DIR`` and ``mobula report``.
+        history_dir: a directory in which a new node keeps a record of this job, for
+            ``mobula dashboard DIR`` and ``mobula report``.
         _memory: the memory in bytes that tasks may request.
         _temp_dir: the same as object_spilling_directory, which takes precedence.
-        _system_config: Ray's settings. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are applied, and the other settings have
-            no effect.
-        options: ``_tracing_startup_hook`` is a "module:function" that sets up OpenTelemetry in the driver and in workers. ``_metrics_export_port`` is
-            the port at which a new node serves Prometheus metrics. ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers.
-            ``_node_name`` names a new node. The options for resource isolation raise ValueError, and Ray's other options have no effect.
+        _system_config: Ray's settings. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are
+            applied, and the other settings have no effect.
+        options: ``_tracing_startup_hook`` is a "module:function" that sets up OpenTelemetry in the driver and in
+            workers. ``_metrics_export_port`` is the port at which a new node serves Prometheus metrics.
+            ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers. ``_node_name`` names a
+            new node. The options for resource isolation raise ValueError, and Ray's other options have no effect.
 
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
         ConnectionError: there is no node to join, or a remote cluster refuses the token or this version of Python.
-        ValueError: resources or history_dir are given for a node that is already running, or any setting of a node is given for a remote cluster.
+        ValueError: resources or history_dir are given for a node that is already running, or any setting of a node is
+            given for a remote cluster.
         StaleStubsError: an imported generated package does not match its program or module.
     """
     process.forked = False  # a forked child may open its own session
@@ -134,7 +150,9 @@ def init(
 
     ray_options.check(options)
     if local_mode:
-        raise RuntimeError("`local_mode` is no longer supported: run the functions themselves to debug them in one process.")
+        raise RuntimeError(
+            "`local_mode` is no longer supported: run the functions themselves to debug them in one process."
+        )
     if not isinstance(_system_config or {}, dict):
         raise TypeError("The _system_config must be a dict.")
     if not isinstance(reconnect, bool | None):
@@ -153,10 +171,13 @@ def init(
         if process.session is not None and not process.session.closed:
             if ignore_reinit_error or process.allows_reinit:
                 return Context(process.info)
-            if process.reconnector is None or not process.reconnector.has_recovered:  # After a loss, a program may call init again.
+            # After a loss, a program may call init again.
+            if process.reconnector is None or not process.reconnector.has_recovered:
                 raise RuntimeError(
-                    "Maybe you called ray.init twice by accident? This error can be suppressed by passing in 'ignore_reinit_error=True' or by "
-                    "calling 'ray.shutdown()' prior to 'ray.init()'. The first call of a remote function also opens the session, "
+                    "Maybe you called ray.init twice by accident? This error can be suppressed by passing in "
+                    "'ignore_reinit_error=True' or by "
+                    "calling 'ray.shutdown()' prior to 'ray.init()'. "
+                    "The first call of a remote function also opens the session, "
                     "so call init before it."
                 )
         if process.worker is not None:
@@ -168,19 +189,33 @@ def init(
         address = addresses[0] if addresses else None
         if address is not None and remote.is_remote(address):
             of_node = {
-                "num_cpus": num_cpus, "num_gpus": num_gpus, "resources": resources, "labels": labels, "object_store_memory": object_store_memory,
-                "object_spilling_directory": object_spilling_directory, "dashboard_host": dashboard_host, "dashboard_port": dashboard_port,
-                "history_dir": history_dir, "_memory": _memory, "_temp_dir": _temp_dir, "_system_config": _system_config,
-            }  # fmt: skip
+                "num_cpus": num_cpus,
+                "num_gpus": num_gpus,
+                "resources": resources,
+                "labels": labels,
+                "object_store_memory": object_store_memory,
+                "object_spilling_directory": object_spilling_directory,
+                "dashboard_host": dashboard_host,
+                "dashboard_port": dashboard_port,
+                "history_dir": history_dir,
+                "_memory": _memory,
+                "_temp_dir": _temp_dir,
+                "_system_config": _system_config,
+            }
             remote.refuse_node_options(address, of_node | options)
         directory = address if remote.is_remote(address) or len(addresses) > 1 else find_node(address)
         wants_dashboard = dashboard.is_wanted(include_dashboard, dashboard_host, dashboard_port)
         summarize = _wants_summary()
         if directory is not None and history_dir is not None:
-            raise ValueError("history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`.")
+            raise ValueError(
+                "history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`."
+            )
         if directory is None:  # a running node has its own settings
-            unasked = summarize and include_dashboard is None and not wants_dashboard  # Such a dashboard leaves the usual port to clusters.
-            settings |= dashboard.node_settings(wants_dashboard or unasked, dashboard_host, 0 if unasked else dashboard_port, history_dir)
+            # Such a dashboard leaves the usual port to clusters.
+            unasked = summarize and include_dashboard is None and not wants_dashboard
+            settings |= dashboard.node_settings(
+                wants_dashboard or unasked, dashboard_host, 0 if unasked else dashboard_port, history_dir
+            )
             settings |= spilling(object_spilling_directory or _temp_dir, _system_config or {})
         if options.get("_node_name") and directory is None:  # a running node has its own name
             from mobula._program.cluster import NODE_NAME
@@ -195,7 +230,18 @@ def init(
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook = options.get("_tracing_startup_hook")
         logging_config = options.get("logging_config") or getattr(options.get("job_config"), "py_logging_config", None)
-        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config, priority, addresses, reconnect)
+        context = _open(
+            directory,
+            settings,
+            log_to_driver,
+            namespace,
+            runtime_env or config,
+            hook,
+            logging_config,
+            priority,
+            addresses,
+            reconnect,
+        )
         if wants_dashboard and remote.is_remote(address):
             dashboard.announce_remote(context.dashboard_url)
         elif wants_dashboard:
@@ -253,7 +299,11 @@ def _open(
     raise_file_limit()
     environment = check_environment(submission.merge_environment(runtime_env))
     gateway = directory if remote.is_remote(directory) else None
-    hello = make_remote_hello(namespace, logs) if gateway else make_hello(namespace, logs, whole_environment=directory is None)
+    hello = (
+        make_remote_hello(namespace, logs)
+        if gateway
+        else make_hello(namespace, logs, whole_environment=directory is None)
+    )
     hello.priority = job_priority(priority)
     if gateway:
         hello.worker_env["MOBULA_REMOTE_DRIVER"] = "1"
@@ -269,7 +319,8 @@ def _open(
         hello.worker_env[VARIABLE] = configure(c.encoding, c.log_level, c.additional_log_standard_attrs)
     if directory is not None and settings:
         raise ValueError(
-            "When connecting to an existing cluster, num_cpus, num_gpus, resources and object_store_memory must not be provided. "
+            "When connecting to an existing cluster, num_cpus, num_gpus, "
+            "resources and object_store_memory must not be provided. "
             'Remove them, or start a separate node with address="local".'
         )
     printer = Printer()
@@ -278,10 +329,15 @@ def _open(
     wanted = os.environ.get("MOBULA_RECONNECT") != "0" if reconnect is None else reconnect
     hello.reconnects = wanted and directory is not None and not submission.is_submitted()
     hello.may_move = hello.reconnects and len(addresses) > 1
-    # A node may return with another directory, so "host:port" is looked up each time. "auto" is not, because it may lead to another cluster.
-    if len(addresses) < 2 and (gateway or not addresses or addresses[0] == "auto" or not lookup.needs_lookup(addresses[0])):
+    # A node may return with another directory, so "host:port" is looked up each time. "auto" is not, because it may
+    # lead to another cluster.
+    if len(addresses) < 2 and (
+        gateway or not addresses or addresses[0] == "auto" or not lookup.needs_lookup(addresses[0])
+    ):
         addresses = [directory] if directory else []
-    dialer = Dialer(addresses, hello, environment, handlers, failover=hello.reconnects and (hello.may_move or reconnect is True))
+    dialer = Dialer(
+        addresses, hello, environment, handlers, failover=hello.reconnects and (hello.may_move or reconnect is True)
+    )
     opened = dialer.start(settings) if directory is None else dialer.open_first()
     process.session = opened.session
     process.node = opened.helper
@@ -343,7 +399,11 @@ def _install(opened: Opened) -> None:
     process.info = info
     process.session = s
     info["node_ip_address"] = cluster.own_address()
-    info["webui_url"] = dashboard.remote_address(s.gateway, getattr(opened.helper, "url", "")) if s.gateway else dashboard.address(session_dir)
+    info["webui_url"] = (
+        dashboard.remote_address(s.gateway, getattr(opened.helper, "url", ""))
+        if s.gateway
+        else dashboard.address(session_dir)
+    )
     if "mobula.util.metrics" in sys.modules:
         sys.modules["mobula.util.metrics"]._announce()
     s.on_change = watchers.update
@@ -351,7 +411,10 @@ def _install(opened: Opened) -> None:
 
 
 def _exit_shutdown() -> None:
-    """Closes a driver's session at interpreter exit, after the exit handlers that the program registered since it imported this package."""
+    """Closes a driver's session at interpreter exit.
+
+    That happens after the exit handlers that the program registered since it imported this package.
+    """
     if process.session is None or process.worker is not None:
         return
     process.session.payloads.exiting = process.node is not None
@@ -366,15 +429,19 @@ exit_status.watch_sys_exit()  # `sys.exit(main())` looks the function up before 
 
 
 def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = False) -> None:
-    """Closes the session. If ``init`` started the node, also stops the node with its actors and workers. Does nothing without a session.
+    """Closes the session.
 
-    If an exception such as Ctrl-C interrupts this function, it propagates immediately, and the shutdown still completes in the background.
-    If this function is called while an exception is being handled, as in a ``finally`` block, the job is listed as failed.
+    If ``init`` started the node, also stops the node with its actors and workers. Does nothing without a session.
+
+    If an exception such as Ctrl-C interrupts this function, it propagates immediately, and the shutdown still completes
+    in the background. If this function is called while an exception is being handled, as in a ``finally`` block, the
+    job is listed as failed.
     """
     if process.worker is not None or process.session is None:
         return
     failure = current_failure()
-    ending = threading.Thread(target=_end, args=(failure,), name="mobula-shutdown")  # signal handlers do not run on this thread
+    # signal handlers do not run on this thread
+    ending = threading.Thread(target=_end, args=(failure,), name="mobula-shutdown")
     try:
         ending.start()
     except RuntimeError as e:
@@ -386,7 +453,10 @@ def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = Fa
 
 
 def _end(failure: str | None = "") -> None:
-    """Closes the session of this process. If ``failure`` is not empty, the job fails with that text. If it is None, the job may have failed."""
+    """Closes the session of this process.
+
+    If ``failure`` is not empty, the job fails with that text. If it is None, the job may have failed.
+    """
     with process.lock:
         s = process.session
         node = process.node

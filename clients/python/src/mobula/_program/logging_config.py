@@ -1,4 +1,7 @@
-"""Applies ``init(logging_config=…)`` in the driver and its workers. Records are written as text or JSON, with the ids of the running task."""
+"""Applies ``init(logging_config=…)`` in the driver and its workers.
+
+Records are written as text or JSON, with the ids of the running task.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,18 @@ VARIABLE = "MOBULA_LOGGING"
 """The environment variable that passes the configuration to workers."""
 
 ATTRIBUTES = frozenset({
-    "args", "asctime", "created", "exc_info", "exc_text", "filename", "funcName", "levelname", "levelno", "lineno", "message", "module", "msecs",
-    "msg", "name", "pathname", "process", "processName", "relativeCreated", "stack_info", "taskName", "thread", "threadName",
+    "args", "asctime", "created", "exc_info", "exc_text", "filename", "funcName", "levelname", "levelno", "lineno",
+    "message", "module", "msecs", "msg", "name", "pathname", "process", "processName", "relativeCreated", "stack_info",
+    "taskName", "thread", "threadName",
 })  # fmt: skip
 """The standard attributes of a log record. Any other attribute is an extra field, which is always written."""
 
 
 def configure(encoding: str, level: str, attributes: Sequence[str]) -> str:
-    """Configures the root logger, replacing an earlier configuration. Returns the value of VARIABLE that configures workers the same way."""
+    """Configures the root logger, replacing an earlier configuration.
+
+    Returns the value of VARIABLE that configures workers the same way.
+    """
     global _handler
     handler = logging.StreamHandler()
     handler.setLevel(level)
@@ -60,20 +67,31 @@ class _Formatter(logging.Formatter):
         if not self._json:
             return f"{super().format(record)} {' '.join(f'{name}={value}' for name, value in more.items())}"
         said: dict[str, Any] = {
-            "asctime": self.formatTime(record), "levelname": record.levelname, "message": record.getMessage(), "filename": record.filename,
-            "lineno": record.lineno, "process": record.process,
-        }  # fmt: skip
+            "asctime": self.formatTime(record),
+            "levelname": record.levelname,
+            "message": record.getMessage(),
+            "filename": record.filename,
+            "lineno": record.lineno,
+            "process": record.process,
+        }
         if record.exc_info:
             said["exc_text"] = record.exc_text or self.formatException(record.exc_info)
         return json.dumps(said | more, default=str)
 
 
 def _place() -> dict[str, str]:
-    """Returns the ids and names of the running task and actor. In a driver, returns only the ids of the job, worker and node."""
+    """Returns the ids and names of the running task and actor.
+
+    In a driver, returns only the ids of the job, worker and node.
+    """
     if process.session is None:
         return {}
     here = get_runtime_context()
-    place: dict[str, str | None] = {"job_id": here.get_job_id(), "worker_id": here.get_worker_id(), "node_id": here.get_node_id()}
+    place: dict[str, str | None] = {
+        "job_id": here.get_job_id(),
+        "worker_id": here.get_worker_id(),
+        "node_id": here.get_node_id(),
+    }
     if process.worker is not None:
         place |= {
             "actor_id": here.get_actor_id(), "task_id": here.get_task_id(), "task_name": here.get_task_name(),

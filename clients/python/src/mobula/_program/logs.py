@@ -1,9 +1,12 @@
-"""Prints worker output in the driver, with a prefix that names its source. Equal lines from many processes are shown once.
+"""Prints worker output in the driver, with a prefix that names its source.
 
-A worker's standard output goes to the driver's standard output, and its standard error goes to the driver's standard error. If a line differs only in
-its numbers from an earlier line of another process, it is held back and counted for five seconds. It is then shown once with the count.
-``MOBULA_DEDUP_LOGS=0`` (or ``RAY_DEDUP_LOGS=0``) turns this off. Progress bars are always shown, because each update is new information.
-A line that is a JSON object is always shown, and gets no prefix, so that programs can read it.
+Equal lines from many processes are shown once.
+
+A worker's standard output goes to the driver's standard output, and its standard error goes to the driver's standard
+error. If a line differs only in its numbers from an earlier line of another process, it is held back and counted for
+five seconds. It is then shown once with the count. ``MOBULA_DEDUP_LOGS=0`` (or ``RAY_DEDUP_LOGS=0``) turns this off.
+Progress bars are always shown, because each update is new information. A line that is a JSON object is always shown,
+and gets no prefix, so that programs can read it.
 """
 
 from __future__ import annotations
@@ -30,7 +33,9 @@ _ERRORS_MAX = 10  # unhandled errors that are shown within _WINDOW_S
 _PENDING_MAX = 10_000  # notices that may wait for a blocked output; further ones are dropped and counted
 _NUMBERS = re.compile(r"[0-9a-fA-F]*\d[0-9a-fA-F]*|\s+")
 _BAR = re.compile(r"\[[^][]*(?:/s|s/\w+)[^][]*\]$")
-"""Matches the end of a progress bar of tqdm or `tqdm_ray`, which has the time and the rate: ``[00:03<00:01,  9.95it/s]``."""
+"""Matches the end of a progress bar of tqdm or `tqdm_ray`, which has the time and the rate:
+``[00:03<00:01,  9.95it/s]``.
+"""
 _MARK = MARK.decode()
 _CYAN = "\033[36m"
 _GREEN = "\033[32m"
@@ -114,7 +119,8 @@ class Printer:
             deduplicate = "0" not in (os.environ.get("MOBULA_DEDUP_LOGS"), os.environ.get("RAY_DEDUP_LOGS"))
         self._dedup = {False: Deduplicator(), True: Deduplicator()} if deduplicate else {}
         self._sources: dict[tuple[int, bool], str] = {}
-        self._lock = Lock()  # acquired directly: a Condition acquires it in Python code, where an interrupt would leave it held
+        # acquired directly: a Condition acquires it in Python code, where an interrupt would leave it held
+        self._lock = Lock()
         self._changed = threading.Condition(self._lock)
         self._pending: deque[session_pb2.Notice | bytes] = deque()  # notices, and encoded errors
         self._dropped = 0
@@ -165,7 +171,9 @@ class Printer:
             try:
                 self._print(notices, closed)
                 if dropped:
-                    sys.stderr.write(f"mobula: {dropped} messages from workers were dropped because the output was too slow\n")
+                    sys.stderr.write(
+                        f"mobula: {dropped} messages from workers were dropped because the output was too slow\n"
+                    )
             except (OSError, ValueError, AttributeError):  # the output is closed
                 pass
             if closed:
@@ -176,7 +184,10 @@ class Printer:
         return min(times) if times else None
 
     def _unhandled_text(self, value: bytes) -> list[str]:
-        """Returns the text to print for an unhandled error. Of many errors within a short time, only the first few are shown."""
+        """Returns the text to print for an unhandled error.
+
+        Of many errors within a short time, only the first few are shown.
+        """
         text = _text_of_unhandled(value)
         if not text:
             return []
@@ -236,7 +247,10 @@ def _is_json_object(line: str) -> bool:
 
 
 def _text_of_unhandled(value: bytes) -> str:
-    """Returns the text of an encoded error. Returns nothing if the task is not at fault, as with an actor's death or a cancellation."""
+    """Returns the text of an encoded error.
+
+    Returns nothing if the task is not at fault, as with an actor's death or a cancellation.
+    """
     from mobula._gen import value_pb2 as pb
     from mobula._values import interactive_source
     from mobula._values.errors.read import text_of
@@ -244,7 +258,11 @@ def _text_of_unhandled(value: bytes) -> str:
     error = pb.ErrorValue.FromString(pb.Value.FromString(value).meta)
     if error.kind not in (pb.ERROR_KIND_TASK_FAILED, pb.ERROR_KIND_WORKER_CRASHED):
         return ""
-    return interactive_source.with_lines(error.stack) if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack else text_of(error)
+    return (
+        interactive_source.with_lines(error.stack)
+        if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack
+        else text_of(error)
+    )
 
 
 def _line_to(err: bool, prefix: str, line: str, repeated: int = 0) -> tuple[TextIO, str]:

@@ -1,8 +1,8 @@
 """Writes this process's metrics to the folder from which the node serves them.
 
-A node that serves metrics has a folder for them (services/metrics defines the file format). A process with metrics keeps a file there, and rewrites
-it soon after each change. It also locks a second file while it runs, from which the node can tell when the process has exited. If there is no such
-folder, nothing is written and no thread is started.
+A node that serves metrics has a folder for them (services/metrics defines the file format). A process with metrics
+keeps a file there, and rewrites it soon after each change. It also locks a second file while it runs, from which the
+node can tell when the process has exited. If there is no such folder, nothing is written and no thread is started.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class _Report:
     def write(self) -> None:
         """Writes the current metrics. If the folder is gone with its node, nothing needs to be written."""
         with self._writing:
-            # The node reads only the first 16 MiB. With the shortest metrics first, a metric with very many tags hides no other metric.
+            # The node reads only the first 16 MiB. With the shortest metrics first, a metric with very many tags hides
+            # no other metric.
             metrics = sorted((json.dumps(metric, allow_nan=False) for metric in self._metrics()), key=len)
             text = f'{{"worker": "{self._worker}", "metrics": [{", ".join(metrics)}]}}'
             try:
@@ -86,7 +87,8 @@ def _open(metrics: Callable[[], list[dict[str, Any]]]) -> None:
     folder = None if session is None else metrics_folder(session.address)
     if folder is None:
         return
-    if _last_report is None or not _last_report.is_in(folder):  # A second report to the same node would count everything twice.
+    # A second report to the same node would count everything twice.
+    if _last_report is None or not _last_report.is_in(folder):
         worker = "" if process.worker is None else process.worker.worker_id.hex()
         _last_report = _Report(folder, worker, metrics)
     _report = _last_report

@@ -52,7 +52,10 @@ class NodeProcess:
         return self.process.poll()
 
     def stop(self, timeout: float | None = None) -> None:
-        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds, by default 15 or more."""
+        """Waits for the node to exit, which it does when the session ends.
+
+        Kills it after timeout seconds, by default 15 or more.
+        """
         import subprocess
 
         try:
@@ -74,7 +77,10 @@ def exec_binary(arguments: list[str]) -> NoReturn:
 
 
 def find_binary() -> str:
-    """Returns the path of the mobula binary, from MOBULA_BINARY, this package or PATH, in this order. Raises StartError."""
+    """Returns the path of the mobula binary, from MOBULA_BINARY, this package or PATH, in this order.
+
+    Raises StartError.
+    """
     given = os.environ.get("MOBULA_BINARY")
     if given:
         if not os.access(given, os.X_OK):
@@ -86,14 +92,18 @@ def find_binary() -> str:
     found = shutil.which("mobula")
     if found is None or _is_script(found):
         raise StartError(
-            "the mobula program was found neither in this package nor on PATH: run `pip install ./clients/python` in a clone (with Go on "
+            "the mobula program was found neither in this package nor on PATH: "
+            "run `pip install ./clients/python` in a clone (with Go on "
             "PATH), or set MOBULA_BINARY to the output of `go build ./cmd/mobula`"
         )
     return found
 
 
 def _is_script(path: str) -> bool:
-    """Reports whether a program is this package's console script, which has the same name and would start itself recursively."""
+    """Reports whether a program is this package's console script.
+
+    That script has the same name and would start itself recursively.
+    """
     with open(path, "rb") as file:
         return file.read(2) == b"#!"
 
@@ -105,8 +115,10 @@ def start_node(
 
     Args:
         binary: the path of the mobula program.
-        settings: fields of Go's agent.Config by name: CPUs, GPUs, Memory, Resources, StoreBytes, Build. This function chooses Dir.
-        kept: if true, the connection has no session and only keeps the node running. Sessions are opened through the node's directory.
+        settings: fields of Go's agent.Config by name: CPUs, GPUs, Memory, Resources, StoreBytes, Build. This function
+            chooses Dir.
+        kept: if true, the connection has no session and only keeps the node running. Sessions are opened through the
+            node's directory.
         env: variables to add to the environment that the node inherits.
 
     Raises:
@@ -133,7 +145,9 @@ def start_node(
     return connection, node
 
 
-def _launch(binary: str, settings: Mapping[str, object], kept: bool, more: Mapping[str, str]) -> tuple[socket.socket, NodeProcess]:
+def _launch(
+    binary: str, settings: Mapping[str, object], kept: bool, more: Mapping[str, str]
+) -> tuple[socket.socket, NodeProcess]:
     """Starts the process of an embedded node."""
     import subprocess
 
@@ -148,7 +162,9 @@ def _launch(binary: str, settings: Mapping[str, object], kept: bool, more: Mappi
     ours.sendall(len(message).to_bytes(4, "big") + message)
     try:
         try:
-            process = subprocess.Popen([binary], env=env, pass_fds=(theirs.fileno(),), stdin=subprocess.DEVNULL, start_new_session=True)
+            process = subprocess.Popen(
+                [binary], env=env, pass_fds=(theirs.fileno(),), stdin=subprocess.DEVNULL, start_new_session=True
+            )
         finally:
             theirs.close()
     except OSError as e:
@@ -169,7 +185,9 @@ def _uninterrupted() -> Iterator[list[int]]:
     came: list[int] = []
     handlers = {}
     if threading.current_thread() is threading.main_thread():  # only the main thread runs signal handlers
-        handlers = {number: handler for number in signal.valid_signals() if callable(handler := signal.getsignal(number))}
+        handlers = {
+            number: handler for number in signal.valid_signals() if callable(handler := signal.getsignal(number))
+        }
     try:
         for number in handlers:
             signal.signal(number, lambda number, _: came.append(number))
@@ -185,7 +203,10 @@ def _await_ready(connection: socket.socket) -> None:
     try:
         answer = read(connection, 1)
         if answer == b"\x02":
-            raise StartError("the node refused its role: " + read(connection, int.from_bytes(read(connection, 4), "big")).decode(errors="replace"))
+            raise StartError(
+                "the node refused its role: "
+                + read(connection, int.from_bytes(read(connection, 4), "big")).decode(errors="replace")
+            )
     except TimeoutError:
         raise StartError(f"the node did not take over within {_START_SECONDS:g} s") from None
     if answer != b"\x01":
@@ -194,6 +215,9 @@ def _await_ready(connection: socket.socket) -> None:
 
 
 def read_token(directory: str) -> bytes:
-    """Returns the secret of a node's directory, for Hello; the node's socket is node.sock there. Raises OSError, ValueError."""
+    """Returns the secret of a node's directory, for Hello; the node's socket is node.sock there.
+
+    Raises OSError, ValueError.
+    """
     with open(os.path.join(directory, "token"), encoding="ascii") as f:
         return bytes.fromhex(f.read().strip())

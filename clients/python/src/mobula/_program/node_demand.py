@@ -1,7 +1,8 @@
 """Tells the autoscaler about work that a library holds back for lack of nodes.
 
-Work that has been submitted is demand already, and must not be stated too. So a library lowers its statement before it submits the work.
-Each run has its own key in the control plane. The key expires 15 seconds after its last write, so a killed driver keeps no node.
+Work that has been submitted is demand already, and must not be stated too. So a library lowers its statement before it
+submits the work. Each run has its own key in the control plane. The key expires 15 seconds after its last write, so a
+killed driver keeps no node.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ _POLL_S = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """Some equal tasks or actors with one bundle each, or some equal placement groups. There is a selector for each bundle, or none."""
+    """Some equal tasks or actors with one bundle each, or some equal placement groups.
+
+    There is a selector for each bundle, or none.
+    """
 
     bundles: Sequence[Mapping[str, float]]
     count: int = 1
@@ -38,7 +42,9 @@ class Need:
     strategy: str = "PACK"
 
     def __str__(self) -> str:
-        shapes = Counter(", ".join(f"{name} {amount:g}" for name, amount in bundle.items() if amount) for bundle in self.bundles)
+        shapes = Counter(
+            ", ".join(f"{name} {amount:g}" for name, amount in bundle.items() if amount) for bundle in self.bundles
+        )
         return " and ".join(f"{count * self.count} x {{{shape}}}" for shape, count in shapes.items())
 
     def _pairs(self) -> list[tuple[Mapping[str, float], Mapping[str, str]]]:
@@ -53,7 +59,10 @@ class Need:
         """Returns the message Demand in protobuf JSON."""
         count = min(self.count, COUNT_MAX)
         rows = Counter((_units(bundle), tuple(selector.items())) for bundle, selector in self._pairs())
-        bundles = [{"resources": dict(resources), "labelSelector": dict(selector), "count": n} for (resources, selector), n in rows.items()]
+        bundles = [
+            {"resources": dict(resources), "labelSelector": dict(selector), "count": n}
+            for (resources, selector), n in rows.items()
+        ]
         if len(self.bundles) > 1:
             return {"bundles": bundles, "strategy": f"PLACEMENT_GROUP_STRATEGY_{self.strategy}", "count": count}
         resources = dict(_units(self.bundles[0]))
@@ -64,7 +73,11 @@ class Need:
 
 def _units(bundle: Mapping[str, float]) -> tuple[tuple[str, int], ...]:
     """Converts amounts to units. It leaves out the names of nodes, which the autoscaler does not know as resources."""
-    return tuple((name, int(x) if name == "memory" else units(x)) for name, x in bundle.items() if x and not name.startswith("node:"))
+    return tuple(
+        (name, int(x) if name == "memory" else units(x))
+        for name, x in bundle.items()
+        if x and not name.startswith("node:")
+    )
 
 
 def other_nodes(node_ids: Iterable[str]) -> dict[str, str]:
@@ -85,7 +98,10 @@ def notice(needs: Sequence[Need], capacity: Capacity) -> str:
 
 
 class NodeDemand:
-    """The demand of one run. With the name of a library, it tells the user when nodes are first added and when their launches fail."""
+    """The demand of one run.
+
+    With the name of a library, it tells the user when nodes are first added and when their launches fail.
+    """
 
     def __init__(self, library: str = "", *, key: str = "") -> None:
         self._library = library
@@ -97,13 +113,18 @@ class NodeDemand:
         self._written_at = 0.0
 
     def state(self, needs: Iterable[Need], capacity: Capacity) -> None:
-        """Replaces the demand. The caller must repeat the call every few seconds, or use `renewed`. Without an autoscaler it does nothing."""
+        """Replaces the demand.
+
+        The caller must repeat the call every few seconds, or use `renewed`. Without an autoscaler it does nothing.
+        """
         wanted = [need for need in needs if need.count > 0 and need.bundles and capacity.groups]
         if self._write(wanted) and self._library:
             if not self._announced and (text := notice(wanted, capacity)):
                 self._announced = True
                 self._say(text)
-            if not self._warned and (failure := next(filter(None, (launch_failure(need.candidates(capacity)) for need in wanted)), "")):
+            if not self._warned and (
+                failure := next(filter(None, (launch_failure(need.candidates(capacity)) for need in wanted)), "")
+            ):
                 self._warned = True
                 self._say(f"the autoscaler cannot add a node at present, and keeps trying: {failure}")
 
@@ -112,7 +133,10 @@ class NodeDemand:
         self._write([])
 
     def wait(self, needs: Sequence[Need], must_wait: Callable[[Capacity], bool]) -> Capacity:
-        """States a demand for as long as a condition holds, and returns the capacity after that. The condition may raise to give up."""
+        """States a demand for as long as a condition holds, and returns the capacity after that.
+
+        The condition may raise to give up.
+        """
         try:
             while must_wait(capacity := Capacity.read()):
                 self.state(needs, capacity)
@@ -150,9 +174,13 @@ class NodeDemand:
                 return False
             write = session_pb2.KeyValue(op=session_pb2.KeyValue.OP_DELETE, namespace=NAMESPACE, key=self._key)
             if needs:
-                write.op, write.value = write.OP_PUT, json.dumps({"version": 1, "bundles": [need.encode() for need in needs]}).encode()
+                write.op, write.value = (
+                    write.OP_PUT,
+                    json.dumps({"version": 1, "bundles": [need.encode() for need in needs]}).encode(),
+                )
             self._needs = needs
-            with contextlib.suppress(RayError, TimeoutError):  # The next renewal repeats a write, and a key that is not deleted expires.
+            # The next renewal repeats a write, and a key that is not deleted expires.
+            with contextlib.suppress(RayError, TimeoutError):
                 self._session.queries.ask(session_pb2.Query(key_value=write), timeout=QUERY_TIMEOUT_S)
             self._written_at = time.monotonic()
             return True

@@ -14,16 +14,29 @@ from mobula.exceptions import RayError
 
 
 def show(address: str, directory: str, *, owned: bool) -> None:
-    """Shows the summary. ``address`` is the dashboard's, and ``owned`` says whether this program has started the node in ``directory``."""
+    """Shows the summary.
+
+    ``address`` is the dashboard's, and ``owned`` says whether this program has started the node in ``directory``.
+    """
     amounts: dict[str, float] = {}
     with contextlib.suppress(RayError, TimeoutError):
-        amounts = {name: amount for name, amount in sorted(cluster_resources().items()) if not name.startswith("node:") and "_group_" not in name}
-    values = [f"{amount / 2**30:.1f} GiB" if name in ("memory", "object_store_memory") else f"{amount:g}" for name, amount in amounts.items()]
+        amounts = {
+            name: amount
+            for name, amount in sorted(cluster_resources().items())
+            if not name.startswith("node:") and "_group_" not in name
+        }
+    values = [
+        f"{amount / 2**30:.1f} GiB" if name in ("memory", "object_store_memory") else f"{amount:g}"
+        for name, amount in amounts.items()
+    ]
     _notebook.display(_notebook.render([list(amounts), values], *_dashboard(address, directory, owned)))
 
 
 def _dashboard(address: str, directory: str, owned: bool) -> tuple[str, str]:
-    """Returns a note and a link. Notebooks are saved and shared, so the link logs in only to the program's own node, and only to read."""
+    """Returns a note and a link.
+
+    Notebooks are saved and shared, so the link logs in only to the program's own node, and only to read.
+    """
     url = address if not address or "://" in address else f"http://{address}"
     if session().gateway:
         return "To log in to the dashboard, run `mobula dashboard` on the cluster's head.", url

@@ -1,7 +1,9 @@
-"""The prompt of an interactive Python, at which somebody may be typing when lines of workers arrive: they go above it, and it stands as it was.
+"""The prompt of an interactive Python, at which somebody may be typing when lines of workers arrive.
 
-Known are Python's own prompts, the one of readline and, from Python 3.13, the one that is written in Python. IPython sees to its prompt
-itself, and a program that reads input on its own has the terminal as it is.
+The lines go above the prompt, which stays as it was.
+
+Known are Python's own prompts, the one of readline and, from Python 3.13, the one that is written in Python. IPython
+sees to its prompt itself, and a program that reads input on its own has the terminal as it is.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ class Prompt(NamedTuple):
 
     Attributes:
         erase: takes it off the terminal, and leaves the cursor where it began.
-        restore: puts it back with all that was typed, the cursor where it was. Lines before it must end in carriage return and newline.
+        restore: puts it back with all that was typed, the cursor where it was. Lines before it must end in carriage
+            return and newline.
     """
 
     erase: str

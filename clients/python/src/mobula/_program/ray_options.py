@@ -1,4 +1,7 @@
-"""The options of ``ray.init`` that the signature of ``init`` does not show. Each is applied, a hint that cannot change a result, or refused."""
+"""The options of ``ray.init`` that the signature of ``init`` does not show.
+
+Each is applied, a hint that cannot change a result, or refused.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,9 @@ REFUSED = frozenset({"cgroup_path", "enable_resource_isolation", "system_reserve
 
 def unsupported(what: str, advice: str) -> ValueError:
     """Returns the error for an option of Ray's core. The bridge does not help, because it runs on Mobula's core."""
-    return ValueError(f"Mobula does not support {what}: {advice}; with Ray installed, `MOBULA_RAY=0 python …` runs a program on Ray")
+    return ValueError(
+        f"Mobula does not support {what}: {advice}; with Ray installed, `MOBULA_RAY=0 python …` runs a program on Ray"
+    )
 
 
 def check(options: Mapping[str, Any]) -> None:
@@ -32,10 +37,14 @@ def check(options: Mapping[str, Any]) -> None:
     if unknown := [name for name in options if name not in APPLIED | HINTS | REFUSED]:
         raise RuntimeError(f"Unknown keyword argument(s): {', '.join(unknown)}")
     if refused := [name for name, value in options.items() if name in REFUSED and value]:
-        raise unsupported(", ".join(refused), "it creates no cgroups, so limit the node with a container or a systemd unit")
+        raise unsupported(
+            ", ".join(refused), "it creates no cgroups, so limit the node with a container or a systemd unit"
+        )
     config = options.get("job_config")
     if getattr(config, "default_actor_lifetime", None) == "detached":
         raise unsupported('default_actor_lifetime="detached"', 'create each actor with lifetime="detached"')
     for path in getattr(config, "code_search_path", None) or ():
         if os.path.abspath(path) not in map(os.path.abspath, sys.path):
-            raise unsupported(f"a code_search_path with {path}", "add the directory to sys.path, or to py_modules of the runtime_env")
+            raise unsupported(
+                f"a code_search_path with {path}", "add the directory to sys.path, or to py_modules of the runtime_env"
+            )

@@ -46,7 +46,10 @@ class Reconnector(threading.Thread):
         self._stopped = False
 
     def stop(self) -> None:
-        """Closes the earlier sessions. An attempt that is in progress closes its own session. Needs the process's lock."""
+        """Closes the earlier sessions.
+
+        An attempt that is in progress closes its own session. Needs the process's lock.
+        """
         self._stopped = True
         self._bell.put(None)
         while self._left:
@@ -65,7 +68,9 @@ class Reconnector(threading.Thread):
                 self._log(f"the session is closed: {s.why().message}")
                 return
             if s.closed:
-                self._log(f"{s.why().message}. Reconnecting to {', '.join(self._dialer.addresses)}; calls fail until then")
+                self._log(
+                    f"{s.why().message}. Reconnecting to {', '.join(self._dialer.addresses)}; calls fail until then"
+                )
                 self._replace(moves=False)
                 pause = self._dialer.pause_seconds
             elif s.drain:
@@ -100,7 +105,10 @@ class Reconnector(threading.Thread):
             return
 
     def _switch(self, new: Opened) -> bool:
-        """Gives all new calls to a session. If the program has shut down meanwhile, it closes the session instead and returns False."""
+        """Gives all new calls to a session.
+
+        If the program has shut down meanwhile, it closes the session instead and returns False.
+        """
         from mobula._calls.adoptions import Adoptions
 
         with process.lock:
@@ -120,7 +128,10 @@ class Reconnector(threading.Thread):
         self._failures = 0
         self._log(f"{'moved' if moves else 'reconnected'} to {new.address}, as the new job {new.session.job_id.hex()}")
         if old.snapshots() != new.snapshots():
-            self._log("files of the runtime environment have changed since the last session, and new workers use the changed files")
+            self._log(
+                "files of the runtime environment have changed since the last session, "
+                "and new workers use the changed files"
+            )
         if process.on_open:
             with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
                 HookThread().start()
@@ -180,14 +191,22 @@ def _await_submissions(new: Session) -> None:
 
 
 def _submissions(new: Session) -> set[FrameType]:
-    """Returns the frames of submissions. A thread that waits in the new session does not count, because the node may answer only after the move."""
+    """Returns the frames of submissions.
+
+    A thread that waits in the new session does not count, because the node may answer only after the move.
+    """
     import traceback
 
     frames: list[FrameType] = []
     tops = sys._current_frames()
-    del tops[threading.get_ident()]  # Otherwise this frame would be in a cycle that keeps the refs of other threads alive.
+    # Otherwise this frame would be in a cycle that keeps the refs of other threads alive.
+    del tops[threading.get_ident()]
     for top in tops.values():
         stack = [frame for frame, _ in traceback.walk_stack(top)]
         if not any(f.f_code is Session.wait_for.__code__ and f.f_locals.get("self") is new for f in stack):
             frames += stack
-    return {f for f in frames if f.f_code.co_name in _SUBMITTING_FUNCTIONS and f.f_code.co_filename.startswith(_SUBMITTING_FOLDERS)}
+    return {
+        f
+        for f in frames
+        if f.f_code.co_name in _SUBMITTING_FUNCTIONS and f.f_code.co_filename.startswith(_SUBMITTING_FOLDERS)
+    }

@@ -30,7 +30,8 @@ class Relay:
     def __init__(self, address: str, *, failover: bool = False) -> None:
         """Connects to a cluster. Raises ConnectionError, or ValueError for a malformed address.
 
-        With ``failover``, the relay gives up an unreachable node within seconds, so that the driver can open another session.
+        With ``failover``, the relay gives up an unreachable node within seconds, so that the driver can open another
+        session.
         """
         import subprocess
 
@@ -59,7 +60,10 @@ class Relay:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:
-            raise ConnectionError(f"connect to {self.address}: {find_binary()} has exited without an answer. It may be older than this package")
+            raise ConnectionError(
+                f"connect to {self.address}: {find_binary()} has exited without an answer. "
+                "It may be older than this package"
+            )
         ready: dict[str, Any] = json.loads(line)
         if error := ready.get("error"):
             text = error["message"] + (f"\nHint: {error['hint']}." if error.get("hint") else "")
@@ -67,7 +71,10 @@ class Relay:
         return ready
 
     def send_snapshots(self, environment: Mapping[str, Any]) -> dict[str, Any]:
-        """Uploads the snapshots of a resolved runtime environment, and returns it with their URIs on the node. Raises RuntimeEnvSetupError."""
+        """Uploads the snapshots of a resolved runtime environment, and returns it with their URIs on the node.
+
+        Raises RuntimeEnvSetupError.
+        """
         from mobula._runtime_env.send import UV_PROJECT
 
         sent = dict(environment)
@@ -92,14 +99,19 @@ class Relay:
         return reply.text
 
     def stop(self) -> None:
-        """Lets the relay exit. While the network is down, the relay tries a little longer to deliver the last frames, and nobody waits for that."""
+        """Lets the relay exit.
+
+        While the network is down, the relay tries a little longer to deliver the last frames, and nobody waits for
+        that.
+        """
         import subprocess
 
         for pipe in (self._process.stdin, self._process.stdout):
             assert pipe is not None
             pipe.close()
         try:
-            if self._process.wait(_STOP_SECONDS) < 0 and self.directory:  # A relay that was killed has left its copies of the job's files.
+            # A relay that was killed has left its copies of the job's files.
+            if self._process.wait(_STOP_SECONDS) < 0 and self.directory:
                 shutil.rmtree(self.directory, ignore_errors=True)
         except subprocess.TimeoutExpired:
             try:

@@ -13,17 +13,29 @@ _STORE_MIN = 64 << 10  # bytes, as the node has it
 
 
 def quantities(
-    num_cpus: float | None, num_gpus: float | None, resources: Mapping[str, float] | None, store: int | None, memory: int | None
+    num_cpus: float | None,
+    num_gpus: float | None,
+    resources: Mapping[str, float] | None,
+    store: int | None,
+    memory: int | None,
 ) -> dict[str, object]:
     """Returns the settings of a node, by the node's own names, that were asked for."""
-    for name, value in (("num_cpus", num_cpus), ("num_gpus", num_gpus), ("object_store_memory", store), ("memory", memory)):
+    for name, value in (
+        ("num_cpus", num_cpus),
+        ("num_gpus", num_gpus),
+        ("object_store_memory", store),
+        ("memory", memory),
+    ):
         check_finite(name, value)
     settings: dict[str, object] = {}
     for name, value in (("CPUs", num_cpus), ("GPUs", num_gpus), ("StoreBytes", store), ("Memory", memory)):
         if value is None:
             continue
         if name == "StoreBytes" and value < _STORE_MIN:
-            raise ValueError(f"Attempting to cap object store memory usage at {value} bytes, but the minimum allowed is {_STORE_MIN} bytes.")
+            raise ValueError(
+                f"Attempting to cap object store memory usage at {value} bytes, "
+                f"but the minimum allowed is {_STORE_MIN} bytes."
+            )
         if value < 0:
             raise ValueError(f"Resource quantities must be nonnegative. Violated by {name}: {value}.")
         settings[name] = value if name == "CPUs" else int(value)
@@ -38,11 +50,16 @@ def quantities(
     if resources is not None:
         reserved = {"CPU", "GPU", "memory", "object_store_memory"} & set(resources)
         if reserved:
-            raise ValueError(f"{', '.join(sorted(reserved))} of a node are set by num_cpus, num_gpus, _memory and object_store_memory")
+            raise ValueError(
+                f"{', '.join(sorted(reserved))} of a node are set by num_cpus, num_gpus, "
+                "_memory and object_store_memory"
+            )
         for kind, quantity in resources.items():
             check_finite(kind, quantity)
             if quantity < 0:
-                raise ValueError(f"Resource quantities must be nonnegative. Violated by resource {kind!r} in {dict(resources)}.")
+                raise ValueError(
+                    f"Resource quantities must be nonnegative. Violated by resource {kind!r} in {dict(resources)}."
+                )
         settings["Resources"] = dict(resources)
     return settings
 
@@ -56,7 +73,9 @@ def spilling(directory: str | None, config: Mapping[str, Any]) -> dict[str, obje
 
             spilling = json.loads(spilling)
         if spilling.get("type") != "filesystem":
-            raise ValueError(f"object_spilling_config of type {spilling.get('type')!r}: objects can be spilled only to a file system")
+            raise ValueError(
+                f"object_spilling_config of type {spilling.get('type')!r}: objects can be spilled only to a file system"
+            )
         paths = spilling.get("params", {}).get("directory_path")
         directory = paths if isinstance(paths, str) or not paths else paths[0]
     settings: dict[str, object] = {}

@@ -36,13 +36,18 @@ class StateApiException(Exception):
 def call(method: str, request: Any, timeout: float) -> Any:
     """Calls a method of the node's state interface and returns its response."""
     try:
-        return ask_state(method, request, timeout=timeout, refused=lambda e: StateApiException(e.message.removeprefix(f"{method}: ")))
+        return ask_state(
+            method, request, timeout=timeout, refused=lambda e: StateApiException(e.message.removeprefix(f"{method}: "))
+        )
     except GetTimeout:
         raise StateApiException(f"the node did not answer {method} within {timeout:g} s") from None
 
 
 def highest_limit() -> int:
-    """Returns the highest limit that the variables of this process or of any node allow. internal/listlimit reads them in a node."""
+    """Returns the highest limit that the variables of this process or of any node allow.
+
+    In a node, internal/listlimit reads them.
+    """
     own = [int(text) for name in _LIMIT_VARIABLES if (text := os.environ.get(name, "")).isdecimal()]
     return max(LIMIT_MAX, listing_limit(), *own)
 
@@ -51,21 +56,36 @@ class Listing:
     """One query for a list, with its filters and its limit."""
 
     def __init__(
-        self, address: str | None, filters: Sequence[Filter] | None, limit: int, timeout: float, raise_on_missing_output: bool = True
+        self,
+        address: str | None,
+        filters: Sequence[Filter] | None,
+        limit: int,
+        timeout: float,
+        raise_on_missing_output: bool = True,
     ) -> None:
         check_address(address)
         if limit < 1 or (limit > LIMIT_MAX and limit > highest_limit()):
-            raise ValueError(f"limit must be between 1 and {highest_limit()}, not {limit}. {_LIMIT_VARIABLES[0]} raises the maximum.")
+            raise ValueError(
+                f"limit must be between 1 and {highest_limit()}, not {limit}. {_LIMIT_VARIABLES[0]} raises the maximum."
+            )
         self.filters = list(filters or ())
         self.limit = limit
         self.timeout = timeout
         self._strict = raise_on_missing_output
 
-    def ask(self, method: str, field: str, ids: Sequence[str] = (), states: tuple[str, dict[int, str]] | None = None, most: int = 0) -> list[Any]:
+    def ask(
+        self,
+        method: str,
+        field: str,
+        ids: Sequence[str] = (),
+        states: tuple[str, dict[int, str]] | None = None,
+        most: int = 0,
+    ) -> list[Any]:
         """Returns the rows of a list from all nodes, and fetches as many pages as needed.
 
-        The node applies an equality filter on a column in ``ids``, or on the state. ``states`` has the request's state field and its values. `keep`
-        applies all other filters to the fetched rows. If ``most`` is given, it replaces the limit.
+        The node applies an equality filter on a column in
+        ``ids``, or on the state. ``states`` has the request's state field and its values. `keep` applies all other
+        filters to the fetched rows. If ``most`` is given, it replaces the limit.
         """
         request = getattr(state_pb2, f"{method}Request")()
         if method != "ListNodes":  # the control plane has all nodes
@@ -112,7 +132,9 @@ class Listing:
         """Returns the rows that pass the filters, up to the limit."""
         for name, operator, value in self.filters:
             if name not in kind.__dataclass_fields__:
-                raise ValueError(f"{kind.__name__} has no column {name!r}: it has {', '.join(kind.__dataclass_fields__)}")
+                raise ValueError(
+                    f"{kind.__name__} has no column {name!r}: it has {', '.join(kind.__dataclass_fields__)}"
+                )
             if operator not in ("=", "!="):
                 raise ValueError(f"a filter's operator must be '=' or '!=', not {operator!r}")
             rows = [row for row in rows if _equal(row[name], value) == (operator == "=")]
@@ -134,7 +156,12 @@ def check_address(address: str | None) -> None:
 def _is_own_cluster(address: str) -> bool:
     if process.session is None or not address:
         return False
-    own = (process.info.get("address"), process.session.address, process.info.get("webui_url"), get_runtime_context().gcs_address)
+    own = (
+        process.info.get("address"),
+        process.session.address,
+        process.info.get("webui_url"),
+        get_runtime_context().gcs_address,
+    )
     return cluster_address(address).removeprefix("http://") in own
 
 

@@ -1,4 +1,7 @@
-"""What a submitted program takes from its submission, and tells its supervisor. services/jobs/internal/supervisor sets the variables."""
+"""What a submitted program takes from its submission, and tells its supervisor.
+
+The package services/jobs/internal/supervisor sets the variables.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,8 @@ def _submitted() -> dict[str, Any]:
 def merge_environment(own: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
     """Returns the runtime environment of ``init`` together with that of the submission.
 
-    Raises ValueError if both set the same field or the same variable, unless RAY_OVERRIDE_JOB_RUNTIME_ENV=1 lets ``init`` take precedence.
+    Raises ValueError if both set the same field or the same variable, unless RAY_OVERRIDE_JOB_RUNTIME_ENV=1 lets
+    ``init`` take precedence.
     """
     submitted = _submitted()
     if not submitted:
@@ -43,7 +47,9 @@ def merge_environment(own: Mapping[str, Any] | None) -> Mapping[str, Any] | None
 
     own = {name: value for name, value in (own or {}).items() if value is not None}
     both = sorted((set(own) & set(submitted)) - {"env_vars"})
-    both += [f"env_vars[{name!r}]" for name in sorted(set(own.get("env_vars", ())) & set(submitted.get("env_vars", ())))]
+    both += [
+        f"env_vars[{name!r}]" for name in sorted(set(own.get("env_vars", ())) & set(submitted.get("env_vars", ())))
+    ]
     if both and os.environ.get(_OVERRIDE) != "1":
         raise ValueError(
             f"Failed to merge the Job's runtime env with that of init, because both set {', '.join(both)}. "
@@ -53,7 +59,10 @@ def merge_environment(own: Mapping[str, Any] | None) -> Mapping[str, Any] | None
 
 
 def adjust_hello(hello: Any, environment: Mapping[str, Any]) -> None:
-    """Keeps workers from depending on what only the entrypoint has: its private directory, and its virtual environment."""
+    """Keeps workers from depending on what only the entrypoint has.
+
+    That is its private directory, and its virtual environment.
+    """
     if not os.environ.get(_DIRECTORY):
         return
     snapshot = str(environment.get("working_dir", "")).removeprefix("file://")
@@ -68,7 +77,10 @@ def adjust_hello(hello: Any, environment: Mapping[str, Any]) -> None:
 
 
 def unpacked(source: str, module: int) -> str | None:
-    """Returns where the supervisor has unpacked an uploaded package, or None for another path. ``module`` is -1 for the working directory."""
+    """Returns where the supervisor has unpacked an uploaded package, or None for another path.
+
+    ``module`` is -1 for the working directory.
+    """
     directory = os.environ.get(_DIRECTORY)
     if not directory or os.path.dirname(source) != os.path.join(directory, "packages"):
         return None
@@ -76,7 +88,10 @@ def unpacked(source: str, module: int) -> str | None:
 
 
 def downloads() -> str | None:
-    """Returns the directory with the submission's wheels and other archives, if it has any. Each has the same name there as on a node."""
+    """Returns the directory with the submission's wheels and other archives, if it has any.
+
+    Each has the same name there as on a node.
+    """
     directory = os.environ.get(_DIRECTORY)
     return path if directory and os.path.isdir(path := os.path.join(directory, "runtime")) else None
 

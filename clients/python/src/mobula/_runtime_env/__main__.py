@@ -38,7 +38,10 @@ def _report(role: Role | None) -> NoReturn:
 
 
 def _enter_project(env: Mapping[str, Any], options: Sequence[str]) -> None:
-    """Runs this module again in the environment of the driver's uv project, unless this process is in the driver's own environment."""
+    """Runs this module again in the environment of the driver's uv project.
+
+    It does nothing if this process is in the driver's own environment.
+    """
     from mobula._runtime_env import copies, uv_project, venv
 
     project = env[UV_PROJECT]
@@ -49,7 +52,10 @@ def _enter_project(env: Mapping[str, Any], options: Sequence[str]) -> None:
     try:
         python = uv_project.ensure(project, os.environ.get(VERSION, ""), installer_variables())
     except venv.InstallError as e:
-        raise SetupError(f"the driver's uv project could not be installed (RAY_ENABLE_UV_RUN_RUNTIME_ENV=0 uses the node's packages): {e}") from e
+        raise SetupError(
+            "the driver's uv project could not be installed (RAY_ENABLE_UV_RUN_RUNTIME_ENV=0 uses the node's "
+            f"packages): {e}"
+        ) from e
     os.environ.update({**python.variables, USES: os.pathsep.join(python.uses)})
     if not env.get("working_dir") and not uv_project.on_drivers_node():
         os.chdir(uv_project.start_directory(project))

@@ -14,7 +14,10 @@ from mobula._runtime_env import foreign, venv
 
 
 def ensure(spec: str | Mapping[str, Any], version: str, variables: Mapping[str, str]) -> foreign.Interpreter:
-    """Returns the interpreter of an environment. ``version`` is the minor version of the driver's Python, or "". Raises InstallError."""
+    """Returns the interpreter of an environment.
+
+    ``version`` is the minor version of the driver's Python, or "". Raises InstallError.
+    """
     tool = _find_tool(variables)
     uses = [] if isinstance(spec, str) else [_create(tool, spec, version, variables)]
     prefix = _find_prefix(tool, spec, variables) if isinstance(spec, str) else os.path.join(uses[0], "env")
@@ -28,10 +31,19 @@ def ensure(spec: str | Mapping[str, Any], version: str, variables: Mapping[str, 
 
 def _find_tool(variables: Mapping[str, str]) -> str:
     home = variables.get("RAY_CONDA_HOME")
-    for name in (home and f"{home}/bin/conda", variables.get("CONDA_EXE"), variables.get("MAMBA_EXE"), "conda", "mamba", "micromamba"):
+    for name in (
+        home and f"{home}/bin/conda",
+        variables.get("CONDA_EXE"),
+        variables.get("MAMBA_EXE"),
+        "conda",
+        "mamba",
+        "micromamba",
+    ):
         if name and (tool := shutil.which(name, path=variables.get("PATH"))):
             return tool
-    raise venv.InstallError("this node has no conda, mamba or micromamba: put one on the node's PATH, or name it in CONDA_EXE")
+    raise venv.InstallError(
+        "this node has no conda, mamba or micromamba: put one on the node's PATH, or name it in CONDA_EXE"
+    )
 
 
 def _find_prefix(tool: str, name: str, variables: Mapping[str, str]) -> str:
@@ -57,13 +69,18 @@ def complete(spec: Mapping[str, Any], version: str) -> dict[str, Any]:
         dependencies.insert(0, "pip")
     if not pinned:
         dependencies.insert(0, f"python={version or '{}.{}'.format(*sys.version_info)}")
-    return {**{key: value for key, value in spec.items() if key not in ("name", "prefix")}, "dependencies": dependencies}
+    return {
+        **{key: value for key, value in spec.items() if key not in ("name", "prefix")},
+        "dependencies": dependencies,
+    }
 
 
 def _create(tool: str, given: Mapping[str, Any], version: str, variables: Mapping[str, str]) -> str:
     directory = json.dumps(variables.get(venv.WORKING_DIR, ""))[1:-1]
     spec = json.loads(json.dumps(complete(given, version)).replace(f"${{{venv.WORKING_DIR}}}", directory))
-    files = [venv.local_content(line) for each in spec["dependencies"] if isinstance(each, dict) for line in each["pip"]]
+    files = [
+        venv.local_content(line) for each in spec["dependencies"] if isinstance(each, dict) for line in each["pip"]
+    ]
 
     def build(path: str) -> None:
         with open(file := os.path.join(path, "environment.yml"), "w", encoding="utf-8") as out:

@@ -34,7 +34,10 @@ class Copies:
             self.names.setdefault(form, name)
 
     def name_of(self, path: str) -> str | None:
-        """Returns the name of an absolute path, or None if the path is outside all that was sent. The snapshot may have left the file out."""
+        """Returns the name of an absolute path, or None if the path is outside all that was sent.
+
+        The snapshot may have left the file out.
+        """
         for source in sorted(self.names, key=len, reverse=True):
             if (rest := _below(path, source)) is not None:
                 return (self.names[source] + rest).lstrip("/")
@@ -48,7 +51,10 @@ class Copies:
         return copy if name and os.path.exists(copy := os.path.join(self.store, name)) else None
 
     def search_path(self, entries: Sequence[str]) -> list[str]:
-        """Returns the driver's import path for this node. Only the driver's node keeps the originals, which may have more files."""
+        """Returns the driver's import path for this node.
+
+        Only the driver's node keeps the originals, which may have more files.
+        """
         found: list[str] = []
         for entry in entries:
             if copy := self.copy_of(entry):
@@ -92,7 +98,10 @@ def temporary_root(path: str) -> str | None:
 
 
 def warn_if_temporary(path: str) -> None:
-    """Logs a warning if a library is about to store results in a snapshot, a submission's directory or a scratch directory."""
+    """Logs a warning if a library is about to store results in a temporary place.
+
+    Such a place is a snapshot, a submission's directory or a scratch directory.
+    """
     if _TEMPORARY.search(path):
         import logging
 

@@ -51,16 +51,22 @@ def _from_server(uri: str, target: str) -> None:
     if login := _authorization(parts):
         request.add_unredirected_header("Authorization", login)
     try:
-        with urllib.request.build_opener(_Redirects).open(request, timeout=_TIMEOUT_S) as response, open(target, "wb") as file:
+        with (
+            urllib.request.build_opener(_Redirects).open(request, timeout=_TIMEOUT_S) as response,
+            open(target, "wb") as file,
+        ):
             shutil.copyfileobj(response, file, _CHUNK_BYTES)
             if response.length:
                 raise ConnectionError(f"the server has closed the connection {response.length} bytes before the end")
     except urllib.error.HTTPError as error:
         error.close()
-        advice = ". If the server needs a login, set RAY_RUNTIME_ENV_BEARER_TOKEN, or add it to .netrc" * (error.code in (401, 403, 404))
+        advice = ". If the server needs a login, set RAY_RUNTIME_ENV_BEARER_TOKEN, or add it to .netrc" * (
+            error.code in (401, 403, 404)
+        )
         raise OSError(f"{error}{advice}") from None
     except urllib.error.URLError as error:
-        if isinstance(error.reason, ConnectionResetError | TimeoutError):  # A refused connection is more likely a wrong address.
+        # A refused connection is more likely a wrong address.
+        if isinstance(error.reason, ConnectionResetError | TimeoutError):
             raise error.reason from None
         raise
     except http.client.InvalidURL:  # Its message repeats the query, or a part of the password.
@@ -72,7 +78,9 @@ def _authorization(url: urllib.parse.SplitResult) -> str | None:
     if url.username:
         return _basic(urllib.parse.unquote(url.username), urllib.parse.unquote(url.password or ""))
     try:
-        entry = netrc.netrc(os.environ.get("NETRC") or os.path.expanduser("~/.netrc")).authenticators(url.hostname or "")
+        entry = netrc.netrc(os.environ.get("NETRC") or os.path.expanduser("~/.netrc")).authenticators(
+            url.hostname or ""
+        )
     except (FileNotFoundError, PermissionError):
         entry = None
     except netrc.NetrcParseError as error:  # Its message may quote a password.

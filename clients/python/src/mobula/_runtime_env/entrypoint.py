@@ -1,7 +1,9 @@
-"""Sets up the runtime environment of a submission's entrypoint: ``python -m mobula._runtime_env.entrypoint REQUEST RESULT``.
+"""Sets up the runtime environment of a submission's entrypoint.
 
-The supervisor runs it for packages, wheels and downloads. REQUEST is a file with the runtime environment. RESULT gets the fields of ``layout``
-in services/jobs/internal/supervisor. Both are JSON.
+It runs as ``python -m mobula._runtime_env.entrypoint REQUEST RESULT``.
+
+The supervisor runs it for packages, wheels and downloads. REQUEST is a file with the runtime environment. RESULT gets
+the fields of ``layout`` in services/jobs/internal/supervisor. Both are JSON.
 """
 
 from __future__ import annotations

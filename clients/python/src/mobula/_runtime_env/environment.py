@@ -12,21 +12,26 @@ from mobula._session.process import process
 
 
 class RuntimeEnv(dict[str, Any]):
-    """The files, packages and variables that the workers of a job, a task or an actor need. A plain dict with the same keys works everywhere too.
+    """The files, packages and variables that the workers of a job, a task or an actor need.
+
+    A plain dict with the same keys works everywhere too.
 
     Args:
-        py_modules: local directories, .py files, wheels or imported modules that workers can import. As in Ray, only a job can set them.
+        py_modules: local directories, .py files, wheels or imported modules that workers can import. As in Ray, only a
+            job can set them.
         py_executable: the interpreter of the workers, or a command whose last word is an interpreter.
-        working_dir: the directory in which workers start, and from which they import. It is a ``file://`` or ``https://`` URI of an archive. A job
-            can also name a local directory or archive.
-        pip: the packages to install, as a list, as the path of a requirements file, or as a dict with ``packages``, ``pip_check``, ``pip_version``
-            and ``pip_install_options``.
+        working_dir: the directory in which workers start, and from which they import. It is a
+            ``file://`` or ``https://`` URI of an archive. A job can also name a local directory or archive.
+        pip: the packages to install, as a list, as the path of a requirements file, or as a dict with
+            ``packages``, ``pip_check``, ``pip_version`` and ``pip_install_options``.
         uv: like ``pip``, but the packages are installed with uv.
-        conda: the name or the path of a conda environment on the nodes, or a specification as a dict or as the path of an environment.yml.
+        conda: the name or the path of a conda environment on the nodes, or a specification as a dict or as the path of
+            an environment.yml.
         env_vars: the environment variables of the workers. ``${NAME}`` in a value is replaced by that variable's value.
         worker_process_setup_hook: a function, or "module.function", that runs in each worker before its first task.
         config: a `RuntimeEnvConfig`, or a dict with the same keys.
-        fields: any other fields. ``excludes`` lists the files that are not copied from the directories, as .gitignore patterns.
+        fields: any other fields. ``excludes`` lists the files that are not copied from the directories, as .gitignore
+            patterns.
 
     Raises:
         TypeError, ValueError: a field has the wrong type, or two fields cannot be combined.
@@ -53,10 +58,20 @@ class RuntimeEnv(dict[str, Any]):
         **fields: Any,
     ) -> None:
         given = {
-            **fields, "py_modules": py_modules, "py_executable": py_executable, "working_dir": working_dir, "pip": pip, "uv": uv,
-            "conda": conda, "container": container, "env_vars": env_vars, "config": config, "image_uri": image_uri,
-            "worker_process_setup_hook": worker_process_setup_hook, "_nsight": nsight,
-        }  # fmt: skip
+            **fields,
+            "py_modules": py_modules,
+            "py_executable": py_executable,
+            "working_dir": working_dir,
+            "pip": pip,
+            "uv": uv,
+            "conda": conda,
+            "container": container,
+            "env_vars": env_vars,
+            "config": config,
+            "image_uri": image_uri,
+            "worker_process_setup_hook": worker_process_setup_hook,
+            "_nsight": nsight,
+        }
         given = {name: value for name, value in given.items() if value is not None}
         super().__init__(normalized(given) if _validate else given)
 

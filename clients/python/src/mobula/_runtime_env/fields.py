@@ -9,8 +9,8 @@ from typing import Any
 from mobula._runtime_env.variables import for_any_node
 
 FIELDS = frozenset({
-    "config", "conda", "container", "env_vars", "excludes", "image_uri", "java_jars", "nsight", "pip", "py_executable", "py_modules", "uv",
-    "worker_process_setup_hook", "working_dir",
+    "config", "conda", "container", "env_vars", "excludes", "image_uri", "java_jars", "nsight", "pip", "py_executable",
+    "py_modules", "uv", "worker_process_setup_hook", "working_dir",
 })  # fmt: skip
 """The fields that have a meaning in Ray. Others are passed on, and do nothing."""
 
@@ -33,8 +33,8 @@ class RuntimeEnvConfig(dict[str, Any]):
         setup_timeout_seconds: how long the setup may take. -1 means no limit.
         eager_install: whether ``init`` sets up a job's environment before the first task needs it.
         log_files: has no effect.
-        start: how workers start. With "fork", the default, they are forked from a process that has already imported what they need. With "spawn",
-            each worker starts a new interpreter.
+        start: how workers start. With "fork", the default, they are forked from a process that has already imported
+            what they need. With "spawn", each worker starts a new interpreter.
 
     Raises:
         TypeError: a value has the wrong type.
@@ -44,19 +44,27 @@ class RuntimeEnvConfig(dict[str, Any]):
     known_fields = frozenset({"setup_timeout_seconds", "eager_install", "log_files", "start"})
 
     def __init__(
-        self, setup_timeout_seconds: int = 600, eager_install: bool = True, log_files: list[str] | None = None, start: str | None = None
+        self,
+        setup_timeout_seconds: int = 600,
+        eager_install: bool = True,
+        log_files: list[str] | None = None,
+        start: str | None = None,
     ) -> None:
         if not isinstance(setup_timeout_seconds, int):
             raise TypeError(f"setup_timeout_seconds must be of type int, got: {type(setup_timeout_seconds)}")
         if setup_timeout_seconds < -1 or setup_timeout_seconds == 0:
-            raise ValueError(f"setup_timeout_seconds must be greater than zero or equals to -1, got: {setup_timeout_seconds}")
+            raise ValueError(
+                f"setup_timeout_seconds must be greater than zero or equals to -1, got: {setup_timeout_seconds}"
+            )
         if not isinstance(eager_install, bool):
             raise TypeError(f"eager_install must be a boolean. got {type(eager_install)}")
         if log_files is not None and not (isinstance(log_files, list) and all(isinstance(f, str) for f in log_files)):
             raise TypeError(f"log_files must be a list of strings or None, got {log_files}")
         if start not in (None, "fork", "spawn"):
             raise ValueError(f'start must be "fork" or "spawn", got: {start!r}')
-        super().__init__(setup_timeout_seconds=setup_timeout_seconds, eager_install=eager_install, log_files=log_files or [])
+        super().__init__(
+            setup_timeout_seconds=setup_timeout_seconds, eager_install=eager_install, log_files=log_files or []
+        )
         if start is not None:  # the others are those of Ray, which has no such field
             self["start"] = start
 
@@ -75,7 +83,10 @@ class RuntimeEnvConfig(dict[str, Any]):
         if unknown:
             import warnings
 
-            warnings.warn(f"The following unknown entries in the runtime_env_config dictionary will be ignored: {unknown}.", stacklevel=2)
+            warnings.warn(
+                f"The following unknown entries in the runtime_env_config dictionary will be ignored: {unknown}.",
+                stacklevel=2,
+            )
         return cls(**{k: v for k, v in config.items() if k in cls.known_fields})
 
 
@@ -107,7 +118,9 @@ def _py_modules(value: Any) -> list[Any]:
         elif type(module).__name__ == "module":
             path = list(getattr(module, "__path__", ()))
             if len(path) > 1:
-                raise ValueError("py_modules only supports modules whose __path__ has length 1 or those who are single-file.")
+                raise ValueError(
+                    "py_modules only supports modules whose __path__ has length 1 or those who are single-file."
+                )
             module = path[0] if path else module.__file__
         if not isinstance(module, str):
             raise TypeError(f"`py_module` must be a string, got {type(module)}.")
@@ -129,9 +142,13 @@ def _env_vars(value: Any) -> dict[str, str] | None:
         raise TypeError(f"runtime_env['env_vars'] must be of type Dict[str, str], got {type(value)}")
     for name, text in value.items():
         if not isinstance(name, str):
-            raise TypeError(f"runtime_env['env_vars'] must be of type Dict[str, str], but the key {name} is of type {type(name)}")
+            raise TypeError(
+                f"runtime_env['env_vars'] must be of type Dict[str, str], but the key {name} is of type {type(name)}"
+            )
         if not isinstance(text, str):
-            raise TypeError(f"runtime_env['env_vars'] must be of type Dict[str, str], but the value {text} is of type {type(text)}")
+            raise TypeError(
+                f"runtime_env['env_vars'] must be of type Dict[str, str], but the value {text} is of type {type(text)}"
+            )
     return for_any_node(value)
 
 
@@ -151,12 +168,16 @@ def _packages(tool: str, value: Any) -> dict[str, Any] | None:
     elif not isinstance(value, dict):
         raise TypeError(f"runtime_env['{tool}'] must be of type str, List[str] or dict, got {type(value)}")
     if set(value) - set(fields):
-        raise ValueError(f"runtime_env['{tool}'] can only have these fields: {', '.join(fields)}, but got: {list(value)}")
+        raise ValueError(
+            f"runtime_env['{tool}'] can only have these fields: {', '.join(fields)}, but got: {list(value)}"
+        )
     if "packages" not in value:
         raise ValueError(f"runtime_env['{tool}'] must include field 'packages', but got {value}")
     for name, wanted in fields.items():
         if name in value and not isinstance(value[name], wanted):
-            raise TypeError(f"runtime_env['{tool}']['{name}'] must be of type {wanted.__name__}, got {type(value[name])}")
+            raise TypeError(
+                f"runtime_env['{tool}']['{name}'] must be of type {wanted.__name__}, got {type(value[name])}"
+            )
     out = dict(value)
     if tool == "pip" and isinstance(out["packages"], str):
         out["packages"] = _read_requirements(out["packages"])
@@ -165,7 +186,9 @@ def _packages(tool: str, value: Any) -> dict[str, Any] | None:
     for name in ("packages", f"{tool}_install_options" if tool == "pip" else "uv_pip_install_options"):
         for i, item in enumerate(out.get(name, ())):
             if not isinstance(item, str):
-                raise TypeError(f"runtime_env['{tool}']['{name}'] must be of type list[str] got {type(item)} for {i}-th item.")
+                raise TypeError(
+                    f"runtime_env['{tool}']['{name}'] must be of type list[str] got {type(item)} for {i}-th item."
+                )
     out["packages"] = list(dict.fromkeys(out["packages"]))
     out[f"{tool}_check"] = out.get(f"{tool}_check", False)
     return out if out["packages"] else None
@@ -178,7 +201,10 @@ def _read_requirements(path: str) -> list[str]:
 
 
 def read_text(path: str) -> str:
-    """Returns the text of a file that a user has written. It is in UTF-8, or in the encoding that its byte order mark names."""
+    """Returns the text of a file that a user has written.
+
+    It is in UTF-8, or in the encoding that its byte order mark names.
+    """
     with open(path, "rb") as file:
         content = file.read()
     text = content.decode("utf-16" if content.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
@@ -195,13 +221,22 @@ def _conda(value: Any) -> str | dict[str, Any] | None:
     if not isinstance(value, dict):
         raise TypeError(f"runtime_env['conda'] must be of type str or dict, got {type(value)}")
     dependencies = value.get("dependencies", [])
-    if not isinstance(dependencies, list) or not all(isinstance(each, str) or _is_pip_section(each) for each in dependencies):
-        raise TypeError(f"runtime_env['conda']['dependencies'] must be a list of strings and of {{'pip': [strings]}}, got {dependencies!r}")
+    if not isinstance(dependencies, list) or not all(
+        isinstance(each, str) or _is_pip_section(each) for each in dependencies
+    ):
+        raise TypeError(
+            f"runtime_env['conda']['dependencies'] must be a list of strings and of {{'pip': [strings]}}, "
+            f"got {dependencies!r}"
+        )
     return value or None
 
 
 def _is_pip_section(value: Any) -> bool:
-    return isinstance(value, dict) and isinstance(value.get("pip"), list) and all(isinstance(line, str) for line in value["pip"])
+    return (
+        isinstance(value, dict)
+        and isinstance(value.get("pip"), list)
+        and all(isinstance(line, str) for line in value["pip"])
+    )
 
 
 def _read_yaml(path: str) -> Any:
@@ -210,7 +245,9 @@ def _read_yaml(path: str) -> Any:
     try:
         import yaml
     except ImportError:
-        raise ValueError(f"reading {path} needs PyYAML: pip install pyyaml, or give the specification as a dict") from None
+        raise ValueError(
+            f"reading {path} needs PyYAML: pip install pyyaml, or give the specification as a dict"
+        ) from None
     try:
         return yaml.safe_load(read_text(path))
     except yaml.YAMLError as e:
@@ -262,22 +299,32 @@ def normalized(given: Mapping[str, Any]) -> dict[str, Any]:
         )
     for name in ("container", "image_uri"):
         if given.get(name) and (others := sorted(set(given) - {name, "config", "env_vars"})):
-            raise ValueError(f"The '{name}' field currently cannot be used together with other fields of runtime_env. Specified fields: {others}")
+            raise ValueError(
+                f"The '{name}' field currently cannot be used together with other fields of runtime_env. "
+                f"Specified fields: {others}"
+            )
     checked = {name: field(name, value) for name, value in given.items()}
     return {name: value for name, value in checked.items() if value is not None}
 
 
 def check_job(given: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Returns the environment of a job in its normal form. Raises TypeError or ValueError for what cannot be, or is not there."""
+    """Returns the environment of a job in its normal form.
+
+    Raises TypeError or ValueError for what cannot be, or is not there.
+    """
     env = normalized(given or {})
     for name, hint in _REFUSED.items():
         if env.get(name):
             raise ValueError(f"Mobula does not have the field '{name}' of runtime_env: {hint}")
     if env.get("conda") and env.get("py_executable"):
-        raise ValueError("The fields 'conda' and 'py_executable' of runtime_env both choose the interpreter: give only one")
+        raise ValueError(
+            "The fields 'conda' and 'py_executable' of runtime_env both choose the interpreter: give only one"
+        )
     directory = env.get("working_dir", "")
     if directory and not is_uri(directory) and not os.path.isdir(directory) and not directory.endswith(_archives()):
-        raise ValueError(f"directory {directory} must be an existing directory or a supported archive ({', '.join(_archives())})")
+        raise ValueError(
+            f"directory {directory} must be an existing directory or a supported archive ({', '.join(_archives())})"
+        )
     return env
 
 
@@ -288,7 +335,9 @@ def _archives() -> tuple[str, ...]:
 
 
 def check_task(given: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Returns the environment of a task or an actor in its normal form. As with Ray, its directories are URIs: only a job can send local ones.
+    """Returns the environment of a task or an actor in its normal form.
+
+    As with Ray, its directories are URIs: only a job can send local ones.
 
     Raises TypeError or ValueError for what cannot be.
     """
@@ -296,7 +345,8 @@ def check_task(given: Mapping[str, Any] | None) -> dict[str, Any]:
     for text in [env.get("working_dir"), *env.get("py_modules", ())]:
         if text is not None and not is_uri(text):
             raise ValueError(
-                f"{text} is not a valid URI. Passing directories or modules to be dynamically uploaded is only supported at the job level "
+                f"{text} is not a valid URI. Passing directories or modules to be dynamically uploaded is only "
+                "supported at the job level "
                 "(i.e., passed to `ray.init`)."
             )
     return env

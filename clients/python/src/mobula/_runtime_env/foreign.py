@@ -1,7 +1,7 @@
 """Makes an interpreter that conda or uv has installed able to run workers.
 
-If it lacks Mobula or a dependency, it gets links to those of this process. Mobula is never installed by name, because that name on PyPI is
-an unrelated project.
+If it lacks Mobula or a dependency, it gets links to those of this process. Mobula is never installed by name, because
+that name on PyPI is an unrelated project.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ has = {
     "cloudpickle": find_spec("cloudpickle"),
     "protobuf": find_spec("google") and find_spec("google.protobuf"),
 }
-print("\\nmobula: " + json.dumps(["%d.%d" % sys.version_info[:2], [name for name in has if not has[name]], dict(os.environ)]))
+print("\\nmobula: " + json.dumps(["%d.%d" % sys.version_info[:2], [name for name in has if not has[name]],
+    dict(os.environ)]))
 """
 _OF_THE_SHELL = ("PWD", "OLDPWD", "SHLVL", "_")
 
@@ -41,10 +42,17 @@ class Interpreter(NamedTuple):
 
 
 def equip(python: str, variables: Mapping[str, str], activate: Sequence[str] = ()) -> Interpreter:
-    """Examines an interpreter, and links what it lacks. ``activate`` is a command that runs another one in the interpreter's environment."""
+    """Examines an interpreter, and links what it lacks.
+
+    ``activate`` is a command that runs another one in the interpreter's environment.
+    """
     lines = output([*activate, python, "-c", _PROBE], variables).splitlines()
-    version, missing, active = json.loads([line for line in lines if line.startswith("mobula: ")][-1].removeprefix("mobula: "))
-    changed = {name: value for name, value in active.items() if variables.get(name) != value and name not in _OF_THE_SHELL}
+    version, missing, active = json.loads(
+        [line for line in lines if line.startswith("mobula: ")][-1].removeprefix("mobula: ")
+    )
+    changed = {
+        name: value for name, value in active.items() if variables.get(name) != value and name not in _OF_THE_SHELL
+    }
     uses = [_link(missing)] if missing else []
     path = [active.get("PYTHONPATH"), *uses]
     if "mobula" in missing and variables.get("MOBULA_RAY", "") not in ("", "0"):  # for the subprocesses of tasks
@@ -55,10 +63,17 @@ def equip(python: str, variables: Mapping[str, str], activate: Sequence[str] = (
 
 
 def output(command: Sequence[str], variables: Mapping[str, str]) -> str:
-    """Returns the standard output of a command, or raises InstallError. The command does not see the modules of the working directory."""
-    done = subprocess.run(command, env=dict(variables), cwd="/", stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    """Returns the standard output of a command, or raises InstallError.
+
+    The command does not see the modules of the working directory.
+    """
+    done = subprocess.run(
+        command, env=dict(variables), cwd="/", stdin=subprocess.DEVNULL, capture_output=True, check=False
+    )
     if done.returncode:
-        raise venv.InstallError(f"{command[0]} ended with status {done.returncode}:\n{done.stderr[-2000:].decode(errors='replace')}")
+        raise venv.InstallError(
+            f"{command[0]} ended with status {done.returncode}:\n{done.stderr[-2000:].decode(errors='replace')}"
+        )
     return done.stdout.decode(errors="replace")
 
 

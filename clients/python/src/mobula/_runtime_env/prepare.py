@@ -57,7 +57,7 @@ def prepare(env: Mapping[str, Any]) -> Prepared:
 
 
 def _localize_python_path() -> None:
-    """Replaces the driver's directories in PYTHONPATH by this node's copies, except for the one that provides Mobula."""
+    """Replaces the driver's directories in PYTHONPATH by this node's copies. The one that provides Mobula stays."""
     if copies.AWAY in os.environ and (inherited := os.environ.get("PYTHONPATH")):
         sent = copies.current()
         home = __file__.rpartition("/mobula/")[0]
@@ -78,7 +78,8 @@ def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
     try:
         if tool == "conda":
             python, _, active, uses = conda.ensure(spec, os.environ.get(VERSION, ""), variables)
-            given = env.get("env_vars") or {}  # These take precedence, except for search paths, which the activation has extended.
+            # These take precedence, except for search paths, which the activation has extended.
+            given = env.get("env_vars") or {}
             active = {name: value for name, value in active.items() if name not in given or name.endswith("PATH")}
         else:
             packages = [line.replace(f"${{{venv.WORKING_DIR}}}", prepared.directory) for line in spec["packages"]]
@@ -106,7 +107,9 @@ def _fetch(uri: str, *, keep_name: bool) -> str:
     from mobula._storage.uris import redact
 
     if scheme not in SCHEMES:
-        raise SetupError(f"{redact(uri)}: Mobula fetches URIs with the schemes file, {', '.join(SCHEMES)}, not {scheme}://")
+        raise SetupError(
+            f"{redact(uri)}: Mobula fetches URIs with the schemes file, {', '.join(SCHEMES)}, not {scheme}://"
+        )
     with tempfile.TemporaryDirectory() as work:
         try:
             archive = download(uri, work)

@@ -35,11 +35,15 @@ def received() -> dict[str, Any]:
     while more := os.environ.get(f"{PART}{part}"):
         text = text + more
         part = part + 1
-    return dict(json.JSONDecoder().raw_decode(text.lstrip())[0])  # Further parts may be inherited from whoever has started the node.
+    # Further parts may be inherited from whoever has started the node.
+    return dict(json.JSONDecoder().raw_decode(text.lstrip())[0])
 
 
 def merge(parent: Mapping[str, Any], child: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the environment of a task: its own fields replace those of the submitter's, its variables are added to theirs."""
+    """Returns the environment of a task.
+
+    Its own fields replace those of the submitter's environment, and its variables are added to theirs.
+    """
     merged = {**parent, **child}
     if "worker_process_setup_hook" in child and HOOK not in child:
         merged.pop(HOOK, None)
@@ -75,13 +79,16 @@ def _pickled_hook(hook: Any) -> str:
         raise RuntimeEnvSetupError("Failed to export the setup function.") from e
     if len(data) > _HOOK_MAX:
         raise RuntimeEnvSetupError(
-            f"Failed to export the setup function: it has {len(data)} bytes including the objects that it refers to, and the limit is {_HOOK_MAX}."
+            f"Failed to export the setup function: it has {len(data)} bytes including the objects that it refers to, "
+            f"and the limit is {_HOOK_MAX}."
         )
     return base64.b64encode(data).decode()
 
 
 def resolve(env: Mapping[str, Any], node_directory: str) -> dict[str, Any]:
-    """Takes snapshots of the local directories of a job's environment, below its node's directory, and returns it with their URIs.
+    """Returns a job's environment with the URIs of snapshots in place of its local directories.
+
+    It takes the snapshots below its node's directory.
 
     Raises RuntimeEnvSetupError for what is too large or cannot be read.
     """
@@ -101,7 +108,11 @@ def resolve(env: Mapping[str, Any], node_directory: str) -> dict[str, Any]:
         for i, module in enumerate(modules):
             if not is_uri(module):
                 what = f"module {module}"
-                modules = [*modules[:i], "file://" + snapshot.take(module, store, excludes, keep_name=True), *modules[i + 1 :]]
+                modules = [
+                    *modules[:i],
+                    "file://" + snapshot.take(module, store, excludes, keep_name=True),
+                    *modules[i + 1 :],
+                ]
                 out["py_modules"] = modules
     except (OSError, ValueError, snapshot.TooLarge) as e:
         raise RuntimeEnvSetupError(f"Failed to upload {what} to the cluster: {e}") from e
@@ -117,7 +128,9 @@ def default_excludes() -> list[str]:
 
 
 def fill(out: Any, given: Mapping[str, Any] | None) -> None:
-    """Writes the environment of a task or an actor into a ``task_pb2.Options``: that of this process, changed by the one that is given.
+    """Writes the environment of a task or an actor into a ``task_pb2.Options``.
+
+    It is that of this process, changed by the one that is given.
 
     Raises TypeError or ValueError for what cannot be.
     """

@@ -1,8 +1,8 @@
 """Snapshots of directories, modules and archives: what a program sends to its workers, by the hash of its content.
 
-What is left out of a directory is told by patterns as in .gitignore: those of the option ``excludes``, and those of the files .gitignore and
-.rayignore in it and below. As with Ray, and unlike git, a pattern that ends in a slash leaves out what is in a directory, not the directory,
-so that a later ``!pattern`` can bring a part back.
+What is left out of a directory is told by patterns as in .gitignore: those of the option ``excludes``, and those of the
+files .gitignore and .rayignore in it and below. As with Ray, and unlike git, a pattern that ends in a slash leaves out
+what is in a directory, not the directory, so that a later ``!pattern`` can bring a part back.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ class TooLarge(Exception):
     """What was to be sent to the workers is larger than allowed."""
 
 
-# --- patterns -----------------------------------------------------------------------------------------------------------------
+# --- patterns
+# -----------------------------------------------------------------------------------------------------------------
 
 
 def _members(inside: str) -> str:
@@ -73,7 +74,10 @@ def _glob(segment: str) -> str:
 
 
 def _pattern(line: str) -> tuple[re.Pattern[str], bool] | None:
-    """Returns what a line of an ignore file matches, and whether it brings back what it matches; None for a line without a pattern."""
+    """Returns what a line of an ignore file matches, and whether it brings back what it matches.
+
+    It returns None for a line without a pattern.
+    """
     line = line.rstrip("\r\n")
     line = line.lstrip() if line.endswith("\\ ") else line.strip()
     if not line or line.startswith("#") or line == "/":
@@ -101,7 +105,8 @@ def _pattern(line: str) -> tuple[re.Pattern[str], bool] | None:
             continue
         out += ("/" if slash else "") + ("[^/]+" if segment == "*" else _glob(segment))
         if i == last and segment != "*" and not negated:
-            out += "(?:/.*)?"  # what a pattern leaves out it leaves out with all that is in it; what it brings back must match itself
+            # what a pattern leaves out it leaves out with all that is in it; what it brings back must match itself
+            out += "(?:/.*)?"
         slash = True
     try:
         return re.compile(out, re.DOTALL), negated
@@ -110,7 +115,10 @@ def _pattern(line: str) -> tuple[re.Pattern[str], bool] | None:
 
 
 def matcher(lines: Iterable[str]) -> Callable[[str], bool]:
-    """Returns what reports whether a path, relative and with slashes, is left out by the lines of an ignore file: the last match decides."""
+    """Returns a function that reports whether the lines of an ignore file leave out a path.
+
+    The path is relative and has slashes. The last match decides.
+    """
     patterns = [p for p in map(_pattern, lines) if p is not None]
 
     def matches(path: str) -> bool:
@@ -122,11 +130,15 @@ def matcher(lines: Iterable[str]) -> Callable[[str], bool]:
     return matches
 
 
-# --- walking ------------------------------------------------------------------------------------------------------------------
+# --- walking
+# ------------------------------------------------------------------------------------------------------------------
 
 
 class Entry(NamedTuple):
-    """A file or directory of a snapshot: its relative path with slashes, where it is, and its size; -1 is a directory."""
+    """A file or directory of a snapshot.
+
+    It has its relative path with slashes, its location and its size. The size of a directory is -1.
+    """
 
     name: str
     path: str
@@ -134,7 +146,10 @@ class Entry(NamedTuple):
 
 
 def walk(root: str, excludes: Iterable[str] = (), *, gitignore: bool = True) -> list[Entry]:
-    """Returns what of a directory is sent, in the order of names. Links are followed; sockets, pipes and devices are left out."""
+    """Returns what of a directory is sent, in the order of names.
+
+    Links are followed; sockets, pipes and devices are left out.
+    """
     ignore_files = _IGNORE_FILES if gitignore else _IGNORE_FILES[1:]
     entries = list(_below(root, "", [("", matcher(excludes))], (os.path.realpath(root),), ignore_files))
     entries.sort(key=lambda e: e.name)
@@ -142,7 +157,11 @@ def walk(root: str, excludes: Iterable[str] = (), *, gitignore: bool = True) -> 
 
 
 def _below(
-    directory: str, prefix: str, rules: list[tuple[str, Callable[[str], bool]]], above: tuple[str, ...], ignore_files: tuple[str, ...]
+    directory: str,
+    prefix: str,
+    rules: list[tuple[str, Callable[[str], bool]]],
+    above: tuple[str, ...],
+    ignore_files: tuple[str, ...],
 ) -> Iterator[Entry]:
     for name in ignore_files:
         path = os.path.join(directory, name)
@@ -180,7 +199,8 @@ def _check_size(what: str, entries: list[Entry]) -> None:
     largest = sorted(entries, key=lambda e: -e.size)[:5]
     listed = ", ".join(f"{e.name} ({mib(e.size)})" for e in largest)
     raise TooLarge(
-        f"Package size ({mib(total)}) of {what} exceeds the maximum size of {mib(_limit())}. Its largest files are {listed}. "
+        f"Package size ({mib(total)}) of {what} exceeds the maximum size of {mib(_limit())}. "
+        f"Its largest files are {listed}. "
         "To leave files out, name them in .gitignore or .rayignore, or in 'excludes' of the runtime_env."
     )
 
@@ -190,7 +210,8 @@ def mib(size: int) -> str:
     return f"{size / (1 << 20):.2f}MiB"
 
 
-# --- snapshots ----------------------------------------------------------------------------------------------------------------
+# --- snapshots
+# ----------------------------------------------------------------------------------------------------------------
 
 
 def _copy(entries: list[Entry], target: str, digest: hashlib._Hash) -> None:
@@ -219,14 +240,19 @@ def _copy(entries: list[Entry], target: str, digest: hashlib._Hash) -> None:
                     out.write(chunk)
 
 
-def take(source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bool = False, always: Iterable[str] = ()) -> str:
-    """Takes a snapshot of a directory, a file or an archive and returns its directory in the store, which is named after the content.
+def take(
+    source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bool = False, always: Iterable[str] = ()
+) -> str:
+    """Takes a snapshot of a directory, a file or an archive and returns its directory in the store.
+
+    That directory is named after the content.
 
     Args:
         source: a directory, an archive, which is unpacked, or another file.
         store: the directory of snapshots; it is made for its owner only.
         excludes: patterns of what is left out of a directory.
-        keep_name: whether a directory lies in its snapshot, as a package does in what is on the import path, or is the snapshot.
+        keep_name: whether a directory lies in its snapshot, as a package does in what is on the import path, or is the
+            snapshot.
         always: the names of files in the directory that no pattern leaves out.
 
     Raises:
@@ -265,7 +291,10 @@ def _fill(entries: list[Entry], work: str, digest: hashlib._Hash, *, unpack_from
 
 
 def into(store: str, fill: Callable[[str], None], digest: hashlib._Hash) -> str:
-    """Fills a new directory of a store and gives it the name that the digest then has. Whoever else makes the same meanwhile is no harm."""
+    """Fills a new directory of a store and gives it the name that the digest then has.
+
+    Whoever else makes the same meanwhile is no harm.
+    """
     work = tempfile.mkdtemp(prefix=".new-", dir=store)
     try:
         fill(work)
@@ -283,9 +312,12 @@ def into(store: str, fill: Callable[[str], None], digest: hashlib._Hash) -> str:
 
 
 def unpack(archive: str, target: str, *, strip: bool = False) -> None:
-    """Unpacks an archive, nothing of it outside of target. With ``strip`` the one directory that it may consist of is left away.
+    """Unpacks an archive, nothing of it outside of target.
 
-    Raises ValueError for what is no archive of a known kind, TooLarge for one that unpacks to more than BYTES_MAX bytes.
+    With ``strip`` the one directory that it may consist of is left away.
+
+    Raises ValueError for what is no archive of a known kind, TooLarge for one that unpacks to more than BYTES_MAX
+    bytes.
     """
     if archive.endswith((".zip", ".whl")):
         import zipfile
@@ -330,14 +362,20 @@ def _extract_without_filter(archive: tarfile.TarFile, target: str) -> None:
         if not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
             raise ValueError(f"{archive.name!s}: {member.name!r} is a special file")
         start = os.path.dirname(member.name) if member.issym() else ""
-        if ".." in member.name.split("/") or not is_inside(member.name) or os.path.isabs(member.linkname) or not is_inside(start, member.linkname):
+        if (
+            ".." in member.name.split("/")
+            or not is_inside(member.name)
+            or os.path.isabs(member.linkname)
+            or not is_inside(start, member.linkname)
+        ):
             raise ValueError(f"{archive.name!s}: {member.name!r} leads outside the destination")
         archive.extract(member, root, set_attrs=False)
         if member.isreg():
             os.chmod(os.path.join(root, member.name), 0o755 if member.mode & 0o100 else 0o644)
         elif member.issym():
             links.append(member.name)
-    if outside := [name for name in links if not is_inside(name)]:  # A later link may have changed where an earlier one leads.
+    # A later link may have changed where an earlier one leads.
+    if outside := [name for name in links if not is_inside(name)]:
         raise ValueError(f"{archive.name!s}: {outside[0]!r} leads outside the destination")
 
 
@@ -352,11 +390,15 @@ def _strip(target: str) -> None:
     os.rmdir(inner)
 
 
-# --- what is kept -------------------------------------------------------------------------------------------------------------
+# --- what is kept
+# -------------------------------------------------------------------------------------------------------------
 
 
 def sweep(store: str, keep: int) -> None:
-    """Removes what of a store was used least recently, beyond so many bytes; what a running process uses stays, and so does the newest."""
+    """Removes the least recently used entries of a store, until it has at most so many bytes.
+
+    The newest entry stays, and so does what a running process uses.
+    """
     found = []
     with contextlib.suppress(OSError):
         for entry in os.scandir(store):
@@ -385,7 +427,10 @@ def _remove(path: str) -> None:
 
 @contextlib.contextmanager
 def locked(path: str, *, wait: bool = True) -> Iterator[None]:
-    """Holds a directory of a store for one process alone. Raises BlockingIOError if others use it and the caller does not wait."""
+    """Holds a directory of a store for one process alone.
+
+    Raises BlockingIOError if others use it and the caller does not wait.
+    """
     fd = os.open(path + ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))

@@ -24,8 +24,8 @@ def is_own(path: str) -> bool:
 def digest_sources(package: str) -> dict[str, str]:
     """Returns digests of the application's files by their paths.
 
-    These are the loaded modules that belong to ``package`` or are not installed. Their import statements are followed too, because a module that
-    only a constructor or a method imports is not loaded yet.
+    These are the loaded modules that belong to ``package`` or are not installed. Their import statements are followed
+    too, because a module that only a constructor or a method imports is not loaded yet.
     """
     pending = []
     for name, module in list(sys.modules.items()):
@@ -49,7 +49,10 @@ def digest_sources(package: str) -> dict[str, str]:
 
 @functools.lru_cache(maxsize=2048)
 def _imports(source: bytes) -> frozenset[tuple[int, str]]:
-    """Returns the level and the dotted name of each import in a file. A large program takes seconds to parse, so the results are cached."""
+    """Returns the level and the dotted name of each import in a file.
+
+    A large program takes seconds to parse, so the results are cached.
+    """
     try:
         tree = _syntax.parse(source)
     except (SyntaxError, ValueError, RecursionError):  # The process that imports the file reports this.

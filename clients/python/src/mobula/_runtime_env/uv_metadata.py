@@ -1,8 +1,9 @@
 """Shows uv the packages that a virtual environment inherits.
 
-uv looks only into the environment's own directory, so it would install every dependency again, in its newest version. While uv runs, that
-directory therefore has a copy of the metadata of each inherited package. uv keeps a package that satisfies the request, as pip does.
-Otherwise it uninstalls the copy, which lists only its own files, and installs another version.
+uv looks only into the environment's own directory, so it would install every dependency again, in its newest version.
+While uv runs, that directory therefore has a copy of the metadata of each inherited package. uv keeps a package that
+satisfies the request, as pip does. Otherwise it uninstalls the copy, which lists only its own files, and installs
+another version.
 """
 
 from __future__ import annotations
@@ -23,9 +24,14 @@ _VERSION = re.compile(r"(\d+!)?\d+(\.\d+)*((a|b|rc)\d+)?(\.post\d+)?(\.dev\d+)?(
 
 @contextlib.contextmanager
 def shown(python: str, site: str, variables: Mapping[str, str]) -> Iterator[None]:
-    """Copies the metadata of what an interpreter inherits into its directory of packages, for the duration of a ``with`` block."""
+    """Copies the metadata of what an interpreter inherits into its directory of packages.
+
+    The copy exists for the duration of a ``with`` block.
+    """
     asked = [python, "-P", "-c", "import json, sys; print(); print(json.dumps(sys.path))"]
-    path = json.loads(subprocess.run(asked, env=dict(variables), capture_output=True, check=True).stdout.splitlines()[-1])
+    path = json.loads(
+        subprocess.run(asked, env=dict(variables), capture_output=True, check=True).stdout.splitlines()[-1]
+    )
     seen = {_name(package) for package in importlib.metadata.distributions(path=[site]) if _metadata(package)}
     for package in importlib.metadata.distributions(path=path):
         if _metadata(package) and (name := _name(package)) not in seen:

@@ -1,4 +1,7 @@
-"""Installs the locked packages of a project that `uv_run` has described, on a node that lacks the driver's environment."""
+"""Installs the locked packages of a project that `uv_run` has described.
+
+That happens on a node that lacks the driver's environment.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,9 @@ def sites() -> list[str]:
 
 def installation() -> str:
     """Returns a hash that tells this environment from another one at the same path."""
-    paths = sorted(os.path.join(site, name) for site in sites() for name in os.listdir(site) if name.endswith(".dist-info"))
+    paths = sorted(
+        os.path.join(site, name) for site in sites() for name in os.listdir(site) if name.endswith(".dist-info")
+    )
     return venv.name_for([(path, os.stat(path).st_mtime_ns) for path in paths])
 
 
@@ -41,19 +46,28 @@ def start_directory(project: Mapping[str, Any]) -> str:
 
 
 def ensure(project: Mapping[str, Any], version: str, variables: Mapping[str, str]) -> foreign.Interpreter:
-    """Returns the interpreter of the project's environment. ``version`` is the minor version of the driver's Python. Raises InstallError."""
+    """Returns the interpreter of the project's environment.
+
+    ``version`` is the minor version of the driver's Python. Raises InstallError.
+    """
     root = project["uri"].removeprefix("file://")
     base = sys.executable if version in ("", "{}.{}".format(*sys.version_info)) else version
 
     def build(path: str) -> None:
         uv = venv.find_uv(variables) or [venv.ensure("pip", {"packages": ["uv"]}, variables), "-P", "-m", "uv"]
         uv += ["--directory", root]
-        own = {name: value for name, value in variables.items() if name not in ("PYTHONPATH", "UV_LOCKED", "VIRTUAL_ENV")}
+        own = {
+            name: value for name, value in variables.items() if name not in ("PYTHONPATH", "UV_LOCKED", "VIRTUAL_ENV")
+        }
         own |= {**project["variables"], "UV_PROJECT_ENVIRONMENT": f"{path}/env"}
         options = [*project["select"], *project["install"], *(f"--no-install-package={name}" for name in OWN_PACKAGES)]
         venv.run(path, [*uv, "sync", "--frozen", "--project", project["member"], "--python", base, *options], own)
         if project["added"]:
-            venv.run(path, [*uv, "pip", "install", "--no-deps", "--python", f"{path}/env", *project["install"], *project["added"]], own)
+            venv.run(
+                path,
+                [*uv, "pip", "install", "--no-deps", "--python", f"{path}/env", *project["install"], *project["added"]],
+                own,
+            )
 
     made_of = {name: project[name] for name in ("uri", "member", "select", "install", "variables", "added")}
     path = venv.build_once(venv.name_for([made_of, base]), build)

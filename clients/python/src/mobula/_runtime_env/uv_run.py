@@ -16,21 +16,21 @@ from mobula._platform import LINUX
 from mobula._runtime_env import snapshot, uv_project
 
 _SELECTING = frozenset({
-    "--all-extras", "--all-groups", "--all-packages", "--dev", "--extra", "--group", "--no-default-groups", "--no-dev", "--no-editable",
-    "--no-editable-package", "--no-extra", "--no-group", "--only-dev", "--only-group", "--package",
+    "--all-extras", "--all-groups", "--all-packages", "--dev", "--extra", "--group", "--no-default-groups", "--no-dev",
+    "--no-editable", "--no-editable-package", "--no-extra", "--no-group", "--only-dev", "--only-group", "--package",
 })  # fmt: skip
 """The options that choose among the locked packages."""
 _INSTALLING = frozenset({
-    "-C", "-f", "-i", "--allow-insecure-host", "--config-setting", "--config-settings-package", "--default-index", "--extra-index-url",
-    "--find-links", "--index", "--index-strategy", "--index-url", "--keyring-provider", "--no-build-isolation", "--no-build-isolation-package",
-    "--no-index",
+    "-C", "-f", "-i", "--allow-insecure-host", "--config-setting", "--config-settings-package", "--default-index",
+    "--extra-index-url", "--find-links", "--index", "--index-strategy", "--index-url", "--keyring-provider",
+    "--no-build-isolation", "--no-build-isolation-package", "--no-index",
 })  # fmt: skip
 """The options that say where packages come from, and how they are built."""
 _ADDING = frozenset({"-w", "--with", "--with-editable", "--with-requirements"})
 _WITH_VALUE = _ADDING | (_INSTALLING - {"--no-build-isolation", "--no-index"}) | {
-    "-P", "-p", "--cache-dir", "--color", "--config-file", "--directory", "--env-file", "--exclude-newer", "--extra", "--fork-strategy", "--group",
-    "--link-mode", "--preview-features", "--no-extra", "--prerelease", "--project", "--python", "--python-platform", "--python-preference",
-    "--resolution",
+    "-P", "-p", "--cache-dir", "--color", "--config-file", "--directory", "--env-file", "--exclude-newer", "--extra",
+    "--fork-strategy", "--group", "--link-mode", "--preview-features", "--no-extra", "--prerelease", "--project",
+    "--python", "--python-platform", "--python-preference", "--resolution",
 }  # fmt: skip
 """The options that take a value, besides those that end in -package or -group."""
 _SELECTING_VARIABLES = ("UV_DEV", "UV_NO_DEFAULT_GROUPS", "UV_NO_DEV", "UV_NO_EDITABLE", "UV_NO_GROUP")
@@ -40,7 +40,10 @@ Options = list[tuple[str, str | None]]
 
 
 def parse(words: Sequence[str]) -> tuple[Options, str] | None:
-    """Returns the options of the arguments of ``uv run``, and the first word of its command. Returns None for another subcommand."""
+    """Returns the options of the arguments of ``uv run``, and the first word of its command.
+
+    Returns None for another subcommand.
+    """
     options: Options = []
     rest = iter(words)
     running = False
@@ -67,14 +70,21 @@ def _process(pid: int) -> tuple[int, list[str], str]:
     """Returns the parent, the command and the working directory of a process."""
     if LINUX:
         parent = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]
-        return int(parent), os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"), os.readlink(f"/proc/{pid}/cwd")
+        return (
+            int(parent),
+            os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"),
+            os.readlink(f"/proc/{pid}/cwd"),
+        )
     else:
         words = os.fsdecode(subprocess.check_output(["ps", "-ww", "-o", "ppid=,command=", "-p", str(pid)])).split()
         return int(words[0]), words[1:], os.getcwd()
 
 
 def _invocation() -> tuple[Options, str, str] | None:
-    """Returns the options, the command and the directory of the nearest ``uv run`` above this process. One that started a node does not count."""
+    """Returns the options, the command and the directory of the nearest ``uv run`` above this process.
+
+    One that started a node does not count.
+    """
     pid = os.getppid()
     for _ in range(_ANCESTORS_MAX):
         try:
@@ -90,19 +100,33 @@ def _invocation() -> tuple[Options, str, str] | None:
 
 
 def _has_own_dependencies(script: Path) -> bool:
-    return os.path.isfile(script) and script.suffix in ("", ".py") and re.search(rb"(?m)^# /// script\s*$", script.read_bytes()) is not None
+    return (
+        os.path.isfile(script)
+        and script.suffix in ("", ".py")
+        and re.search(rb"(?m)^# /// script\s*$", script.read_bytes()) is not None
+    )
 
 
 def describe(store: str, excludes: Sequence[str]) -> tuple[str, dict[str, Any]] | None:
-    """Takes a snapshot of the driver's project. Returns its root and the value of `send.UV_PROJECT`, or None if there is no locked project."""
-    if (found := _invocation()) is None or os.path.realpath(os.environ.get("VIRTUAL_ENV", "/")) != os.path.realpath(sys.prefix):
+    """Takes a snapshot of the driver's project.
+
+    Returns its root and the value of `send.UV_PROJECT`, or None if there is no locked project.
+    """
+    if (found := _invocation()) is None or os.path.realpath(os.environ.get("VIRTUAL_ENV", "/")) != os.path.realpath(
+        sys.prefix
+    ):
         return None
     options, command, directory = found
     named = dict(options)
     if "--no-project" in named or _has_own_dependencies(Path(directory, command)):
         return None
-    start = Path(directory, named.get("--project") or os.environ.get("UV_PROJECT") or _script_directory(directory, command)).resolve()
-    member, root = (next((p for p in (start, *start.parents) if (p / name).is_file()), None) for name in ("pyproject.toml", "uv.lock"))
+    start = Path(
+        directory, named.get("--project") or os.environ.get("UV_PROJECT") or _script_directory(directory, command)
+    ).resolve()
+    member, root = (
+        next((p for p in (start, *start.parents) if (p / name).is_file()), None)
+        for name in ("pyproject.toml", "uv.lock")
+    )
     if member is None or root is None:
         return None
     try:
@@ -111,7 +135,10 @@ def describe(store: str, excludes: Sequence[str]) -> tuple[str, dict[str, Any]] 
         # The user has not asked for this copy, so it leaves out hidden files, which often have credentials.
         copy = snapshot.take(str(root), store, [".*", *excludes], always=["uv.lock"])
     except (OSError, ValueError, snapshot.TooLarge) as e:
-        warnings.warn(f"Other nodes will not have the locked packages, because the uv project {root} cannot be sent: {e}", stacklevel=2)
+        warnings.warn(
+            f"Other nodes will not have the locked packages, because the uv project {root} cannot be sent: {e}",
+            stacklevel=2,
+        )
         return None
     return str(root), {
         "uri": "file://" + copy,
@@ -143,7 +170,10 @@ def _words(options: Options, wanted: frozenset[str]) -> list[str]:
 
 
 def _added(root: Path) -> list[str]:
-    """Returns exact requirements for the packages that ``--with`` has installed. uv keeps them in a directory before the project's packages."""
+    """Returns exact requirements for the packages that ``--with`` has installed.
+
+    They are in a directory of uv that comes before the project's packages.
+    """
     from importlib.metadata import distributions
 
     filled = [found for site in uv_project.sites() if (found := list(distributions(path=[site])))]

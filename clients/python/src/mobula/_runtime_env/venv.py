@@ -1,8 +1,10 @@
-"""Virtual environments for the options ``pip`` and ``uv``: one for each set of packages, made once and kept for all programs of the user.
+"""Virtual environments for the options ``pip`` and ``uv``.
 
-An environment sees everything that the interpreter of the program sees, and what was installed into it goes before that. It is named
-after the hash of what it was made of: packages and installer, the content of local ones, and the interpreter. It is made at its final place
-under a lock, and counts only when the file that marks it as whole is there.
+There is one for each set of packages. It is created once and kept for all programs of the user.
+
+An environment sees everything that the interpreter of the program sees, and what was installed into it goes before
+that. It is named after the hash of what it was made of: packages and installer, the content of local ones, and the
+interpreter. It is made at its final place under a lock, and counts only when the file that marks it as whole is there.
 """
 
 from __future__ import annotations
@@ -100,10 +102,16 @@ def activation(path: str) -> dict[str, str]:
 
 def site_directory(python: str) -> str:
     """Returns where an environment has its packages."""
-    return os.path.join(os.path.dirname(os.path.dirname(python)), "lib", f"python{sys.version_info[0]}.{sys.version_info[1]}", "site-packages")
+    return os.path.join(
+        os.path.dirname(os.path.dirname(python)),
+        "lib",
+        f"python{sys.version_info[0]}.{sys.version_info[1]}",
+        "site-packages",
+    )
 
 
-# --- what an environment is made of -------------------------------------------------------------------------------------------
+# --- what an environment is made of
+# -------------------------------------------------------------------------------------------
 
 
 def _digest(tool: str, spec: Mapping[str, Any]) -> str:
@@ -127,7 +135,14 @@ def local_content(line: str, seen: frozenset[str] = frozenset()) -> str:
                 return ""
             with open(file, encoding="utf-8", errors="replace") as f:
                 return " ".join([text + local_content(text, seen | {file}) for text in f.read().splitlines()])
-    path = line.removeprefix("-e ").removeprefix("--editable ").rpartition(" @ ")[2].split(";")[0].strip().removeprefix("file://")
+    path = (
+        line.removeprefix("-e ")
+        .removeprefix("--editable ")
+        .rpartition(" @ ")[2]
+        .split(";")[0]
+        .strip()
+        .removeprefix("file://")
+    )
     path = path.partition("[")[0] if not os.path.exists(path) else path
     if not path or not os.path.exists(path):
         return ""
@@ -138,11 +153,16 @@ def local_content(line: str, seen: frozenset[str] = frozenset()) -> str:
                 digest.update(chunk)
     else:
         for e in snapshot.walk(path, (".git", "__pycache__", "*.egg-info", "build")):
-            digest.update(f"{e.name}\0{e.size}\0{os.stat(e.path).st_mtime_ns if e.size >= 0 else 0}\0".encode(errors="surrogateescape"))
+            digest.update(
+                f"{e.name}\0{e.size}\0{os.stat(e.path).st_mtime_ns if e.size >= 0 else 0}\0".encode(
+                    errors="surrogateescape"
+                )
+            )
     return digest.hexdigest()
 
 
-# --- making it ----------------------------------------------------------------------------------------------------------------
+# --- making it
+# ----------------------------------------------------------------------------------------------------------------
 
 
 def _make(path: str) -> None:
@@ -154,7 +174,9 @@ def _make(path: str) -> None:
     venv.EnvBuilder(system_site_packages=not inside or _sees_system(), symlinks=True).create(path)
     if inside:  # a venv sees the system's packages, but not those of the venv that made it
         parents = "".join(f"import site; site.addsitedir({d!r})\n" for d in site.getsitepackages([sys.prefix]))
-        with open(os.path.join(site_directory(os.path.join(path, "bin", "python")), _PARENT), "w", encoding="utf-8") as f:
+        with open(
+            os.path.join(site_directory(os.path.join(path, "bin", "python")), _PARENT), "w", encoding="utf-8"
+        ) as f:
             f.write(parents)
 
 
@@ -170,9 +192,15 @@ def _pip(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str
     _need_pip(path, python, variables)
     pip = [python, "-P", "-m", "pip"]
     if spec.get("pip_version"):
-        run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", f"pip{spec['pip_version']}"], variables)
+        run(
+            path, [*pip, "install", "--disable-pip-version-check", "--no-input", f"pip{spec['pip_version']}"], variables
+        )
     options = spec.get("pip_install_options") or []
-    run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", *options, "-r", _requirements(path, spec)], variables)
+    run(
+        path,
+        [*pip, "install", "--disable-pip-version-check", "--no-input", *options, "-r", _requirements(path, spec)],
+        variables,
+    )
     if spec.get("pip_check"):
         run(path, [*pip, "check", "--disable-pip-version-check"], variables)
 
@@ -184,7 +212,9 @@ def _uv(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str,
     if uv is None or spec.get("uv_version"):
         _need_pip(path, python, variables)
         wanted = f"uv{spec.get('uv_version') or ''}"
-        run(path, [python, "-P", "-m", "pip", "install", "--disable-pip-version-check", "--no-input", wanted], variables)
+        run(
+            path, [python, "-P", "-m", "pip", "install", "--disable-pip-version-check", "--no-input", wanted], variables
+        )
         uv = [python, "-P", "-m", "uv"]
     options = spec.get("uv_pip_install_options") or []
     with uv_metadata.shown(python, site_directory(python), variables):
@@ -202,7 +232,12 @@ def find_uv(variables: Mapping[str, str]) -> list[str] | None:
 
 def _need_pip(path: str, python: str, variables: Mapping[str, str]) -> None:
     """Sees to it that the environment has a pip: it mostly sees that of the interpreter."""
-    if subprocess.run([python, "-P", "-c", "import pip"], env=dict(variables), capture_output=True, check=False).returncode != 0:
+    if (
+        subprocess.run(
+            [python, "-P", "-c", "import pip"], env=dict(variables), capture_output=True, check=False
+        ).returncode
+        != 0
+    ):
         run(path, [python, "-P", "-m", "ensurepip", "--default-pip"], variables)
 
 
@@ -217,7 +252,9 @@ def run(path: str, command: Sequence[str], variables: Mapping[str, str]) -> None
     """Runs an installer. Raises InstallError with the last of what it said."""
     log = os.path.join(path, "install.log")
     with open(log, "ab+") as output:
-        status = subprocess.run(command, env=dict(variables), stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False).returncode
+        status = subprocess.run(
+            command, env=dict(variables), stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False
+        ).returncode
         if status == 0:
             return
         output.seek(max(0, output.tell() - (16 << 10)))

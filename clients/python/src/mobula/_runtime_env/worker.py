@@ -20,7 +20,10 @@ USES = "MOBULA_RUNTIME_USES"
 
 
 def enter() -> None:
-    """Makes a worker one of its environment: the directories that it uses, what its own tasks inherit. Called once, before user code."""
+    """Makes a worker one of its environment: the directories that it uses, what its own tasks inherit.
+
+    Called once, before user code.
+    """
     if VARIABLE not in os.environ:
         return
     from mobula._runtime_env import snapshot
@@ -52,14 +55,19 @@ def _list(text: str) -> list[str]:
 
 
 def _own_packages_first() -> None:
-    """Puts what was installed for the environment before what the driver's interpreter has, which the driver's own path names too."""
+    """Puts what was installed for the environment before what the driver's interpreter has.
+
+    The driver's own path names the latter too.
+    """
     if sys.prefix == sys.base_prefix:
         return
     own = os.path.join(sys.prefix, "lib", f"python{sys.version_info[0]}.{sys.version_info[1]}", "site-packages")
     if own not in sys.path:
         return
     sys.path.remove(own)
-    at = next((i for i, entry in enumerate(sys.path) if entry.endswith(("site-packages", "dist-packages"))), len(sys.path))
+    at = next(
+        (i for i, entry in enumerate(sys.path) if entry.endswith(("site-packages", "dist-packages"))), len(sys.path)
+    )
     sys.path.insert(at, own)
 
 

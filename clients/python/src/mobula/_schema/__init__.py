@@ -1,1 +1,4 @@
-"""Reads the schema of a module from its annotations: for ``python -m mobula.gen``, and for workers that typed stubs call."""
+"""Reads the schema of a module from its annotations.
+
+It serves ``python -m mobula.gen``, and workers that typed stubs call.
+"""

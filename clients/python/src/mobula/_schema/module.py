@@ -21,10 +21,17 @@ from mobula._schema.types import STREAMS, Json, Types, doc_of, hints_of, pascal
 from mobula._values.errors import class_name
 
 _OPTIONS = {
-    "num_cpus": "cpu", "num_gpus": "gpu", "memory": "memory", "max_retries": "max_retries", "max_restarts": "max_restarts",
-    "max_task_retries": "max_task_retries", "max_pending_calls": "max_pending_calls", "max_concurrency": "max_concurrency", "priority": "priority",
+    "num_cpus": "cpu",
+    "num_gpus": "gpu",
+    "memory": "memory",
+    "max_retries": "max_retries",
+    "max_restarts": "max_restarts",
+    "max_task_retries": "max_task_retries",
+    "max_pending_calls": "max_pending_calls",
+    "max_concurrency": "max_concurrency",
+    "priority": "priority",
     "_generator_backpressure_num_objects": "backpressure",
-}  # fmt: skip
+}
 """The names of the options in a schema."""
 
 _UNSET = object()
@@ -34,7 +41,8 @@ _ANY: Json = {"kind": "KIND_ANY"}
 def describe(name: str) -> Json:
     """Imports a module and returns its schema as JSON data.
 
-    The schema has the module's functions and classes that ``mobula.remote`` decorates, except those whose names begin with an underscore.
+    The schema has the module's functions and classes that ``mobula.remote`` decorates, except those whose names begin
+    with an underscore.
 
     Raises:
         SchemaError: a function or a class cannot be called from other languages. The error lists all such problems.
@@ -80,11 +88,19 @@ class _Module:
             else:
                 actors.append(self.actor(thing, name))
         if not functions and not actors:
-            self.problem("", "", f"{self.name} has nothing to call", "no function or class in it is remote", "decorate some with @mobula.remote")
+            self.problem(
+                "",
+                "",
+                f"{self.name} has nothing to call",
+                "no function or class in it is remote",
+                "decorate some with @mobula.remote",
+            )
         out: Json = {"language": "LANGUAGE_PYTHON", "module": self.name, "name": self.name.rpartition(".")[2]}
         out.update(doc_of(self.module))
         definitions = sorted(self.types.definitions.values(), key=lambda d: str(d["id"]))
-        return out | {k: v for k, v in (("functions", functions), ("actors", actors), ("definitions", definitions)) if v}
+        return out | {
+            k: v for k, v in (("functions", functions), ("actors", actors), ("definitions", definitions)) if v
+        }
 
     def problem(self, name: str, part: str, what: str, why: str, fix: str) -> None:
         self.problems.append(Problem(self.source.path, self.source.line(name, part), what, why, fix))
@@ -92,7 +108,11 @@ class _Module:
     def actor(self, thing: ActorClass[Any], name: str) -> Json:
         """Describes a class under the name that it has in the module."""
         cls: Any = thing._class
-        constructor = self.function(cls.__init__, name, name, {}, method_of=cls) if "__init__" in _attributes(cls) else {"name": name, "id": name}
+        constructor = (
+            self.function(cls.__init__, name, name, {}, method_of=cls)
+            if "__init__" in _attributes(cls)
+            else {"name": name, "id": name}
+        )
         constructor.pop("results", None)
         methods = []
         for key, value in sorted(_attributes(cls).items()):
@@ -100,13 +120,17 @@ class _Module:
             if key.startswith("_") or not inspect.isfunction(method):
                 continue
             owner = None if isinstance(value, staticmethod) else cls
-            methods.append(self.function(method, key, f"{name}.{key}", getattr(method, METHOD_ATTRIBUTE, {}), method_of=owner))
+            methods.append(
+                self.function(method, key, f"{name}.{key}", getattr(method, METHOD_ATTRIBUTE, {}), method_of=owner)
+            )
         out: Json = {"name": name, "id": name, **doc_of(cls), "constructors": [constructor]}
         if methods:
             out["methods"] = methods
         return out | self.options(thing._default_options)
 
-    def function(self, function: Callable[..., Any], name: str, ident: str, options: Mapping[str, Any], method_of: Any = None) -> Json:
+    def function(
+        self, function: Callable[..., Any], name: str, ident: str, options: Mapping[str, Any], method_of: Any = None
+    ) -> Json:
         """Describes a function, a method, or a constructor."""
         out: Json = {"name": name, "id": ident, **doc_of(function)}
         where = function.__qualname__
@@ -118,37 +142,67 @@ class _Module:
         parameters = []
         for p in list(read_signature(function).parameters.values())[method_of is not None :]:
             if p.kind is p.VAR_KEYWORD:
-                self.problem(where, p.name, f"{where} takes any keywords", "callers in other languages know parameters by their names", "list them")
+                self.problem(
+                    where,
+                    p.name,
+                    f"{where} takes any keywords",
+                    "callers in other languages know parameters by their names",
+                    "list them",
+                )
                 continue
-            parameter = self.typed(where, p.name, f"parameter {p.name} of {where}", hints.get(p.name, _UNSET), pascal(name) + pascal(p.name))
+            parameter = self.typed(
+                where,
+                p.name,
+                f"parameter {p.name} of {where}",
+                hints.get(p.name, _UNSET),
+                pascal(name) + pascal(p.name),
+            )
             parameters.append({"name": p.name, "type": parameter} | _rest(p))
         if parameters:
             out["parameters"] = parameters
         if function.__name__ != "__init__":
-            out |= self.results(where, pascal(name), hints.get("return", _UNSET), is_generator(function), options.get("num_returns"))
+            out |= self.results(
+                where, pascal(name), hints.get("return", _UNSET), is_generator(function), options.get("num_returns")
+            )
         return out | self.options(options)
 
     def typed(self, where: str, part: str, what: str, hint: Any, name: str) -> Json:
         """Converts an annotation. If that fails, it records a problem and returns the type of any value."""
         if hint is _UNSET:
-            self.problem(where, part, f"{what} has no type", "callers in other languages need one", "annotate it; typing.Any is any plain value")
+            self.problem(
+                where,
+                part,
+                f"{what} has no type",
+                "callers in other languages need one",
+                "annotate it; typing.Any is any plain value",
+            )
             return _ANY
         try:
             return self.types.convert(hint, name)
         except Refusal as e:
-            self.problem(where, part, f"{what}{e.path and ', at ' + e.path.lstrip('.') + ','} cannot cross", e.why, e.fix)
+            self.problem(
+                where, part, f"{what}{e.path and ', at ' + e.path.lstrip('.') + ','} cannot cross", e.why, e.fix
+            )
             return _ANY
 
     def results(self, where: str, name: str, hint: Any, yields: bool, count: Any) -> Json:
         """Describes what a function returns: nothing, one value, several, or a stream."""
         what = f"the result of {where}"
         if count == "dynamic":
-            self.problem(where, "return", f"{where} has num_returns='dynamic'", "other languages read streams one by one", "leave num_returns out")
+            self.problem(
+                where,
+                "return",
+                f"{where} has num_returns='dynamic'",
+                "other languages read streams one by one",
+                "leave num_returns out",
+            )
             return {}
         origin = typing.get_origin(hint)
         args = typing.get_args(hint)
         if yields or count == "streaming":
-            item = args[0] if args and (origin in STREAMS or origin.__name__ in ("Iterable", "AsyncIterable")) else _UNSET
+            item = (
+                args[0] if args and (origin in STREAMS or origin.__name__ in ("Iterable", "AsyncIterable")) else _UNSET
+            )
             converted = self.typed(where, "return", f"what {where} yields", item, name)
             return {"results": [{"type": converted}], "stream": True}
         if hint is type(None) or count == 0:
@@ -163,7 +217,10 @@ class _Module:
                     "annotate it with one type for each result",
                 )
                 return {"results": [{"type": _ANY}] * count}
-            parts = [self.typed(where, "return", f"result {i + 1} of {where}", a, f"{name}{i + 1}") for i, a in enumerate(args)]
+            parts = [
+                self.typed(where, "return", f"result {i + 1} of {where}", a, f"{name}{i + 1}")
+                for i, a in enumerate(args)
+            ]
             return {"results": [{"type": p} for p in parts]}
         return {"results": [{"type": self.typed(where, "return", what, hint, name)}]}
 
@@ -177,7 +234,9 @@ class _Module:
                 out[name] = f"{options[name]:.9f}".rstrip("0").rstrip(".") + "s"
         retry = options.get("retry_exceptions")
         if retry:
-            out["retry_errors"] = "" if retry is True else ",".join(sorted(x if isinstance(x, str) else class_name(x) for x in retry))
+            out["retry_errors"] = (
+                "" if retry is True else ",".join(sorted(x if isinstance(x, str) else class_name(x) for x in retry))
+            )
         if options.get("lifetime") == "detached":
             out["lifetime"] = "detached"
         return {"options": dict(sorted(out.items()))} if out else {}

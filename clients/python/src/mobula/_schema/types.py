@@ -1,4 +1,7 @@
-"""Converts Python annotations to schema types, which are dicts in the JSON form of proto/mobula/schema/v1/schema.proto."""
+"""Converts Python annotations to schema types.
+
+Those are dicts in the JSON form of proto/mobula/schema/v1/schema.proto.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +107,10 @@ class Types:
         if origin in (typing.Union, types.UnionType):
             return self._union(args, name)
         if origin is tuple and not (len(args) == 2 and args[1] is Ellipsis):
-            return {"kind": "KIND_TUPLE", "elements": [self._inside(a, f"{name}{i + 1}", f"[{i}]") for i, a in enumerate(args)]}
+            return {
+                "kind": "KIND_TUPLE",
+                "elements": [self._inside(a, f"{name}{i + 1}", f"[{i}]") for i, a in enumerate(args)],
+            }
         if origin in _LISTS or origin is tuple:
             return {"kind": "KIND_LIST", "element": self._inside(args[0], name, "[]")}
         if origin in _MAPS:
@@ -123,7 +129,9 @@ class Types:
         if origin in STREAMS:
             raise Refusal("a stream is the result of a function, and cannot be part of a value", "use a list")
         self._refuse(origin)
-        raise Refusal(f"{_text(hint)} cannot be sent to other languages", "use built-in types, a dataclass or a TypedDict")
+        raise Refusal(
+            f"{_text(hint)} cannot be sent to other languages", "use built-in types, a dataclass or a TypedDict"
+        )
 
     def _inside(self, hint: Any, name: str, step: str) -> Json:
         try:
@@ -136,7 +144,9 @@ class Types:
             raise Refusal(*_REFUSED[cls])
 
     def _is_actor(self, hint: Any) -> bool:
-        return isinstance(hint, ActorClass) or isinstance(getattr(self.module, getattr(hint, "__name__", ""), None), ActorClass)
+        return isinstance(hint, ActorClass) or isinstance(
+            getattr(self.module, getattr(hint, "__name__", ""), None), ActorClass
+        )
 
     def _handle(self, hint: Any) -> Json:
         cls = hint._class if isinstance(hint, ActorClass) else hint
@@ -157,14 +167,21 @@ class Types:
         elif kinds == {"KIND_INT", "KIND_FLOAT"}:
             element = _PLAIN[float]  # Type checkers also accept an int as a float.
         else:
-            structures = [c for c in converted if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]].get("form") != "FORM_ENUM"]
+            structures = [
+                c
+                for c in converted
+                if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]].get("form") != "FORM_ENUM"
+            ]
             if len(structures) > 1:  # Aliases have hidden these structures.
                 raise Refusal(_UNTAGGED, "list the classes themselves in one union")
             element = {"kind": "KIND_UNION", "elements": converted}
         return {"kind": "KIND_OPTIONAL", "element": element} if len(some) < len(args) else element
 
     def _discriminated(self, cases: list[Any], name: str) -> Json:
-        """Returns a discriminated union of structures. If the module has no name for the union, it is named after the place that uses it."""
+        """Returns a discriminated union of structures.
+
+        If the module has no name for the union, it is named after the place that uses it.
+        """
         key = frozenset(cases)
         if key not in self._unions:
             tags = [tags_of(hints_of(cls)) for cls in cases]
@@ -176,7 +193,10 @@ class Types:
             definition: Json = {"id": ident, "name": ident, "form": "FORM_UNION"}
             self.definitions[ident] = definition
             try:
-                fields = [{"name": str(of[field]), "type": self.convert(cls, name)} for cls, of in zip(cases, tags, strict=True)]
+                fields = [
+                    {"name": str(of[field]), "type": self.convert(cls, name)}
+                    for cls, of in zip(cases, tags, strict=True)
+                ]
             except Refusal:
                 del self.definitions[ident], self._unions[key]
                 raise
@@ -223,16 +243,30 @@ class Types:
             return {**doc, "form": "FORM_ENUM", **_enum(cls)}
         if dataclasses.is_dataclass(cls):
             if not all(f.init for f in dataclasses.fields(cls)):
-                raise Refusal("a field that its constructor does not take would be lost", "make the constructor take all fields")
+                raise Refusal(
+                    "a field that its constructor does not take would be lost", "make the constructor take all fields"
+                )
             optional = {
-                f.name for f in dataclasses.fields(cls) if f.default is not dataclasses.MISSING or f.default_factory is not dataclasses.MISSING
+                f.name
+                for f in dataclasses.fields(cls)
+                if f.default is not dataclasses.MISSING or f.default_factory is not dataclasses.MISSING
             }
-            return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, [f.name for f in dataclasses.fields(cls)], optional)}
+            return {
+                **doc,
+                "form": "FORM_STRUCTURE",
+                "fields": self._fields(cls, [f.name for f in dataclasses.fields(cls)], optional),
+            }
         if typing.is_typeddict(cls):
             full = hints_of(cls, extras=True)  # __optional_keys__ is incomplete if the annotations are strings.
-            optional = {k for k, v in full.items() if typing.get_origin(v) is typing.NotRequired or (k in cls.__optional_keys__ and not _required(v))}
+            optional = {
+                k
+                for k, v in full.items()
+                if typing.get_origin(v) is typing.NotRequired or (k in cls.__optional_keys__ and not _required(v))
+            }
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, list(full), optional)}
-        raise Refusal(f"a {cls.__name__} cannot be sent to other languages", "make it a dataclass, or use built-in types")
+        raise Refusal(
+            f"a {cls.__name__} cannot be sent to other languages", "make it a dataclass, or use built-in types"
+        )
 
     def _fields(self, cls: Any, names: list[str], optional: set[str]) -> list[Json]:
         hints = hints_of(cls)
@@ -245,14 +279,29 @@ class Types:
         return out
 
     def _literal(self, values: tuple[Any, ...], name: str) -> Json:
-        """Returns the enum of a Literal. If the module has no name for the Literal, it is named after the place that uses it."""
+        """Returns the enum of a Literal.
+
+        If the module has no name for the Literal, it is named after the place that uses it.
+        """
         if not (all(type(v) is str for v in values) or all(type(v) is int for v in values)):
-            raise Refusal("other languages support only enums of strings and enums of integers", "use only strings, or the type of the values")
+            raise Refusal(
+                "other languages support only enums of strings and enums of integers",
+                "use only strings, or the type of the values",
+            )
         known = self._literals.get(values)
         if known is None:
-            given = [n for n, v in vars(self.module).items() if typing.get_origin(v) is Literal and typing.get_args(v) == values]
+            given = [
+                n
+                for n, v in vars(self.module).items()
+                if typing.get_origin(v) is Literal and typing.get_args(v) == values
+            ]
             known = self._literals[values] = self._fresh(given[0] if given else name)
-            self.definitions[known] = {"id": known, "name": known, "form": "FORM_ENUM", **_values({_word(v): v for v in values})}
+            self.definitions[known] = {
+                "id": known,
+                "name": known,
+                "form": "FORM_ENUM",
+                **_values({_word(v): v for v in values}),
+            }
         return {"kind": "KIND_DECLARED", "id": known}
 
 
@@ -275,7 +324,10 @@ def hints_of(thing: Any, *, extras: bool = False) -> dict[str, Any]:
     try:
         return typing.get_type_hints(thing, include_extras=extras)
     except NameError as e:
-        raise Refusal(f"its annotation mentions {e.name}, which is not defined at run time", "import it outside of TYPE_CHECKING too") from None
+        raise Refusal(
+            f"its annotation mentions {e.name}, which is not defined at run time",
+            "import it outside of TYPE_CHECKING too",
+        ) from None
     except Exception as e:  # Annotations are the user's code, and may raise anything.
         raise Refusal(f"its annotations cannot be read: {e}", "write types") from None
 
@@ -284,7 +336,9 @@ def doc_of(thing: Any) -> Json:
     """Returns the docstring, unless it is missing or generated."""
     text = inspect.cleandoc(thing.__doc__) if isinstance(getattr(thing, "__doc__", None), str) else ""
     name = getattr(thing, "__name__", "")
-    if not text or (isinstance(thing, type) and (text.startswith(f"{name}(") or text == inspect.getdoc(thing.__mro__[1]))):
+    if not text or (
+        isinstance(thing, type) and (text.startswith(f"{name}(") or text == inspect.getdoc(thing.__mro__[1]))
+    ):
         return {}  # Dataclasses and enums generate these docstrings.
     return {"doc": text}
 
@@ -308,7 +362,10 @@ def _enum(cls: Any) -> Json:
     values = {name: member.value for name, member in cls.__members__.items() if member.name == name}
     if any(issubclass(cls, t) and all(type(v) is t for v in values.values()) for t in (str, int)):
         return _values(values)
-    raise Refusal("only enums whose members are strings or integers can be sent to other languages", "derive it from enum.StrEnum or enum.IntEnum")
+    raise Refusal(
+        "only enums whose members are strings or integers can be sent to other languages",
+        "derive it from enum.StrEnum or enum.IntEnum",
+    )
 
 
 def _values(values: dict[str, Any]) -> Json:
@@ -328,7 +385,12 @@ def _scalar(cls: Any) -> Json:
     except TypeError:
         dtype = numpy.dtype(object)
     kind = _NUMBERS.get(dtype.kind)
-    if kind is None or dtype.itemsize > (16 if dtype.kind == "c" else 8) or inspect.isabstract(cls) or cls.__name__ in ("number", "generic"):
+    if (
+        kind is None
+        or dtype.itemsize > (16 if dtype.kind == "c" else 8)
+        or inspect.isabstract(cls)
+        or cls.__name__ in ("number", "generic")
+    ):
         raise Refusal(f"numpy.{cls.__name__} cannot be sent to other languages", "use numbers of a known width")
     return {"kind": kind} if kind == "KIND_BOOL" else {"kind": kind, "bits": dtype.itemsize * 8}
 

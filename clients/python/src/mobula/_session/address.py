@@ -14,8 +14,9 @@ _ANYWHERE = "192.0.2.1:9"
 def get_node_ip_address(address: str = _ANYWHERE) -> str:
     """Returns the address that this program's node advertises to its cluster.
 
-    Without a cluster, or if ``address`` (host:port) is given, it returns the address from which this machine would reach ``address``. That is
-    127.0.0.1 if there is no route. Nothing is sent. For a remote driver whose node is alone, it returns the host in the driver's address.
+    Without a cluster, or if ``address`` (host:port) is given, it returns the address from which this machine would
+    reach ``address``. That is 127.0.0.1 if there is no route. Nothing is sent. For a remote driver whose node is alone,
+    it returns the host in the driver's address.
     """
     if address != _ANYWHERE:
         return route_source(host_of(address)) or "127.0.0.1"
@@ -23,12 +24,18 @@ def get_node_ip_address(address: str = _ANYWHERE) -> str:
 
 
 def default_address() -> str:
-    """Returns the source address of this machine's default route, IPv4 first, or 127.0.0.1 if there is no such route."""
+    """Returns the source address of this machine's default route, IPv4 first.
+
+    It returns 127.0.0.1 if there is no such route.
+    """
     return route_source(host_of(_ANYWHERE)) or route_source("2001:db8::1") or "127.0.0.1"
 
 
 def advertised_host() -> str:
-    """Returns the host at which other nodes reach this program's node. It is empty without a session, or if the node is alone."""
+    """Returns the host at which other nodes reach this program's node.
+
+    It is empty without a session, or if the node is alone.
+    """
     return "" if process.session is None else host_of(process.session.network_address)
 
 
@@ -39,9 +46,12 @@ def node_directory(address: str) -> str:
 
 
 def cluster_address(address: str) -> str:
-    """Returns an address for ``init`` that is valid on every machine of a cluster, given the path of a node on this machine.
+    """Returns an address for ``init`` that is valid on every machine of a cluster.
 
-    Any other address is returned unchanged. So is the path of a node whose cluster cannot have other machines. internal/registry writes the file.
+    The argument is the path of a node on this machine.
+
+    Any other address is returned unchanged. So is the path of a node whose cluster cannot have other machines.
+    internal/registry writes the file.
     """
     if not os.path.exists(address.removeprefix("unix:")):
         return address
@@ -69,7 +79,10 @@ def host_of(address: str) -> str:
 
 
 def route_source(host: str) -> str | None:
-    """Returns this machine's address on the route to a host, or None if there is no route. Connecting a UDP socket sends no packet."""
+    """Returns this machine's address on the route to a host, or None if there is no route.
+
+    Connecting a UDP socket sends no packet.
+    """
     import socket
 
     for family in (socket.AF_INET, socket.AF_INET6):

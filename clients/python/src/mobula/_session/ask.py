@@ -16,21 +16,30 @@ Refused = Callable[["value_pb2.ErrorValue"], BaseException]
 
 
 def usual_timeout(seconds: float) -> float | None:
-    """Returns a time limit that the program has not chosen. A remote driver has none, because its session outlasts a network that is down."""
+    """Returns a time limit that the program has not chosen.
+
+    A remote driver has none, because its session outlasts a network that is down.
+    """
     return None if session().gateway else seconds
 
 
 def ask(
-    *, timeout: float | EllipsisType | None = ..., refused: Refused | None = None, s: Session | None = None, **question: Any
+    *,
+    timeout: float | EllipsisType | None = ...,
+    refused: Refused | None = None,
+    s: Session | None = None,
+    **question: Any,
 ) -> session_pb2.Reply:
     """Sends a query and returns the node's reply. The keyword argument is one field of a Query.
 
-    If the node replies with an error, raises the exception that ``refused`` returns for it, or by default the matching Python exception. Raises
-    GetTimeoutError if there is no reply within ``timeout`` seconds.
+    If the node replies with an error, raises the exception that ``refused`` returns for it, or by default the matching
+    Python exception. Raises GetTimeoutError if there is no reply within ``timeout`` seconds.
     """
     from mobula._gen import session_pb2
 
-    reply = (s or session()).queries.ask(session_pb2.Query(**question), timeout=usual_timeout(60) if isinstance(timeout, EllipsisType) else timeout)
+    reply = (s or session()).queries.ask(
+        session_pb2.Query(**question), timeout=usual_timeout(60) if isinstance(timeout, EllipsisType) else timeout
+    )
     if reply.HasField("error"):
         if refused is not None:
             raise refused(reply.error)
@@ -40,7 +49,9 @@ def ask(
     return reply
 
 
-def ask_state(method: str, request: Any, *, timeout: float | EllipsisType | None = ..., refused: Refused | None = None) -> Any:
+def ask_state(
+    method: str, request: Any, *, timeout: float | EllipsisType | None = ..., refused: Refused | None = None
+) -> Any:
     """Calls a method of the node's state service and returns the response. Raises the same errors as ``ask``."""
     from mobula._gen import session_pb2, state_pb2
 

@@ -1,7 +1,7 @@
 """Lets a driver that waits for many results, or for results that follow many others, read them in batches.
 
-A thread that is blocked on the socket is woken for every result, and that takes CPU time from the workers. So the leader first pauses, while results
-collect in the socket. The pause ends at once if another thread needs the socket.
+A thread that is blocked on the socket is woken for every result, and that takes CPU time from the workers. So the
+leader first pauses, while results collect in the socket. The pause ends at once if another thread needs the socket.
 """
 
 from __future__ import annotations
@@ -23,10 +23,13 @@ _READ_MAX = 16 << 10
 
 
 def results_ahead(pending: dict[int, Any], oid: bytes, wanted: int) -> int:
-    """Estimates how many results arrive before a get can return. It waits for ``wanted`` values, of which oid is the first.
+    """Estimates how many results arrive before a get can return.
 
-    Those are the values themselves, or else the results of earlier calls, as when the get waits for the end of a chain of tasks. ``pending`` has
-    the unfinished calls in their order of submission. The ids of calls count up, so they bound the number of later calls.
+    It waits for ``wanted`` values, of which oid is the first.
+
+    Those are the values themselves, or else the results of earlier calls, as when the get waits for the end of a chain
+    of tasks. ``pending`` has the unfinished calls in their order of submission. The ids of calls count up, so they
+    bound the number of later calls.
     """
     if not pending:
         return 0
@@ -37,7 +40,10 @@ def results_ahead(pending: dict[int, Any], oid: bytes, wanted: int) -> int:
 
 
 def pause_for(outstanding: int, waited: float) -> float:
-    """Returns how many seconds a get may pause if it has waited for so many seconds. It returns 0 if the get must not pause."""
+    """Returns how many seconds a get may pause if it has waited for so many seconds.
+
+    It returns 0 if the get must not pause.
+    """
     seconds = min(waited * _SHARE, _PAUSE_MAX)
     return seconds if outstanding >= _RESULTS_MIN and seconds >= _PAUSE_MIN else 0.0
 

@@ -36,9 +36,14 @@ _RELEASE_SECONDS = 0.01
 _FLUSH_SECONDS = 0.001
 _BACKLOG_MIN = 3
 _GATHER_SECONDS = 0.005
-"""While at least this many calls are about to start in an event loop, their results are written at most once in this time."""
+"""While at least this many calls are about to start in an event loop, their results are written at most once in this
+time.
+"""
 _RESTART_HINT = "the node's log says why it stopped; start a node and run the program again"
-_RECONNECT_HINT = "the node's log says why it stopped; new calls work once this program has reconnected, but the refs of this session are lost"
+_RECONNECT_HINT = (
+    "the node's log says why it stopped; new calls work once this program has reconnected, "
+    "but the refs of this session are lost"
+)
 _LOOK_SECONDS = 1.0
 """How often a follower checks that there is a leader. An interrupt during a change of leader can lose a wake-up."""
 
@@ -46,7 +51,8 @@ _LOOK_SECONDS = 1.0
 class Connection(Objects):
     """Sends and receives the frames of a session, and calls their handlers.
 
-    Its components (`registry`, `queries`, `payloads`, `work`) have their own state. They use only the public members of this class and `Objects`.
+    Its components (`registry`, `queries`, `payloads`, `work`) have their own state. They use only the public members of
+    this class and `Objects`.
     """
 
     def __init__(
@@ -64,7 +70,8 @@ class Connection(Objects):
         self.portable = welcome.portable
         self.reconnects = False  # whether the driver replaces this session if it is lost
         self.drain = 0  # the last step of a drain that the node has announced, a Notice.Drain
-        self.on_change: Callable[[], None] | None = None  # called without the lock after such a step, and at the end of the session
+        # called without the lock after such a step, and at the end of the session
+        self.on_change: Callable[[], None] | None = None
         self.in_loop = False  # True if an event loop on the main thread reads and runs the callbacks
         self.backlog = 0  # how many calls that event loop has scheduled and not started
         self._gather_until = 0.0
@@ -108,7 +115,8 @@ class Connection(Objects):
         """Names the other end of the session in messages."""
         return f"the node manager (pid {self.node_pid})"
 
-    # --- writing ----------------------------------------------------------------------------------------------------------------
+    # --- writing
+    # ----------------------------------------------------------------------------------------------------------------
     def post(self, kind: int, payload: bytes) -> None:
         """Queues a frame that no other state depends on, to be written soon. Does nothing if the session has ended."""
         data = frame(kind, payload)
@@ -119,7 +127,9 @@ class Connection(Objects):
         self._kick()
 
     def kick_result(self) -> None:
-        """Like `kick`, for a result or an item. While the event loop has a backlog, they are gathered, because each write wakes two processes.
+        """Like `kick`, for a result or an item.
+
+        While the event loop has a backlog, they are gathered, because each write wakes two processes.
 
         The last calls of the backlog write them. They are also written in time if a call blocks the loop before that.
         """
@@ -132,7 +142,10 @@ class Connection(Objects):
             self.flush_within(self._gather_until - now)
 
     def end_burst(self) -> None:
-        """Has the next frames written immediately. Results of calls that come one at a time gain nothing from being deferred."""
+        """Has the next frames written immediately.
+
+        Results of calls that come one at a time gain nothing from being deferred.
+        """
         self._burst = 0
 
     def _flush(self) -> None:
@@ -140,7 +153,8 @@ class Connection(Objects):
             if not self._conn.flush():
                 self._arm()
         except Broken as e:
-            self._shut(socket.SHUT_WR)  # frames that the node sent earlier can still be read, and the reader then sees the end
+            # frames that the node sent earlier can still be read, and the reader then sees the end
+            self._shut(socket.SHUT_WR)
             if self._leader is None and not self._reader.eager:
                 if self.role == session_pb2.ROLE_DRIVER:
                     self.read_ready()  # the node may have said why it closed the session
@@ -187,25 +201,40 @@ class Connection(Objects):
         self.registry.give_back()
         self.flush()
         self._armed = False
-        if not (self._released or self._conn.out or self._signal_pending or self._closed_streams or self._unpinned or self._has_news()):
+        if not (
+            self._released
+            or self._conn.out
+            or self._signal_pending
+            or self._closed_streams
+            or self._unpinned
+            or self._has_news()
+        ):
             return False
         self._armed = True
         return True
 
     def _has_news(self) -> bool:
-        """Reports whether a signal handler has left work for `_after_dispatch`, possibly since the flusher last called it."""
+        """Reports whether a signal handler has left work for `_after_dispatch`.
+
+        It may have done so since the flusher last called it.
+        """
         return bool(self.work.news or self._fired or self._notices or self._fail_later)
 
-    # --- waiting ----------------------------------------------------------------------------------------------------------------
+    # --- waiting
+    # ----------------------------------------------------------------------------------------------------------------
     def wait_for(self, waiter: Waiter, deadline: float | None, *, release_cpu: bool = True) -> bool:
-        """Waits until the waiter is satisfied, as the leader if there is none. Returns False if the deadline passes first."""
+        """Waits until the waiter is satisfied, as the leader if there is none.
+
+        Returns False if the deadline passes first.
+        """
         try:
             if release_cpu and self.role == session_pb2.ROLE_WORKER:
                 self.work.release_cpu(waiter)
             self.flush()
             return self._lead_or_follow(waiter, deadline)
         finally:
-            if self._leader is waiter:  # reset before any call: after an interrupt there, no thread could become the leader
+            # reset before any call: after an interrupt there, no thread could become the leader
+            if self._leader is waiter:
                 self._leader = None
                 self._pass_on()
             if waiter.blocked_task is not None:
@@ -229,7 +258,10 @@ class Connection(Objects):
         return True
 
     def _follow(self, waiter: Waiter, deadline: float | None) -> bool:
-        """Parks until the waiter is woken or it is time to check for a leader. Returns False if the deadline passes first."""
+        """Parks until the waiter is woken or it is time to check for a leader.
+
+        Returns False if the deadline passes first.
+        """
         woken = False
         try:
             left = _LOOK_SECONDS if deadline is None else deadline - time.monotonic()
@@ -288,7 +320,8 @@ class Connection(Objects):
         if self._callbacks:
             self._reader.ring()
 
-    # --- reading ----------------------------------------------------------------------------------------------------------------
+    # --- reading
+    # ----------------------------------------------------------------------------------------------------------------
     def fileno(self) -> int:
         """Returns the socket's descriptor, for an event loop to watch."""
         return self._conn.sock.fileno()
@@ -299,7 +332,10 @@ class Connection(Objects):
         return self._leader is not None
 
     def read_ready(self) -> bool:
-        """Handles the frames that have arrived, without waiting. Returns False if another thread is reading or the session has ended."""
+        """Handles the frames that have arrived, without waiting.
+
+        Returns False if another thread is reading or the session has ended.
+        """
         token = object()
         try:
             with self._lock:
@@ -315,7 +351,10 @@ class Connection(Objects):
         return True
 
     def watch(self) -> None:
-        """Starts or wakes the reader thread, which reads while callbacks or notices are expected and there is no leader."""
+        """Starts or wakes the reader thread.
+
+        That thread reads while callbacks or notices are expected and there is no leader.
+        """
         was_eager, self._reader.eager = self._reader.eager, True
         if not self._reader.started:
             self._reader.start()
@@ -421,7 +460,8 @@ class Connection(Objects):
         """
         self._signal_pending = False
         if not self._lock.acquire(blocking=False):
-            self._signal_pending = True  # the main thread may hold the lock itself, so the flusher repeats the signal later
+            # the main thread may hold the lock itself, so the flusher repeats the signal later
+            self._signal_pending = True
             self._arm()
             return
         lead = self._leader is None and self._ended is None
@@ -442,13 +482,15 @@ class Connection(Objects):
                 self._arm()  # callbacks may need a lock that the main thread holds, so the flusher calls them
         else:
             self._lock.release()
-        # The urgent frame may still be unread: one read takes a limited amount, and a leader may have made its last read before the frame came.
+        # The urgent frame may still be unread: one read takes a limited amount, and a leader may have made its last
+        # read before the frame came.
         if self._ended is None and self._conn.readable():
             self._signal_pending = True
             self._arm()
         self.work.call_control()
 
-    # --- the end ----------------------------------------------------------------------------------------------------------------
+    # --- the end
+    # ----------------------------------------------------------------------------------------------------------------
     def _on_goodbye(self, payload: bytes) -> None:
         goodbye = session_pb2.Goodbye.FromString(payload)
         if goodbye.HasField("error"):

@@ -13,7 +13,10 @@ _SAMPLE_GROWTH = 1.02
 
 
 class StageStatus(NamedTuple):
-    """The progress of one stage. A figure is None if it is unknown. ``estimated`` applies to ``share`` and ``total_rows``."""
+    """The progress of one stage.
+
+    A figure is None if it is unknown. ``estimated`` applies to ``share`` and ``total_rows``.
+    """
 
     name: str
     rows: int
@@ -29,13 +32,20 @@ class StageStatus(NamedTuple):
 
 
 class Pace:
-    """Measures the rate of some work over the later half of its time, so that a slow start soon stops counting. Not safe for concurrent use."""
+    """Measures the rate of some work over the later half of its time, so that a slow start soon stops counting.
+
+    Not safe for concurrent use.
+    """
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[float, float]] = deque([(0.0, 0.0)])  # the elapsed time, and the amount that was done
+        # the elapsed time, and the amount that was done
+        self._samples: deque[tuple[float, float]] = deque([(0.0, 0.0)])
 
     def rate(self, done: float, elapsed_s: float) -> float | None:
-        """Returns the amount per second, or None if nothing is done. If that half shows no progress, the rate is that of the whole time."""
+        """Returns the amount per second, or None if nothing is done.
+
+        If that half shows no progress, the rate is that of the whole time.
+        """
         samples = self._samples
         if elapsed_s > samples[-1][0] * _SAMPLE_GROWTH:
             samples.append((elapsed_s, done))
@@ -52,8 +62,13 @@ class Pace:
         return (1 - share) / rate if rate else None
 
 
-def describe(name: str | None, stages: Sequence[StageStatus], whole: StageStatus | None, elapsed_s: float) -> dict[str, object]:
-    """Returns the fields of a status document. ``whole`` is the stage that stands for the run. A run without stages has no document."""
+def describe(
+    name: str | None, stages: Sequence[StageStatus], whole: StageStatus | None, elapsed_s: float
+) -> dict[str, object]:
+    """Returns the fields of a status document.
+
+    ``whole`` is the stage that stands for the run. A run without stages has no document.
+    """
     if not stages:
         return {}
     fields: dict[str, object] = {"name": name or " -> ".join(stage.name for stage in stages), "elapsed_s": elapsed_s}

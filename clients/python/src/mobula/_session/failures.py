@@ -14,13 +14,20 @@ _HANDLED_MAX = 10_000
 class Failures:
     """The errors of this process's calls that the program has not seen."""
 
-    def __init__(self, objects: Objects, values: Mapping[bytes, object], unseen: dict[bytes, bytes], report: Callable[[bytes], None] | None) -> None:
+    def __init__(
+        self,
+        objects: Objects,
+        values: Mapping[bytes, object],
+        unseen: dict[bytes, bytes],
+        report: Callable[[bytes], None] | None,
+    ) -> None:
         self._objects = objects
         self._values = values  # belongs to Objects; this class only reads it
         self._report = report
         # Guarded by the lock of the objects.
         self._unseen = unseen  # errors by object id; the C loops check whether it is empty
-        self._handled: dict[bytes, None] = {}  # ids of pending results whose errors will be seen elsewhere, oldest first
+        # ids of pending results whose errors will be seen elsewhere, oldest first
+        self._handled: dict[bytes, None] = {}
 
     def note(self, oid: bytes, value: bytes) -> None:
         """Records that a call has failed. Needs the lock."""

@@ -34,12 +34,15 @@ class Items:
         self._cancelled: set[int] = set()  # handles of cancelled tasks that have not finished
         self._waiting: dict[bytes, None] = {}  # the keys under which producers wait for credit
 
-    # --- yielding ---------------------------------------------------------------------------------------------------------------
+    # --- yielding
+    # ---------------------------------------------------------------------------------------------------------------
     def may_yield(self, execute: session_pb2.Execute, index: int) -> bool:
         """Reports whether an item may be sent now: there is credit, or the reader has read all earlier items."""
         return self._used < self._credit or self._read.get(execute.handle, 0) >= index - 1 or self._connection.closed
 
-    def yield_item(self, execute: session_pb2.Execute, index: int, packed: PackedValue, *, ending: bool = False) -> None:
+    def yield_item(
+        self, execute: session_pb2.Execute, index: int, packed: PackedValue, *, ending: bool = False
+    ) -> None:
         """Waits until an item may be sent, and sends it. Items are counted from 1.
 
         With ``ending``, the task's outcome follows immediately, and the item is written together with it.
@@ -64,7 +67,15 @@ class Items:
         else:
             value = self._payloads.shared().write(packed)
             size = value_pb2.Value.FromString(value).block.size
-        fields = (tags.YIELD_HANDLE, varint(execute.handle), tags.YIELD_INDEX, varint(index), tags.YIELD_VALUE, varint(len(value)), value)
+        fields = (
+            tags.YIELD_HANDLE,
+            varint(execute.handle),
+            tags.YIELD_INDEX,
+            varint(index),
+            tags.YIELD_VALUE,
+            varint(len(value)),
+            value,
+        )
         data = frame(frames.YIELD, b"".join(fields))
         with connection.lock:
             if connection.closed:
@@ -83,7 +94,10 @@ class Items:
         return execute.handle in self._cancelled
 
     def poll(self) -> None:
-        """Handles the frames that have arrived. While a synchronous generator runs, no other thread may be reading them."""
+        """Handles the frames that have arrived.
+
+        While a synchronous generator runs, no other thread may be reading them.
+        """
         if (now := time.monotonic()) >= self._next_poll:
             self._next_poll = now + _POLL_SECONDS
             self._connection.read_ready()
@@ -92,7 +106,8 @@ class Items:
         """Reports whether the reader has asked the task to finish at its next item."""
         return self._read.get(execute.handle) == READER_LEFT
 
-    # --- backpressure -----------------------------------------------------------------------------------------------------------
+    # --- backpressure
+    # -----------------------------------------------------------------------------------------------------------
     def may_go_on(self, execute: session_pb2.Execute, items: int) -> bool:
         """Reports whether the reader of the task's stream has read this many items."""
         return self._read.get(execute.handle, 0) >= items or self._connection.closed
@@ -134,7 +149,8 @@ class Items:
         self._waiting[key] = None
         return key
 
-    # --- what the node says, with the lock held ---------------------------------------------------------------------------------
+    # --- what the node says, with the lock held
+    # ---------------------------------------------------------------------------------
     def on_consumed_frame(self, payload: bytes) -> None:
         """Handles a Consumed frame."""
         consumed = session_pb2.Consumed.FromString(payload)
@@ -146,7 +162,8 @@ class Items:
         if credit_bytes > self._credit:
             for key in list(self._waiting):
                 self._tell(key)
-            self._credit = credit_bytes  # set last, because an interrupt may come before all waiters are woken; they check it when the lock is free
+            # set last, because an interrupt may come before all waiters are woken; they check it when the lock is free
+            self._credit = credit_bytes
 
     def cancel(self, handle: int) -> None:
         """Records that a task was cancelled, and wakes its producer."""

@@ -56,9 +56,11 @@ class Objects(Core):
         self._used_bytes = self._used_count = 0
         self._starved: list[Waiter] = []  # waiters for submit credit
         self._unheld: set[bytes] = set()  # ids that are in _values only for a get, without a hold
-        self._unconfirmed: set[bytes] = set()  # ids that this process holds, but for which the node has not given a hold
+        # ids that this process holds, but for which the node has not given a hold
+        self._unconfirmed: set[bytes] = set()
         self._overflowing = False  # the job's inline values overflow its budget
-        self._overflow: deque[tuple[bytes, int]] = deque()  # the ids and sizes of such values that have arrived, oldest first
+        # the ids and sizes of such values that have arrived, oldest first
+        self._overflow: deque[tuple[bytes, int]] = deque()
         self._overflow_bytes = 0
         self._unseen = {}
         self.failures = Failures(self, self._values, self._unseen, unhandled)
@@ -71,7 +73,8 @@ class Objects(Core):
         self._unpinned = deque()
         self._closed_streams = deque()
 
-    # --- frames -----------------------------------------------------------------------------------------------------------------
+    # --- frames
+    # -----------------------------------------------------------------------------------------------------------------
     def append(self, data: bytes) -> None:
         """Appends a complete frame to the output. Needs the lock."""
         conn = self._conn
@@ -79,7 +82,10 @@ class Objects(Core):
         conn.out.append(data)
 
     def _consume(self, size: int) -> bool:
-        """Counts received result bytes. When half of the window is used, it grants the node more credit and returns True. Needs the lock."""
+        """Counts received result bytes.
+
+        When half of the window is used, it grants the node more credit and returns True. Needs the lock.
+        """
         self._consumed += size
         if self._granted - self._consumed > RESULT_WINDOW // 2:
             return False
@@ -124,7 +130,10 @@ class Objects(Core):
             self._on_item(target, result.index, value, result.sequence)
 
     def _cache_overflow(self, oid: bytes, size: int) -> None:
-        """Counts a value that overflows the job's budget, and drops the oldest such values to make room for it. Needs the lock."""
+        """Counts a value that overflows the job's budget, and drops the oldest such values to make room for it.
+
+        Needs the lock.
+        """
         while self._overflow and self._overflow_bytes + size > OVERFLOW_CACHE:
             oldest, freed = self._overflow.popleft()
             self._overflow_bytes -= freed
@@ -165,7 +174,9 @@ class Objects(Core):
             return  # the object was released in the meantime
         if not old:
             values[oid] = value or READY
-        self._tell(oid)  # also for a known value, because an interrupt may have skipped this call; a waiter requests a missing value itself
+        # also for a known value, because an interrupt may have skipped this call; a waiter requests a missing value
+        # itself
+        self._tell(oid)
         if oid in self._callbacks:
             if value:
                 self._fire(oid)
@@ -173,7 +184,8 @@ class Objects(Core):
                 self._append_get([oid], True)
                 self.urgent = True
 
-    # --- who waits --------------------------------------------------------------------------------------------------------------
+    # --- who waits
+    # --------------------------------------------------------------------------------------------------------------
     def park(self, waiter: Waiter, key: bytes) -> None:
         """Registers a waiter for an object, or for the items of a stream if the key is a task id. Needs the lock."""
         self._parked.setdefault(key, []).append(waiter)
@@ -232,7 +244,9 @@ class Objects(Core):
             elif value is UNASKED:
                 values[oid] = PENDING
                 want.append(oid)
-            elif want_value and (value == READY or asked.get(oid) is False) and asked.get(oid) is not True and not value:
+            elif (
+                want_value and (value == READY or asked.get(oid) is False) and asked.get(oid) is not True and not value
+            ):
                 want.append(oid)
         if want:
             self._append_get(want, want_value)
@@ -242,10 +256,18 @@ class Objects(Core):
         for at in range(0, len(ids), IDS_MAX):
             some = ids[at : at + IDS_MAX]
             self._asked.update(dict.fromkeys(some, want_value))
-            self.append(frame(frames.GET, session_pb2.Get(object_ids=b"".join(some), ready_only=not want_value).SerializeToString()))
+            self.append(
+                frame(
+                    frames.GET,
+                    session_pb2.Get(object_ids=b"".join(some), ready_only=not want_value).SerializeToString(),
+                )
+            )
 
     def expect(self, waiter: Waiter, oid: bytes) -> bool:
-        """Registers a waiter for the value of an object. Returns False if the value has arrived or must be requested first."""
+        """Registers a waiter for the value of an object.
+
+        Returns False if the value has arrived or must be requested first.
+        """
         with self._lock:
             value = self._values.get(oid, self)
             if value is not PENDING and (value is self or value or not self._asked.get(oid)):
@@ -262,13 +284,17 @@ class Objects(Core):
                     self._unheld.discard(oid)
                     del self._values[oid]
 
-    # --- holds ------------------------------------------------------------------------------------------------------------------
+    # --- holds
+    # ------------------------------------------------------------------------------------------------------------------
     def holds(self, object_id: bytes) -> bool:
         """Reports whether this process holds an object whose value it knows. Needs the lock."""
         return object_id not in self._unheld
 
     def forget_place(self, object_id: bytes) -> None:
-        """Forgets the location of a value in shared memory, so that the node may move it. The next get requests it again. Needs the lock."""
+        """Forgets the location of a value in shared memory, so that the node may move it.
+
+        The next get requests it again. Needs the lock.
+        """
         if self._values.get(object_id) and self._ended is None:
             self._values[object_id] = READY
             self._unpinned.append(object_id)
@@ -316,7 +342,10 @@ class Objects(Core):
             self.hold(oid)
 
     def adopt(self, object_id: bytes) -> None:
-        """Records a hold that the node has already given to this process, for the handle that a GetActor query returned."""
+        """Records a hold that the node has already given to this process.
+
+        The hold is for the handle that a GetActor query returned.
+        """
         with self._lock:
             self.expect_hold(object_id)
             self.confirm_hold(object_id)
@@ -348,7 +377,10 @@ class Objects(Core):
             self._arm()
 
     def unpin(self, object_id: bytes) -> None:
-        """Unpins an object in shared memory that this process does not hold. It takes no lock, so finalizers may call it."""
+        """Unpins an object in shared memory that this process does not hold.
+
+        It takes no lock, so finalizers may call it.
+        """
         self._unpinned.append(object_id)
         self._arm()
 
@@ -405,7 +437,8 @@ class Objects(Core):
             del self._extra[object_id]
         return not more and self._values.pop(object_id, self) is not self
 
-    # --- the end ----------------------------------------------------------------------------------------------------------------
+    # --- the end
+    # ----------------------------------------------------------------------------------------------------------------
     @property
     def closed(self) -> bool:
         """Whether the session has ended, for any reason."""

@@ -35,13 +35,15 @@ class Payloads:
         self._store_bytes = limits.store_bytes
         self.store: Store | RemoteStore | None = None
         self.exiting = False
-        self._making = Lock()  # guards setting store; take no other lock under it, because frame handlers hold the connection's lock
+        # guards setting store; take no other lock under it, because frame handlers hold the connection's lock
+        self._making = Lock()
         for kind in (frames.SEGMENT, frames.GRANT, frames.FREED, frames.SEGMENT_GONE, frames.COLLECT):
             connection.handlers[kind] = partial(self._on_frame, kind)
 
     def open(self, oid: bytes, encoded: bytes, handle: int | None = None) -> Stored:
         """Returns the value of an object, or an argument of the task with the given handle. Raises Moved."""
-        if encoded[0] == 8 and len(encoded) > 3 and encoded[2] == 18:  # only a format and metadata, like nearly all small values
+        # only a format and metadata, like nearly all small values
+        if encoded[0] == 8 and len(encoded) > 3 and encoded[2] == 18:
             size = encoded[3]
             if size < 128:
                 if len(encoded) == size + 4:

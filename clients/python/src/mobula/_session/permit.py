@@ -26,7 +26,9 @@ class Permit:
         The task must have been taken from the inbox. If this raises SessionLost, the task must not start.
         """
         connection = self._connection
-        with connection.lock:  # another thread may have taken earlier tasks from the inbox, and appends the frame that returns them under this lock
+        # another thread may have taken earlier tasks from the inbox, and appends the frame that returns them under this
+        # lock
+        with connection.lock:
             pass
         try:
             connection.conn.flush()

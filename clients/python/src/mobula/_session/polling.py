@@ -17,7 +17,9 @@ def cpu_quota() -> float:
 
 
 def is_allowed(setting: str, cores: int, quota: float) -> bool:
-    """Reports whether a process may poll, from the value of MOBULA_BUSY_POLL, the cores of its affinity and its quota in CPUs.
+    """Reports whether a process may poll.
+
+    That depends on the value of MOBULA_BUSY_POLL, the cores of its affinity and its quota in CPUs.
 
     If the quota is below the cores, polling on an idle core uses CPU time that tasks may need.
     """

@@ -52,9 +52,11 @@ class Process:
         self.node: Any = None  # the embedded node or the relay, when this driver started one
         self.printer: Printer | None = None  # prints worker output
         self.reconnector: Reconnector | None = None  # set in a driver that replaces a lost session
-        self.kept: dict[bytes, object] = {}  # refs and handles that user code pickled itself, by id; kept until the session ends
+        # refs and handles that user code pickled itself, by id; kept until the session ends
+        self.kept: dict[bytes, object] = {}
         self.forked = False  # the parent had a session at the fork, and this process has not opened its own
-        self.allows_reinit = False  # init returns the open session, because a worker imports a module that was written for a driver
+        # init returns the open session, because a worker imports a module that was written for a driver
+        self.allows_reinit = False
         self.lock = threading.RLock()  # serializes init and shutdown
 
 
@@ -68,7 +70,10 @@ FILES_WANTED = 65_536
 
 
 def raise_file_limit() -> None:
-    """Raises the limit on open files to the system's hard limit, but at most to 65,536, as Ray does. 1,024 is too few for many values and actors."""
+    """Raises the limit on open files to the system's hard limit, but at most to 65,536, as Ray does.
+
+    The usual 1,024 is too few for many values and actors.
+    """
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -85,7 +90,9 @@ def _after_fork() -> None:
     """Resets a forked child to an ordinary process. It cannot use its parent's session, and it is not a worker."""
     process.lock = threading.RLock()
     process.forked = process.forked or process.session is not None
-    process.session = process.worker = process.node = process.printer = process.tracer = process.capture = process.reconnector = None
+    process.session = process.worker = process.node = process.printer = process.tracer = process.capture = (
+        process.reconnector
+    ) = None
     process.info, process.kept = {}, {}
 
 
@@ -113,7 +120,9 @@ def successor(s: Session) -> Session:
 def check_running() -> None:
     """Raises SessionClosedError in a forked child, and during interpreter shutdown, when nothing can be imported."""
     if sys.is_finalizing():
-        raise exceptions.SessionClosedError("the interpreter is shutting down, so a finalizer can no longer use Mobula's session")
+        raise exceptions.SessionClosedError(
+            "the interpreter is shutting down, so a finalizer can no longer use Mobula's session"
+        )
     if process.forked:
         raise exceptions.SessionClosedError(
             "this process was forked from one that uses Mobula: it has no session, and cannot share its parent's. "
@@ -186,7 +195,10 @@ current: ContextVar[Task | None] = ContextVar("mobula_task", default=None)
 
 
 def running() -> Task | None:
-    """Returns the task of the calling code. In a thread that user code started, returns the process's task if exactly one is running."""
+    """Returns the task of the calling code.
+
+    In a thread that user code started, returns the process's task if exactly one is running.
+    """
     task = current.get()
     if task is None and process.worker is not None:
         return process.worker.sole_task()

@@ -33,7 +33,10 @@ class Queries:
             self._watchdog.watch(connection.conn)
 
     def ask(self, query: session_pb2.Query, timeout: float | None = None) -> session_pb2.Reply:
-        """Sends a query and waits for the reply. The reply has an error if the query failed or the session has ended. Raises GetTimeout."""
+        """Sends a query and waits for the reply.
+
+        The reply has an error if the query failed or the session has ended. Raises GetTimeout.
+        """
         if query.ByteSize() > frames.FRAME_MAX - 10:
             raise too_long(f"the query {query.WhichOneof('kind')}", query)
         connection = self._connection
@@ -55,7 +58,9 @@ class Queries:
             with connection.lock:
                 reply = self._open.pop(number, reply)
         if isinstance(reply, Waiter):
-            raise GetTimeout(f"{connection.peer} {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
+            raise GetTimeout(
+                f"{connection.peer} {stopped(connection.node_pid) or f'did not answer within {timeout} s'}"
+            )
         return reply
 
     def send(self, query: session_pb2.Query, on_reply: Callable[[session_pb2.Reply], None]) -> None:
@@ -69,7 +74,10 @@ class Queries:
         self._connection.post(frames.QUERY, query.SerializeToString())
 
     def tell(self, query: session_pb2.Query) -> bool:
-        """Has the flusher send a query whose reply is ignored. Returns False if the session has ended, is busy, or the node does not keep up."""
+        """Has the flusher send a query whose reply is ignored.
+
+        Returns False if the session has ended, is busy, or the node does not keep up.
+        """
         connection = self._connection
         data = frame(frames.QUERY, query.SerializeToString())
         deadline = time.monotonic() + _TELL_SECONDS
@@ -106,7 +114,12 @@ class Queries:
             with connection.lock:
                 self._last += 1
                 watchdog.asked = self._last
-                connection.append(frame(frames.QUERY, session_pb2.Query(id=self._last, resources=session_pb2.ResourcesQuery()).SerializeToString()))
+                connection.append(
+                    frame(
+                        frames.QUERY,
+                        session_pb2.Query(id=self._last, resources=session_pb2.ResourcesQuery()).SerializeToString(),
+                    )
+                )
             connection.flush()
 
     def end(self) -> None:

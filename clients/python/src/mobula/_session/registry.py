@@ -20,7 +20,10 @@ _TEMPLATES_MAX = 65_535
 
 
 class Template:
-    """The number of a registered template, which has the fields that many calls share. The number is freed when this object is deleted."""
+    """The number of a registered template, which has the fields that many calls share.
+
+    The number is freed when this object is deleted.
+    """
 
     __slots__ = ("__weakref__", "_dropped", "number")
 
@@ -38,7 +41,8 @@ class Registry:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._dropped: deque[int] = deque()  # template numbers to free; finalizers append to it
-        # The number, the code and the encoded field of each call site, by the id of the code and the instruction. `_calls.call` fills it.
+        # The number, the code and the encoded field of each call site, by the id of the code and the instruction.
+        # `_calls.call` fills it.
         self.sites: dict[tuple[int, int], tuple[int, CodeType, bytes]] = {}
         # Guarded by the connection's lock, except for reads of single entries.
         self._templates: weakref.WeakValueDictionary[bytes, Template] = weakref.WeakValueDictionary()  # by content
@@ -47,7 +51,9 @@ class Registry:
         self._call_sites: dict[str, int] = {}
 
     def template(self, content: bytes) -> Template:
-        """Returns the template with this content, and registers it if necessary. The caller must keep it for as long as it uses its number.
+        """Returns the template with this content, and registers it if necessary.
+
+        The caller must keep it for as long as it uses its number.
 
         content is Template.SerializeToString(deterministic=True) of a template without an id.
         """
@@ -66,14 +72,16 @@ class Registry:
                     highest = self._numbers if number else self._numbers + 1
                     if highest > _TEMPLATES_MAX:
                         raise ValueError(
-                            f"this process keeps {_TEMPLATES_MAX:,} different combinations of a function and its options, which is the limit: "
+                            f"this process keeps {_TEMPLATES_MAX:,} different combinations of a function and its "
+                            "options, which is the limit: "
                             "drop the results of options() after their calls"
                         )
                     number = number or highest
                     out = connection.conn.out
                     data = frame(frames.TEMPLATE, tags.TEMPLATE_ID + varint(number) + content)
                     self._numbers = highest
-                    # An interrupt before this line loses a free number, and one after it leaves a template registered; both are harmless.
+                    # An interrupt before this line loses a free number, and one after it leaves a template registered;
+                    # both are harmless.
                     out.append(data)
                     known = Template(number, self._dropped)
                     self._templates[content] = known
@@ -91,7 +99,9 @@ class Registry:
                     number = len(self._call_sites) + 1
                     if number > _CALL_SITES_MAX:
                         return 0
-                    data = frame(frames.CALL_SITE, session_pb2.CallSite(id=number, location=location[-4000:]).SerializeToString())
+                    data = frame(
+                        frames.CALL_SITE, session_pb2.CallSite(id=number, location=location[-4000:]).SerializeToString()
+                    )
                     out = connection.conn.out
                     self._call_sites[location] = number
                     out.append(data)

@@ -51,7 +51,10 @@ _TASK_ID = tags.SUBMIT_TASK_ID + tags.TASK_ID
 _ACTOR_ID = tags.SUBMIT_ACTOR_ID + tags.TASK_ID
 _PUT = tags.PUT_OBJECT_ID + tags.OBJECT_ID
 _READ_BACK_SECONDS = 5.0
-"""The least time that a get allows for a ready value while the job's values overflow. Otherwise this process would have had a copy."""
+"""The least time that a get allows for a ready value while the job's values overflow.
+
+Otherwise this process would have had a copy.
+"""
 _RELEASES = 64
 """When this many releases are pending, the next submit or put sends them."""
 
@@ -93,8 +96,8 @@ class Session(Connection):
             sock: a Unix stream socket.
             hello: the first frame. This method fills in the protocol version, pid, language and credit.
             notice: is called with each Notice, on the reading thread and without locks.
-            unhandled: is called with the encoded error of a call whose last ref was dropped before the program saw the error. The lock is held, so
-                the function may only record the error.
+            unhandled: is called with the encoded error of a call whose last ref was dropped before the program saw the
+                error. The lock is held, so the function may only record the error.
             handshake_seconds: how long the node may take to answer, instead of the default.
 
         Raises:
@@ -139,7 +142,8 @@ class Session(Connection):
         if self.role == session_pb2.ROLE_DRIVER and hello.wants_logs:
             self.watch()
 
-    # --- calls and puts ---------------------------------------------------------------------------------------------------------
+    # --- calls and puts
+    # ---------------------------------------------------------------------------------------------------------
     def submit(
         self,
         template: int,
@@ -159,8 +163,8 @@ class Session(Connection):
     ) -> bytes:
         """Submits one call and returns its task id. It waits only if there is no credit.
 
-        The process gets one hold on each of the objects 0 to returns - 1. Arguments are sent inline, so the caller must put large arguments first and
-        pass their refs.
+        The process gets one hold on each of the objects 0 to returns - 1. Arguments are sent inline, so the caller must
+        put large arguments first and pass their refs.
 
         Raises:
             SessionLost: the session has ended.
@@ -170,7 +174,10 @@ class Session(Connection):
             self.adoptions.adopt(packed.keep)
         args = encode_value(packed)
         if len(args) > _ARGS_MAX:
-            raise ValueError(f"the arguments have {len(args):,} bytes together, more than {_ARGS_MAX:,}: put the large ones and pass their refs")
+            raise ValueError(
+                f"the arguments have {len(args):,} bytes together, more than {_ARGS_MAX:,}: "
+                "put the large ones and pass their refs"
+            )
         task_id = self.new_id()
         parts = [_TASK_ID, task_id, tags.SUBMIT_TEMPLATE, varint(template), tags.SUBMIT_ARGS, varint(len(args)), args]
         if parent:
@@ -193,7 +200,11 @@ class Session(Connection):
         try:
             with self._lock:
                 size = len(body) + 10  # the sequence field takes up to 10 bytes, and credit counts the whole body
-                if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
+                if (
+                    self._used_bytes + size > self._credit_bytes
+                    or self._used_count >= self._credit_count
+                    or self._ended is not None
+                ):
                     self._await_credit(size)
                 sequence = self._sequence + 1
                 body = tags.SUBMIT_SEQUENCE + varint(sequence) + body
@@ -218,7 +229,8 @@ class Session(Connection):
                     self._append_releases()
             self._kick()
         except BaseException:
-            if oid in self._values:  # an interrupt came after the call was queued, so the caller will never get its refs
+            # an interrupt came after the call was queued, so the caller will never get its refs
+            if oid in self._values:
                 self._release_results(task_id, target)
             raise
         return task_id
@@ -247,7 +259,11 @@ class Session(Connection):
             length = len(data)
             with self._lock:
                 size = len(body)
-                if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
+                if (
+                    self._used_bytes + size > self._credit_bytes
+                    or self._used_count >= self._credit_count
+                    or self._ended is not None
+                ):
                     self._await_credit(size)
                 conn = self._conn
                 # A reader of a stored value must ask the node, which then pins it.
@@ -292,7 +308,8 @@ class Session(Connection):
                 if waiter in self._starved:
                     self._starved.remove(waiter)
 
-    # --- getting ----------------------------------------------------------------------------------------------------------------
+    # --- getting
+    # ----------------------------------------------------------------------------------------------------------------
     def get_one(self, object_id: bytes, timeout: float | None = None) -> Stored:
         """Returns the value of an object. See get."""
         value = self._values.get(object_id)
@@ -309,13 +326,18 @@ class Session(Connection):
         return self.get((object_id,), timeout)[0]
 
     def get(
-        self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True, meanwhile: Callable[[list[Stored]], None] | None = None
+        self,
+        ids: Sequence[bytes],
+        timeout: float | None = None,
+        *,
+        release_cpu: bool = True,
+        meanwhile: Callable[[list[Stored]], None] | None = None,
     ) -> list[Stored]:
         """Waits for objects and returns their values in the order of ids.
 
-        The list stops after the first error, so its last entry then has FORMAT_ERROR. The end of the session is reported as such an error. If
-        release_cpu is false, a task keeps its CPUs while it waits. Use that for objects that the node already has. Before each wait,
-        ``meanwhile`` is called with the values that have arrived so far.
+        The list stops after the first error, so its last entry then has FORMAT_ERROR. The end of the session is
+        reported as such an error. If release_cpu is false, a task keeps its CPUs while it waits. Use that for objects
+        that the node already has. Before each wait, ``meanwhile`` is called with the values that have arrived so far.
 
         Raises:
             GetTimeout: some values had not arrived after timeout seconds.
@@ -350,7 +372,10 @@ class Session(Connection):
         return got
 
     def _pause_before(self, oid: bytes, wanted: int, began: float) -> float:
-        """Returns how long a get may pause before it reads. The get still wants so many values, of which oid is the first."""
+        """Returns how long a get may pause before it reads.
+
+        The get still wants so many values, of which oid is the first.
+        """
         with self._lock:
             expected = results_ahead(self._pending, oid, wanted)
         return pause_for(expected, time.monotonic() - began)
@@ -363,7 +388,15 @@ class Session(Connection):
         except Moved:
             return self.get((object_id,))[0]  # the node has the value, so this does not wait long
 
-    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool, pause: Callable[[], float] | None) -> bytes:
+    def _await(
+        self,
+        oid: bytes,
+        deadline: float | None,
+        timeout: float | None,
+        *,
+        release_cpu: bool,
+        pause: Callable[[], float] | None,
+    ) -> bytes:
         """Waits for the value of a requested object."""
         if deadline is not None and self._overflowing and self._values.get(oid) == READY:
             deadline = max(deadline, time.monotonic() + _READ_BACK_SECONDS)
@@ -387,7 +420,8 @@ class Session(Connection):
     def on_ready(self, object_id: bytes, callback: Callable[[bytes], None]) -> None:
         """Calls callback(object_id) once, when the value has arrived and `peek` returns it.
 
-        The callback runs on the reading thread without locks. If the value has already arrived, the callback runs immediately.
+        The callback runs on the reading thread without locks. If the value has already arrived, the callback runs
+        immediately.
         """
         self.ask((object_id,), True)
         with self._lock:
@@ -400,9 +434,13 @@ class Session(Connection):
         self._kick()
         self.watch()
 
-    # --- tasks and actors -------------------------------------------------------------------------------------------------------
+    # --- tasks and actors
+    # -------------------------------------------------------------------------------------------------------
     def stream(self, task_id: bytes) -> Stream:
-        """Returns the stream of a streaming call that this process submitted. It may be called only once for each call."""
+        """Returns the stream of a streaming call that this process submitted.
+
+        It may be called only once for each call.
+        """
         return self._streams.pop(task_id)
 
     def consumed(self, task_id: bytes, items: int) -> None:
@@ -411,17 +449,31 @@ class Session(Connection):
 
     def cancel(self, object_id: bytes, *, force: bool = False, recursive: bool = False) -> None:
         """Asks the node to cancel the task that produces the object."""
-        self.post(frames.CANCEL, session_pb2.Cancel(object_id=object_id, force=force, recursive=recursive).SerializeToString())
+        self.post(
+            frames.CANCEL, session_pb2.Cancel(object_id=object_id, force=force, recursive=recursive).SerializeToString()
+        )
 
     def kill_actor(self, actor_id: bytes, *, no_restart: bool = True) -> None:
         """Asks the node to kill an actor."""
-        self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart, from_handle=True).SerializeToString())
+        self.post(
+            frames.KILL_ACTOR,
+            session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart, from_handle=True).SerializeToString(),
+        )
 
-    # --- the end ----------------------------------------------------------------------------------------------------------------
-    def close(self, reason: str = "closed by the program", timeout: float = 2.0, *, failure: str = "", exit_status_unknown: bool = False) -> None:
+    # --- the end
+    # ----------------------------------------------------------------------------------------------------------------
+    def close(
+        self,
+        reason: str = "closed by the program",
+        timeout: float = 2.0,
+        *,
+        failure: str = "",
+        exit_status_unknown: bool = False,
+    ) -> None:
         """Closes the session gracefully. Pending results resolve to SESSION_CLOSED. A second call does nothing.
 
-        If ``failure`` is not empty, the driver's job fails with that text. ``exit_status_unknown`` says that the job may have failed.
+        If ``failure`` is not empty, the driver's job fails with that text. ``exit_status_unknown`` says that the job
+        may have failed.
         """
         self.payloads.detach()
         goodbye = session_pb2.Goodbye(reason=reason, exit_status_unknown=exit_status_unknown)

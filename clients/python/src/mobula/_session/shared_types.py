@@ -25,7 +25,10 @@ Message = session_pb2.Execute | session_pb2.CancelTask | session_pb2.ActorGone |
 RESULT_WINDOW = 64 << 20
 """How many bytes of results the node may send before this process has consumed them."""
 OVERFLOW_CACHE = 64 << 20
-"""How many bytes this process keeps of the inline values that overflow the job's budget. It requests older ones again."""
+"""How many bytes this process keeps of the inline values that overflow the job's budget.
+
+It requests older ones again.
+"""
 CACHED_MAX = 256
 """The size up to which this process keeps a copy of every value that it puts."""
 ITEM_OVERHEAD = 512
@@ -44,7 +47,8 @@ INDEX_0 = b"\0\0\0\0"
 U32 = Struct(">I").pack
 U64 = Struct(">Q").pack
 
-# The states of an object whose value has not arrived. Values are never empty, so `if values.get(id)` tests whether the value has arrived.
+# The states of an object whose value has not arrived. Values are never empty, so `if values.get(id)` tests whether the
+# value has arrived.
 PENDING = None  # its outcome was requested, or the node sends it without a request
 READY = b""  # it is ready on the node
 UNASKED = False  # its outcome was not requested
@@ -156,9 +160,11 @@ class Waiter:
         self.lock = Lock()
         self.lock.acquire()
         self.parked = False  # True while the thread is blocked on self.lock; releasing the lock wakes it
-        self.pause: Callable[[], float] | None = None  # returns how long the thread may let results collect before a read; see `batching`
+        # returns how long the thread may let results collect before a read; see `batching`
+        self.pause: Callable[[], float] | None = None
         self.blocked_task: int | None = None  # the handle of the task that has released its CPU for this wait
-        self.asked = b""  # the encoded field of Blocked that names the awaited result, which the node may already have sent
+        # the encoded field of Blocked that names the awaited result, which the node may already have sent
+        self.asked = b""
 
     def wake(self) -> None:
         """Wakes the thread if it is parked."""
@@ -189,9 +195,15 @@ class MultiResult:
 
 
 def too_long(what: str, message: protobuf.Message) -> ValueError:
-    """Returns the error for a message that does not fit in a frame. The error names the largest field, because users do not know about frames."""
+    """Returns the error for a message that does not fit in a frame.
+
+    The error names the largest field, because users do not know about frames.
+    """
     size, name = max(_leaves(message))
-    return ValueError(f"{name} of {what} has {size:,} bytes, but the limit for all fields is {FRAME_MAX:,}: put large data, and pass its ref")
+    return ValueError(
+        f"{name} of {what} has {size:,} bytes, but the limit for all fields is {FRAME_MAX:,}: put large data, "
+        "and pass its ref"
+    )
 
 
 def _leaves(message: protobuf.Message) -> Iterator[tuple[int, str]]:
@@ -230,10 +242,17 @@ def asked_for(ids: Sequence[bytes], need: int) -> bytes:
 
 
 def rare_fields(
-    ref_args: Sequence[tuple[int, bytes]], keywords: Sequence[str], traceparent: str, tracestate: str = "", name: str = "", baggage: str = ""
+    ref_args: Sequence[tuple[int, bytes]],
+    keywords: Sequence[str],
+    traceparent: str,
+    tracestate: str = "",
+    name: str = "",
+    baggage: str = "",
 ) -> bytes:
     """Returns the encoded fields of a Submit that few calls use."""
-    m = session_pb2.Submit(keywords=keywords, traceparent=traceparent, tracestate=tracestate, name=name, baggage=baggage)
+    m = session_pb2.Submit(
+        keywords=keywords, traceparent=traceparent, tracestate=tracestate, name=name, baggage=baggage
+    )
     for position, oid in ref_args:
         m.ref_args.add(position=position, object_id=oid)
     return m.SerializeToString()

@@ -1,4 +1,7 @@
-"""Publishes the status of a library's work for the dashboard. docs/internals/protocol/workers.md describes the documents."""
+"""Publishes the status of a library's work for the dashboard.
+
+The documents are described in docs/internals/protocol/workers.md.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +38,19 @@ class Verbatim:
 class StatusPublisher:
     """Publishes one document again and again. No method raises an exception or waits for the node.
 
-    ``describe`` returns the document's fields, or none if there is nothing to tell. If ``rows`` names one of them, that field is an iterable
-    of rows, the most important first, and is cut where the document is full.
+    ``describe`` returns the document's fields, or none if there is nothing to tell. If ``rows`` names one of them, that
+    field is an iterable of rows, the most important first, and is cut where the document is full.
 
     As a context manager, the publisher calls `finish` at the end of the block.
     """
 
-    def __init__(self, library: Literal["serve", "tune", "train", "data"], describe: Callable[[], Document], rows: str = "", key: str = "") -> None:
+    def __init__(
+        self,
+        library: Literal["serve", "tune", "train", "data"],
+        describe: Callable[[], Document],
+        rows: str = "",
+        key: str = "",
+    ) -> None:
         self._library = library
         self._describe = describe
         self._rows = rows
@@ -59,7 +68,10 @@ class StatusPublisher:
             self._publish({"state": "RUNNING"})
 
     def changed(self) -> None:
-        """Publishes the document now, or else when it is time. In that case ``describe`` is called on another thread."""
+        """Publishes the document now, or else when it is time.
+
+        In that case ``describe`` is called on another thread.
+        """
         wait_s = self._due - time.monotonic()
         if wait_s <= 0:
             self.poll()
@@ -98,7 +110,9 @@ class StatusPublisher:
             from mobula._gen import inspect_pb2, session_pb2
 
             request = inspect_pb2.LibraryStatus(library=self._library, key=self._key, json=text).SerializeToString()
-            if session.queries.tell(session_pb2.Query(state=session_pb2.StateCall(method="PublishStatus", request=request))):
+            if session.queries.tell(
+                session_pb2.Query(state=session_pb2.StateCall(method="PublishStatus", request=request))
+            ):
                 self._sent = text
 
 
@@ -121,7 +135,10 @@ def encode(document: Document, rows: str = "") -> str:
 
 
 def _plain(value: object, name: str = "", depth: int = 0) -> object:
-    """Converts a value to a small one that JSON can express. Any other value becomes the name of its type, because its repr may be slow."""
+    """Converts a value to a small one that JSON can express.
+
+    Any other value becomes the name of its type, because its repr may be slow.
+    """
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, Verbatim):
@@ -137,5 +154,8 @@ def _plain(value: object, name: str = "", depth: int = 0) -> object:
     if isinstance(value, numbers.Real):
         return float(value) if math.isfinite(value) else None
     if isinstance(value, Mapping) and depth < 2:
-        return {str(key)[:_TEXT_MAX]: _plain(inner, str(key), depth + 1) for key, inner in itertools.islice(value.items(), _ENTRIES_MAX)}
+        return {
+            str(key)[:_TEXT_MAX]: _plain(inner, str(key), depth + 1)
+            for key, inner in itertools.islice(value.items(), _ENTRIES_MAX)
+        }
     return f"<{type(value).__name__}>"

@@ -15,11 +15,12 @@ if TYPE_CHECKING:
 class Stream:
     """The items of a streaming call, as they arrive.
 
-    Items are counted from 1, and item i is object i of the task. The caller owns a hold on each item that next() or try_next() returns, and releases
-    it like any other id. close() releases the items that were not taken.
+    Items are counted from 1, and item i is object i of the task. The caller owns a hold on each item that next() or
+    try_next() returns, and releases it like any other id. close() releases the items that were not taken.
 
     Attributes:
-        task_id: the task. Its object 0 is the outcome of the stream: the number of items, or the error. The caller holds object 0 from the start.
+        task_id: the task. Its object 0 is the outcome of the stream: the number of items, or the error. The caller
+            holds object 0 from the start.
         arrived: items 1 to `arrived` have arrived.
         taken: how many items were returned.
         ended: no more items will arrive.
@@ -40,7 +41,10 @@ class Stream:
         self.last_count = NOBODY_READS
 
     def next(self, timeout: float | None = None) -> bytes | None:
-        """Waits for the next item and returns its id. Returns None if the stream has ended and all items were taken. Raises GetTimeout."""
+        """Waits for the next item and returns its id.
+
+        Returns None if the stream has ended and all items were taken. Raises GetTimeout.
+        """
         item = self.try_next()
         if item is not None or self.ended:
             return item or self.try_next()
@@ -70,7 +74,10 @@ class Stream:
         return self.task_id + U32(taken)
 
     def on_next(self, callback: Callable[[], None]) -> None:
-        """Calls callback once when an item can be taken or the stream has ended. If that is already true, calls it immediately."""
+        """Calls callback once when an item can be taken or the stream has ended.
+
+        If that is already true, calls it immediately.
+        """
         session = self._session
         with session.lock:
             wait = self.arrived <= self.taken and not self.ended
@@ -82,6 +89,9 @@ class Stream:
             callback()
 
     def close(self) -> None:
-        """Releases the items that were not taken, and unblocks the producer. It takes no lock, so finalizers may call it."""
+        """Releases the items that were not taken, and unblocks the producer.
+
+        It takes no lock, so finalizers may call it.
+        """
         self.closed = True
         self._session.close_stream(self)

@@ -1,7 +1,7 @@
 """Roles of processes: taking over the one in which this process was started, and starting an embedded node.
 
-A role is an inherited socket and a one-time secret; Go's package internal/takeover states the contract. The variables MOBULA_ROLE,
-MOBULA_ROLE_FD and MOBULA_ROLE_PROOF name them, and are removed before any code of the user runs.
+A role is an inherited socket and a one-time secret; Go's package internal/takeover states the contract. The variables
+MOBULA_ROLE, MOBULA_ROLE_FD and MOBULA_ROLE_PROOF name them, and are removed before any code of the user runs.
 """
 
 from __future__ import annotations
@@ -69,9 +69,12 @@ class Role(NamedTuple):
 
 
 def take() -> Role | None:
-    """Returns the role in which this process was started, or None. The variables that carry it are removed from the environment.
+    """Returns the role in which this process was started, or None.
 
-    Call it once, before any code of the user. Raises TakeoverError; the process must not go on as if it had no role then: call fail.
+    The variables that carry it are removed from the environment.
+
+    Call it once, before any code of the user. Raises TakeoverError; the process must not go on as if it had no role
+    then: call fail.
     """
     found = [os.environ.pop(name, None) for name in VARIABLES]
     if found == [None, None, None]:
@@ -79,12 +82,18 @@ def take() -> Role | None:
     kind, number, proof = found
     if kind is None or number is None or proof is None:
         names = ", ".join(VARIABLES)
-        raise TakeoverError(f"{names} are set by Mobula for the processes that it starts, all or none: unset them to run this program by hand")
+        raise TakeoverError(
+            f"{names} are set by Mobula for the processes that it starts, all or none: "
+            "unset them to run this program by hand"
+        )
     return inherit(_descriptor(number), kind, proof)
 
 
 def inherit(fd: int, kind: str, proof: str) -> Role:
-    """Takes over a role on a descriptor. The process must have got kind and proof from its starter, by another way. Raises TakeoverError."""
+    """Takes over a role on a descriptor.
+
+    The process must have got kind and proof from its starter, by another way. Raises TakeoverError.
+    """
     try:
         os.set_inheritable(fd, False)
         connection = socket.socket(fileno=fd)
@@ -121,7 +130,8 @@ def _receive(connection: socket.socket, kind: str, proof: str) -> Role:
         raise ValueError(f"the role message claims {size} bytes")
     message = json.loads(read(connection, size))
     secret = bytes.fromhex(message["secret"])
-    if len(secret) != 32 or sha256(secret).hexdigest() != proof:  # The time of this comparison reveals only the hash, which is no secret.
+    # The time of this comparison reveals only the hash, which is no secret.
+    if len(secret) != 32 or sha256(secret).hexdigest() != proof:
         raise TakeoverError("the secret on the descriptor is not the one that the environment promises")
     role = Role(
         kind=message["kind"],
@@ -136,7 +146,10 @@ def _receive(connection: socket.socket, kind: str, proof: str) -> Role:
     )
     wrong = ""
     if message.get("version") != VERSION:
-        wrong = f"the role message has version {message.get('version')}, this program understands {VERSION}: use the same release for both"
+        wrong = (
+            f"the role message has version {message.get('version')}, this program understands {VERSION}: "
+            "use the same release for both"
+        )
     elif role.kind != kind:
         wrong = f"the descriptor offers the role {role.kind!r}, the environment {kind!r}"
     if wrong:
@@ -157,13 +170,19 @@ def read(connection: socket.socket, size: int) -> bytes:
 
 
 def fail(error: BaseException) -> NoReturn:
-    """Says on standard error that the role cannot be taken over, and ends the process: the user's program must not run."""
+    """Says on standard error that the role cannot be taken over, and ends the process.
+
+    The user's program must not run.
+    """
     print(f"mobula: {error}", file=sys.stderr, flush=True)
     os._exit(_EXIT_STATUS)
 
 
 def end_group(status: int) -> NoReturn:
-    """Ends this process at once, and its process group when it leads one, as workers do: subprocesses of user code do not outlive it."""
+    """Ends this process at once, and its process group when it leads one, as workers do.
+
+    So subprocesses of user code do not outlive it.
+    """
     if os.getpgid(0) == os.getpid():
         with contextlib.suppress(OSError):
             os.killpg(0, signal.SIGKILL)

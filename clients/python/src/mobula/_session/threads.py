@@ -1,4 +1,7 @@
-"""The background threads of a session: the flusher does deferred work, and the reader reads when no other thread does."""
+"""The background threads of a session.
+
+The flusher does deferred work, and the reader reads when no other thread does.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +62,10 @@ class _Thread:
 
 
 class Flusher(_Thread):
-    """Does the work that signal handlers and finalizers defer. Without the loops in C, it also writes the last frames of a burst."""
+    """Does the work that signal handlers and finalizers defer.
+
+    Without the loops in C, it also writes the last frames of a burst.
+    """
 
     def __init__(self, connection: Connection) -> None:
         super().__init__("mobula-flusher", self._serve)
@@ -89,7 +95,8 @@ class Reader(_Thread):
     """Reads while there is no leader.
 
     Attributes:
-        eager: callbacks or notices are expected, so the thread reads at once. Otherwise it reads only what other threads leave unread for a while.
+        eager: callbacks or notices are expected, so the thread reads at once. Otherwise it reads only what other
+            threads leave unread for a while.
     """
 
     def __init__(self, connection: Connection) -> None:

@@ -25,11 +25,15 @@ class Waits:
     def __init__(self, connection: Connection, values: dict[bytes, bytes | bool | None]) -> None:
         self._connection = connection
         self._values = values  # belongs to the connection; this class only reads it
-        self._standing: tuple[list[bytes], Waiter] | None = None  # a list of ids and the waiter still registered for them; None while a wait uses it
+        # a list of ids and the waiter still registered for them; None while a wait uses it
+        self._standing: tuple[list[bytes], Waiter] | None = None
         self.left: list[bytes] | None = None
 
     def wait(self, ids: Sequence[bytes], count: int, timeout: float | None = None) -> list[bool]:
-        """Waits until `count` objects are ready or the timeout passes, and reports for each object whether it is ready."""
+        """Waits until `count` objects are ready or the timeout passes.
+
+        It reports for each object whether it is ready.
+        """
         connection = self._connection
         values = self._values
         ready = [(v := values.get(oid)) is not PENDING and v is not UNASKED for oid in ids]
@@ -87,7 +91,10 @@ class Waits:
             connection.unpark(waiter, keys)
 
     def first(self, ids: list[bytes], count: int, timeout: float | None = None) -> list[int]:
-        """Waits like `wait`, and returns the positions of the first `count` ready objects in ids. Returns fewer after a timeout."""
+        """Waits like `wait`, and returns the positions of the first `count` ready objects in ids.
+
+        Returns fewer after a timeout.
+        """
         chosen = first_ready(self._values, ids, count)
         if len(chosen) < count:
             if timeout is not None and timeout <= 0:
@@ -101,7 +108,8 @@ class Waits:
     def _stand(self, ids: list[bytes], count: int, timeout: float | None) -> None:
         """Waits like `wait`, but leaves the waiter registered for the objects that are not ready.
 
-        The next wait for the same list reuses the waiter. A loop that takes results one by one then does not register for all objects each time.
+        The next wait for the same list reuses the waiter. A loop that takes results one by one then does not register
+        for all objects each time.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
         connection = self._connection

@@ -10,7 +10,10 @@ if TYPE_CHECKING:
     from mobula._wire.conn import Conn
 
 SECONDS = 10.0
-"""A waiting driver probes a node that has sent nothing for this long. If the probe is unanswered for the same time, it prints a warning."""
+"""A waiting driver probes a node that has sent nothing for this long.
+
+If the probe is unanswered for the same time, it prints a warning.
+"""
 
 
 class NodeWatchdog:
@@ -40,12 +43,18 @@ class NodeWatchdog:
         if why and not self._told:
             self._told = True
             with contextlib.suppress(OSError, ValueError, AttributeError):  # there is no usable stderr
-                sys.stderr.write(f"mobula: the node manager (pid {self._pid}) {why}. This program waits until the node responds, or until Ctrl-C.\n")
+                sys.stderr.write(
+                    f"mobula: the node manager (pid {self._pid}) {why}. This program waits until the node responds, "
+                    "or until Ctrl-C.\n"
+                )
                 sys.stderr.flush()
 
 
 def stopped(pid: int) -> str:
-    """Describes a local process that is stopped. Returns an empty string if it is not stopped or its state is unknown."""
+    """Describes a local process that is stopped.
+
+    Returns an empty string if it is not stopped or its state is unknown.
+    """
     try:
         with open(f"/proc/{pid}/stat", encoding="ascii", errors="replace") as f:
             state = f.read().rpartition(")")[2].split()[0]

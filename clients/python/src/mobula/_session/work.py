@@ -35,10 +35,11 @@ class Work:
         items: sends the items that tasks yield.
         permit: must be acquired before a task with `needs_permit` starts.
         templates: the templates that the node announced, by number.
-        control: is called on the main thread with each CancelTask, ActorGone and Exit as soon as it arrives, either from a signal handler while a
-            task runs or from inside a get. It returns True if it handled the message. Otherwise next_execute returns the message. An exception that
-            it raises interrupts the task.
-        running: the running tasks, by thread id. A thread enters its own task, so that it releases that task's CPU while it is blocked.
+        control: is called on the main thread with each CancelTask, ActorGone and Exit as soon as it arrives, either
+            from a signal handler while a task runs or from inside a get. It returns True if it handled the message.
+            Otherwise next_execute returns the message. An exception that it raises interrupts the task.
+        running: the running tasks, by thread id. A thread enters its own task, so that it releases that task's CPU
+            while it is blocked.
         news: whether `tell` has work to do.
     """
 
@@ -70,7 +71,8 @@ class Work:
                 frames.EXIT: lambda payload: self._on_control(session_pb2.Exit.FromString(payload)),
             }
 
-    # --- taking -----------------------------------------------------------------------------------------------------------------
+    # --- taking
+    # -----------------------------------------------------------------------------------------------------------------
     def next_execute(self, block: bool = True, timeout: float | None = None) -> Message | None:
         """Returns the next task or control message in order of arrival, or None if none arrives in time.
 
@@ -88,7 +90,8 @@ class Work:
                 if not block:
                     return None
             else:
-                if block and connection.conn.out:  # the message has arrived after `_end` left the last outcome to this method
+                # the message has arrived after `_end` left the last outcome to this method
+                if block and connection.conn.out:
                     connection.flush_within(_DEFER_SECONDS)
                 return message
             waiter = Waiter()
@@ -105,7 +108,10 @@ class Work:
                     self._waiters.remove(waiter)
 
     def on_execute(self, callback: Callable[[], None] | None) -> None:
-        """Sets a callback that the reading thread calls when next_execute(block=False) has a message or the session has ended."""
+        """Sets a callback that the reading thread calls.
+
+        It is called when next_execute(block=False) has a message or the session has ended.
+        """
         self._callback = callback
         self._connection.in_loop = callback is not None
 
@@ -133,19 +139,27 @@ class Work:
         return [message.handle for message in waiting if self._take(message)]
 
     def open_value(self, encoded: bytes, execute: session_pb2.Execute, object_id: bytes = b"") -> Stored:
-        """Returns a value from an Execute frame: the arguments, or the value of a ref argument with the given object id.
+        """Returns a value from an Execute frame.
+
+        It is the arguments, or the value of a ref argument with the given object id.
 
         Views of shared memory stay valid after the task, because `done` holds the values that are still in use.
         """
         return self._payloads.open(object_id, encoded, execute.handle)
 
     def report_start(self, handle: int) -> None:
-        """Tells the node that a task's function starts. The frame is written now, because the function may never release the GIL."""
+        """Tells the node that a task's function starts.
+
+        The frame is written now, because the function may never release the GIL.
+        """
         with self._connection.lock:
-            self._connection.append(frame(frames.UNBLOCKED, session_pb2.Unblocked(handle=handle, started=True).SerializeToString()))
+            self._connection.append(
+                frame(frames.UNBLOCKED, session_pb2.Unblocked(handle=handle, started=True).SerializeToString())
+            )
         self._connection.conn.flush()
 
-    # --- outcomes ---------------------------------------------------------------------------------------------------------------
+    # --- outcomes
+    # ---------------------------------------------------------------------------------------------------------------
     def done(
         self,
         execute: session_pb2.Execute,
@@ -224,21 +238,30 @@ class Work:
         with self._connection.lock:
             self.items.forget(handle)
 
-    # --- the CPU of a task that waits -------------------------------------------------------------------------------------------
+    # --- the CPU of a task that waits
+    # -------------------------------------------------------------------------------------------
     def _waiting_task(self) -> session_pb2.Execute | None:
-        """Returns the task that a wait of the calling thread blocks. For a thread that user code started, it is any running task."""
+        """Returns the task that a wait of the calling thread blocks.
+
+        For a thread that user code started, it is any running task.
+        """
         own = self.running.get(threading.get_ident())
         return next(iter(list(self.running.values())), None) if own is None else own
 
     def release_cpu(self, waiter: Waiter) -> None:
-        """Tells the node that the calling thread's task is blocked, and returns the tasks that are queued behind it in its lane."""
+        """Tells the node that the calling thread's task is blocked.
+
+        It returns the tasks that are queued behind it in its lane.
+        """
         execute = self._waiting_task()
         handle = 0 if execute is None else execute.handle
         with self._connection.lock:
             waiting = self._blocked.get(handle, 0)
             conn = self._connection.conn
             data = b""
-            if waiting < 2:  # a second waiting thread releases the CPU unconditionally, because the first thread's result may already be there
+            # a second waiting thread releases the CPU unconditionally, because the first thread's result may already be
+            # there
+            if waiting < 2:
                 said = tags.BLOCKED_HANDLE + varint(handle)
                 if not waiting and execute is not None:
                     said += waiter.asked
@@ -256,10 +279,13 @@ class Work:
             if waiting:
                 self._blocked[handle] = waiting
             elif not self._connection.closed:
-                self._connection.append(frame(frames.UNBLOCKED, tags.UNBLOCKED_HANDLE + varint(handle) if handle else b""))
+                self._connection.append(
+                    frame(frames.UNBLOCKED, tags.UNBLOCKED_HANDLE + varint(handle) if handle else b"")
+                )
         self._connection.flush_within(_DEFER_SECONDS)
 
-    # --- frames -----------------------------------------------------------------------------------------------------------------
+    # --- frames
+    # -----------------------------------------------------------------------------------------------------------------
     def _on_template(self, payload: bytes) -> None:
         template = task_pb2.Template.FromString(payload)
         if template.name:
@@ -272,7 +298,8 @@ class Work:
         if execute.template not in self.templates:
             raise ProtocolError(f"template {execute.template} was not announced")
         handle = execute.handle
-        if handle != self._delivered:  # otherwise the frame is being handled again after an interrupt, and the call must not run twice
+        # otherwise the frame is being handled again after an interrupt, and the call must not run twice
+        if handle != self._delivered:
             self._delivered = handle
             self.inbox.append(execute)
         if self._waiters or self._callback is not None:
@@ -309,7 +336,8 @@ class Work:
             waiter.end()
         self.news = True
 
-    # --- telling ----------------------------------------------------------------------------------------------------------------
+    # --- telling
+    # ----------------------------------------------------------------------------------------------------------------
     def tell(self) -> None:
         """Notifies the worker of new messages. The reading thread calls it without the lock."""
         self.news = False
@@ -335,7 +363,8 @@ class Work:
                 if control(message):
                     self._take(message)  # it may be gone if a signal handler also handled it while control ran
             except BaseException:
-                # The message counts as handled. The later messages cannot wait, because they may cancel the task that starts next.
+                # The message counts as handled. The later messages cannot wait, because they may cancel the task that
+                # starts next.
                 self._take(message)
                 self._control_news = True
                 self.call_control()

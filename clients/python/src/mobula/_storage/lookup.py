@@ -14,7 +14,10 @@ Lister: TypeAlias = Callable[[Sequence[str]], "list[list[FileInfo]]"]
 """Returns what is directly in each of some folders."""
 
 LISTED_FROM = 256
-"""For so many paths in one folder, the folder is listed. A request lists 1,000 names, but the folder may have far more than are wanted."""
+"""For so many paths in one folder, the folder is listed.
+
+A request lists 1,000 names, but the folder may have far more than are wanted.
+"""
 _SAMPLE_FOLDERS = 8
 _ENTRIES_PER_PATH_MAX = 10
 """Listing 1,000 names takes about as long as asking for 100 paths concurrently."""
@@ -26,7 +29,10 @@ def evenly(items: Sequence[_Item], count: int) -> list[_Item]:
 
 
 def trees_to_list(paths: Sequence[str], list_folders: Lister) -> list[str]:
-    """Returns folders that have many of the paths below them, and little else. Arrow cannot stop a listing, so their sizes are estimated first."""
+    """Returns folders that have many of the paths below them, and little else.
+
+    Arrow cannot stop a listing, so their sizes are estimated first.
+    """
     if len(paths) < LISTED_FROM:
         return []
     top = posixpath.commonprefix(list(paths)).rpartition("/")[0]
@@ -41,7 +47,10 @@ def trees_to_list(paths: Sequence[str], list_folders: Lister) -> list[str]:
 
 
 def _has_little_else(top: str, paths: Sequence[str], list_folders: Lister) -> bool:
-    """Estimates the entries below a folder from a few folders of each level. It lists only folders that lead to the paths."""
+    """Estimates the entries below a folder from a few folders of each level.
+
+    It lists only folders that lead to the paths.
+    """
     wanted: set[str] = set()
     for path in paths:
         while len(path := path.rpartition("/")[0]) > len(top) and path not in wanted:

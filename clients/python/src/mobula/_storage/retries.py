@@ -16,14 +16,22 @@ _T = TypeVar("_T")
 _STATUSES = (408, 429, 500, 502, 503, 504)
 
 TRANSIENT_ERRORS = (
-    *(f"AWS Error {name}" for name in ("INTERNAL_FAILURE", "NETWORK_CONNECTION", "REQUEST_TIMEOUT", "SERVICE_UNAVAILABLE", "SLOW_DOWN")),
-    *(f"AWS Error {name}" for name in ("THROTTLING", "NO_SUCH_UPLOAD")),  # The second follows if the answer to a completed upload is lost.
+    *(
+        f"AWS Error {name}"
+        for name in ("INTERNAL_FAILURE", "NETWORK_CONNECTION", "REQUEST_TIMEOUT", "SERVICE_UNAVAILABLE", "SLOW_DOWN")
+    ),
+    # The second follows if the answer to a completed upload is lost.
+    *(f"AWS Error {name}" for name in ("THROTTLING", "NO_SUCH_UPLOAD")),
     *(f"AWS Error UNKNOWN (HTTP status {status})" for status in _STATUSES),
     *(f"Azure Error: [{name}]" for name in ("InternalError", "OperationTimedOut", "ServerBusy")),
     "Azure Error: []",  # An error of the network or of a proxy has no code.
-    *(f"Azure Error: [{name}]" for name in ("LeaseAlreadyPresent", "LeaseIdMissing")),  # An interrupted deletion leaves a lease of 15 s.
+    # An interrupted deletion leaves a lease of 15 s.
+    *(f"Azure Error: [{name}]" for name in ("LeaseAlreadyPresent", "LeaseIdMissing")),
     "Failed to parse xml",  # Azure's answer was cut off.
-    *(f"google::cloud::Status({name}" for name in ("DEADLINE_EXCEEDED", "INTERNAL", "RESOURCE_EXHAUSTED", "UNAVAILABLE")),
+    *(
+        f"google::cloud::Status({name}"
+        for name in ("DEADLINE_EXCEEDED", "INTERNAL", "RESOURCE_EXHAUSTED", "UNAVAILABLE")
+    ),
     *(f"HTTP Error {status}" for status in _STATUSES),
     # These are the errors of clients that are written in Python. s3fs turns the status 503 into EBUSY.
     f"[Errno {errno.EBUSY}]",
@@ -37,15 +45,27 @@ TRANSIENT_ERRORS = (
     "ServiceResponseError",
     "TimeoutError",
 )
-"""An error is transient if one of these texts is in its message, or in the name of one of its classes. The error's causes count too."""
+"""An error is transient if one of these texts is in its message, or in the name of one of its classes.
+
+The error's causes count too.
+"""
 
 PAUSES_S: Sequence[float] = (0.25, 0.5, 1, 2, 4, 8, 16, 16, 16)
-"""The longest pause before each further attempt. Each is shortened by up to a half, so that many workers do not retry at the same moment."""
+"""The longest pause before each further attempt.
+
+Each is shortened by up to a half, so that many workers do not retry at the same moment.
+"""
 
 _ADVICE = "check the endpoint, the network and the service's request limit"
-_DENIALS = ("AWS Error ACCESS_DENIED", "Azure Error: [Auth", "google::cloud::Status(PERMISSION_DENIED", "google::cloud::Status(UNAUTHENTICATED")
+_DENIALS = (
+    "AWS Error ACCESS_DENIED",
+    "Azure Error: [Auth",
+    "google::cloud::Status(PERMISSION_DENIED",
+    "google::cloud::Status(UNAUTHENTICATED",
+)
 _DENIAL_ADVICE = (
-    "Check the credentials and what they allow. Each node needs its own, because those in the driver's environment do not reach the workers."
+    "Check the credentials and what they allow. Each node needs its own, "
+    "because those in the driver's environment do not reach the workers."
 )
 _CAUSES_MAX = 8
 _SILENT_RETRIES = 3
@@ -84,14 +104,22 @@ class Attempts:
             error.add_note(f"{self._path} was tried {self.failures + 1} times: {_ADVICE}")
             return False
         if self.failures == _SILENT_RETRIES:
-            logger.warning("a request for %s keeps failing, and is tried up to %d more times: %s", self._path, len(PAUSES_S) - self.failures, error)
+            logger.warning(
+                "a request for %s keeps failing, and is tried up to %d more times: %s",
+                self._path,
+                len(PAUSES_S) - self.failures,
+                error,
+            )
         time.sleep(PAUSES_S[self.failures] * _jitter.uniform(0.5, 1))
         self.failures += 1
         return True
 
 
 def retry(operation: Callable[[], _T], path: str, texts: Sequence[str] = TRANSIENT_ERRORS) -> _T:
-    """Returns the result of an operation that can be repeated. Raises its permanent error, or the last transient one."""
+    """Returns the result of an operation that can be repeated.
+
+    Raises its permanent error, or the last transient one.
+    """
     attempts = Attempts(path, texts)
     while True:
         try:

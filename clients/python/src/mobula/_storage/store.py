@@ -35,7 +35,10 @@ _CODECS = {".bz2": "bz2", ".gz": "gzip", ".lz4": "lz4", ".zst": "zstd"}
 
 
 def at_once(function: Callable[[_Item], _T], items: Sequence[_Item]) -> list[_T]:
-    """Returns the results of a function that waits for requests, in order. After an error, the calls that have not started are dropped."""
+    """Returns the results of a function that waits for requests, in order.
+
+    After an error, the calls that have not started are dropped.
+    """
     if len(items) < 2:
         return list(map(function, items))
     with ThreadPoolExecutor(_REQUESTS_AT_ONCE, "mobula-storage") as threads:
@@ -59,7 +62,10 @@ class Store:
 
     @property
     def service(self) -> str:
-        """Arrow's name for what stores the files, such as "s3", "gcs" or "abfs", even if fsspec or a subtree is in between."""
+        """Arrow's name for what stores the files, such as "s3", "gcs" or "abfs".
+
+        The name is the same if fsspec or a subtree is in between.
+        """
         base, _ = self._unwrapped("")
         protocol = getattr(self._fsspec(), "protocol", base.type_name)
         name = protocol if isinstance(protocol, str) else protocol[0]
@@ -79,11 +85,18 @@ class Store:
         """Returns ``info`` for each path, with few round trips."""
         if self.is_local:
             return list(map(self.info, paths))
-        crowded = {folder for folder, count in Counter(map(posixpath.dirname, paths)).items() if folder and count >= LISTED_FROM}
+        crowded = {
+            folder
+            for folder, count in Counter(map(posixpath.dirname, paths)).items()
+            if folder and count >= LISTED_FROM
+        }
         listings = at_once(self._try_listing, list(crowded))
         if self._unwrapped("")[0].type_name in _LISTS_TREES_AT_ONCE:
             scattered = [path for path in dict.fromkeys(paths) if posixpath.dirname(path) not in crowded]
-            listings += at_once(partial(self._try_listing, recursive=True), trees_to_list(scattered, partial(at_once, self._try_listing)))
+            listings += at_once(
+                partial(self._try_listing, recursive=True),
+                trees_to_list(scattered, partial(at_once, self._try_listing)),
+            )
         known = {info.path: info for listed in listings for info in listed if info.is_file}
         others = [path for path in dict.fromkeys(paths) if path not in known]
         known.update(zip(others, at_once(self.info, others), strict=True))
@@ -102,12 +115,19 @@ class Store:
         from pyarrow import fs
 
         if (client := self._fsspec()) is None:
-            found = self.retry(lambda: self.filesystem.get_file_info(fs.FileSelector(folder, allow_not_found=True, recursive=recursive)), folder)
+            found = self.retry(
+                lambda: self.filesystem.get_file_info(
+                    fs.FileSelector(folder, allow_not_found=True, recursive=recursive)
+                ),
+                folder,
+            )
         else:
             found = []
             folders = [folder]
             while folders:
-                listings = at_once(lambda path: self.retry(lambda: list_folder(client, self._unwrapped(path)[1], path), path), folders)
+                listings = at_once(
+                    lambda path: self.retry(lambda: list_folder(client, self._unwrapped(path)[1], path), path), folders
+                )
                 level = [info for listed in listings for info in listed]
                 found += level
                 folders = [info.path for info in level if recursive and info.type == fs.FileType.Directory]
@@ -116,7 +136,11 @@ class Store:
     def open_once(self, path: str, *, seekable: bool) -> NativeFile:
         """Opens a file as it is stored, without retries. Raises FileNotFoundError."""
         with self._doubting_absence(path):
-            return self.filesystem.open_input_file(path) if seekable else self.filesystem.open_input_stream(path, compression=None)
+            return (
+                self.filesystem.open_input_file(path)
+                if seekable
+                else self.filesystem.open_input_stream(path, compression=None)
+            )
 
     @contextlib.contextmanager
     def _doubting_absence(self, path: str) -> Iterator[None]:
@@ -138,7 +162,10 @@ class Store:
         return self.retry(attempt, path)
 
     def open(self, path: str, compression: str | None = None, buffer_size: int | None = None) -> NativeFile:
-        """Opens a file as a stream, which continues at its position after a transient error. Raises FileNotFoundError."""
+        """Opens a file as a stream, which continues at its position after a transient error.
+
+        Raises FileNotFoundError.
+        """
         import pyarrow as pa
 
         if self._is_plain():
@@ -148,28 +175,45 @@ class Store:
 
     @contextlib.contextmanager
     def create(
-        self, path: str, compression: str | None = "detect", buffer_size: int | None = None, metadata: Mapping[str, str] | None = None
+        self,
+        path: str,
+        compression: str | None = "detect",
+        buffer_size: int | None = None,
+        metadata: Mapping[str, str] | None = None,
     ) -> Iterator[NativeFile]:
-        """Gives a stream for a new file. A remote file is collected in a temporary file, because a failed upload must start again."""
+        """Gives a stream for a new file.
+
+        A remote file is collected in a temporary file, because a failed upload must start again.
+        """
         import pyarrow as pa
 
         if self._is_plain():
-            with self.filesystem.open_output_stream(path, compression=compression, buffer_size=buffer_size, metadata=metadata) as stream:
+            with self.filesystem.open_output_stream(
+                path, compression=compression, buffer_size=buffer_size, metadata=metadata
+            ) as stream:
                 yield stream
             return
         with tempfile.TemporaryFile() as collected:
             with open(collected.fileno(), "wb", closefd=False) as file:
-                with pa.output_stream(pa.PythonFile(file, mode="w"), compression=_codec(path, compression), buffer_size=buffer_size) as stream:
+                with pa.output_stream(
+                    pa.PythonFile(file, mode="w"), compression=_codec(path, compression), buffer_size=buffer_size
+                ) as stream:
                     yield stream
             self.upload(lambda: _rewound(collected), path, metadata)
 
-    def upload(self, source: Callable[[], AbstractContextManager[Any]], path: str, metadata: Mapping[str, str] | None = None) -> None:
+    def upload(
+        self, source: Callable[[], AbstractContextManager[Any]], path: str, metadata: Mapping[str, str] | None = None
+    ) -> None:
         """Creates or overwrites a file. ``source`` opens the content at its beginning, once for each attempt."""
 
         def attempt() -> None:
-            with source() as content, self.filesystem.open_output_stream(path, compression=None, metadata=metadata) as stream:
+            with (
+                source() as content,
+                self.filesystem.open_output_stream(path, compression=None, metadata=metadata) as stream,
+            ):
                 unread = _copy(content, stream)
-            if unread is not None:  # Arrow cannot abort an upload, so closing the stream has stored a part of the content.
+            # Arrow cannot abort an upload, so closing the stream has stored a part of the content.
+            if unread is not None:
                 self.delete_file(path)
                 raise unread
 
@@ -183,7 +227,11 @@ class Store:
 
         def attempt() -> None:
             nonlocal has_failed
-            if has_failed and not self.filesystem.get_file_info(source).is_file and self.filesystem.get_file_info(target).is_file:
+            if (
+                has_failed
+                and not self.filesystem.get_file_info(source).is_file
+                and self.filesystem.get_file_info(target).is_file
+            ):
                 return  # Only the answer was lost.
             has_failed = True
             self.filesystem.move(source, target)
@@ -230,7 +278,8 @@ class Store:
             found = self.listing(path, recursive=True)
             at_once(self.delete_file, [info.path for info in found if info.is_file])
             for folder in [*(info.path for info in reversed(found) if not info.is_file), path]:
-                if self.info(folder).type.name == "Directory":  # On an object store, it has gone with its files unless an object marks it.
+                # On an object store, it has gone with its files unless an object marks it.
+                if self.info(folder).type.name == "Directory":
                     with contextlib.suppress(OSError):
                         self._remove_empty(self._unwrapped(folder)[1])
 

@@ -39,7 +39,10 @@ def redacted_repr(settings: DataclassInstance) -> str:
 
 
 class Uri(NamedTuple):
-    """The parts of a URI. Unlike in the standard syntax, any character may be part of the key, and there is no fragment."""
+    """The parts of a URI.
+
+    Unlike in the standard syntax, any character may be part of the key, and there is no fragment.
+    """
 
     scheme: str
     authority: str
@@ -48,7 +51,10 @@ class Uri(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Uri:
-        """Splits a URI. A question mark starts the options only before ``name=``. Escapes such as %20 in the key are decoded."""
+        """Splits a URI.
+
+        A question mark starts the options only before ``name=``. Escapes such as %20 in the key are decoded.
+        """
         scheme, _, rest = text.partition("://")
         options = (_FILE_OPTIONS if scheme == "file" else _OPTIONS).search(rest)
         authority, _, key = rest[: options.start() if options else None].partition("/")
@@ -65,7 +71,10 @@ class Uri(NamedTuple):
 
     @property
     def has_slash_in_password(self) -> bool:
-        """Whether a slash has ended the authority within a password. The name of a bucket has no colon, unless it is an ARN."""
+        """Whether a slash has ended the authority within a password.
+
+        The name of a bucket has no colon, unless it is an ARN.
+        """
         is_cut = ":" in self.authority and "@" not in self.authority and "@" in self.key
         return is_cut and self.scheme in ("gcs", "gs", "s3") and not self.authority.startswith("arn:")
 
@@ -79,7 +88,10 @@ class Uri(NamedTuple):
 
 
 class Resolver:
-    """Finds the file systems of URIs. The URIs of one bucket share a client, and with it their connections. Threads may share a resolver."""
+    """Finds the file systems of URIs.
+
+    The URIs of one bucket share a client, and with it their connections. Threads may share a resolver.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -90,7 +102,9 @@ class Resolver:
         uri = Uri.parse(text)
         if uri.scheme not in _SCHEMES:
             if "#" in text:
-                raise ValueError(f"{redact(text)} has a '#', which would end the path: give a file system and the path within it")
+                raise ValueError(
+                    f"{redact(text)} has a '#', which would end the path: give a file system and the path within it"
+                )
             return _from_uri(text, text)
         if uri.has_slash_in_password:
             raise ValueError(f"{redact(text)} is not a valid storage URI. In a password, write '/' as %2F")
@@ -110,8 +124,12 @@ def _connect(root: Uri, given: str) -> tuple[FileSystem, str]:
 
         named, prefix = _connect(root._replace(authority=bucket), given)
         settings = named.__reduce__()[1][0]  # Arrow has no other way to read the region and the endpoint.
-        return fs.S3FileSystem(anonymous=True, **{name: settings[name] for name in ("region", "scheme", "endpoint_override")}), prefix
-    filesystem, path = _from_uri(f"{root.scheme}://{root.authority}/{_STAND_IN}{'?' * bool(root.options)}{root.options}", given)
+        return fs.S3FileSystem(
+            anonymous=True, **{name: settings[name] for name in ("region", "scheme", "endpoint_override")}
+        ), prefix
+    filesystem, path = _from_uri(
+        f"{root.scheme}://{root.authority}/{_STAND_IN}{'?' * bool(root.options)}{root.options}", given
+    )
     return filesystem, path.removesuffix(_STAND_IN)
 
 
@@ -124,6 +142,9 @@ def _from_uri(text: str, given: str) -> tuple[FileSystem, str]:
         filesystem, path = retry(lambda: fs.FileSystem.from_uri(text), redact(given))
     except ValueError as error:
         reason = redact(str(error).replace(text, given))
-        advice = "The options must follow the whole path. In a key, write '?' before 'name=' as %3F. In a password, write '/' as %2F"
+        advice = (
+            "The options must follow the whole path. In a key, write '?' before 'name=' as %3F. In a password, "
+            "write '/' as %2F"
+        )
         raise ValueError(f"{redact(given)} is not a valid storage URI ({reason}). {advice}") from None
     return filesystem, path

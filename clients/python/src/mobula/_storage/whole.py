@@ -1,9 +1,12 @@
-"""Small files that are replaced so that a reader, or a program that is killed meanwhile, finds the old content or the new.
+"""Small files that are replaced atomically.
 
-S3 and GCS show an object only once it is complete. Elsewhere the content is written under a temporary name, and then renamed.
+A reader finds the old content or the new, even if the program is killed meanwhile.
 
-Azure can do neither: it refuses a rename, and Arrow empties a blob when it opens it. There each file has a hidden spare copy. The two are
-never written at the same time, and a reader that finds the file empty reads the spare copy.
+S3 and GCS show an object only once it is complete. Elsewhere the content is written under a temporary name, and then
+renamed.
+
+Azure can do neither: it refuses a rename, and Arrow empties a blob when it opens it. There each file has a hidden spare
+copy. The two are never written at the same time, and a reader that finds the file empty reads the spare copy.
 """
 
 from __future__ import annotations

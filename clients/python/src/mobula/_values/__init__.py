@@ -1,9 +1,9 @@
 """Values to bytes and back: what put, results and arguments are made of.
 
-Between Python processes a value is a pickle of protocol 5 whose large parts (arrays, bytes, data frames) stay out of band,
-so that they are copied once into shared memory and read there without a copy. Single plain values and numeric arrays are
-written in the portable form of docs/internals/values.md instead, which every language reads, and so is everything that is asked to
-be portable. Reading takes both.
+Between Python processes a value is a pickle of protocol 5 whose large parts (arrays, bytes, data frames) stay out of
+band, so that they are copied once into shared memory and read there without a copy. Single plain values and numeric
+arrays are written in the portable form of docs/internals/values.md instead, which every language reads, and so is
+everything that is asked to be portable. Reading takes both.
 
 Refs inside a value are collected while it is pickled: the ref writes its number in the list of the pack that is in
 progress in this thread, and looks its id up under that number when it is unpickled.

@@ -1,7 +1,8 @@
 """Pickling of Arrow arrays that sends only what an array holds.
 
-A slice keeps the buffers of the array that it was cut from, and Arrow pickles those buffers whole. For most types ``concat_arrays`` copies
-only the slice. It keeps all data of views, dictionaries, list views and dense unions, so arrays that contain these types are rebuilt.
+A slice keeps the buffers of the array that it was cut from, and Arrow pickles those buffers whole. For most types
+``concat_arrays`` copies only the slice. It keeps all data of views, dictionaries, list views and dense unions, so
+arrays that contain these types are rebuilt.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ _SLACK = 1024
 """So many bytes more than an array needs do not matter."""
 
 _DICTIONARY_SLACK = 16 << 10
-"""The same for a dictionary. Removing entries changes the indices and the categories that pandas sees, so small dictionaries stay whole."""
+"""The same for a dictionary.
+
+Removing entries changes the indices and the categories that pandas sees, so small dictionaries stay whole.
+"""
 
 _SINGLE_ROWS_MAX = 1000
 """The most rows that are copied one at a time, which is slow."""
@@ -31,7 +35,11 @@ def reducers() -> dict[type, Callable[[Any], Any]]:
 def is_whole(array: Any) -> bool:
     """Reports whether the buffers of an array are known to have little more than its own rows."""
     try:
-        return array.offset == 0 and not _has_references(array.type) and bool(array.get_total_buffer_size() <= array.nbytes + _SLACK)
+        return (
+            array.offset == 0
+            and not _has_references(array.type)
+            and bool(array.get_total_buffer_size() <= array.nbytes + _SLACK)
+        )
     except (pa.ArrowException, NotImplementedError):
         return False
 
@@ -41,7 +49,10 @@ def _reduce(array: Any) -> Any:
 
 
 def _compact(array: Any) -> Any:
-    """Returns an array of the same type and values that keeps little else. It returns the array itself if there is little to save."""
+    """Returns an array of the same type and values that keeps little else.
+
+    It returns the array itself if there is little to save.
+    """
     try:
         size = array.get_total_buffer_size()
         if size <= _SLACK:
@@ -65,7 +76,9 @@ def _has_references(kind: Any) -> bool:
     """Reports whether rows of a type, or of a type nested in it, refer to values that other rows may share."""
     if isinstance(kind, pa.BaseExtensionType):
         return _has_references(kind.storage_type)
-    if _is_view(kind) or isinstance(kind, pa.DictionaryType | pa.ListViewType | pa.LargeListViewType | pa.DenseUnionType | pa.RunEndEncodedType):
+    if _is_view(kind) or isinstance(
+        kind, pa.DictionaryType | pa.ListViewType | pa.LargeListViewType | pa.DenseUnionType | pa.RunEndEncodedType
+    ):
         return True
     return any(_has_references(kind.field(i).type) for i in range(kind.num_fields))
 
@@ -122,7 +135,10 @@ def _compute(function: str, *arguments: Any) -> Any:
 
 
 def _nested(array: Any, numbers: list[Any], children: list[Any]) -> Any:
-    """Returns an array with the type and the nulls of ``array``. ``numbers`` are arrays without an offset that give its other buffers."""
+    """Returns an array with the type and the nulls of ``array``.
+
+    ``numbers`` are arrays without an offset that give its other buffers.
+    """
     has_nulls = array.null_count > 0 and not isinstance(array.type, pa.UnionType)
     validity = _compute("invert", array.is_null()).buffers()[1] if has_nulls else None
     buffers = [validity, *(n.buffers()[1] for n in numbers)]
@@ -162,7 +178,8 @@ def _rebuild_dictionary(array: Any) -> Any:
     dictionary = _compact(array.dictionary)
     own = indices.nbytes
     entries = dictionary.get_total_buffer_size()
-    # An ordered dictionary stays whole, because slices with different entries could not be compared or joined in the right order.
+    # An ordered dictionary stays whole, because slices with different entries could not be compared or joined in the
+    # right order.
     if not array.type.ordered and _is_wasteful(own + entries, own, _DICTIONARY_SLACK):
         used = indices.unique().drop_null().sort()
         if len(used) < len(dictionary):
@@ -174,7 +191,10 @@ def _rebuild_dictionary(array: Any) -> Any:
 
 
 def _take(array: Any, indices: Any) -> Any:
-    """Returns some rows of an array. Arrow's own function does not support views and runs, or types that contain them."""
+    """Returns some rows of an array.
+
+    Arrow's own function does not support views and runs, or types that contain them.
+    """
     if isinstance(array.type, pa.BaseExtensionType):
         return pa.ExtensionArray.from_storage(array.type, _take(array.storage, indices))
     if _is_view(array.type):
@@ -215,7 +235,10 @@ def _rebuild_union(array: Any) -> Any:
 
 def _rebuild_list_view(array: Any) -> Any:
     number = array.sizes.type
-    starts, sizes = (pa.concat_arrays([_compute("if_else", array.is_valid(), _read(array, i, number), pa.scalar(0, number))]) for i in (1, 2))
+    starts, sizes = (
+        pa.concat_arrays([_compute("if_else", array.is_valid(), _read(array, i, number), pa.scalar(0, number))])
+        for i in (1, 2)
+    )
     if _is_wasteful(len(array.values), _sum(sizes), 0):
         offsets = _compute("subtract", _compute("cumulative_sum", sizes), sizes)
         positions = _compute("subtract", _compute("cumulative_sum", pa.repeat(1, len(array.values))), 1)

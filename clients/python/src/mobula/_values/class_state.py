@@ -1,4 +1,7 @@
-"""Records the state of a class that is pickled by value, so that a change can be detected without pickling the class again."""
+"""Records the state of a class that is pickled by value.
+
+A change can then be detected without pickling the class again.
+"""
 
 from __future__ import annotations
 
@@ -20,20 +23,41 @@ from cloudpickle import cloudpickle
 _PARTS_MAX = 2000
 _MISSING = object()
 _SEPARATOR = (_MISSING,)
-_CONSTANTS = {type(None), type(...), type(NotImplemented), bool, int, float, complex, str, bytes, range, typing.ForwardRef}
-_DESCRIPTORS = {types.GetSetDescriptorType, types.MemberDescriptorType, types.WrapperDescriptorType, types.MethodDescriptorType}
+_CONSTANTS = {
+    type(None),
+    type(...),
+    type(NotImplemented),
+    bool,
+    int,
+    float,
+    complex,
+    str,
+    bytes,
+    range,
+    typing.ForwardRef,
+}
+_DESCRIPTORS = {
+    types.GetSetDescriptorType,
+    types.MemberDescriptorType,
+    types.WrapperDescriptorType,
+    types.MethodDescriptorType,
+}
 _WRAPPERS = {property: ("fget", "fset", "fdel"), classmethod: ("__func__",), staticmethod: ("__func__",)}
 _LAZY_ANNOTATIONS = ("__annotate_func__", "__annotations_cache__")
 _UNSAFE_OPERATIONS = {opcode.opmap[name] for name in ("IS_OP", "STORE_GLOBAL", "DELETE_GLOBAL")}
 _INTERNAL = {
-    "__annotations__", "__classdictcell__", "__dataclass_fields__", "__slotnames__", "__slots__", "_field_defaults", "_hashable_values_",
-    "_member_map_", "_member_names_", "_unhashable_values_", "_unhashable_values_map_", "_value2member_map_",
+    "__annotations__", "__classdictcell__", "__dataclass_fields__", "__slotnames__", "__slots__", "_field_defaults",
+    "_hashable_values_", "_member_map_", "_member_names_", "_unhashable_values_", "_unhashable_values_map_",
+    "_value2member_map_",
 }  # fmt: skip
 """The mutable attributes that belong to Python."""
 _HOOKS = ("__getstate__", "__reduce__", "__reduce_ex__")
 
 _owners: WeakKeyDictionary[types.FunctionType, int] = WeakKeyDictionary()
-"""The id of the first class that has used each function. A separate pickle of a second class would duplicate the function."""
+"""The id of the first class that has used each function.
+
+A separate pickle of a second class would duplicate the function.
+"""
 
 
 class SharedStateError(Exception):
@@ -43,8 +67,9 @@ class SharedStateError(Exception):
 class ClassState:
     """A snapshot of all that a class's pickle depends on, except for other classes.
 
-    Only a class that consists of code and constants has a snapshot. Any other part, such as a list or a sentinel, may also occur in the value
-    around the class, and a separate pickle would duplicate that part. The constructor raises SharedStateError for such a class.
+    Only a class that consists of code and constants has a snapshot. Any other part, such as a list or a sentinel, may
+    also occur in the value around the class, and a separate pickle would duplicate that part. The constructor raises
+    SharedStateError for such a class.
 
     Attributes:
         uses: the other classes that are pickled by value with this class.
@@ -58,17 +83,26 @@ class ClassState:
         self._dicts: list[Any] = []
         self._namespaces: list[dict[str, object]] = []
         self._names: list[str] = []  # the global variables that the functions read; one for each entry of _namespaces
-        self._modules = 0  # the length of sys.modules if the code uses a package, because cloudpickle records the package's loaded submodules
+        # the length of sys.modules if the code uses a package, because cloudpickle records the package's loaded
+        # submodules
+        self._modules = 0
         self._visit_class(cls)
         self._parts = self._read()
 
     def is_current(self) -> bool:
         """Reports whether the class still consists of the same objects."""
         parts = self._read()
-        return len(parts) == len(self._parts) and all(map(is_, parts, self._parts)) and self._modules in (0, len(sys.modules))
+        return (
+            len(parts) == len(self._parts)
+            and all(map(is_, parts, self._parts))
+            and self._modules in (0, len(sys.modules))
+        )
 
     def _read(self) -> list[object]:
-        """Lists the objects that the mutable parts refer to. All loops run in C, so a dataclass takes about ten microseconds."""
+        """Lists the objects that the mutable parts refer to.
+
+        All loops run in C, so a dataclass takes about ten microseconds.
+        """
         parts = gc.get_referents(*self._mutable)
         parts += chain.from_iterable(self._dicts)  # the referents of a dict do not include keys that are strings
         parts += map(dict.get, self._namespaces, self._names, repeat(_MISSING))
@@ -88,13 +122,21 @@ class ClassState:
         self._visit((type(cls), *cls.__bases__))
         members = set(cls.__members__ if isinstance(cls, enum.EnumType) else ())
         for name, value in list(attributes.items()):
-            if name in _HOOKS and type(value) is types.FunctionType and not cloudpickle._should_pickle_by_reference(value):
-                raise SharedStateError  # a value with a separate class may be pickled twice, and the hook may have effects
+            if (
+                name in _HOOKS
+                and type(value) is types.FunctionType
+                and not cloudpickle._should_pickle_by_reference(value)
+            ):
+                # a value with a separate class may be pickled twice, and the hook may have effects
+                raise SharedStateError
             if name not in members and name not in _LAZY_ANNOTATIONS:
                 self._visit(value, internal=name in _INTERNAL)
 
     def _visit(self, part: Any, internal: bool = False) -> None:
-        """Records a part and its own parts. An internal part belongs to Python, like ``__annotations__``, and may be a mutable container."""
+        """Records a part and its own parts.
+
+        An internal part belongs to Python, like ``__annotations__``, and may be a mutable container.
+        """
         kind = type(part)
         if kind in _CONSTANTS or kind in _DESCRIPTORS or id(part) in self._seen:
             return
@@ -112,11 +154,14 @@ class ClassState:
                 self._modules = len(sys.modules)
         elif kind is types.MappingProxyType:
             self._visit(gc.get_referents(part)[0], internal=True)
-        elif internal and kind is types.CellType:  # from Python 3.14 on, a named tuple keeps the namespace of its definition
+        elif internal and kind is types.CellType:
+            # from Python 3.14 on, a named tuple keeps the namespace of its definition
             self._watch(part)
             for content in gc.get_referents(part):
                 self._visit(content, internal=True)
-        elif (internal and kind in (dict, list, set)) or kind is dataclasses.Field or kind.__name__ == "_DataclassParams":
+        elif (
+            (internal and kind in (dict, list, set)) or kind is dataclasses.Field or kind.__name__ == "_DataclassParams"
+        ):
             self._watch(part)
             self._visit(tuple(gc.get_referents(part)))
         else:
@@ -125,7 +170,8 @@ class ClassState:
 
     def _visit_function(self, function: types.FunctionType) -> None:
         code = function.__code__
-        generated = code.co_qualname.startswith(("__create_fn__.", "_recursive_repr.", "recursive_repr."))  # by dataclasses
+        # by dataclasses
+        generated = code.co_qualname.startswith(("__create_fn__.", "_recursive_repr.", "recursive_repr."))
         if not generated and _depends_on_identity(code):
             raise SharedStateError
         if _owners.setdefault(function, id(self._class)) != id(self._class):
@@ -151,7 +197,10 @@ def _annotations(owner: object) -> object:
 
 
 def _depends_on_identity(code: types.CodeType) -> bool:
-    """Reports whether code uses ``is`` or assigns to a global variable. Such code can tell a constant or a namespace from its copy."""
+    """Reports whether code uses ``is`` or assigns to a global variable.
+
+    Such code can tell a constant or a namespace from its copy.
+    """
     inner = (constant for constant in code.co_consts if isinstance(constant, types.CodeType))
     return not _UNSAFE_OPERATIONS.isdisjoint(code.co_code[::2]) or any(map(_depends_on_identity, inner))
 
@@ -164,7 +213,8 @@ def _immutable_parts(part: Any) -> tuple[object, ...]:
     if sys.version_info >= (3, 15):
         if kind is builtins.frozendict:  # the metadata of a dataclass's field
             return *part, *part.values()
-        if kind is builtins.sentinel and part.__module__ == "dataclasses":  # markers such as MISSING, which are pickled by name
+        # markers such as MISSING, which are pickled by name
+        if kind is builtins.sentinel and part.__module__ == "dataclasses":
             return ()
     if kind in _WRAPPERS:
         return tuple(getattr(part, name) for name in _WRAPPERS[kind])

@@ -1,6 +1,7 @@
 """Pickles a class of the main program once, and loads it once, for as long as the class does not change.
 
-A value contains the pickle of such a class as a string of bytes. So the value stays complete, wherever it is stored or forwarded.
+A value contains the pickle of such a class as a string of bytes. So the value stays complete, wherever it is stored or
+forwarded.
 """
 
 from __future__ import annotations
@@ -17,7 +18,14 @@ from mobula._values.loaders import with_fallback
 _CLASSES_MAX = 256
 """The cache keeps its classes alive. It is cleared when it has this many."""
 _PICKLE_BYTES_MAX = 64 << 10
-_IMPLICIT = {"__dict__", "__weakref__", "__slotnames__", "__annotations__", "__annotations_cache__", "__annotate_func__"}
+_IMPLICIT = {
+    "__dict__",
+    "__weakref__",
+    "__slotnames__",
+    "__annotations__",
+    "__annotations_cache__",
+    "__annotate_func__",
+}
 """The attributes that Python may add to a class that is loaded."""
 
 
@@ -29,7 +37,10 @@ class _Entry(NamedTuple):
     state: ClassState
     uses: list[_Entry]
     complete: bool
-    """False if the pickle was loaded into an existing class that has further attributes. Such a pickle must not be sent on."""
+    """False if the pickle was loaded into an existing class that has further attributes.
+
+    Such a pickle must not be sent on.
+    """
 
     def is_current(self) -> bool:
         """Reports whether the class and the classes that it uses are unchanged."""
@@ -59,7 +70,10 @@ def cached_pickle(cls: type) -> bytes | None:
 
 
 def pickle_class(cls: type, dumps: Dumps) -> bytes | None:
-    """Returns the argument of `load_class` for a class. Returns None if the class must be pickled together with the value around it."""
+    """Returns the argument of `load_class` for a class.
+
+    Returns None if the class must be pickled together with the value around it.
+    """
     try:
         return _entry_of(cls, dumps, ()).data
     except SharedStateError:
@@ -101,7 +115,8 @@ def load_class(data: bytes) -> type:
         cls: type
         cls, names = pickle.loads(data)
         entry = _loaded_entry(cls, data, names)
-        if entry is not None and load not in _disturbed:  # the other thread may have loaded another version of the class
+        # the other thread may have loaded another version of the class
+        if entry is not None and load not in _disturbed:
             _remember(entry)
         return cls
     finally:

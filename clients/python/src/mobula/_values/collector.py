@@ -1,7 +1,8 @@
 """Defers Python's cyclic garbage collector while a large value is decoded.
 
-Decoding creates many containers and no garbage, but the collector would run for every 700 of them. This module raises the collector's threshold
-instead of disabling it. So it never changes `gc.isenabled`, and it can tell if user code or another thread has set a threshold meanwhile.
+Decoding creates many containers and no garbage, but the collector would run for every 700 of them. This module raises
+the collector's threshold instead of disabling it. So it never changes `gc.isenabled`, and it can tell if user code or
+another thread has set a threshold meanwhile.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ _thread = _Thread()
 
 
 def deferred(decode: Callable[[], T]) -> T:
-    """Returns the result of decode, and defers the collector meanwhile. If threads overlap, the first that returns restores the threshold."""
+    """Returns the result of decode, and defers the collector meanwhile.
+
+    If threads overlap, the first that returns restores the threshold.
+    """
     global _usual
     if _thread.deferring:
         return decode()

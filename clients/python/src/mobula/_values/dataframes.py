@@ -1,7 +1,7 @@
 """Pickles the Arrow-backed columns of pandas without copying them first.
 
-pandas concatenates the chunks of such a column before it pickles the column, which copies even a single chunk. The pickle that this module writes
-has the same form as the pickle of pandas, so the reader needs nothing but pandas.
+pandas concatenates the chunks of such a column before it pickles the column, which copies even a single chunk. The
+pickle that this module writes has the same form as the pickle of pandas, so the reader needs nothing but pandas.
 """
 
 from __future__ import annotations

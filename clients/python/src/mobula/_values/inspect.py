@@ -191,8 +191,8 @@ def inspect_serializability(
 ) -> tuple[bool, set[FailureTuple]]:
     """Finds out why an object cannot be pickled, and prints the search as a tree.
 
-    Returns whether the object can be pickled, and the parts that cannot. The search goes at most `depth` levels deep. The report is written to
-    `print_file`, or to standard output.
+    Returns whether the object can be pickled, and the parts that cannot. The search goes at most `depth` levels deep.
+    The report is written to `print_file`, or to standard output.
     """
     out = sys.stdout if print_file is None else print_file
     report = _Report(out)
@@ -200,7 +200,9 @@ def inspect_serializability(
     rule = "=" * min(len(title), 80)
     for text in (rule, title, rule):
         report.line(text)
-    fine = report.check(base_obj, name or getattr(base_obj, "__name__", None) or type(base_obj).__name__, None, "", depth)
+    fine = report.check(
+        base_obj, name or getattr(base_obj, "__name__", None) or type(base_obj).__name__, None, "", depth
+    )
     if not fine:
         report.line(rule)
         report.line("Variable: ")
@@ -210,7 +212,13 @@ def inspect_serializability(
             report.line(repr(failure))
         report.depth = 0
         report.line("")
-        report.line("was found to be non-serializable. There may be multiple other undetected variables that were non-serializable.")
-        report.line("Create it inside the function or class that uses it, leave it out with __getstate__, or register a serializer.")
+        report.line(
+            "was found to be non-serializable. There may be multiple other undetected variables that were "
+            "non-serializable."
+        )
+        report.line(
+            "Create it inside the function or class that uses it, leave it out with __getstate__, "
+            "or register a serializer."
+        )
     report.line(rule)
     return fine, set(report.failures)

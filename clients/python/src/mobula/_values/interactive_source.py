@@ -11,7 +11,10 @@ _FRAME = re.compile(r'^( *)File "(.+)", line (\d+), in .*$', re.MULTILINE)
 
 
 def with_lines(traceback: str) -> str:
-    """Adds the source lines of interactive code to a worker's traceback. Only the process in which the code was typed has those lines."""
+    """Adds the source lines of interactive code to a worker's traceback.
+
+    Only the process in which the code was typed has those lines.
+    """
 
     def add(frame: re.Match[str]) -> str:
         indent, name, number = frame.groups()
@@ -26,7 +29,8 @@ def with_lines(traceback: str) -> str:
 def wake_kernel_on_signals() -> None:
     """Makes an interrupt stop a notebook cell that is awaiting.
 
-    ipykernel cancels such a cell from a signal handler, through its event loop. A signal alone does not wake a loop that waits on a socket.
+    ipykernel cancels such a cell from a signal handler, through its event loop. A signal alone does not wake a loop
+    that waits on a socket.
     """
     import asyncio
 

@@ -53,15 +53,20 @@ def learn(t: type) -> int:
 
 
 def is_plain_array(v: Any) -> bool:
-    """Report whether a numpy array is the same array after it was sent in the portable form: numbers in row-major order."""
+    """Report whether a numpy array is the same array after it was sent in the portable form.
+
+    That holds for numbers in row-major order.
+    """
     return plain_dtype(v.dtype) != 0 and v.flags.c_contiguous and v.ndim <= forms.DIMENSIONS_MAX
 
 
-def register_serializer(cls: type, *, serializer: Callable[[Any], object], deserializer: Callable[[Any], object]) -> None:
+def register_serializer(
+    cls: type, *, serializer: Callable[[Any], object], deserializer: Callable[[Any], object]
+) -> None:
     """Registers a custom serializer for instances of exactly `cls`, in this process.
 
-    An instance is sent as the result of `serializer`, and is restored by `deserializer`. The deserializer is sent with each value, so the reader does
-    not need to register anything.
+    An instance is sent as the result of `serializer`, and is restored by `deserializer`. The deserializer is sent with
+    each value, so the reader does not need to register anything.
     """
     serializers[cls] = (serializer, deserializer)
     KINDS.pop(cls, None)

@@ -1,6 +1,9 @@
-"""Lets a pickle call a function that earlier versions of this package lack, because a job's processes may have different versions.
+"""Lets a pickle call a function that earlier versions of this package lack.
 
-The pickle has an expression that does the same work more slowly. An earlier version evaluates the expression, and this version imports the function.
+A job's processes may have different versions.
+
+The pickle has an expression that does the same work more slowly. An earlier version evaluates the expression, and this
+version imports the function.
 """
 
 from __future__ import annotations
@@ -31,7 +34,10 @@ _FIND = _Call(getattr, _Call(import_module, "mobula._values"), "find_loader", ev
 
 
 def with_fallback(function: Callable[..., Any], expression: str) -> Callable[..., Any]:
-    """Returns what a reducer uses in place of the function. Stored pickles contain the function's name, so that name must not change."""
+    """Returns what a reducer uses in place of the function.
+
+    Stored pickles contain the function's name, so that name must not change.
+    """
     return _Call(_FIND, f"{expression} # {function.__module__} {function.__name__}")
 
 

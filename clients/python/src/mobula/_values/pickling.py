@@ -23,7 +23,8 @@ from mobula._values.refs import Frame, local
 class _CodeCache:
     """Caches the functions and classes that workers can import, so that they are checked only once.
 
-    The cache has strong references. It is cleared when it is large, and when the set of modules that are pickled by value changes.
+    The cache has strong references. It is cleared when it is large, and when the set of modules that are pickled by
+    value changes.
     """
 
     __slots__ = ("by_value", "known")
@@ -43,7 +44,10 @@ _ARROW_COLUMNS = frozenset({"ArrowExtensionArray", "ArrowStringArray"})
 
 
 class _MixedCodeError(Exception):
-    """A value has both a class with a separate pickle and other code that is pickled by value. The two may share functions and global variables."""
+    """A value has both a class with a separate pickle and other code that is pickled by value.
+
+    The two may share functions and global variables.
+    """
 
 
 @cache
@@ -57,13 +61,17 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
     by_value_modules: set[str] = cloudpickle._PICKLE_BY_VALUE_MODULES
 
     class Pickler(_cloudpickle.Pickler):  # type: ignore[misc]
-        """cloudpickle's pickler with shortcuts for arrays and importable code, custom serializers, and a live registry."""
+        """cloudpickle's pickler, with additions.
+
+        They are shortcuts for arrays and importable code, custom serializers, and a live registry.
+        """
 
         dispatch_table: ClassVar[dict[type, Any]] = {**cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
 
         separates_classes = False  # whether classes may get pickles of their own
         has_separated = False
-        class_pickles: dict[int, bytes] | None = None  # while a class is pickled: the pickles of the classes that it uses
+        # while a class is pickled: the pickles of the classes that it uses
+        class_pickles: dict[int, bytes] | None = None
         storages: dict[Any, Any] | None = None
 
         def reducer_override(self, obj: Any) -> Any:
@@ -78,13 +86,21 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
             if serializers and t in serializers:
                 serializer, deserializer = serializers[t]
                 return deserializer, (serializer(obj),)
-            if t.__module__ in ("torch", "torch.storage") and t not in copyreg.dispatch_table and (reduce := _torch_reducers().get(t)):
+            if (
+                t.__module__ in ("torch", "torch.storage")
+                and t not in copyreg.dispatch_table
+                and (reduce := _torch_reducers().get(t))
+            ):
                 if self.storages is None:
                     self.storages = {}
                 return reduce(obj, self.storages)
             if t.__name__ in _ARROW_COLUMNS and t.__module__.startswith("pandas.") and t not in copyreg.dispatch_table:
                 return _column_reducer()(obj)
-            return super().reducer_override(obj) if t is _cloudpickle.LAZY_IMPORT or t.__module__ == "annotationlib" else NotImplemented
+            return (
+                super().reducer_override(obj)
+                if t is _cloudpickle.LAZY_IMPORT or t.__module__ == "annotationlib"
+                else NotImplemented
+            )
 
         def reduce_code(self, obj: Any) -> Any:
             """Reduce a function or a class by reference if a worker can import it, and otherwise by value."""
@@ -98,7 +114,8 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
             if reduced is NotImplemented and not _is_importable(getattr(obj, "__module__", None)):
                 reduced = super().reducer_override(obj)
             if reduced is not NotImplemented:
-                return self.separate(obj, reduced) if separates and len(reduced) > 2 else reduced  # a built-in type has no state
+                # a built-in type has no state
+                return self.separate(obj, reduced) if separates and len(reduced) > 2 else reduced
             if (name := _moved.pickled_name(obj)) is not None:
                 import pkgutil
 
@@ -137,7 +154,10 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
 
 
 def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
-    """Return the reducers of Arrow's arrays. pyarrow is optional, so call this only after the program has imported it."""
+    """Return the reducers of Arrow's arrays.
+
+    pyarrow is optional, so call this only after the program has imported it.
+    """
     try:
         from mobula._values import arrow
     except ImportError:  # an import of pyarrow that has failed can leave its submodules loaded
@@ -147,7 +167,10 @@ def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
 
 @cache
 def _column_reducer() -> Callable[[Any], Any]:
-    """Return the reducer of the Arrow-backed columns of pandas. Call this only after the program has imported pyarrow."""
+    """Return the reducer of the Arrow-backed columns of pandas.
+
+    Call this only after the program has imported pyarrow.
+    """
     from mobula._values import dataframes
 
     return dataframes.reduce_column
@@ -164,9 +187,12 @@ def _torch_reducers() -> dict[type, Callable[[Any, Any], Any]]:
 
 
 def _is_importable(module_name: object) -> bool:
-    """Report whether a worker can import a module. If it cannot, make cloudpickle pickle the module by value from now on.
+    """Report whether a worker can import a module.
 
-    A module that has no file and is not built in was created at run time, for example by doctest, a notebook or a plug-in loader.
+    If it cannot, make cloudpickle pickle the module by value from now on.
+
+    A module that has no file and is not built in was created at run time, for example by doctest, a notebook or a
+    plug-in loader.
     """
     module = sys.modules.get(module_name) if isinstance(module_name, str) else None
     if module is None or module_name in sys.builtin_module_names:
@@ -191,7 +217,8 @@ def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
     from cloudpickle import cloudpickle
 
     arguments = list(cloudpickle._code_reduce(code)[1])
-    arguments[_FILENAME] = "".join(code.co_filename)  # cloudpickle 3.1.3 omits it, so tracebacks would show no file and no line
+    # cloudpickle 3.1.3 omits it, so tracebacks would show no file and no line
+    arguments[_FILENAME] = "".join(code.co_filename)
     return load_code, (_PYTHON, *arguments)
 
 
@@ -203,8 +230,10 @@ def load_code(python: str, *args: Any) -> CodeType:
         name = args[12] if len(args) > 12 else "the code"
         raise RaySystemError(
             RuntimeError(
-                f"{name} was compiled by Python {python} and cannot run in this process, which is Python {_PYTHON}: functions, and classes that "
-                "are sent by value, pass only between the same versions. Run both programs on one version, or import the code from a module that "
+                f"{name} was compiled by Python {python} and cannot run in this process, which is Python {_PYTHON}: "
+                "functions, and classes that "
+                "are sent by value, pass only between the same versions. Run both programs on one version, "
+                "or import the code from a module that "
                 "both have; plain data works across versions"
             )
         )
@@ -262,19 +291,26 @@ def pack_pickle(value: object, what: str, names: Sequence[str] = (), separate_cl
 
 
 def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> None:
-    """Raise a TypeError with the path to the part that cannot be pickled. If user code raised the error, add the path to it as a note."""
+    """Raise a TypeError with the path to the part that cannot be pickled.
+
+    If user code raised the error, add the path to it as a note.
+    """
     from mobula._values import inspect
 
     if isinstance(e, pickle.PicklingError) and isinstance(e.__cause__, RecursionError):
         raise pickle.PicklingError(
-            f"{_deepest(value, what, names)} nests too deep to be pickled: more levels than Python allows (recursion limit {sys.getrecursionlimit()})"
+            f"{_deepest(value, what, names)} nests too deep to be pickled: "
+            f"more levels than Python allows (recursion limit {sys.getrecursionlimit()})"
         ) from e
     if try_dumps(value) is None:
         return  # the value can be pickled, so a signal handler raised the error
     explained = str(e).endswith(".")  # the object refused with its own advice, so none of its parts is the cause
-    path, culprit = inspect.find(value, (lambda part: why if str(why := try_dumps(part)) == str(e) else None) if explained else try_dumps)
+    path, culprit = inspect.find(
+        value, (lambda part: why if str(why := try_dumps(part)) == str(e) else None) if explained else try_dumps
+    )
     where = _place(path, value, what, names)
-    if notes := getattr(e, "__notes__", None):  # from Python 3.14 on, pickle adds a note for each level; the path says the same
+    # from Python 3.14 on, pickle adds a note for each level; the path says the same
+    if notes := getattr(e, "__notes__", None):
         notes[:] = [note for note in notes if not note.startswith("when serializing ")]
     if not isinstance(e, (TypeError, AttributeError, pickle.PicklingError)) or notes:
         e.add_note(f"while {where} was pickled")
@@ -283,7 +319,8 @@ def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> No
     if explained:
         raise TypeError(f"Could not serialize {where} ({name}): {e}") from e
     raise TypeError(
-        f"Could not serialize {where} ({name}): {e}. Create it inside the task or actor, leave it out with __getstate__, or "
+        f"Could not serialize {where} ({name}): {e}. Create it inside the task or actor, "
+        "leave it out with __getstate__, or "
         f"register a serializer for {name} with mobula.util.serialization.register_serializer."
     ) from e
 

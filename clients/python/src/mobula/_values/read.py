@@ -41,7 +41,10 @@ def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[
 
 
 def unpack_all(stored: Sequence[tuple[int, Buffer, Sequence[Buffer], Sequence[bytes], object]]) -> list[object]:
-    """Unpack values whose first fields are the arguments of `unpack`. The garbage collector also stays deferred between large values."""
+    """Unpack values whose first fields are the arguments of `unpack`.
+
+    The garbage collector also stays deferred between large values.
+    """
 
     def each() -> list[object]:
         return [unpack(format, meta, buffers, refs) for format, meta, buffers, refs, _ in stored]
@@ -58,7 +61,10 @@ def unpack_args(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequ
 
 
 class _ManyRefs(pickle.Unpickler):
-    """Opens a value with many refs: they are made, and held, together, and looked up by number without a call in Python."""
+    """Opens a value with many refs.
+
+    They are created and held together, and looked up by number without a call in Python.
+    """
 
     def __init__(self, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> None:
         super().__init__(io.BytesIO(meta), buffers=buffers)

@@ -41,8 +41,8 @@ def ref_hooks(
     """Say how refs and actor handles enter and leave values; the ref module does so when it is imported.
 
     `is_ref` are their classes, `argument` the one of them whose top-level arguments are resolved by the node. `to_wire`
-    gives the id (20 bytes), and the class name of an actor handle; `from_wire` makes a ref, or the handle of an actor of
-    that class.
+    gives the id (20 bytes), and the class name of an actor handle; `from_wire` makes a ref, or the handle of an actor
+    of that class.
     """
     hooks = msgpack.HOOKS
     hooks.is_ref = is_ref if isinstance(is_ref, tuple) else (is_ref,)
@@ -55,17 +55,25 @@ def ref_hooks(
     KINDS[argument] = REF
 
 
-def session_hooks(many_from_wire: Callable[[Sequence[bytes]], list[Any]], keep: Callable[[bytes, object], None]) -> None:
-    """Say how many refs at once enter a process, where that is cheaper than one by one, and how a process keeps one until its session ends."""
+def session_hooks(
+    many_from_wire: Callable[[Sequence[bytes]], list[Any]], keep: Callable[[bytes, object], None]
+) -> None:
+    """Sets two functions for refs.
+
+    One lets many refs enter a process at once, where that is cheaper than one by one. The other keeps a ref until the
+    session ends.
+    """
     msgpack.HOOKS.many_from_wire = many_from_wire
     msgpack.HOOKS.keep = keep
 
 
 def collect_ref(object_id: bytes, owner: object) -> int | bytes:
-    """Return what a ref writes of itself: its number in the list of the pack in progress in this thread; `owner` lives until it was sent.
+    """Returns what a pickle has for a ref.
 
-    Outside of a pack, as in a user's own pickle, it is the id, and this process keeps `owner` from then on: nobody knows where the
-    bytes go. Where RAY_allow_out_of_band_object_ref_serialization is 0, that is refused.
+    That is its number in the list of this thread's pack in progress. `owner` lives until it was sent.
+
+    Outside of a pack, as in a user's own pickle, it is the id, and this process keeps `owner` from then on: nobody
+    knows where the bytes go. Where RAY_allow_out_of_band_object_ref_serialization is 0, that is refused.
     """
     frame = local.packing
     if frame is None:
@@ -80,7 +88,8 @@ def _keep(object_id: bytes, owner: object) -> bytes:
         from mobula.exceptions import OufOfBandObjectRefSerializationException
 
         raise OufOfBandObjectRefSerializationException(
-            f"{type(owner).__name__} {object_id.hex()} cannot be pickled here: outside of arguments, results and put nothing "
+            f"{type(owner).__name__} {object_id.hex()} cannot be pickled here: outside of arguments, "
+            "results and put nothing "
             "would keep its object alive. Pass the ref itself to a task or actor, or get its value first."
         )
     msgpack.HOOKS.keep(object_id, owner)
@@ -88,19 +97,26 @@ def _keep(object_id: bytes, owner: object) -> bytes:
 
 
 def ref_at(number: int | bytes) -> bytes:
-    """Return the id of a ref by what it wrote of itself: its number in the value that is being unpacked in this thread, or its id."""
+    """Returns the id of a ref from what a pickle has for it.
+
+    That is its number in the value that this thread is unpacking, or its id.
+    """
     if isinstance(number, bytes):
         return number
     refs = local.unpacking
     if refs is None or not 0 <= number < len(refs):
         raise pickle.UnpicklingError(
-            "a ref was unpickled outside of get and of a task's arguments; do not store the pickled bytes of a value that contains refs"
+            "a ref was unpickled outside of get and of a task's arguments; "
+            "do not store the pickled bytes of a value that contains refs"
         )
     return refs[number]
 
 
 def load_ref(number: int | bytes) -> object:
-    """Make the ref with a number of the value that is being unpacked, or with an id; pickles of refs name this function."""
+    """Make the ref with a number of the value that is being unpacked, or with an id.
+
+    Pickles of refs name this function.
+    """
     try:
         object_id = local.unpacking[number]  # type: ignore[index]
     except (TypeError, IndexError):

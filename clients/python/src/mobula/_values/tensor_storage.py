@@ -1,8 +1,9 @@
 """Creates torch storages over existing memory that can be resized, like the storages that pickle creates.
 
-torch resizes a storage by copying it into memory from the storage's allocator, whoever owns the old memory. But its Python API gives a storage over
-existing memory no allocator. So this module sets two fields of the C++ object ``StorageImpl``. Their offsets differ between versions of torch, and
-are found by examining storages with known contents. If they are not found, nothing is written, and the caller copies instead.
+torch resizes a storage by copying it into memory from the storage's allocator, whoever owns the old memory. But its
+Python API gives a storage over existing memory no allocator. So this module sets two fields of the C++ object
+``StorageImpl``. Their offsets differ between versions of torch, and are found by examining storages with known
+contents. If they are not found, nothing is written, and the caller copies instead.
 """
 
 from __future__ import annotations
@@ -66,6 +67,8 @@ def _layout() -> _Layout | None:
     pointer = words.index(allocator) * _WORD
     resizable = flags + 1  # the first flag says whether the size is symbolic
     is_expected = (
-        flags < pointer and ordinary[flags : flags + 3] == b"\0\1\0" and not any(fixed[flags : flags + 3] + fixed[pointer : pointer + _WORD])
+        flags < pointer
+        and ordinary[flags : flags + 3] == b"\0\1\0"
+        and not any(fixed[flags : flags + 3] + fixed[pointer : pointer + _WORD])
     )
     return _Layout(resizable, pointer, allocator) if is_expected else None

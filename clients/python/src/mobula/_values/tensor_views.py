@@ -1,7 +1,8 @@
 """Decides which views of one sent storage share a storage in the reader.
 
-Views that have no element in common are independent even in one storage. So the rows or the columns of a tensor need one copy or one mapping of its
-memory, and not one each. Views that may overlap, such as tied weights, get different storages.
+Views that have no element in common are independent even in one storage. So the rows or the columns of a tensor need
+one copy or one mapping of its memory, and not one each. Views that may overlap, such as tied weights, get different
+storages.
 """
 
 from __future__ import annotations
@@ -12,7 +13,10 @@ from typing import Any, NamedTuple
 
 
 class _Range(NamedTuple):
-    """Contains the positions of all elements of a view. If the period is not 0, it contains their remainders after division by the period."""
+    """Contains the positions of all elements of a view.
+
+    If the period is not 0, it contains their remainders after division by the period.
+    """
 
     period: int
     start: int
@@ -41,10 +45,18 @@ class Shared:
         return True
 
 
-def storage_for(known: list[Shared], create: Callable[[], Any], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...]) -> Any:
+def storage_for(
+    known: list[Shared],
+    create: Callable[[], Any],
+    dtype: str,
+    offset: int,
+    shape: tuple[int, ...],
+    strides: tuple[int, ...],
+) -> Any:
     """Returns the storage for a view. ``known`` has the storages of the earlier views, the most recently used last.
 
-    Only two storages are tried, so the time is linear. The last one suits rows, and the first one suits sliding windows.
+    Only two storages are tried, so the time is linear. The last one suits rows, and the first one suits sliding
+    windows.
     """
     new = _range_of(offset, shape, strides)
     for at in (-1, 0) if known else ():

@@ -1,7 +1,10 @@
-"""Pickles torch's CPU tensors with their bytes out of band. Import this module only after the program has imported torch.
+"""Pickles torch's CPU tensors with their bytes out of band.
 
-The result equals that of plain pickle. In particular, a write to one tensor never changes another, even if the two shared memory in the sender.
-The bytes of a large storage are sent only once, and its views share a storage in the reader too unless they overlap (`tensor_views`).
+Import this module only after the program has imported torch.
+
+The result equals that of plain pickle. In particular, a write to one tensor never changes another, even if the two
+shared memory in the sender. The bytes of a large storage are sent only once, and its views share a storage in the
+reader too unless they overlap (`tensor_views`).
 """
 
 from __future__ import annotations
@@ -24,7 +27,10 @@ _MAPPED_MIN = 256 << 10
 _CPU = torch.device("cpu")
 
 Contents = dict[tuple[int, int], tuple[object, ...]]
-"""The large storages in one pickle, by address and length. An entry keeps its storage alive, so that no other storage gets the address."""
+"""The large storages in one pickle, by address and length.
+
+An entry keeps its storage alive, so that no other storage gets the address.
+"""
 
 
 def _reduce_tensor(tensor: Any, contents: Contents) -> Any:
@@ -44,7 +50,14 @@ def _reduce_tensor(tensor: Any, contents: Contents) -> Any:
     content = _content(tensor.untyped_storage(), contents)
     if content is None:
         return NotImplemented
-    return _LOAD_TENSOR, (content, _name_of(tensor.dtype), tensor.storage_offset(), tuple(tensor.shape), tensor.stride(), tensor.requires_grad)
+    return _LOAD_TENSOR, (
+        content,
+        _name_of(tensor.dtype),
+        tensor.storage_offset(),
+        tuple(tensor.shape),
+        tensor.stride(),
+        tensor.requires_grad,
+    )
 
 
 def _reduce_storage(typed: Any, contents: Contents) -> Any:
@@ -53,7 +66,10 @@ def _reduce_storage(typed: Any, contents: Contents) -> Any:
     return NotImplemented if content is None else (_LOAD_STORAGE, (content, _name_of(typed.dtype)))
 
 
-REDUCERS: dict[type, Callable[[Any, Contents], Any]] = {torch.Tensor: _reduce_tensor, torch.TypedStorage: _reduce_storage}
+REDUCERS: dict[type, Callable[[Any, Contents], Any]] = {
+    torch.Tensor: _reduce_tensor,
+    torch.TypedStorage: _reduce_storage,
+}
 
 
 @cache
@@ -67,9 +83,12 @@ def _array_type(exponent: int) -> Any:
 
 
 def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
-    """Returns the bytes of a storage in a tuple, because pickle memoizes a tuple but not a buffer. Returns None if the storage has no memory.
+    """Returns the bytes of a storage in a tuple, because pickle memoizes a tuple but not a buffer.
 
-    The tuple of a large storage also has an empty list, in which the reader keeps the storages that it has created for these bytes.
+    Returns None if the storage has no memory.
+
+    The tuple of a large storage also has an empty list, in which the reader keeps the storages that it has created for
+    these bytes.
     """
     address, size = key = storage.data_ptr(), storage.nbytes()
     if size and not address:
@@ -83,10 +102,19 @@ def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
     return contents[key]
 
 
-def load_tensor(content: tuple[Any, ...], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:
+def load_tensor(
+    content: tuple[Any, ...],
+    dtype: str,
+    offset: int,
+    shape: tuple[int, ...],
+    strides: tuple[int, ...],
+    requires_grad: bool,
+) -> object:
     """Creates the tensor that `_reduce_tensor` has reduced."""
     create = partial(_writable_storage, content[0])
-    storage = tensor_views.storage_for(content[1], create, dtype, offset, shape, strides) if len(content) > 1 else create()
+    storage = (
+        tensor_views.storage_for(content[1], create, dtype, offset, shape, strides) if len(content) > 1 else create()
+    )
     tensor = torch.empty(0, dtype=getattr(torch, dtype), device=_CPU).set_(storage, offset, shape, strides)
     if requires_grad:
         tensor.requires_grad = True
@@ -98,13 +126,17 @@ def load_storage(content: tuple[Any, ...], dtype: str) -> object:
     return torch.TypedStorage(wrap_storage=_writable_storage(content[0]), dtype=getattr(torch, dtype), _internal=True)
 
 
-# Every pickle contains these expressions, so their names are short: c is the content, d is the dtype, and a has the other arguments.
+# Every pickle contains these expressions, so their names are short: c is the content, d is the dtype, and a has the
+# other arguments.
 _TORCH = "t=__import__('torch')"
 _COPY = "(t.UntypedStorage.from_buffer(c[0],dtype=t.uint8) if len(c[0]) else t.UntypedStorage(0))"
 _LOAD_TENSOR = with_fallback(
-    load_tensor, f"lambda c,d,*a,{_TORCH}:t.empty(0,dtype=getattr(t,d),device='cpu').set_({_COPY},*a[:3]).requires_grad_(a[3])"
+    load_tensor,
+    f"lambda c,d,*a,{_TORCH}:t.empty(0,dtype=getattr(t,d),device='cpu').set_({_COPY},*a[:3]).requires_grad_(a[3])",
 )
-_LOAD_STORAGE = with_fallback(load_storage, f"lambda c,d,{_TORCH}:t.TypedStorage(wrap_storage={_COPY},dtype=getattr(t,d),_internal=True)")
+_LOAD_STORAGE = with_fallback(
+    load_storage, f"lambda c,d,{_TORCH}:t.TypedStorage(wrap_storage={_COPY},dtype=getattr(t,d),_internal=True)"
+)
 
 
 def _writable_storage(data: Any) -> Any:

@@ -65,9 +65,9 @@ def pack_args(
 ) -> tuple[Packed, list[tuple[int, bytes]], list[str]]:
     """Return the arguments of a call as one value, the refs among them, and the names of those given by name.
 
-    The value is a list, the positional arguments first. A top-level ref stands there as None, and in the second result as
-    its position and object id. Between Python processes a ref from a generated stub stands there as True, so that the worker
-    converts its value to the parameter's type. `function` is for the text of errors.
+    The value is a list, the positional arguments first. A top-level ref stands there as None, and in the second result
+    as its position and object id. Between Python processes a ref from a generated stub stands there as True, so that
+    the worker converts its value to the parameter's type. `function` is for the text of errors.
     """
     names = list(kwargs) if kwargs else []
     items = [*args, *kwargs.values()] if kwargs else list(args)

@@ -1,12 +1,13 @@
 """Frames over a stream socket.
 
-`Conn` reads into one buffer and hands out the bytes that came; it writes frames that were appended in as few system calls as it can, with
-descriptors beside those that take one.
+`Conn` reads into one buffer and hands out the bytes that came; it writes frames that were appended in as few system
+calls as it can, with descriptors beside those that take one.
 
-Python may interrupt the main thread by an exception (Ctrl-C, a cancelled task) wherever it looks at signals: after a call has returned and
-when a loop goes round. What a system call moved must not be forgotten then, or the stream of bytes would lose its place. So the number that
-it returned is noted in a list by the interpreter's C code, before any signal is looked at: `note.extend(map(call, arguments))`; and the state
-is changed by plain assignments, between which no signal is looked at.
+Python may interrupt the main thread by an exception (Ctrl-C, a cancelled task) wherever it looks at signals: after a
+call has returned and when a loop goes round. What a system call moved must not be forgotten then, or the stream of
+bytes would lose its place. So the number that it returned is noted in a list by the interpreter's C code, before any
+signal is looked at: `note.extend(map(call, arguments))`; and the state is changed by plain assignments, between which
+no signal is looked at.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ from mobula._wire.locks import Lock
 
 _READ_BYTES = 64 << 10
 _POLL_MAX_MS = 1_000_000.0
-"""Longest single wait: whoever waits looks at its deadline and waits again, for as long as it likes, infinity included."""
+"""Longest single wait: whoever waits looks at its deadline and waits again, for as long as it likes, infinity included.
+"""
 _SOCKET_BYTES = 256 << 10
 """The size of the socket's buffers. The default is 208 KiB on Linux, and 8 KiB on macOS."""
 _FILES_MAX = 16
@@ -42,13 +44,15 @@ _DONT_WAIT = socket.MSG_DONTWAIT
 class Conn(Pipe):
     """One end of a session.
 
-    One thread at a time may receive, and any may write; appending needs the lock that the constructor is given, and so does looking at `out`.
+    One thread at a time may receive, and any may write; appending needs the lock that the constructor is given, and so
+    does looking at `out`.
 
     Attributes:
-        files_in: descriptors that were received beside frames not handled yet, in order; whoever handles such a frame takes the first. -1 is one
-            for which this process had no room.
+        files_in: descriptors that were received beside frames not handled yet, in order; whoever handles such a frame
+            takes the first. -1 is one for which this process had no room.
         data: bytes that were received; those from `at` on were not handled yet. Only the receiving thread uses them.
-        fresh: whether there may be whole frames among them: so it is from a receive to the end of a dispatch, which an exception may put off.
+        fresh: whether there may be whole frames among them: so it is from a receive to the end of a dispatch, which an
+            exception may put off.
         poller: if it is set, a read may poll briefly before it sleeps.
         out: frames that wait to be written; guarded by the lock.
         out_bytes: their length together, about; guarded by the lock.
@@ -84,11 +88,14 @@ class Conn(Pipe):
         self._poll = select.poll()
         self._poll.register(sock, select.POLLIN)
 
-    # --- reading ----------------------------------------------------------------------------------------------------------------
+    # --- reading
+    # ----------------------------------------------------------------------------------------------------------------
     def limit_waits(self, seconds: float) -> None:
         """Makes a read without a timeout give up when nothing has arrived for so many seconds."""
         self.wait_ms = round(seconds * 1000)
-        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(seconds), int(seconds % 1 * 1e6)))
+        self.sock.setsockopt(
+            socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(seconds), int(seconds % 1 * 1e6))
+        )
 
     def readable(self) -> bool:
         """Reports whether the socket has unread data. Any thread may call it, and so may a signal handler."""
@@ -97,7 +104,9 @@ class Conn(Pipe):
         return bool(poll.poll(0))
 
     def receive(self, timeout: float | None = None) -> bool:
-        """Reads once, waiting for the first byte up to timeout seconds (None: without limit), and appends to data. False when nothing came.
+        """Reads once, waiting for the first byte up to timeout seconds (None: without limit), and appends to data.
+
+        False when nothing came.
 
         Raises Broken at the end of the stream, and when it fails.
         """
@@ -123,7 +132,9 @@ class Conn(Pipe):
     def _await_input(self, timeout: float) -> bool:
         """Waits until the socket is readable. Returns False if the timeout passes first."""
         poller = self.poller
-        ready = (poller is not None and poller.poll(self._fd)) or bool(self._poll.poll(min(timeout * 1000, _POLL_MAX_MS)))
+        ready = (poller is not None and poller.poll(self._fd)) or bool(
+            self._poll.poll(min(timeout * 1000, _POLL_MAX_MS))
+        )
         if ready and poller is not None:
             poller.wait_ended(monotonic_ns())
         return ready
@@ -155,7 +166,8 @@ class Conn(Pipe):
         self.at = end
         return kind, data[at + HEADER_SIZE : end]
 
-    # --- writing ----------------------------------------------------------------------------------------------------------------
+    # --- writing
+    # ----------------------------------------------------------------------------------------------------------------
     def append_file(self, kind: int, payload: bytes, fd: int) -> None:
         """Appends a frame with a descriptor beside it, which is duplicated. Needs the lock."""
         data = frame(kind, payload)
@@ -166,7 +178,8 @@ class Conn(Pipe):
     def flush(self) -> bool:
         """Writes what was appended, after whoever is writing already. Raises Broken.
 
-        False when it was called by a signal handler that interrupted this very method: then who was interrupted may, or may not, write it.
+        False when it was called by a signal handler that interrupted this very method: then who was interrupted may, or
+        may not, write it.
         """
         if self._send_now():
             return True
@@ -243,7 +256,10 @@ class Conn(Pipe):
         self.close_socket()
 
     def leave(self, lock: Lock) -> None:
-        """Closes the socket alone, in a forked process: the rest is the parent's. lock takes the place of the one that the constructor was given."""
+        """Closes the socket alone, in a forked process, because the rest is the parent's.
+
+        The argument lock takes the place of the one that the constructor was given.
+        """
         self._lock, self._write_lock, self._writer = lock, Lock(), 0
         self.out, self._tail = [], None
         self.close_socket()

@@ -18,7 +18,23 @@ HELLO = 1
 WELCOME = 2
 REFUSED = 3
 GOODBYE = 4
-TEMPLATE, CALL_SITE, SUBMIT, PUT, HOLD, RELEASE, GET, CANCEL, KILL_ACTOR, CREDIT, RESULT, QUERY, REPLY, NOTICE, CONSUMED = range(8, 23)
+(
+    TEMPLATE,
+    CALL_SITE,
+    SUBMIT,
+    PUT,
+    HOLD,
+    RELEASE,
+    GET,
+    CANCEL,
+    KILL_ACTOR,
+    CREDIT,
+    RESULT,
+    QUERY,
+    REPLY,
+    NOTICE,
+    CONSUMED,
+) = range(8, 23)
 SEGMENT, GRANT_REQUEST, GRANT, FREED, UNPIN, SEGMENT_GONE, COLLECT = range(32, 39)
 EXECUTE, DONE, BLOCKED, UNBLOCKED, REVOKE, REVOKED, CANCEL_TASK, EXIT, ACTOR_GONE, YIELD, CHECKPOINT = range(48, 59)
 
@@ -35,11 +51,14 @@ class ProtocolError(Exception):
 
 
 class Broken(ProtocolError):
-    """The connection has ended, or fails. No other class says so: a signal handler may raise an OSError in the middle of any system call."""
+    """The connection has ended, or fails.
+
+    No other class says so: a signal handler may raise an OSError in the middle of any system call.
+    """
 
 
 def interrupts(e: BaseException) -> bool:
-    """Reports whether an exception was not raised by what this package did, but by a signal handler or another thread in the middle of it.
+    """Reports whether a signal handler or another thread has raised an exception in the middle of this package's code.
 
     It is the program's then, whatever its class, and goes on.
     """

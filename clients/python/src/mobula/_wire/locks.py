@@ -1,7 +1,8 @@
 """A lock that a `with` statement never leaves held after an interrupt.
 
-Python 3.14 checks for signals after it has called an `__enter__` that is written in C, and before the block is protected. An exception from a
-signal handler at that point leaves a `threading.Lock` held for ever. Earlier versions make no check there, so they use `threading.Lock`.
+Python 3.14 checks for signals after it has called an `__enter__` that is written in C, and before the block is
+protected. An exception from a signal handler at that point leaves a `threading.Lock` held for ever. Earlier versions
+make no check there, so they use `threading.Lock`.
 """
 
 from __future__ import annotations
@@ -14,9 +15,12 @@ __all__ = ["Lock"]
 
 
 class _InterruptSafeLock:
-    """Wraps a `threading.Lock`. Python does not check for signals when a Python function returns, so `__enter__` is written in Python.
+    """Wraps a `threading.Lock`.
 
-    The other methods are those of the wrapped lock, because Python does check for signals when a Python function starts.
+    Python does not check for signals when a Python function returns, so `__enter__` is written in Python.
+
+    The other methods are those of the wrapped lock, because Python does check for signals when a Python function
+    starts.
     """
 
     __slots__ = ("__exit__", "_acquisitions", "acquire", "locked", "release")
@@ -30,7 +34,8 @@ class _InterruptSafeLock:
         self._acquisitions = iter(lock.acquire, False)
 
     def __enter__(self) -> None:
-        for _ in self._acquisitions:  # A call of acquire would be followed by a check for signals, and the step of an iterator is not.
+        # A call of acquire would be followed by a check for signals, and the step of an iterator is not.
+        for _ in self._acquisitions:
             return
 
 

@@ -1,8 +1,11 @@
-"""Polls a socket briefly before its reader sleeps, because waking an idle core takes longer than a call. `_c/poller.c` is the same in C.
+"""Polls a socket briefly before its reader sleeps, because waking an idle core takes longer than a call.
 
-Polling helps only if input comes soon and no other thread needs the core. The reader offers its core to other threads between two checks. So in both
-bad cases, a poll lasts for its whole limit or longer. Such a poll has failed, and its duration is taken from a budget, to which each successful poll
-adds. When the budget is used up, polling pauses for a multiple of the lost time. ADR 24 has the reasons.
+`_c/poller.c` is the same in C.
+
+Polling helps only if input comes soon and no other thread needs the core. The reader offers its core to other threads
+between two checks. So in both bad cases, a poll lasts for its whole limit or longer. Such a poll has failed, and its
+duration is taken from a budget, to which each successful poll adds. When the budget is used up, polling pauses for a
+multiple of the lost time. ADR 24 has the reasons.
 """
 
 from __future__ import annotations
@@ -13,7 +16,10 @@ from time import monotonic_ns
 POLL_NS = 200_000
 """The limit of one poll."""
 SHORT_WAIT_NS = 1_000_000
-"""The reader polls only if its previous wait was shorter. A wait without polling includes up to four wake-ups, so this exceeds POLL_NS."""
+"""The reader polls only if its previous wait was shorter.
+
+A wait without polling includes up to four wake-ups, so this exceeds POLL_NS.
+"""
 GAIN_NS = 30_000
 """The time that a successful poll is assumed to save."""
 BUDGET_START_NS = 1_000_000
@@ -29,7 +35,8 @@ LOSS_MAX_NS = 10_000_000
 class Poller:
     """Decides when the reader of one socket polls, and polls. One thread at a time may use it.
 
-    `wait_began`, `poll_ended` and `wait_ended` are a state machine without a clock or I/O. Their times are those of `time.monotonic_ns`.
+    `wait_began`, `poll_ended` and `wait_ended` are a state machine without a clock or I/O. Their times are those of
+    `time.monotonic_ns`.
     """
 
     def __init__(self) -> None:
@@ -38,7 +45,8 @@ class Poller:
 
         self._new_poll = select.poll
         self._readable = select.POLLIN
-        self._yield_core: Callable[[], int] = ctypes.CDLL(None).sched_yield  # in Python 3.11, os.sched_yield keeps the interpreter lock
+        # in Python 3.11, os.sched_yield keeps the interpreter lock
+        self._yield_core: Callable[[], int] = ctypes.CDLL(None).sched_yield
         self._began = 0
         self._was_short = False
         self._balance = 0  # the budget minus BUDGET_START_NS

@@ -1,6 +1,7 @@
 """The inner loops of the client, in Python. `_c/` has the same loops in C, and `hot` chooses the implementation.
 
-This code runs for every call, result and ref. It handles only the common cases, and leaves rare cases to methods of the subclasses.
+This code runs for every call, result and ref. It handles only the common cases, and leaves rare cases to methods of the
+subclasses.
 """
 
 from __future__ import annotations
@@ -16,7 +17,18 @@ from threading import Lock
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from mobula._wire import tags
-from mobula._wire.frames import DONE, FRAME_MAX, HEADER, HEADER_SIZE, SUBMIT, Broken, ProtocolError, frame, interrupts, varint
+from mobula._wire.frames import (
+    DONE,
+    FRAME_MAX,
+    HEADER,
+    HEADER_SIZE,
+    SUBMIT,
+    Broken,
+    ProtocolError,
+    frame,
+    interrupts,
+    varint,
+)
 from mobula._wire.poller import Poller as Poller
 
 if TYPE_CHECKING:
@@ -28,14 +40,20 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound="Ref")
 
 _BURST_SECONDS = 300e-6
-"""Frames that are closer together than this form a burst. With a shorter time, each pause of a busy machine would end the burst."""
+"""Frames that are closer together than this form a burst.
+
+With a shorter time, each pause of a busy machine would end the burst.
+"""
 _BURST_FREE = 2
 """The first frames of a burst are written immediately, so that the peer can start to work."""
 _BURST_EVERY = 32
 """Later in a burst, this many frames are written together."""
 _DEFER_SECONDS = 0.001
 _DEFER_QUEUED_SECONDS = 0.004
-"""How long a frame of a burst may wait for later frames. The longer time applies to a worker that has more tasks queued."""
+"""How long a frame of a burst may wait for later frames.
+
+The longer time applies to a worker that has more tasks queued.
+"""
 _RELEASES = 64
 """When this many releases are pending, the next submit sends them."""
 
@@ -74,17 +92,26 @@ class Pipe:
     _got: list[tuple[int, list[tuple[int, int, bytes]], int, object]]
 
     def _send_now(self) -> bool:
-        """Writes the pending output if all of it can be sent without blocking. Returns False to leave the output to flush."""
+        """Writes the pending output if all of it can be sent without blocking.
+
+        Returns False to leave the output to flush.
+        """
         return False
 
     def _take_deferred(self) -> None:
-        """Moves the output that `Core.flush_within` has taken from `out` to _tail. Needs _write_lock. Only the loops in C take any."""
+        """Moves the output that `Core.flush_within` has taken from `out` to _tail.
+
+        Needs _write_lock. Only the loops in C take any.
+        """
 
     def _stop_deferring(self) -> None:
         """Discards that output, and stops the thread that writes it. Call it before the socket is closed."""
 
     def _receive_now(self, flags: int) -> bool | None:
-        """Reads once. Returns True if bytes arrived, False if none did, and None if the result of the read is in _got."""
+        """Reads once.
+
+        Returns True if bytes arrived, False if none did, and None if the result of the read is in _got.
+        """
         poller = None if int(flags) & _DONT_WAIT else self.poller
         if poller is not None:
             poller.poll(self._fd)
@@ -104,7 +131,8 @@ class Pipe:
 class Core:
     """The base class of a session, with the state that the inner loops use.
 
-    The subclasses define the private methods that are not defined here. "Needs the lock" means that the caller must hold `_lock`.
+    The subclasses define the private methods that are not defined here. "Needs the lock" means that the caller must
+    hold `_lock`.
     """
 
     _root: bytes  # the first 8 bytes of the ids that this session creates
@@ -141,7 +169,9 @@ class Core:
         return self._root + _U64(next(self._ids))
 
     def submit_plain(self, fields: bytes) -> bytes:
-        """Submits a small call with one result and no rare fields, and returns the id of its object. It takes half the time of `submit`.
+        """Submits a small call with one result and no rare fields, and returns the id of its object.
+
+        It takes half the time of `submit`.
 
         fields are the encoded fields of the Submit except sequence and task_id, and may have at most 64 KiB.
         """
@@ -160,7 +190,11 @@ class Core:
         with self._lock:
             sequence = varint(self._sequence + 1)
             size = len(fields) + len(sequence) + 19
-            if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
+            if (
+                self._used_bytes + size > self._credit_bytes
+                or self._used_count >= self._credit_count
+                or self._ended is not None
+            ):
                 self._await_credit(size + 9)  # the encoded sequence number may grow while waiting
                 sequence = varint(self._sequence + 1)
                 size = len(fields) + len(sequence) + 19
@@ -187,7 +221,8 @@ class Core:
     def flush_within(self, seconds: float) -> None:
         """Has the pending output written within so many seconds.
 
-        In C, that limit holds whatever user code does. Here the flusher writes the output after its own pause, and needs the interpreter lock.
+        In C, that limit holds whatever user code does. Here the flusher writes the output after its own pause, and
+        needs the interpreter lock.
         """
         if not self._armed:
             self._arm()
@@ -299,7 +334,9 @@ class Core:
         self._parked.pop(key, None)
 
     def _lead_for(self, object_id: bytes) -> None:
-        """Reads until the outcome of a call has arrived. It is the fast path of get for a program that calls and gets on one thread.
+        """Reads until the outcome of a call has arrived.
+
+        It is the fast path of get for a program that calls and gets on one thread.
 
         It returns immediately if another thread is reading, or if the outcome must be requested first.
         """
@@ -343,7 +380,10 @@ class Core:
                 self._pass_on()
 
     def _hold_new(self, ids: list[bytes], state: bytes | bool | None, frames: list[bytes]) -> bool:
-        """Adds ids to the values, and appends their Hold frames. Does nothing and returns False unless all ids are new. Needs the lock."""
+        """Adds ids to the values, and appends their Hold frames.
+
+        Does nothing and returns False unless all ids are new. Needs the lock.
+        """
         fresh = dict.fromkeys(ids, state)
         if len(fresh) != len(ids) or not self._values.keys().isdisjoint(fresh):
             return False
@@ -354,7 +394,10 @@ class Core:
         return True
 
     def _drop_released(self) -> list[bytes]:
-        """Removes the released ids from the values, and returns those that were present. Needs the lock, and no id may have a second hold."""
+        """Removes the released ids from the values, and returns those that were present.
+
+        Needs the lock, and no id may have a second hold.
+        """
         released = self._released
         ids = released[:]
         del released[: len(ids)]
@@ -427,7 +470,9 @@ def unique_ids(refs: list[Any], cls: type[Ref]) -> list[bytes] | None:
 
 def has_ids(refs: list[Any], cls: type[Ref], ids: list[bytes]) -> bool:
     """Reports whether all refs are exactly of this class, and their ids are the same objects as those in ids."""
-    return len(refs) == len(ids) and all(type(ref) is cls and ref._id is oid for ref, oid in zip(refs, ids, strict=True))
+    return len(refs) == len(ids) and all(
+        type(ref) is cls and ref._id is oid for ref, oid in zip(refs, ids, strict=True)
+    )
 
 
 def first_ready(values: dict[bytes, bytes | bool | None], ids: list[bytes], wanted: int) -> list[int]:
@@ -445,11 +490,20 @@ def first_ready(values: dict[bytes, bytes | bool | None], ids: list[bytes], want
 def done_frame(handle: int, format: int, meta: bytes, run_ns: int) -> bytes:
     """Returns the Done frame for a single result that has only metadata, of at most 512 KiB."""
     value = tags.VALUE_FORMAT + varint(format) + tags.VALUE_META + varint(len(meta)) + meta
-    fields = (tags.DONE_HANDLE, varint(handle), tags.DONE_RESULTS, varint(len(value)), value, tags.DONE_RUN_NS, varint(run_ns))
+    fields = (
+        tags.DONE_HANDLE,
+        varint(handle),
+        tags.DONE_RESULTS,
+        varint(len(value)),
+        value,
+        tags.DONE_RUN_NS,
+        varint(run_ns),
+    )
     return frame(DONE, b"".join(fields))
 
 
-# The following shortcuts for scalars save time only in C, so here they always decline. `_c/scalars.c` says what a scalar is.
+# The following shortcuts for scalars save time only in C, so here they always decline. `_c/scalars.c` says what a
+# scalar is.
 
 
 def encode_scalar(value: object) -> bytes | None:

@@ -1,4 +1,7 @@
-"""The tags of protobuf fields that are written by hand, where a message of the library would cost too much: what stands ahead of a field's value."""
+"""The tags of protobuf fields that are written by hand, where a message of the library would cost too much.
+
+A tag is what precedes a field's value.
+"""
 
 from __future__ import annotations
 

@@ -38,22 +38,34 @@ def resources(task: Task) -> dict[str, float]:
 
 
 class Devices:
-    """The accelerators of this process. The node has set their variables before it started the process, and they never change."""
+    """The accelerators of this process.
+
+    The node has set their variables before it started the process, and they never change.
+    """
 
     def __init__(self) -> None:
         self._given: dict[str, dict[str, Any]] = json.loads(os.environ.pop("MOBULA_WORKER_DEVICES", "{}"))
         self._visible = os.environ.get("CUDA_VISIBLE_DEVICES")
         self.gpu_variable: str = self._given.get("GPU", {}).get("variable", "CUDA_VISIBLE_DEVICES")
-        names = [name for resource, given in self._given.items() for name in (given["variable"], *_ALSO_SET.get(resource, ()))]
+        names = [
+            name
+            for resource, given in self._given.items()
+            for name in (given["variable"], *_ALSO_SET.get(resource, ()))
+        ]
         self.variables = {name: os.environ[name] for name in names if name in os.environ}  # as the node has set them
         self.shown: tuple[int, ...] = ()  # the GPUs that `show` has selected
 
     def ids(self) -> dict[str, list[str]]:
         """Returns the vendor's names for the devices, by resource."""
-        return {"GPU": [str(i) for i in self.gpu_ids()]} | {resource: list(given["ids"]) for resource, given in self._given.items()}
+        return {"GPU": [str(i) for i in self.gpu_ids()]} | {
+            resource: list(given["ids"]) for resource, given in self._given.items()
+        }
 
     def gpu_ids(self) -> list[int | str]:
-        """Returns the GPUs. As in Ray, they are strings if the node's own variable lists them, and otherwise numbers."""
+        """Returns the GPUs.
+
+        As in Ray, they are strings if the node's own variable lists them, and otherwise numbers.
+        """
         if given := self._given.get("GPU"):
             return list(given["ids" if given["listed"] else "indexes"])
         names = [n.strip() for n in (self._visible or "").split(",") if n.strip()]

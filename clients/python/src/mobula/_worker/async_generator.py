@@ -14,8 +14,8 @@ from mobula._session.process import process
 def iterate(items: AsyncGeneratorType[Any, None]) -> Iterator[Any]:
     """Yields the items of an async generator.
 
-    A cancellation raises KeyboardInterrupt only in the generator's code. Inside the event loop, the interrupt could lose a callback, and the
-    generator's clean-up would never run. There the step's asyncio task is cancelled instead.
+    A cancellation raises KeyboardInterrupt only in the generator's code. Inside the event loop, the interrupt could
+    lose a callback, and the generator's clean-up would never run. There the step's asyncio task is cancelled instead.
     """
     worker = process.worker
     end = object()

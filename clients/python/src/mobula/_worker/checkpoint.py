@@ -1,4 +1,7 @@
-"""Actor checkpoints. ``__checkpoint__`` returns the actor's state, and ``__restore__`` receives that state after a restart."""
+"""Actor checkpoints.
+
+``__checkpoint__`` returns the actor's state, and ``__restore__`` receives that state after a restart.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,8 @@ class Checkpointer:
             self._session.release(object_id)
         except Exception:  # from user code or a full store; the call itself has still run
             print(
-                f"The state of the actor {type(self._actor).__name__} was not saved. If it is restarted, it gets the previously saved state:",
+                f"The state of the actor {type(self._actor).__name__} was not saved. If it is restarted, "
+                "it gets the previously saved state:",
                 file=sys.stderr,
             )
             traceback.print_exc()
@@ -63,5 +67,7 @@ def for_actor(session: Session, actor: Any, actor_id: bytes, max_restarts: int) 
     if hooks == [None, None]:
         return None
     if None in hooks or any(map(is_coroutine, hooks)):
-        raise TypeError(f"{type(actor).__name__} needs both __checkpoint__(self) and __restore__(self, state), as plain methods")
+        raise TypeError(
+            f"{type(actor).__name__} needs both __checkpoint__(self) and __restore__(self, state), as plain methods"
+        )
     return Checkpointer(session, actor, actor_id) if max_restarts else None

@@ -21,10 +21,17 @@ _SCHEMA_MAX = 1000 << 10  # with the contract: they go in one frame
 
 
 def entry(template: task_pb2.Template) -> Entry:
-    """Loads a template that has a contract. Raises RefusalError if its module does not keep that, and what loading it raises."""
+    """Loads a template that has a contract.
+
+    Raises RefusalError if its module does not keep that, and what loading it raises.
+    """
     if template.name.endswith(CONNECT):
-        made = Entry(template, lambda: _compare(importlib.import_module(template.name.rpartition(".")[0]).__name__, template.contract))
-        made.max_calls = 1  # what the module has loaded and seen here, without the resources of its calls, goes with the process
+        made = Entry(
+            template,
+            lambda: _compare(importlib.import_module(template.name.rpartition(".")[0]).__name__, template.contract),
+        )
+        # what the module has loaded and seen here, without the resources of its calls, goes with the process
+        made.max_calls = 1
         return made
     function = None if template.kind == METHOD else portable.find(template.name)
     module = template.name.removesuffix("." + template.contract.partition("(")[0])
@@ -35,7 +42,8 @@ def entry(template: task_pb2.Template) -> Entry:
 
 def _compare(module: str, contract: str) -> None:
     file = getattr(sys.modules[module], "__file__", None)
-    schema = file and _schema(module)  # without one the module is missing here, and a mere folder has its name: maybe that of its stubs
+    # without one the module is missing here, and a mere folder has its name: maybe that of its stubs
+    schema = file and _schema(module)
     if schema and len(schema) + len(contract.encode()) <= _SCHEMA_MAX:
         ask(served_module={"schema": schema, "contract": contract, "file": file}, refused=_refusal)
 
@@ -45,7 +53,10 @@ def _schema(module: str) -> str:
     try:
         return json.dumps(as_served(module), separators=(",", ":"))
     except Exception as e:  # of the user's objects, which are looked into
-        print(f"mobula: {module} is not compared with the stubs of its callers, because it cannot be described: {e!r}", file=sys.stderr)
+        print(
+            f"mobula: {module} is not compared with the stubs of its callers, because it cannot be described: {e!r}",
+            file=sys.stderr,
+        )
         return ""
 
 

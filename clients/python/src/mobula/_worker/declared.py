@@ -1,4 +1,7 @@
-"""Arguments from other languages as the function has declared them: a map that stands for a dataclass becomes one, a text a member of an enum."""
+"""Converts arguments from other languages to the types that the function has declared.
+
+A map becomes a dataclass, and a text becomes a member of an enum.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +17,13 @@ from mobula._calls.declared import Reader, reader_of
 def fit(
     function: Callable[..., Any], args: list[Any], kwargs: dict[str, Any], only: Collection[int] | None = None
 ) -> tuple[list[Any], dict[str, Any]]:
-    """Returns the arguments of a call as its function declares them. What it does not declare, or what is that already, stays as it came.
+    """Returns the arguments of a call as its function declares them.
 
-    ``only`` limits the conversion to the arguments at these positions. Keyword arguments are counted after the positional ones.
-    Raises TypeError or ValueError for a value that cannot be what was declared, with the parameter's name.
+    What it does not declare, or what is that already, stays as it came.
+
+    ``only`` limits the conversion to the arguments at these positions. Keyword arguments are counted after the
+    positional ones. Raises TypeError or ValueError for a value that cannot be what was declared, with the parameter's
+    name.
     """
     method = isinstance(function, types.MethodType)
     if method:
@@ -27,9 +33,15 @@ def fit(
     positional, rest, named = _readers(function, method or function.__name__ == "__init__")
     if not named:
         return args, kwargs
-    fitted = [_read(positional[i] if i < len(positional) else rest, v) if only is None or i in only else v for i, v in enumerate(args)]
+    fitted = [
+        _read(positional[i] if i < len(positional) else rest, v) if only is None or i in only else v
+        for i, v in enumerate(args)
+    ]
     if kwargs:
-        kwargs = {k: _read((k, named.get(k)), v) if only is None or i in only else v for i, (k, v) in enumerate(kwargs.items(), len(args))}
+        kwargs = {
+            k: _read((k, named.get(k)), v) if only is None or i in only else v
+            for i, (k, v) in enumerate(kwargs.items(), len(args))
+        }
     return fitted, kwargs
 
 
@@ -45,20 +57,31 @@ def _read(parameter: tuple[str, Reader | None], value: Any) -> Any:
 
 
 @functools.lru_cache(maxsize=4096)
-def _readers(function: Callable[..., Any], skip_first: bool) -> tuple[list[tuple[str, Reader | None]], tuple[str, Reader | None], dict[str, Reader]]:
-    """Returns what reads the positional parameters, what reads those after them, and what reads a parameter by its name."""
+def _readers(
+    function: Callable[..., Any], skip_first: bool
+) -> tuple[list[tuple[str, Reader | None]], tuple[str, Reader | None], dict[str, Reader]]:
+    """Returns three readers: for the positional parameters, for those after them, and for named ones."""
     nothing: tuple[str, Reader | None] = ("", None)
     try:
         hints = read_type_hints(function)
         parameters = list(read_signature(function).parameters.values())[skip_first:]
     except Exception:  # annotations that only a checker understands, and functions that are not written in Python
         return [], nothing, {}
-    named = {p.name: _or_none(read) if p.default is None else read for p in parameters if (read := reader_of(hints.get(p.name))) is not None}
-    positional = [(p.name, named.get(p.name)) for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
+    named = {
+        p.name: _or_none(read) if p.default is None else read
+        for p in parameters
+        if (read := reader_of(hints.get(p.name))) is not None
+    }
+    positional = [
+        (p.name, named.get(p.name)) for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)
+    ]
     rest = next(((p.name, named.get(p.name)) for p in parameters if p.kind is p.VAR_POSITIONAL), nothing)
     return positional, rest, named
 
 
 def _or_none(read: Reader) -> Reader:
-    """Returns the reader of a parameter whose default is None, which takes None even if its annotation does not say so."""
+    """Returns the reader of a parameter whose default is None.
+
+    Such a parameter takes None even if its annotation does not say so.
+    """
     return lambda value: None if value is None else read(value)

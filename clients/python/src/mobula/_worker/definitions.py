@@ -17,7 +17,8 @@ class LoadedDefinitions:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._loaded: dict[bytes, tuple[Callable[..., Any], set[int]]] = {}  # by object id: the code, and the numbers of its templates
+        # by object id: the code, and the numbers of its templates
+        self._loaded: dict[bytes, tuple[Callable[..., Any], set[int]]] = {}
 
     def load(self, template: task_pb2.Template) -> Callable[..., Any]:
         """Returns the function or class of a template."""

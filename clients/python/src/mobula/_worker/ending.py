@@ -17,16 +17,21 @@ if TYPE_CHECKING:
 DRAIN_SECONDS = 30.0
 """How long running calls may take after SIGTERM."""
 _STOP_SECONDS = 10.0
-"""How long the process waits for the node to stop it after an exit outside of a call. A node of an earlier version ignores such an exit."""
+"""How long the process waits for the node to stop it after an exit outside of a call.
+
+A node of an earlier version ignores such an exit.
+"""
 _PAUSE_MIN = 0.001
 _PAUSE_MAX = 0.05
 
 
 class Ending:
-    """Decides when an actor that is exiting has no running call left. Any thread and any signal handler may call its methods.
+    """Decides when an actor that is exiting has no running call left.
 
-    It needs no lock. A call is registered in ``tasks`` before `closed` is read, and `closed` is set before ``tasks`` is read. So a call either does
-    not start, or is waited for.
+    Any thread and any signal handler may call its methods.
+
+    It needs no lock. A call is registered in ``tasks`` before `closed` is read, and `closed` is set before ``tasks`` is
+    read. So a call either does not start, or is waited for.
 
     Attributes:
         closed: no further call may start.
@@ -53,7 +58,10 @@ class Ending:
             _thread.start_new_thread(self._report, ())
 
     def exit_with_outcome(self) -> bool:
-        """Is `exit` for a running call that is about to send its outcome. Returns True if that outcome must report the exit."""
+        """Is `exit` for a running call that is about to send its outcome.
+
+        Returns True if that outcome must report the exit.
+        """
         self.exit()
         last = len(self._tasks) == 1
         self._reported |= last
@@ -67,7 +75,10 @@ class Ending:
             self._terminate()
 
     def drain(self) -> bool:
-        """Handles SIGTERM for an actor with concurrent calls. Returns False if the process must exit now, and otherwise repeats the signal later."""
+        """Handles SIGTERM for an actor with concurrent calls.
+
+        Returns False if the process must exit now, and otherwise repeats the signal later.
+        """
         self.closed = True
         if self._draining or self.dismissed or self._session.closed:
             return False

@@ -21,7 +21,10 @@ _STARTS_CUDA = "its import starts CUDA"
 
 
 def import_package(name: str) -> str | None:
-    """Imports a package, and returns the reason if this process must not fork workers afterwards. A missing package is no such reason."""
+    """Imports a package, and returns the reason if this process must not fork workers afterwards.
+
+    A missing package is no such reason.
+    """
     attempts: list[str] = []
     try:
         with _without_cuda(attempts), generators.recording():
@@ -36,7 +39,10 @@ def import_package(name: str) -> str | None:
 
 
 def _keep_operators_at_exit() -> None:
-    """Spares each worker the removal of torch's operators when it exits. That only frees memory, and costs several times as much as a fork."""
+    """Spares each worker the removal of torch's operators when it exits.
+
+    That only frees memory, and costs several times as much as a fork.
+    """
     remove = getattr(sys.modules.get("torch.library"), "_del_library", None)
     for finalizer in list(getattr(weakref.finalize, "_registry", ())):
         if (state := finalizer.peek()) is not None and state[1] is remove:
@@ -50,7 +56,9 @@ class Snapshot:
         with open("/proc/self/status") as f:
             masks = [int(line.split()[1], 16) for line in f if line.startswith(("SigBlk", "SigIgn", "SigCgt"))]
         # The C library handles a signal of its own from the first thread on. That signal is not among the valid ones.
-        self._signals = {int(n): (signal.getsignal(n), [mask >> (n - 1) & 1 for mask in masks]) for n in signal.valid_signals()}
+        self._signals = {
+            int(n): (signal.getsignal(n), [mask >> (n - 1) & 1 for mask in masks]) for n in signal.valid_signals()
+        }
         self._threads = len(os.listdir("/proc/self/task"))
         self._files: set[tuple[str, str]] = set()
         for number in os.listdir("/proc/self/fd"):
@@ -77,8 +85,8 @@ class Snapshot:
 def _without_cuda(attempts: list[str]) -> Iterator[None]:
     """Makes torch count GPUs in a child process, and refuse to initialize CUDA. Each refusal is added to ``attempts``.
 
-    Many packages call ``torch.cuda.is_available()`` at import. That starts CUDA, which no forked process could then use. The child has the
-    same devices as the workers, so its answer is exact.
+    Many packages call ``torch.cuda.is_available()`` at import. That starts CUDA, which no forked process could then
+    use. The child has the same devices as the workers, so its answer is exact.
     """
 
     def refuse() -> NoReturn:
@@ -89,17 +97,29 @@ def _without_cuda(attempts: list[str]) -> Iterator[None]:
     native = sys.modules.get("torch._C")
     cuda = sys.modules.get("torch.cuda")
     with contextlib.ExitStack() as restore:
-        for module, name in ((native, "_cuda_getDeviceCount"), (cuda, "_raw_device_count_nvml"), (native, "_cuda_init")):
+        for module, name in (
+            (native, "_cuda_getDeviceCount"),
+            (cuda, "_raw_device_count_nvml"),
+            (native, "_cuda_init"),
+        ):
             if (original := getattr(module, name, None)) is not None:
                 restore.callback(setattr, module, name, original)
-                setattr(module, name, refuse if name == "_cuda_init" else functools.cache(functools.partial(_in_child, original)))
+                setattr(
+                    module,
+                    name,
+                    refuse if name == "_cuda_init" else functools.cache(functools.partial(_in_child, original)),
+                )
         yield
 
 
 def _has_started_cuda() -> bool:
     """Reports whether torch has found a GPU in this process, and would therefore refuse CUDA in a forked one."""
     native: Any = sys.modules.get("torch._C")
-    return hasattr(native, "_cuda_isInBadFork") and bool(_in_child(native._cuda_isInBadFork)) and native._cuda_getDeviceCount() > 0
+    return (
+        hasattr(native, "_cuda_isInBadFork")
+        and bool(_in_child(native._cuda_isInBadFork))
+        and native._cuda_getDeviceCount() > 0
+    )
 
 
 def _in_child(function: Callable[[], int]) -> int:

@@ -1,7 +1,8 @@
 """Gives each forked worker random number generators of its own.
 
-A package may create a generator when it is imported. In a fresh process, such a generator is seeded by the system unless the package gives a seed.
-So a zygote records the generators that the system has seeded, and each worker seeds those again.
+A package may create a generator when it is imported. In a fresh process, such a generator is seeded by the system
+unless the package gives a seed. So a zygote records the generators that the system has seeded, and each worker seeds
+those again.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ def recording() -> Iterator[None]:
     entropy: set[int] = set()
     active = True
 
-    def recording_seed(self: Any, a: Any = None, *args: Any, **kwargs: Any) -> Any:  # a package may keep the bound method
+    # a package may keep the bound method
+    def recording_seed(self: Any, a: Any = None, *args: Any, **kwargs: Any) -> Any:
         if active and a is None:
             _of_python[id(self)] = self
         elif active:

@@ -9,7 +9,10 @@ PATH = "MOBULA_DRIVER_PATH"
 """The variable with the driver's ``sys.path``."""
 
 INSTALLED = "MOBULA_DRIVER_INSTALLED"
-"""The variable with the directories of the driver's standard library and packages. Another interpreter must not import from them."""
+"""The variable with the directories of the driver's standard library and packages.
+
+Another interpreter must not import from them.
+"""
 
 _RAY_PATH = "/mobula/ray/_path"
 
@@ -20,7 +23,13 @@ def installed() -> list[str]:
 
     library = os.path.dirname(os.__file__)
     archive = os.path.join(os.path.dirname(library), f"python{sys.version_info[0]}{sys.version_info[1]}.zip")
-    directories = [archive, library, os.path.join(library, "lib-dynload"), *site.getsitepackages(), site.getusersitepackages()]
+    directories = [
+        archive,
+        library,
+        os.path.join(library, "lib-dynload"),
+        *site.getsitepackages(),
+        site.getusersitepackages(),
+    ]
     return [os.path.normpath(directory) for directory in directories]  # sys.prefix may contain "..".
 
 
@@ -41,5 +50,10 @@ def apply() -> None:
 
 
 def _own_ray(entry: str) -> str:
-    """Replaces the driver's directory that makes ``import ray`` mean Mobula in subprocesses by that of this installation."""
-    return os.path.dirname(os.path.dirname(os.path.dirname(__file__))) + _RAY_PATH if entry.endswith(_RAY_PATH) else entry
+    """Replaces the driver's directory for ``import ray`` by that of this installation.
+
+    The directory makes ``import ray`` mean Mobula in subprocesses.
+    """
+    return (
+        os.path.dirname(os.path.dirname(os.path.dirname(__file__))) + _RAY_PATH if entry.endswith(_RAY_PATH) else entry
+    )

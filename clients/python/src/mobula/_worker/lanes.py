@@ -1,4 +1,7 @@
-"""Runs the methods of an actor concurrently on threads. Each concurrency group has its own limit. `loops` does the same for async actors."""
+"""Runs the methods of an actor concurrently on threads.
+
+Each concurrency group has its own limit. `loops` does the same for async actors.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +22,22 @@ class Lanes(Protocol):
     """Runs the calls of an actor concurrently."""
 
     def submit(self, execute: session_pb2.Execute) -> None:
-        """Runs a call when its group is below its limit. It is called on the thread that takes the worker's messages."""
+        """Runs a call when its group is below its limit.
+
+        It is called on the thread that takes the worker's messages.
+        """
 
     def cancel(self, handle: int) -> None:
-        """Notifies a running call of its cancellation, or fails a queued call. It is called on the same thread, after `submit`."""
+        """Notifies a running call of its cancellation, or fails a queued call.
+
+        It is called on the same thread, after `submit`.
+        """
 
     def coroutines(self) -> dict[int, tuple[int, Any]]:
-        """Returns the thread and the coroutine of each call that has started, by handle. It may be called on any thread."""
+        """Returns the thread and the coroutine of each call that has started, by handle.
+
+        It may be called on any thread.
+        """
         ...
 
 
@@ -60,7 +72,9 @@ class Threads:
                 self._news[group].notify()
             number = self._started[group]
         if start:
-            threading.Thread(target=self._serve, args=(group,), name=f"mobula-{group or 'actor'}-{number}", daemon=True).start()
+            threading.Thread(
+                target=self._serve, args=(group,), name=f"mobula-{group or 'actor'}-{number}", daemon=True
+            ).start()
 
     def _serve(self, group: str) -> None:
         calls = self._calls[group]
@@ -95,7 +109,10 @@ class Threads:
 
 
 def group_of(worker: Worker, execute: session_pb2.Execute, groups: Container[str]) -> str:
-    """Returns the group of a call. If the call's code cannot be loaded, it goes to the default group and fails there."""
+    """Returns the group of a call.
+
+    If the call's code cannot be loaded, it goes to the default group and fails there.
+    """
     try:
         group = worker.entry(execute.template).group
     except Exception:  # running the call reports the error

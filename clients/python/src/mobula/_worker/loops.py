@@ -1,7 +1,8 @@
 """Runs the methods of an async actor in event loops.
 
-The default concurrency group runs on the main thread. Without other groups, its loop also reads the session, which saves a change of thread for each
-call. Otherwise each further group has a loop and a thread of its own, and one more thread reads. A method that blocks then stops only its group.
+The default concurrency group runs on the main thread. Without other groups, its loop also reads the session, which
+saves a change of thread for each call. Otherwise each further group has a loop and a thread of its own, and one more
+thread reads. A method that blocks then stops only its group.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ if TYPE_CHECKING:
 
 
 class Loop:
-    """Runs the calls of one group in an event loop. Synchronous methods also run there. `submit` and `cancel` must be called in that loop."""
+    """Runs the calls of one group in an event loop.
+
+    Synchronous methods also run there. `submit` and `cancel` must be called in that loop.
+    """
 
     def __init__(self, worker: Worker, loop: asyncio.AbstractEventLoop, limit: int) -> None:
         self.loop = loop
@@ -127,7 +131,10 @@ class Loop:
         return {handle: (self._thread, task.get_coro()) for handle, task in self._running.copy().items()}
 
     def _flush_soon(self) -> None:
-        """Flushes once for all calls that finish in one iteration of the loop. Flushes immediately if no call is running."""
+        """Flushes once for all calls that finish in one iteration of the loop.
+
+        Flushes immediately if no call is running.
+        """
         if not self._running and not self._scheduled:
             self._flush()
             self._worker.session.end_burst()
@@ -156,7 +163,8 @@ class _Reader:
         session = self._worker.session
         loop = self._calls.loop
         self._worker.work.on_execute(self._arrived)
-        # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches an epoll or a kqueue instead.
+        # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches
+        # an epoll or a kqueue instead.
         watcher = selectors.DefaultSelector()
         watcher.register(session.fileno(), selectors.EVENT_READ)
         loop.add_reader(watcher.fileno(), self._readable)
@@ -204,7 +212,10 @@ class Groups:
         self._main = main
         self._ended: asyncio.Future[None] = main.create_future()
         limits = lanes.limits(worker)
-        self._groups = {name: Loop(worker, main if name == lanes.DEFAULT else _new_loop(grouped=True), limit) for name, limit in limits.items()}
+        self._groups = {
+            name: Loop(worker, main if name == lanes.DEFAULT else _new_loop(grouped=True), limit)
+            for name, limit in limits.items()
+        }
 
     async def serve(self) -> None:
         """Returns when the node has sent Exit. Raises SessionLost."""
@@ -275,7 +286,10 @@ def _end(ended: asyncio.Future[None], error: BaseException | None) -> None:
 
 
 def construct_async(cls: type, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Creates an instance of a class whose ``__init__`` is async. Tasks that it starts continue when the actor's loop runs again."""
+    """Creates an instance of a class whose ``__init__`` is async.
+
+    Tasks that it starts continue when the actor's loop runs again.
+    """
     actor = cls.__new__(cls, *args, **kwargs)
     made = asyncio.get_event_loop().run_until_complete(actor.__init__(*args, **kwargs))
     if made is not None:
@@ -284,7 +298,10 @@ def construct_async(cls: type, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
 
 
 def _new_loop(*, grouped: bool) -> asyncio.AbstractEventLoop:
-    """Returns an event loop for an actor. As on Ray, it uses uvloop if that is installed and RAY_USE_UVLOOP is not 0."""
+    """Returns an event loop for an actor.
+
+    As on Ray, it uses uvloop if that is installed and RAY_USE_UVLOOP is not 0.
+    """
     if os.environ.get("RAY_USE_UVLOOP", "1").lower() in ("1", "true"):
         try:
             import uvloop
@@ -308,7 +325,8 @@ def _waking(base: Any) -> asyncio.AbstractEventLoop:
             if caller is self:
                 return super().call_soon(callback, *args, context=context)
             schedule = functools.partial(self.call_soon_threadsafe, callback, *args, context=context)
-            # As within one loop, the waiter continues only once the caller yields. `Event.set` is still going through its waiters.
+            # As within one loop, the waiter continues only once the caller yields. `Event.set` is still going through
+            # its waiters.
             return caller.call_soon(schedule) if issubclass(type(caller), _Grouped) else schedule()
 
     return GroupLoop()

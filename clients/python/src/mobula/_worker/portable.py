@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 class RefusalError(Exception):
-    """A call that fails by what was asked, not by what the user's code did: its text and its kind are those of the task's error."""
+    """A call that fails because of the request, and not because of the user's code.
+
+    Its text and its kind are those of the task's error.
+    """
 
     def __init__(self, kind: int, execution: int, message: str, hint: str = "") -> None:
         super().__init__(message)

@@ -1,7 +1,10 @@
-"""Large packages that workers find loaded: the driver names those that it uses, and a second fork server imports them before it serves.
+"""Large packages that workers find loaded.
 
-It does so after the job's first result, with CPU time that nobody else wants, so that it delays nobody. A package whose import leaves more than
-modules behind, fails or takes too long is left out: the process starts itself anew without it, since an import cannot be undone.
+The driver names those that it uses, and a second fork server imports them before it serves.
+
+It does so after the job's first result, with CPU time that nobody else wants, so that it delays nobody. A package whose
+import leaves more than modules behind, fails or takes too long is left out: the process starts itself anew without it,
+since an import cannot be undone.
 
 Workers do wait for the packages that `mobula._calls.slow_imports` chooses. `load_now` imports those.
 """
@@ -17,7 +20,10 @@ from collections.abc import Callable, Iterator
 from typing import NoReturn
 
 VARIABLE = "MOBULA_PRELOAD"
-"""Names of packages, separated by commas. In the environment of a driver it replaces those that are found; empty means none."""
+"""Names of packages, separated by commas.
+
+In the environment of a driver it replaces those that are found; empty means none.
+"""
 
 CHOICE_VARIABLE = "MOBULA_DRIVER_PRELOAD"
 """The driver's own value of VARIABLE, if it has one, for the calls that its workers submit."""
@@ -25,7 +31,10 @@ CHOICE_VARIABLE = "MOBULA_DRIVER_PRELOAD"
 WARM_VARIABLE = "MOBULA_WARM"
 """Modules of Mobula that every fork server imports, because each trial of Tune is a fresh worker that needs them."""
 CHURN_VARIABLE = "MOBULA_CHURN"
-"""Set where workers come and go. The second fork server then does not wait for idle time: their own imports would leave none."""
+"""Set where workers come and go.
+
+The second fork server then does not wait for idle time: their own imports would leave none.
+"""
 
 _MODULES_MIN = 20
 """How many modules of a package are loaded when it is large. NumPy has 100, pandas 300."""
@@ -38,13 +47,18 @@ _EXIT_SECONDS = 60.0
 """How long a thread that has finished its import may take to exit."""
 _TICK = 0.1
 _QUIET = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
-"""What keeps packages from starting threads when they are loaded, beside OMP_NUM_THREADS, which the node sets: PyArrow's, which pandas loads."""
+"""What keeps packages from starting threads when they are loaded, beside OMP_NUM_THREADS, which the node sets:
+PyArrow's, which pandas loads.
+"""
 _INSTALLED = ("site-packages", "dist-packages")
 _NOT_INSTALLED = "no installed package has that import name"
 
 
 def used() -> str:
-    """Returns the value of VARIABLE for the workers of this driver: the large installed packages with compiled parts that it has imported."""
+    """Returns the value of VARIABLE for the workers of this driver.
+
+    It names the large installed packages with compiled parts that it has imported.
+    """
     chosen = os.environ.get(VARIABLE)
     if chosen is not None:
         return chosen
@@ -57,10 +71,16 @@ def used() -> str:
         if isinstance(file, str) and file.endswith(".so"):
             compiled.add(top)
     compiled.discard("mobula")  # every worker has it
-    large = [name for name, size in sizes.items() if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))]
+    large = [
+        name
+        for name, size in sizes.items()
+        if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))
+    ]
     if "torch" in large and CHURN_VARIABLE in for_libraries():
-        large.insert(large.index("torch") + 1, "torch._dynamo")  # the first optimizer of a process imports it, which takes as long as torch
-    if "mobula.ray._bridge" in sys.modules and "ray.tune" in sys.modules:  # Ray's own, whose import each trial would repeat
+        # the first optimizer of a process imports it, which takes as long as torch
+        large.insert(large.index("torch") + 1, "torch._dynamo")
+    # Ray's own, whose import each trial would repeat
+    if "mobula.ray._bridge" in sys.modules and "ray.tune" in sys.modules:
         large = [*large[: _NAMES_MAX - 1], "ray.tune"]
     return ",".join(large[:_NAMES_MAX])
 
@@ -72,7 +92,8 @@ def for_libraries() -> dict[str, str]:
     if "mobula.tune" not in sys.modules:
         return {}
     warm = {WARM_VARIABLE: ",".join(name for name in ("mobula.tune", "mobula.ray.tune") if name in sys.modules)}
-    return warm if "mobula.rl" in sys.modules else {**warm, CHURN_VARIABLE: "1"}  # reinforcement learning keeps its workers
+    # reinforcement learning keeps its workers
+    return warm if "mobula.rl" in sys.modules else {**warm, CHURN_VARIABLE: "1"}
 
 
 def _is_installed(module: object) -> bool:
@@ -81,7 +102,10 @@ def _is_installed(module: object) -> bool:
 
 
 def load() -> None:
-    """Imports what VARIABLE names, if anything. It is called before this process has taken over its role, which it can hand to itself so."""
+    """Imports what VARIABLE names, if anything.
+
+    It is called before this process has taken over its role, which it can hand to itself so.
+    """
     names = [name for name in os.environ.pop(VARIABLE, "").split(",") if name][:_NAMES_MAX]
     if not names:
         return
@@ -149,8 +173,8 @@ def _import(name: str, names: list[str]) -> None:
 def idly(run: Callable[[], None]) -> bool:
     """Runs something with CPU time that nobody else wants, and reports whether it has ended in time.
 
-    It does so in a thread, since the system has priorities for each, and lets no process that has given up its own take it back; children of this
-    thread have the ordinary one.
+    It does so in a thread, since the system has priorities for each, and lets no process that has given up its own take
+    it back; children of this thread have the ordinary one.
     """
 
     def body() -> None:

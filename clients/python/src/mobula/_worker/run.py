@@ -42,7 +42,10 @@ class ArgumentError(Exception):
         self.encoded = encoded
 
     def encode(self, entry: Entry, execute: session_pb2.Execute) -> bytes:
-        """Returns the task's error. It is the one that the node creates if it knows of the failure before it sends the task."""
+        """Returns the task's error.
+
+        It is the one that the node creates if it knows of the failure before it sends the task.
+        """
         from mobula._gen import value_pb2
 
         cause = value_pb2.ErrorValue.FromString(self.encoded)
@@ -69,8 +72,9 @@ class Entry:
     """A loaded template: its code and the form of its results."""
 
     __slots__ = (
-        "backpressure", "capture", "collects", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable",
-        "retried_names", "retries", "returns", "runs", "short", "streaming", "threads", "with_gpus",
+        "backpressure", "capture", "collects", "dynamic", "function", "group", "kind", "limited", "max_calls", "name",
+        "plain", "portable", "retried_names", "retries", "returns", "runs", "short", "streaming", "threads",
+        "with_gpus",
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
@@ -92,7 +96,8 @@ class Entry:
         self.runs = 0
         self.retries: bool = template.options.retry_exceptions
         self.retried_names = frozenset(template.options.retry_exception_names)  # empty if all exceptions are retried
-        self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)  # one result that needs no special handling
+        # one result that needs no special handling
+        self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)
         self.with_gpus = template.options.HasField("num_gpus")
         self.threads = threads.of(template)
 
@@ -110,7 +115,9 @@ def load(s: Session, template: task_pb2.Template) -> Callable[..., Any]:
     return portable.find(template.name)
 
 
-def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: Callable[..., Any]) -> tuple[list[Any], dict[str, Any]]:
+def arguments(
+    s: Session, execute: session_pb2.Execute, entry: Entry, function: Callable[..., Any]
+) -> tuple[list[Any], dict[str, Any]]:
     """Returns the arguments of a call. Arrays among them are read-only views of shared memory.
 
     Arguments that come from another language are converted to the types that the function declares.
@@ -132,7 +139,10 @@ def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: 
 def arrange(
     function: Callable[..., Any], args: list[Any], keywords: Sequence[str], typed: list[int] | None, portable: bool
 ) -> tuple[list[Any], dict[str, Any]]:
-    """Separates the keyword arguments. Converts the arguments at the positions ``typed``, or all arguments of a portable call."""
+    """Separates the keyword arguments.
+
+    Converts the arguments at the positions ``typed``, or all arguments of a portable call.
+    """
     kwargs: dict[str, Any] = {}
     if keywords:
         n = len(args) - len(keywords)
@@ -143,7 +153,10 @@ def arrange(
 
 
 def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[int]:
-    """Puts the values of the refs among the arguments in place. Returns the positions of the refs that came from a generated stub."""
+    """Puts the values of the refs among the arguments in place.
+
+    Returns the positions of the refs that came from a generated stub.
+    """
     typed: list[int] = []
     got: dict[bytes, Stored] = {}
     for r in execute.resolved:
@@ -152,7 +165,8 @@ def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[
         if args[position]:
             typed.append(position)
         if not encoded and not got:
-            # Such arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
+            # Such arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them
+            # until the call finishes.
             left_out = [r.object_id for r in execute.resolved if not r.value]
             got = dict(zip(left_out, s.get(left_out), strict=False))
         args[position] = argument(s.work.open_value(encoded, execute, r.object_id) if encoded else got[r.object_id])
@@ -161,7 +175,10 @@ def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[
 
 @cache
 def _declared() -> ModuleType:
-    """Imports the conversions on first use. An import statement in `arguments` would cost every call from another language some microseconds."""
+    """Imports the conversions on first use.
+
+    An import statement in `arguments` would cost every call from another language some microseconds.
+    """
     from mobula._worker import declared
 
     return declared
@@ -180,7 +197,8 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
         return scalar
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
         return [_values.pack(value)]
-    if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
+    # only for a function; an actor's async generator runs in the actor's loop
+    if kind is AsyncGeneratorType and entry.function is not None:
         from mobula._worker.async_generator import iterate
 
         value = iterate(value)
@@ -189,7 +207,8 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
         return [_values.pack(count if entry.portable else None)]  # Ray's completed() is a ref of None
     if entry.dynamic:
         return [_values.pack(DynamicObjectRefGenerator(_yield_items(s, entry, value, execute)))]
-    if type(value) is GeneratorType and not (entry.portable and entry.returns == 1):  # a caller in another language gets an error
+    # a caller in another language gets an error
+    if type(value) is GeneratorType and not (entry.portable and entry.returns == 1):
         return _first_items(entry, value, execute)
     if entry.returns == 1:
         return [_pack(value, entry, "the result")]
@@ -220,7 +239,9 @@ def _check_count(entry: Entry, count: int) -> None:
 
 
 def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execute) -> list[Packed]:
-    """Returns the first num_returns items of a generator. If it fails or yields too few, each missing result is the error.
+    """Returns the first num_returns items of a generator.
+
+    If it fails or yields too few, each missing result is the error.
 
     The whole task fails if the generator yields no item, or if the task may be retried on exceptions.
     """
@@ -228,7 +249,8 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     try:
         for item in islice(value, entry.returns):
             packed = _pack(item, entry, f"result {len(items)}")
-            items.append(packed._replace(buffers=[bytes(b) for b in packed.buffers]))  # the generator may change the item before it is sent
+            # the generator may change the item before it is sent
+            items.append(packed._replace(buffers=[bytes(b) for b in packed.buffers]))
         _check_count(entry, len(items))
     except Exception as e:  # from user code, or because there are too few items
         if not items or _is_retried(entry, e):
@@ -239,14 +261,20 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
 
 
 def _is_retried(entry: Entry, e: Exception) -> bool:
-    """Reports whether ``retry_exceptions`` covers a generator's exception. The task must then fail, because an error among its results is final."""
+    """Reports whether ``retry_exceptions`` covers a generator's exception.
+
+    The task must then fail, because an error among its results is final.
+    """
     from mobula._values import errors
 
     return not entry.retried_names.isdisjoint(errors.exception_names(e)) if entry.retried_names else entry.retries
 
 
 def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, actor_repr: str) -> Packed:
-    """Packs a generator's exception that becomes a result. The task does not fail, so the debugging hooks are called here."""
+    """Packs a generator's exception that becomes a result.
+
+    The task does not fail, so the debugging hooks are called here.
+    """
     parts = Parts()
     error = pack_error(e, entry, execute, None, actor_repr, parts)
     task = current.get()
@@ -255,7 +283,10 @@ def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, a
 
 
 def _note_cancelled(s: Session, execute: session_pb2.Execute) -> bool:
-    """Reports whether the running task was cancelled, and marks it. The thread that has read the cancellation may not have done that yet."""
+    """Reports whether the running task was cancelled, and marks it.
+
+    The thread that has read the cancellation may not have done that yet.
+    """
     cancelled = s.work.items.is_cancelled(execute)
     if cancelled and (task := current.get()) is not None:
         task.cancelled = True
@@ -289,7 +320,9 @@ def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
     return index
 
 
-async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], execute: session_pb2.Execute) -> list[Packed]:
+async def stream_async(
+    s: Session, entry: Entry, value: AsyncIterator[Any], execute: session_pb2.Execute
+) -> list[Packed]:
     """Streams the items of an async generator, and returns the result of its task."""
     import asyncio
 
@@ -317,7 +350,10 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
 
 
 class StreamWriter:
-    """Writes items to the running call's stream from a coroutine that cannot yield, such as a callback. The call must return no other items."""
+    """Writes items to the running call's stream from a coroutine that cannot yield, such as a callback.
+
+    The call must return no other items.
+    """
 
     __slots__ = ("_session", "_task", "items")
 
@@ -329,7 +365,10 @@ class StreamWriter:
         self.items = 0
 
     async def give(self, item: object, *, ending: bool = False) -> None:
-        """Sends an item as soon as credit and the call's backpressure allow it. Set ``ending`` if the call returns right afterwards."""
+        """Sends an item as soon as credit and the call's backpressure allow it.
+
+        Set ``ending`` if the call returns right afterwards.
+        """
         if self.items:  # The first item needs no credit.
             await self._wait_for_room()
         self._session.work.items.yield_item(self._task.execute, self.items + 1, _values.pack(item), ending=ending)
@@ -367,8 +406,8 @@ def _fulfil(future: asyncio.Future[None]) -> None:
 def _yield_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[ObjectRef[Any]]:
     """Sends the items of a generator and returns their refs. If the generator fails, the last ref has the error.
 
-    The node keeps the first value of each item, which may come from a failed attempt. So a later attempt returns refs of copies. It still sends the
-    items, because it may be a reconstruction of them.
+    The node keeps the first value of each item, which may come from a failed attempt. So a later attempt returns refs
+    of copies. It still sends the items, because it may be a reconstruction of them.
     """
     refs: list[ObjectRef[Any]] = []
 
@@ -397,7 +436,8 @@ def _yield_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Exec
 
 
 _REMOTE_MODULES = (
-    "Workers do not see the files of a remote driver. If the module is your own, send it with init(runtime_env={'working_dir': '.'}). "
+    "Workers do not see the files of a remote driver. If the module is your own, "
+    "send it with init(runtime_env={'working_dir': '.'}). "
     "If it is a package, install it on the nodes, or list it under 'pip' in runtime_env."
 )
 
@@ -423,8 +463,18 @@ class Parts:
         return Packed(_values.ERROR, error, [], [ref._id for ref in self._refs], len(error), self)
 
 
-def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, task: Task | None, actor_repr: str, parts: Parts | None = None) -> bytes:
-    """Returns the encoded error value for a task's exception. The caller must keep ``parts`` until it has sent the error."""
+def pack_error(
+    e: BaseException,
+    entry: Entry,
+    execute: session_pb2.Execute,
+    task: Task | None,
+    actor_repr: str,
+    parts: Parts | None = None,
+) -> bytes:
+    """Returns the encoded error value for a task's exception.
+
+    The caller must keep ``parts`` until it has sent the error.
+    """
     from mobula._values import errors
 
     if isinstance(e, ArgumentError):
@@ -438,13 +488,21 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
     if missing_module and "MOBULA_REMOTE_DRIVER" in os.environ and _REMOTE_MODULES not in getattr(e, "__notes__", ()):
         e.add_note(_REMOTE_MODULES)
     if type(e).__name__ == "BdbQuit":
-        e.add_note("pdb has quit. If it had no input, call breakpoint() instead of pdb.set_trace(), and attach with `mobula debug`.")
+        e.add_note(
+            "pdb has quit. If it had no input, call breakpoint() instead of pdb.set_trace(), "
+            "and attach with `mobula debug`."
+        )
     name = entry.name
     title = entry.short
     if execute.actor_id:
         owner = split_name(split_name(name)[0])[1] if entry.kind == METHOD else ""
-        title = f"{owner}.{entry.short}" if owner and owner != "<locals>" and entry.function is None else f"{entry.short}.__init__"
-        if owner and task is not None and task.display_name.startswith(f"{owner}."):  # The call is named after the method that it forwards to.
+        title = (
+            f"{owner}.{entry.short}"
+            if owner and owner != "<locals>" and entry.function is None
+            else f"{entry.short}.__init__"
+        )
+        # The call is named after the method that it forwards to.
+        if owner and task is not None and task.display_name.startswith(f"{owner}."):
             title = task.display_name
     return errors.pack_exception(
         e,

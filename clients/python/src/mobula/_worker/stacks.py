@@ -1,8 +1,10 @@
-"""Gives the node the stacks of this process, for ``mobula stack`` and for profiles. Go's package internal/stacks states the protocol.
+"""Gives the node the stacks of this process, for ``mobula stack`` and for profiles.
 
-A thread waits on a socket of its own, and takes one snapshot for each connection. It uses no timer, and sends no signal to the threads of user code,
-so it interrupts no system call. While native code holds the interpreter lock, the thread cannot run. The node then sends SIGWINCH to this thread,
-and faulthandler writes the stacks to a pipe.
+Go's package internal/stacks states the protocol.
+
+A thread waits on a socket of its own, and takes one snapshot for each connection. It uses no timer, and sends no signal
+to the threads of user code, so it interrupts no system call. While native code holds the interpreter lock, the thread
+cannot run. The node then sends SIGWINCH to this thread, and faulthandler writes the stacks to a pipe.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ _SEND_SECONDS = 5
 _BLOCKED_SIGNALS = signal.valid_signals() - {signal.SIGWINCH} if LINUX else set[int]()
 _PEER = struct.Struct("iII")  # struct ucred
 _DIRECTORY = os.path.dirname(__file__)
-_STEPS: dict[bool, tuple[Callable[[], Any], ...]] = {True: (gc.disable, sys._current_frames, gc.enable), False: (int, sys._current_frames, int)}
+_STEPS: dict[bool, tuple[Callable[[], Any], ...]] = {
+    True: (gc.disable, sys._current_frames, gc.enable),
+    False: (int, sys._current_frames, int),
+}
 
 
 def serve(worker: Worker) -> None:
@@ -61,26 +66,35 @@ def serve(worker: Worker) -> None:
 
 
 def _stop_dumping() -> None:
-    """Removes the handler from a forked child. If the child reused the pipe's descriptor, a resize of its terminal would write into that file."""
+    """Removes the handler from a forked child.
+
+    If the child reused the pipe's descriptor, a resize of its terminal would write into that file.
+    """
     if signal.getsignal(signal.SIGWINCH) == signal.SIG_DFL:  # otherwise user code has replaced the handler
         faulthandler.unregister(signal.SIGWINCH)
 
 
 def _run(worker: Worker, listener: _socket.socket, dumps: int, started: Callable[[], None]) -> None:
     try:
-        signal.pthread_sigmask(signal.SIG_SETMASK, _BLOCKED_SIGNALS)  # the signals of the process are for the threads of user code
+        # the signals of the process are for the threads of user code
+        signal.pthread_sigmask(signal.SIG_SETMASK, _BLOCKED_SIGNALS)
         with contextlib.suppress(OSError), open("/proc/thread-self/comm", "wb", buffering=0) as name:
             name.write(b"mobula-st-%d" % dumps)  # the node finds the thread and the pipe by this name
         address = listener.getsockname()
     finally:
         started()
     with contextlib.suppress(OSError):
-        while listener.getsockname() == address:  # otherwise user code has closed the descriptor, and its number may be in use again
+        # otherwise user code has closed the descriptor, and its number may be in use again
+        while listener.getsockname() == address:
             connection = _socket.socket(fileno=listener._accept()[0])  # type: ignore[attr-defined]
-            with contextlib.closing(connection), contextlib.suppress(Exception):  # the node reports an incomplete answer
+            # the node reports an incomplete answer
+            with contextlib.closing(connection), contextlib.suppress(Exception):
                 if sys.platform != "linux":
                     raise AssertionError("only Linux has abstract sockets")
-                if _PEER.unpack(connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER.size))[1] == os.geteuid():
+                if (
+                    _PEER.unpack(connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER.size))[1]
+                    == os.geteuid()
+                ):
                     answer = json.dumps(snapshot(worker)).encode()
                     connection.settimeout(_SEND_SECONDS)
                     connection.sendall(answer, _socket.MSG_NOSIGNAL)
@@ -90,8 +104,9 @@ def _run(worker: Worker, listener: _socket.socket, dumps: int, started: Callable
 def current_frames() -> dict[int, FrameType]:
     """Is ``sys._current_frames`` with the garbage collector turned off.
 
-    In Python 3.11, a collection inside that function can deadlock the interpreter. All steps run inside one call of ``list``, without any bytecode
-    between them, so no other thread sees that the collector is off, or switches it meanwhile.
+    In Python 3.11, a collection inside that function can deadlock the interpreter. All steps run inside one call of
+    ``list``, without any bytecode between them, so no other thread sees that the collector is off, or switches it
+    meanwhile.
     """
     steps = chain.from_iterable(map(_STEPS.__getitem__, map(call, (gc.isenabled,))))
     results: list[Any] = list(map(call, steps))
@@ -121,9 +136,18 @@ def snapshot(worker: Worker) -> dict[str, Any]:
         name = names.get(ident, f"thread {ident:#x}")
         # The main thread of an async actor also runs the asyncio tasks that user code has started.
         internal = ident not in calls and (name.startswith("mobula-") or (ident == main and not worker.is_async))
-        threads.append(_describe(worker, name, calls.get(ident), list(_callers(frames[ident]))[::-1]) | {"internal": internal})
-    threads += (_describe(worker, "coroutine", execute, list(_awaited(c))) for execute, c in suspended[: _THREADS_MAX - len(threads)])
-    return {"threads": threads, "truncated": len(frames) + len(suspended) > _THREADS_MAX, "cost_ns": time.thread_time_ns() - began}
+        threads.append(
+            _describe(worker, name, calls.get(ident), list(_callers(frames[ident]))[::-1]) | {"internal": internal}
+        )
+    threads += (
+        _describe(worker, "coroutine", execute, list(_awaited(c)))
+        for execute, c in suspended[: _THREADS_MAX - len(threads)]
+    )
+    return {
+        "threads": threads,
+        "truncated": len(frames) + len(suspended) > _THREADS_MAX,
+        "cost_ns": time.thread_time_ns() - began,
+    }
 
 
 def _callers(frame: FrameType | None) -> Iterator[FrameType]:
@@ -139,16 +163,28 @@ def _awaited(coroutine: Any) -> Iterator[FrameType]:
         coroutine = getattr(coroutine, "cr_await", None) or getattr(coroutine, "gi_yieldfrom", None)
 
 
-def _describe(worker: Worker, name: str, execute: session_pb2.Execute | None, frames: list[FrameType]) -> dict[str, Any]:
-    """Describes a thread whose frames are given outermost first. The worker's frames above a task's function are left out."""
+def _describe(
+    worker: Worker, name: str, execute: session_pb2.Execute | None, frames: list[FrameType]
+) -> dict[str, Any]:
+    """Describes a thread whose frames are given outermost first.
+
+    The worker's frames above a task's function are left out.
+    """
     for i, frame in enumerate(frames[:-1]):
         if frame.f_code.co_name == "_perform" and frame.f_code.co_filename.startswith(_DIRECTORY):
             frames = frames[i + 1 :]
             break
     half = _FRAMES_MAX // 2
-    texts = _format(frames) if len(frames) <= _FRAMES_MAX else [*_format(frames[:half]), "...", *_format(frames[-half:])]
+    texts = (
+        _format(frames) if len(frames) <= _FRAMES_MAX else [*_format(frames[:half]), "...", *_format(frames[-half:])]
+    )
     template = None if execute is None else worker.work.templates.get(execute.template)
-    return {"name": name, "frames": texts, "task": execute.task_id.hex() if execute else "", "function": template.name if template else ""}
+    return {
+        "name": name,
+        "frames": texts,
+        "task": execute.task_id.hex() if execute else "",
+        "function": template.name if template else "",
+    }
 
 
 def _format(frames: list[FrameType]) -> list[str]:

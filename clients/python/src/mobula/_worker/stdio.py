@@ -10,7 +10,9 @@ from contextlib import suppress
 from typing import Any
 
 MARK = b"\x1e\x1emobula-source "
-"""Begins a line that names who writes what follows on the stream, until the next such line: the name, and after a separator the task's id."""
+"""Begins a line that names who writes what follows on the stream, until the next such line: the name, and after a
+separator the task's id.
+"""
 
 _SEPARATOR = b"\x1f"
 
@@ -39,9 +41,16 @@ class _Output(io.FileIO):
             self._write_after(mark, b"")
 
     def _mark(self) -> bytes:
-        """Returns the line that names the writer, and nothing where that is known, a line has begun or the task has redirected the descriptor."""
+        """Returns the line that names the writer.
+
+        It returns nothing if the writer is known, a line has begun or the task has redirected the descriptor.
+        """
         source = self._source()
-        if source == self._announced or not self._at_line_start or not os.path.samestat(os.fstat(self.fileno()), self._own):
+        if (
+            source == self._announced
+            or not self._at_line_start
+            or not os.path.samestat(os.fstat(self.fileno()), self._own)
+        ):
             return b""
         self._announced = source
         name, task = source
@@ -88,7 +97,10 @@ class _Text(io.TextIOWrapper):
 
 
 def _move_log_handlers(old: object, new: _Text) -> None:
-    """Gives the new stream to the log handlers that preloaded packages have created, so that their lines name the task too."""
+    """Gives the new stream to the log handlers that preloaded packages have created.
+
+    Their lines then name the task too.
+    """
     for reference in getattr(sys.modules.get("logging"), "_handlerList", ()):
         handler = reference()
         if old is not None and handler is not None and vars(handler).get("stream") is old:
@@ -96,7 +108,9 @@ def _move_log_handlers(old: object, new: _Text) -> None:
 
 
 def install(source: Callable[[], tuple[str, bytes]]) -> Callable[[], None]:
-    """Replaces the standard streams of this process; ``source`` says who writes: its name, and the id of its task or nothing.
+    """Replaces the standard streams of this process.
+
+    ``source`` says who writes: its name, and the id of its task or nothing.
 
     Returns what is to be called before something else writes to the descriptors.
     """

@@ -1,4 +1,7 @@
-"""How many threads numerical libraries use in a worker: as many as its task has CPUs, so that workers side by side do not fight for cores."""
+"""How many threads numerical libraries use in a worker.
+
+They use as many as its task has CPUs, so that workers side by side do not fight for cores.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,8 @@ _SETTERS = {
     "libmkl_rt": ("MKL_Set_Num_Threads",),
     "libblis": ("bli_thread_set_num_threads",),
 }
-"""By a part of the name of a library, the functions that tell it when it has been loaded already; it has one of them."""
+"""By a part of the name of a library, the functions that tell it when it has been loaded already; it has one of them.
+"""
 
 
 _MODULE_SETTERS = {"torch": "set_num_threads", "pyarrow": "set_cpu_count", "numexpr": "set_num_threads"}
@@ -57,7 +61,8 @@ class Threads:
     def __init__(self) -> None:
         self._own = os.environ.pop(_MARK, None) is not None
         self.now = 1
-        self._for_each_thread: list[Callable[[int], object]] = []  # the setters of the OpenMP libraries that were loaded for another number
+        # the setters of the OpenMP libraries that were loaded for another number
+        self._for_each_thread: list[Callable[[int], object]] = []
         self._follows_threads = False
 
     def allow(self, number: int) -> None:
@@ -72,7 +77,10 @@ class Threads:
                 self._follow_threads()
 
     def _follow_threads(self) -> None:
-        """Sets the number in each new thread too. OpenMP keeps it for each thread, and starts from the number that it has read when it was loaded."""
+        """Sets the number in each new thread too.
+
+        OpenMP keeps it for each thread, and starts from the number that it has read when it was loaded.
+        """
         self._follows_threads = True
         begin = threading.Thread._bootstrap_inner  # type: ignore[attr-defined]  # the public hooks belong to profilers and debuggers
 
@@ -87,7 +95,9 @@ class Threads:
 def _tell(number: int) -> list[Callable[[int], object]]:
     """Tells the libraries that are loaded. Returns the setters that affect only the calling thread."""
     for module, function in _MODULE_SETTERS.items():
-        if (setter := getattr(sys.modules.get(module), function, None)) is not None and _OWN_VARIABLES.get(module, "") not in os.environ:
+        if (setter := getattr(sys.modules.get(module), function, None)) is not None and _OWN_VARIABLES.get(
+            module, ""
+        ) not in os.environ:
             setter(number)
     for_each_thread: list[Callable[[int], object]] = []
     for path in loaded_libraries():

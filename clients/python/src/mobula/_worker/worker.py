@@ -1,20 +1,25 @@
-"""A worker process. It receives tasks from its node, runs them sequentially or concurrently, and returns their outcomes.
+"""A worker process.
 
-The main thread reads the session. Tasks and the methods of a plain actor run on the main thread, so that they can be interrupted. The methods of an
-actor with ``max_concurrency`` or concurrency groups run on threads. The methods of an async actor run in event loops
-(`mobula._worker.lanes` and `loops`).
+It receives tasks from its node, runs them sequentially or concurrently, and returns their outcomes.
+
+The main thread reads the session. Tasks and the methods of a plain actor run on the main thread, so that they can be
+interrupted. The methods of an actor with ``max_concurrency`` or concurrency groups run on threads. The methods of an
+async actor run in event loops (`mobula._worker.lanes` and `loops`).
 
 # Cancellation
 
-The node cancels a task with a frame and a signal. The session's signal handler reads the frame on the main thread, in the middle of user code, and
-calls `Worker._control`.
+The node cancels a task with a frame and a signal. The session's signal handler reads the frame on the main thread, in
+the middle of user code, and calls `Worker._control`.
 
-* A task on the main thread gets KeyboardInterrupt, but only while `_interruptible` names it. That field is set just around the user's function.
-* A running method sees a flag. For an async method, its asyncio task is cancelled. A generator is closed at its next item.
-* A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has two outcomes.
+* A task on the main thread gets KeyboardInterrupt, but only while `_interruptible` names it. That field is set just
+  around the user's function.
+* A running method sees a flag. For an async method, its asyncio task is cancelled. A generator is closed at its next
+  item.
+* A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has
+  two outcomes.
 
-If calls run concurrently, one thread is free to handle messages in order of arrival. A cancellation then finds its call queued, running or
-finished.
+If calls run concurrently, one thread is free to handle messages in order of arrival. A cancellation then finds its call
+queued, running or finished.
 """
 
 from __future__ import annotations
@@ -70,7 +75,8 @@ class Worker:
         self.lanes: Lanes | None = None  # set if the actor's methods run concurrently
         self.actor_repr = ""  # the result of the class's own __repr__
         self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
-        self.on_cancel: Callable[[], None] | None = None  # replaces that KeyboardInterrupt while a task runs an event loop
+        # replaces that KeyboardInterrupt while a task runs an event loop
+        self.on_cancel: Callable[[], None] | None = None
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
@@ -79,14 +85,18 @@ class Worker:
         session.work.control = self._control
 
     def interrupt(self, number: int, frame: object) -> None:
-        """Handles SIGINT by raising KeyboardInterrupt in user code on the main thread. Only user code or another process sends this signal.
+        """Handles SIGINT by raising KeyboardInterrupt in user code on the main thread.
 
-        If the main thread is not running user code, it ignores the signal, because it is only waiting for tasks, threads or an event loop.
+        Only user code or another process sends this signal.
+
+        If the main thread is not running user code, it ignores the signal, because it is only waiting for tasks,
+        threads or an event loop.
         """
         if os.getpid() != self.pid or (self._interruptible and self.lanes is None and not self.is_async):
             raise KeyboardInterrupt
 
-    # --- the main thread ------------------------------------------------------------------------------------------------------
+    # --- the main thread
+    # ------------------------------------------------------------------------------------------------------
 
     def run(self) -> int:
         """Runs tasks until the node sends Exit, and returns the exit status of the process."""
@@ -128,7 +138,10 @@ class Worker:
         return describe(entry.function, entry.name).is_async  # type: ignore[arg-type]
 
     def _control(self, message: Message) -> bool:
-        """Handles a control message on arrival, on the main thread and possibly in the middle of user code. Returns True if it is fully handled."""
+        """Handles a control message on arrival, on the main thread and possibly in the middle of user code.
+
+        Returns True if it is fully handled.
+        """
         if self.lanes is not None or self.is_async:
             task = self.tasks.get(message.handle) if isinstance(message, session_pb2.CancelTask) else None
             if task is not None:
@@ -144,7 +157,10 @@ class Worker:
         return isinstance(message, session_pb2.ActorGone)
 
     def control(self, message: Message) -> None:
-        """Handles a control message in order of arrival, so every call that it may refer to has already been received."""
+        """Handles a control message in order of arrival.
+
+        So every call that it may refer to has already been received.
+        """
         if isinstance(message, task_pb2.Template):  # the template will not be used again
             self.entries.pop(message.id, None)
             if (template := self.work.templates.pop(message.id, None)) is not None:
@@ -197,7 +213,8 @@ class Worker:
                     self.work.was_done(mark)
         return handle in marks
 
-    # --- one task -------------------------------------------------------------------------------------------------------------
+    # --- one task
+    # -------------------------------------------------------------------------------------------------------------
 
     def entry(self, number: int) -> Entry:
         """Returns the entry of a template, and loads its code on first use."""
@@ -205,7 +222,8 @@ class Worker:
         if entry is None:
             template = self.work.templates[number]
             if template.kind != METHOD:
-                self.threads.allow(threads.of(template))  # loading the code may import libraries that read the thread limit only once
+                # loading the code may import libraries that read the thread limit only once
+                self.threads.allow(threads.of(template))
             if template.contract:
                 from mobula._worker import contract
 
@@ -216,7 +234,10 @@ class Worker:
         return entry
 
     def enter(self, execute: session_pb2.Execute) -> Task | None:
-        """Registers a call that is about to run, so that a cancellation can find it. Returns None if the actor is exiting."""
+        """Registers a call that is about to run, so that a cancellation can find it.
+
+        Returns None if the actor is exiting.
+        """
         if self.ending.closed:
             return None
         task = Task(execute, self.work.templates[execute.template])
@@ -227,7 +248,10 @@ class Worker:
         return task
 
     def execute(self, execute: session_pb2.Execute, task: Task | None = None) -> None:
-        """Runs one task on the calling thread and sends its outcome. On any thread but the main thread, the task must already be registered."""
+        """Runs one task on the calling thread and sends its outcome.
+
+        On any thread but the main thread, the task must already be registered.
+        """
         work = self.work
         number = execute.template
         thread = _thread.get_ident()
@@ -268,7 +292,9 @@ class Worker:
                 self.threads.allow(entry.threads)
             process.capture = entry.capture
             function = entry.function if kind == FUNCTION else self._construct(execute, task, entry)
-        args, kwargs = run.arguments(self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function)  # type: ignore[misc]
+        args, kwargs = run.arguments(
+            self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function
+        )  # type: ignore[misc]
         if entry.limited and execute.report_start:
             self.work.report_start(task.handle)
         self._interruptible = task.handle
@@ -297,7 +323,9 @@ class Worker:
                 self.actor = construct_async(cls, args, kwargs)
             else:
                 self.actor = cls(*args, **kwargs)
-            self.checkpointer = checkpoint.for_actor(self.session, self.actor, self.actor_id, task.template.options.max_restarts)
+            self.checkpointer = checkpoint.for_actor(
+                self.session, self.actor, self.actor_id, task.template.options.max_restarts
+            )
             if self.checkpointer is not None:
                 self.checkpointer.restore(execute)
             if cls.__repr__ is not object.__repr__:
@@ -320,7 +348,9 @@ class Worker:
             raise RuntimeError(f"the actor of {entry.name} is not in this process")
         if entry.group and entry.group not in self.actor_template.options.concurrency_groups:
             groups = sorted(self.actor_template.options.concurrency_groups)
-            raise ValueError(f"{entry.name} was called in the concurrency group {entry.group!r}; the actor has {groups}")
+            raise ValueError(
+                f"{entry.name} was called in the concurrency group {entry.group!r}; the actor has {groups}"
+            )
         actor: Any = self.actor
         function = getattr(actor, name, None)
         if name in getattr(actor, "__dict__", ()) and hasattr(type(actor), name):
@@ -362,10 +392,19 @@ class Worker:
             heap.keep_freed_memory()  # not for actors, of which a node may have thousands
         spent = 0 < entry.max_calls <= entry.runs
         exits = task.exits and self.ending.exit_with_outcome()
-        self.work.done(execute, packed, run_ns, exit_actor=exits, exit_worker=spent, waited_ns=task.span.waited_ns if task.span else 0)
+        self.work.done(
+            execute,
+            packed,
+            run_ns,
+            exit_actor=exits,
+            exit_worker=spent,
+            waited_ns=task.span.waited_ns if task.span else 0,
+        )
         self._spent |= spent
 
-    def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
+    def fail(
+        self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int
+    ) -> None:
         """Sends the error of a task, or exits the process if the task requested that."""
         if os.getpid() != self.pid:
             _leave_fork(e)
@@ -375,7 +414,9 @@ class Worker:
             entry = Entry(task.template, None)
         run_ns = max(1, time.perf_counter_ns() - started)
         if isinstance(e, SystemExit) and not task.cancelled:
-            if isinstance(e, ActorExit) or (task.actor_id and self.actor is not None and e.code == 0 and type(e.code) is int):
+            if isinstance(e, ActorExit) or (
+                task.actor_id and self.actor is not None and e.code == 0 and type(e.code) is int
+            ):
                 self._exited(execute, entry, e, run_ns)
                 return
             self._system_exit(e)
@@ -407,10 +448,17 @@ class Worker:
             _drop_frames(e)
 
     def _exited(self, execute: session_pb2.Execute, entry: Entry, e: BaseException, run_ns: int) -> None:
-        """Exits the actor. This call fails at once. Concurrent calls finish and deliver their results, and all other calls fail after that."""
+        """Exits the actor.
+
+        This call fails at once. Concurrent calls finish and deliver their results, and all other calls fail after that.
+        """
         from mobula._gen import value_pb2
 
-        how = "exit_actor() is called." if not isinstance(e, SystemExit) or isinstance(e, ActorExit) else f"sys.exit({e.code!r}) is called."
+        how = (
+            "exit_actor() is called."
+            if not isinstance(e, SystemExit) or isinstance(e, ActorExit)
+            else f"sys.exit({e.code!r}) is called."
+        )
         death = value_pb2.ErrorValue(
             kind=value_pb2.ERROR_KIND_ACTOR_DIED,
             reason=value_pb2.ERROR_REASON_ACTOR_EXITED,
@@ -449,7 +497,10 @@ class Worker:
         raise ActorExit(0)
 
     def _runs_own_code(self, task: Task) -> bool:
-        """Reports whether the caller is the method of a call, and not a thread or an asyncio task that has inherited its context."""
+        """Reports whether the caller is the method of a call.
+
+        A thread or an asyncio task that has inherited its context is not.
+        """
         if not self.is_async or self.lanes is None:
             return self.work.running.get(_thread.get_ident()) is task.execute and not self.is_async
         thread, coroutine = self.lanes.coroutines().get(task.handle, (0, None))
@@ -463,7 +514,8 @@ class Worker:
     def stop(self) -> None:
         """Exits the process from a signal handler, unless it is already exiting.
 
-        The node sends both Exit and SIGTERM, and the later request must not interrupt the actor's shutdown or the exit handlers.
+        The node sends both Exit and SIGTERM, and the later request must not interrupt the actor's shutdown or the exit
+        handlers.
         """
         if not self._ending:
             leave(0)
@@ -483,7 +535,8 @@ class Worker:
             self.actor = None
             gc.collect()
 
-    # --- what user code asks --------------------------------------------------------------------------------------------------
+    # --- what user code asks
+    # --------------------------------------------------------------------------------------------------
 
     def sole_task(self) -> Task | None:
         """Returns the running task if there is exactly one, or None."""
@@ -495,7 +548,10 @@ class Worker:
         return None
 
     def source(self) -> tuple[str, bytes]:
-        """Returns the label for the process's output, which is the actor or the running function, and the id of the task."""
+        """Returns the label for the process's output, and the id of the task.
+
+        The label names the actor or the running function.
+        """
         task = current.get() or self.sole_task()
         task_id = b"" if task is None else task.task_id
         if self.actor_template is not None:
@@ -565,14 +621,18 @@ def _leave_fork(e: BaseException | None) -> NoReturn:
 
 
 def leave(status: int) -> NoReturn:
-    """Exits the process. First runs the actor's ``__ray_shutdown__``, the exit handlers and the actor's ``__del__``, in this order.
+    """Exits the process.
+
+    First runs the actor's ``__ray_shutdown__``, the exit handlers and the actor's ``__del__``, in this order.
 
     It flushes the output, but does not wait for threads that user code started.
     """
     import atexit
 
     worker = process.worker
-    for step in (atexit._run_exitfuncs,) if worker is None else (worker.end_actor, atexit._run_exitfuncs, worker.drop_actor):
+    for step in (
+        (atexit._run_exitfuncs,) if worker is None else (worker.end_actor, atexit._run_exitfuncs, worker.drop_actor)
+    ):
         try:
             step()
         except BaseException as e:  # from user code; the process still exits

@@ -1,4 +1,7 @@
-"""The classes that Tune and Train share: checkpoints, run settings, results, and the session of the running function."""
+"""The classes that Tune and Train share.
+
+They are checkpoints, run settings, results, and the session of the running function.
+"""
 
 from mobula.air._checkpoint import Checkpoint
 from mobula.air._config import CheckpointConfig, FailureConfig, RunConfig, ScalingConfig, SyncConfig

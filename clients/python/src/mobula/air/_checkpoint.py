@@ -57,7 +57,10 @@ class Checkpoint:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, object]) -> Self:
-        """Returns a checkpoint that holds a dict, in a temporary directory that lasts as long as the returned object."""
+        """Returns a checkpoint that holds a dict.
+
+        It is in a temporary directory that lasts as long as the returned object.
+        """
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
         weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
         write_whole(os.path.join(checkpoint.path, DICT_FILE), _cloudpickle.dumps(data))
@@ -107,12 +110,16 @@ class Checkpoint:
     def _directory(self) -> Location:
         location = self.location
         if not location.is_dir():
-            raise FileNotFoundError(f"the checkpoint {location} is not a directory{'' if location.remote else ' on this machine'}")
+            raise FileNotFoundError(
+                f"the checkpoint {location} is not a directory{'' if location.remote else ' on this machine'}"
+            )
         return location
 
     def __fspath__(self) -> str:
         if self.location.remote:
-            raise TypeError(f"the checkpoint {self.location} is not on this machine: use as_directory() or to_directory()")
+            raise TypeError(
+                f"the checkpoint {self.location} is not on this machine: use as_directory() or to_directory()"
+            )
         return self.path
 
     def __eq__(self, other: object) -> bool:

@@ -24,8 +24,8 @@ class CheckpointConfig:
 
     Attributes:
         num_to_keep: how many of the best checkpoints are kept, in addition to the latest. None keeps all.
-        checkpoint_score_attribute: the metric that ranks checkpoints. By default, newer is better. No checkpoint is deleted until one has this
-            metric.
+        checkpoint_score_attribute: the metric that ranks checkpoints. By default, newer is better. No checkpoint is
+            deleted until one has this metric.
         checkpoint_score_order: "max" or "min".
         checkpoint_frequency: the number of steps between the checkpoints of a Trainable class.
         checkpoint_at_end: whether a Trainable class is saved when it finishes.
@@ -46,10 +46,13 @@ class CheckpointConfig:
             raise ValueError(f"checkpoint_frequency cannot be negative: {self.checkpoint_frequency}")
 
 
-@refuse_attributes("controller_failure_limit max_preemption_failures preemption_grace_s relax_collectives_on_preemption")
+@refuse_attributes(
+    "controller_failure_limit max_preemption_failures preemption_grace_s relax_collectives_on_preemption"
+)
 # The driver controls a run, so there is no controller that could fail.
 @ray_keywords(
-    hints="controller_failure_limit", refused={"max_preemption_failures": -1, "preemption_grace_s": 0.0, "relax_collectives_on_preemption": False}
+    hints="controller_failure_limit",
+    refused={"max_preemption_failures": -1, "preemption_grace_s": 0.0, "relax_collectives_on_preemption": False},
 )
 @dataclass
 class FailureConfig:
@@ -77,7 +80,8 @@ class SyncConfig:
     """How soon files reach remote storage. Local storage is written directly, so it needs no synchronization.
 
     Attributes:
-        sync_period: the longest time between uploads of results, in seconds. Results are also uploaded soon after each checkpoint and each trial.
+        sync_period: the longest time between uploads of results, in seconds. Results are also uploaded soon after each
+            checkpoint and each trial.
         sync_timeout: has no effect. The timeouts of the file system apply.
         sync_artifacts: the files in a trial's working directory are uploaded when the trial stops.
         sync_artifacts_on_checkpoint: with sync_artifacts, they are also uploaded with each checkpoint.
@@ -160,7 +164,11 @@ class ScalingConfig:
 
     def _selectors(self) -> list[dict[str, str]]:
         """Returns the label selector of each worker. Raises ValueError if ``label_selector`` is invalid."""
-        selectors = self.label_selector if isinstance(self.label_selector, list) else [self.label_selector or {}] * self.max_workers
+        selectors = (
+            self.label_selector
+            if isinstance(self.label_selector, list)
+            else [self.label_selector or {}] * self.max_workers
+        )
         check_selectors("label_selector", selectors, self.max_workers)
         return selectors
 
@@ -172,7 +180,10 @@ class ScalingConfig:
 
 @dataclass
 class LoggingConfig:
-    """The level of Ray Train's own log, for ``RunConfig(logging_config=…)``. It has no effect, because Mobula writes no such log."""
+    """The level of Ray Train's own log, for ``RunConfig(logging_config=…)``.
+
+    It has no effect, because Mobula writes no such log.
+    """
 
     log_level: int | str = "INFO"
 
@@ -185,12 +196,15 @@ class RunConfig:
 
     Attributes:
         name: the run's directory below storage_path; by default the function's name and the time.
-        storage_path: a directory or a URI such as s3://bucket/folder; by default ~/ray_results. local_dir is its older name.
+        storage_path: a directory or a URI such as s3://bucket/folder; by default ~/ray_results. local_dir is its older
+            name.
         storage_filesystem: the pyarrow file system that contains storage_path.
         verbose: 0 prints no progress.
-        stop: for Tune, when to stop a trial: a dict of metrics and their limits, a function of the trial id and the result, or a Stopper.
+        stop: for Tune, when to stop a trial: a dict of metrics and their limits, a function of the trial id and the
+            result, or a Stopper.
         progress_reporter: for Tune, a CLIReporter that chooses the columns.
-        log_to_file: for Tune, whether a trial's output is written to files in its directory: True, a file name, or two file names.
+        log_to_file: for Tune, whether a trial's output is written to files in its directory: True, a file name, or two
+            file names.
         worker_runtime_env: the runtime environment of workers and trials.
     """
 

@@ -11,7 +11,10 @@ from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 
 
 class Keeper:
-    """The checkpoints of one run, with the metrics that came with them. The latest always stays, because a restart needs it."""
+    """The checkpoints of one run, with the metrics that came with them.
+
+    The latest always stays, because a restart needs it.
+    """
 
     def __init__(self, config: CheckpointConfig, kept: Iterable[tuple[Checkpoint, Metrics]] = ()) -> None:
         self.config = config
@@ -30,15 +33,28 @@ class Keeper:
 
     @property
     def score_problem(self) -> str | None:
-        """Why the checkpoints cannot be ranked, if none has a number under checkpoint_score_attribute. The name may then be misspelt."""
+        """Why the checkpoints cannot be ranked, if none has a number under checkpoint_score_attribute.
+
+        The name may then be misspelt.
+        """
         name = self.config.checkpoint_score_attribute
-        if not name or not self.kept or any(hasattr(lookup(metrics, name), "__float__") for _, metrics in reversed(self.kept)):
+        if (
+            not name
+            or not self.kept
+            or any(hasattr(lookup(metrics, name), "__float__") for _, metrics in reversed(self.kept))
+        ):
             return None
         reported = ", ".join(name for name in flatten({**self.kept[-1][1], "config": {}}))[:1000] or "nothing"
-        return f"checkpoint_score_attribute is {name!r}, but no checkpoint has that metric, so none is deleted; the latest has {reported}"
+        return (
+            f"checkpoint_score_attribute is {name!r}, but no checkpoint has that metric, so none is deleted; "
+            f"the latest has {reported}"
+        )
 
     def add(self, checkpoint: Checkpoint, metrics: Metrics) -> list[Checkpoint]:
-        """Notes a checkpoint, and returns those that num_to_keep has no room for. The caller deletes them once the new one is recorded."""
+        """Notes a checkpoint, and returns those that num_to_keep has no room for.
+
+        The caller deletes them once the new one is recorded.
+        """
         self.kept = [*(entry for entry in self.kept if entry[0].path != checkpoint.path), (checkpoint, metrics)]
         if self.config.num_to_keep is None or self.score_problem:
             return []

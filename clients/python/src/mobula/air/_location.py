@@ -34,7 +34,10 @@ def is_uri(path: StrPath) -> bool:
 
 
 def is_remote(filesystem: object) -> bool:
-    """Reports whether a file system is other than the local one. Raises TypeError unless it is None or a file system of pyarrow."""
+    """Reports whether a file system is other than the local one.
+
+    Raises TypeError unless it is None or a file system of pyarrow.
+    """
     if filesystem is not None and not hasattr(filesystem, "type_name"):
         raise TypeError(
             f"a file system must be a pyarrow.fs.FileSystem, not a {type(filesystem).__name__}; "
@@ -144,7 +147,10 @@ class Location(abc.ABC):
         """Creates a file with the content of the stream that a function opens."""
 
     def walk(self, skip: Collection[str] = (), prefix: str = "") -> dict[str, int | None]:
-        """Returns ``entries`` for the whole tree, by relative path, without the paths in skip. A directory precedes its contents."""
+        """Returns ``entries`` for the whole tree, by relative path, without the paths in skip.
+
+        A directory precedes its contents.
+        """
         found: dict[str, int | None] = {}
         for name, size in self.entries().items():
             if prefix + name not in skip:
@@ -153,14 +159,21 @@ class Location(abc.ABC):
                     found.update((self / name).walk(skip, f"{prefix}{name}/"))
         return found
 
-    def copy_to(self, target: Location, skip: Collection[str] = (), copy_local: Callable[[str, str], object] = shutil.copy2) -> None:
-        """Copies the contents of a directory into another, except for the relative paths in skip. Symbolic links are followed."""
+    def copy_to(
+        self, target: Location, skip: Collection[str] = (), copy_local: Callable[[str, str], object] = shutil.copy2
+    ) -> None:
+        """Copies the contents of a directory into another, except for the relative paths in skip.
+
+        Symbolic links are followed.
+        """
         if not (self.remote or target.remote):
 
             def ignored(parent: str, names: list[str]) -> list[str]:
                 return [name for name in names if os.path.relpath(os.path.join(parent, name), self.path) in skip]
 
-            shutil.copytree(self.path, target.path, ignore=ignored if skip else None, copy_function=copy_local, dirs_exist_ok=True)
+            shutil.copytree(
+                self.path, target.path, ignore=ignored if skip else None, copy_function=copy_local, dirs_exist_ok=True
+            )
             return
         tree = self.walk(skip)
         if not tree and not self.is_dir():
@@ -185,7 +198,10 @@ class Location(abc.ABC):
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[str]:
-        """Gives a local directory with the contents of this one. A remote directory is downloaded, and the copy is deleted afterwards."""
+        """Gives a local directory with the contents of this one.
+
+        A remote directory is downloaded, and the copy is deleted afterwards.
+        """
         if not self.remote:
             yield self.path
             return
@@ -195,7 +211,10 @@ class Location(abc.ABC):
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[str]:
-        """Creates this directory, and gives a local one to write its contents into. For a remote directory they are uploaded afterwards."""
+        """Creates this directory, and gives a local one to write its contents into.
+
+        For a remote directory they are uploaded afterwards.
+        """
         if not self.remote:
             self.make()
             yield self.path
@@ -236,8 +255,10 @@ class LocalLocation(Location):
         warn_if_temporary(self.path)
         if not shares_directory(writable_directory(self.path)):
             raise OSError(
-                f"the cluster at {gateway()} does not share {self.path} with this machine, so workers could not store their results there: "
-                "set storage_path to a URI such as s3://bucket/folder, or to a directory that this machine and all nodes mount at the same path"
+                f"the cluster at {gateway()} does not share {self.path} with this machine, "
+                "so workers could not store their results there: "
+                "set storage_path to a URI such as s3://bucket/folder, "
+                "or to a directory that this machine and all nodes mount at the same path"
             )
 
     def delete(self) -> None:
@@ -296,7 +317,9 @@ class RemoteLocation(Location):
             probe.write(b"")
             probe.delete()
         except OSError as e:
-            raise OSError(f"results cannot be written to {self} ({e}): check the credentials, or choose another storage_path") from None
+            raise OSError(
+                f"results cannot be written to {self} ({e}): check the credentials, or choose another storage_path"
+            ) from None
 
     def delete(self) -> None:
         kind = self._store.info(self.path).type.name

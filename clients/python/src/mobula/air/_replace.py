@@ -1,8 +1,10 @@
-"""Writes a checkpoint whose name may be in use, so that a process that is killed meanwhile leaves the old checkpoint or the new.
+"""Writes a checkpoint whose name may be in use.
 
-A local checkpoint is gathered in a hidden directory and gets its name by a rename. Remote storage cannot rename a directory. There a checkpoint
-is gathered under its own name if that is free. Otherwise it is gathered in a hidden directory, marked as complete, and copied over the old one.
-``recover`` finishes a replacement that was interrupted.
+A process that is killed meanwhile leaves the old checkpoint or the new.
+
+A local checkpoint is gathered in a hidden directory and gets its name by a rename. Remote storage cannot rename a
+directory. There a checkpoint is gathered under its own name if that is free. Otherwise it is gathered in a hidden
+directory, marked as complete, and copied over the old one. ``recover`` finishes a replacement that was interrupted.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ def replace(target: Location, gather: Gather) -> None:
 
 
 def recover(directory: Location) -> None:
-    """Finishes or undoes the replacements that a killed process has left in a directory. Nothing else may be writing checkpoints there."""
+    """Finishes or undoes the replacements that a killed process has left in a directory.
+
+    Nothing else may be writing checkpoints there.
+    """
     try:
         names = directory.entries()
     except FileNotFoundError:

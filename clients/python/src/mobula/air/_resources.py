@@ -17,7 +17,11 @@ class PlacementGroupFactory:
 
     @ray_keywords(refuse_others=True)
     def __init__(
-        self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK", *, bundle_label_selector: list[dict[str, str]] | None = None
+        self,
+        bundles: Sequence[Mapping[str, float]],
+        strategy: str = "PACK",
+        *,
+        bundle_label_selector: list[dict[str, str]] | None = None,
     ) -> None:
         if not bundles or not all(isinstance(bundle, Mapping) for bundle in bundles):
             raise ValueError(f'bundles must be a list of dicts, such as [{{"CPU": 1}}, {{"GPU": 1}}], not {bundles!r}')
@@ -58,5 +62,12 @@ class PlacementGroupFactory:
         return hash(tuple(frozenset(bundle.items()) for bundle in self.bundles))
 
     def __repr__(self) -> str:
-        selectors = f", bundle_label_selector={[{}] * self.head_bundle_is_empty + self.bundle_label_selector}" if self.bundle_label_selector else ""
-        return f"PlacementGroupFactory({[{}] * self.head_bundle_is_empty + self.bundles}, strategy={self.strategy!r}{selectors})"
+        selectors = (
+            f", bundle_label_selector={[{}] * self.head_bundle_is_empty + self.bundle_label_selector}"
+            if self.bundle_label_selector
+            else ""
+        )
+        return (
+            f"PlacementGroupFactory({[{}] * self.head_bundle_is_empty + self.bundles}, "
+            f"strategy={self.strategy!r}{selectors})"
+        )

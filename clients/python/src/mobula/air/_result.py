@@ -47,7 +47,10 @@ def read_error(directory: Location, fallback: BaseException) -> BaseException:
 
 
 def _has_failed(directory: Location) -> bool:
-    """Reports whether a run ended with an error. Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is asked too."""
+    """Reports whether a run ended with an error.
+
+    Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is asked too.
+    """
     if not (directory / ERROR_PICKLE).is_file():
         return False
     trial_id = None
@@ -61,7 +64,10 @@ def _has_failed(directory: Location) -> bool:
 
 
 def read_lines(location: Location) -> Iterator[Metrics]:
-    """Yields the objects of a file that has one in each line. A missing file has none, and a line that was cut off is passed over."""
+    """Yields the objects of a file that has one in each line.
+
+    A missing file has none, and a line that was cut off is passed over.
+    """
     if not location.is_file():
         return
     with location.open() as file:
@@ -91,20 +97,35 @@ class Result:
     def from_path(cls, path: StrPath, storage_filesystem: object = None) -> Result:
         """Reads the directory of a run.
 
-        It may read a pickle, so the directory must be trusted. Raises FileNotFoundError if it has no results and no error.
+        It may read a pickle, so the directory must be trusted. Raises FileNotFoundError if it has no results and no
+        error.
         """
         location = locate(path, storage_filesystem)
         rows = list(read_lines(location / RESULT_FILE))
         failed = _has_failed(location)
         if not (rows or failed):
             raise FileNotFoundError(f"{location} is not the directory of a run: it has no results in {RESULT_FILE}")
-        error = read_error(location, RuntimeError(f"the run in {location} has failed, and its exception cannot be read")) if failed else None
+        error = (
+            read_error(location, RuntimeError(f"the run in {location} has failed, and its exception cannot be read"))
+            if failed
+            else None
+        )
         saved = {row["checkpoint_dir_name"]: row for row in rows if row.get("checkpoint_dir_name")}
         present = location.entries()
         kept = [(checkpoint_at(location / name), row) for name, row in saved.items() if name in present]
-        latest = next((row["checkpoint_dir_name"] for row in reversed(rows) if row.get("checkpoint_dir_name") in present), None)
+        latest = next(
+            (row["checkpoint_dir_name"] for row in reversed(rows) if row.get("checkpoint_dir_name") in present), None
+        )
         metrics = rows[-1] if rows else {"config": next(read_lines(location / PARAMS_FILE), {})}
-        return cls(metrics, checkpoint_at(location / latest) if latest else None, error, location.path, kept, None, location.filesystem)
+        return cls(
+            metrics,
+            checkpoint_at(location / latest) if latest else None,
+            error,
+            location.path,
+            kept,
+            None,
+            location.filesystem,
+        )
 
     @property
     def filesystem(self) -> Any:
@@ -122,12 +143,21 @@ class Result:
         """All reported metrics, with one row per report. They are read from the run's directory, which needs pandas."""
         import pandas
 
-        return pandas.DataFrame([flatten(row) for row in read_lines(locate(self.path, self._storage_filesystem) / RESULT_FILE)])
+        return pandas.DataFrame(
+            [flatten(row) for row in read_lines(locate(self.path, self._storage_filesystem) / RESULT_FILE)]
+        )
 
     def get_best_checkpoint(self, metric: str, mode: str) -> Checkpoint:
         """Returns the kept checkpoint with the best value of a metric. Raises RuntimeError if none has it."""
         factor = sign(mode)
-        scores = {checkpoint: factor * value for checkpoint, metrics in self.best_checkpoints if (value := number(metrics, metric)) is not None}
+        scores = {
+            checkpoint: factor * value
+            for checkpoint, metrics in self.best_checkpoints
+            if (value := number(metrics, metric)) is not None
+        }
         if not scores:
-            raise RuntimeError(f"none of the {len(self.best_checkpoints)} checkpoints in {self.path} was reported with the metric {metric!r}")
+            raise RuntimeError(
+                f"none of the {len(self.best_checkpoints)} checkpoints in {self.path} was reported with the "
+                f"metric {metric!r}"
+            )
         return max(scores, key=scores.__getitem__)

@@ -1,4 +1,7 @@
-"""The session: how a function that is tuned or trained speaks to whoever runs it. A process has at most one, for all its threads."""
+"""The session: how a function that is tuned or trained speaks to whoever runs it.
+
+A process has at most one, for all its threads.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ from mobula.air._resources import PlacementGroupFactory
 @refuse_attributes("get_storage")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
-    """Describes where a function runs. Outside a trial, the trial's properties are None. Outside a training run, the function is worker 0 of 1."""
+    """Describes where a function runs.
+
+    Outside a trial, the trial's properties are None. Outside a training run, the function is worker 0 of 1.
+    """
 
     experiment_name: str | None = None
     trial_id: str | None = None
@@ -30,7 +36,8 @@ class Context:
     local_world_size: int = 1
     local_rank: int = 0
     node_rank: int = 0
-    _storage: Location | None = field(default=None, repr=False)  # the directory of the run; trial_dir is another if this one is remote
+    # the directory of the run; trial_dir is another if this one is remote
+    _storage: Location | None = field(default=None, repr=False)
 
     def get_experiment_name(self) -> str | None:
         """Returns the name of the run."""
@@ -78,7 +85,10 @@ class Context:
 
 
 class Session(Protocol):
-    """What a trial of Tune, or a worker of Train, does for the function that it runs. Any thread of that function may call it."""
+    """What a trial of Tune, or a worker of Train, does for the function that it runs.
+
+    Any thread of that function may call it.
+    """
 
     context: Context
     checkpoint: Checkpoint | None
@@ -108,14 +118,21 @@ def using(session: Session) -> Iterator[None]:
 
 
 def report(
-    metrics: Mapping[str, object] | float | None = None, checkpoint: Checkpoint | None = None, checkpoint_dir_name: str | None = None, **named: object
+    metrics: Mapping[str, object] | float | None = None,
+    checkpoint: Checkpoint | None = None,
+    checkpoint_dir_name: str | None = None,
+    **named: object,
 ) -> None:
-    """Reports metrics, as a dict or as keywords, and optionally a checkpoint. If Tune has decided to stop the trial, the call does not return.
+    """Reports metrics, as a dict or as keywords, and optionally a checkpoint.
+
+    If Tune has decided to stop the trial, the call does not return.
 
     Outside a trial or a training run it does nothing, so you can test the function by calling it directly.
     """
     if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
-        raise TypeError(f"checkpoint must be a Checkpoint, such as Checkpoint.from_directory(path), not {type(checkpoint).__name__}")
+        raise TypeError(
+            f"checkpoint must be a Checkpoint, such as Checkpoint.from_directory(path), not {type(checkpoint).__name__}"
+        )
     if isinstance(metrics, Mapping):
         named = {**metrics, **named}
     elif hasattr(metrics, "__float__"):

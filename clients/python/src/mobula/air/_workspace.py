@@ -21,21 +21,28 @@ _SETTLED_NS = 50_000_000
 
 
 class Workspace:
-    """For local storage, the directory of the run itself. For remote storage, a temporary directory whose changed files are uploaded.
+    """For local storage, the directory of the run itself.
 
-    Logs are appended to, which object stores cannot do. Checkpoints do not pass through here: workers write them to the storage directly.
+    For remote storage, a temporary directory whose changed files are uploaded.
+
+    Logs are appended to, which object stores cannot do. Checkpoints do not pass through here: workers write them to the
+    storage directly.
     """
 
     def __init__(self, location: Location, sync: SyncConfig | None) -> None:
         self.location = location
         self.directory = tempfile.mkdtemp(prefix="mobula_run_") if location.remote else location.path
         self._period_s = (sync or SyncConfig()).sync_period
-        self._uploaded: dict[str, tuple[int, int] | None] = {}  # the size and modification time of each file when it was uploaded
+        # the size and modification time of each file when it was uploaded
+        self._uploaded: dict[str, tuple[int, int] | None] = {}
         self._uploaded_at = -math.inf
         self._idle_s = 0.0
         self._failing = False
         self.checkpoint_names: set[str] = set()
-        """Directories of these names are not uploaded. A program may write its checkpoints here, and they must not replace the stored ones."""
+        """Directories of these names are not uploaded.
+
+        A program may write its checkpoints here, and they must not replace the stored ones.
+        """
 
     def download(self, relative: str, wanted: Callable[[str], bool]) -> None:
         """Fetches the wanted files of one directory of the run."""
@@ -52,8 +59,13 @@ class Workspace:
         (self.location / relative).delete()
 
     def due(self, *, important: bool) -> bool:
-        """Reports whether it is time to upload: soon after an important change, and otherwise every sync_period seconds."""
-        return time.monotonic() - self._uploaded_at >= (self._idle_s if important else max(self._idle_s, self._period_s))
+        """Reports whether it is time to upload.
+
+        That is soon after an important change, and otherwise every sync_period seconds.
+        """
+        return time.monotonic() - self._uploaded_at >= (
+            self._idle_s if important else max(self._idle_s, self._period_s)
+        )
 
     def upload(self, last: Sequence[str] = ()) -> None:
         """Uploads the files that have changed. The files named in last follow all others, in that order."""
@@ -61,7 +73,11 @@ class Workspace:
             return
         began = time.monotonic()
         try:
-            names = [os.path.relpath(os.path.join(parent, name), self.directory) for parent, _, files in os.walk(self.directory) for name in files]
+            names = [
+                os.path.relpath(os.path.join(parent, name), self.directory)
+                for parent, _, files in os.walk(self.directory)
+                for name in files
+            ]
             names = [name for name in names if name.partition(os.sep)[0] not in self.checkpoint_names]
             for name in sorted(names, key=lambda name: last.index(name) if name in last else -1):
                 self._upload_file(name)
@@ -70,12 +86,19 @@ class Workspace:
             self._idle_s = (self._uploaded_at - began) * (1 / _SHARE - 1)
 
     def try_upload(self, last: Sequence[str] = ()) -> bool:
-        """Uploads, and reports whether that worked. A run outlasts an outage of its storage, of which the user is told once."""
+        """Uploads, and reports whether that worked.
+
+        A run outlasts an outage of its storage, of which the user is told once.
+        """
         try:
             self.upload(last)
         except Exception as e:  # a file system that is written in Python raises the errors of its own client
             if not self._failing:
-                print(f"mobula: results cannot be uploaded to {self.location} ({e}); they are in {self.directory}", file=sys.stderr, flush=True)
+                print(
+                    f"mobula: results cannot be uploaded to {self.location} ({e}); they are in {self.directory}",
+                    file=sys.stderr,
+                    flush=True,
+                )
             self._failing, self._idle_s = True, max(self._idle_s, 1.0)
             return False
         self._failing = False

@@ -1,4 +1,6 @@
-"""Graphs of calls that are built first and run later. Write ``.bind()`` instead of ``.remote()``, and run the graph with ``.execute()``.
+"""Graphs of calls that are built first and run later.
+
+Write ``.bind()`` instead of ``.remote()``, and run the graph with ``.execute()``.
 
 ```python
 with InputNode() as x:
@@ -20,6 +22,6 @@ from mobula._calls.graph.nodes import (
 )
 
 __all__ = [
-    "ClassMethodNode", "ClassNode", "CompiledDAG", "CompiledDAGFuture", "CompiledDAGRef", "DAGInputData", "DAGNode", "FunctionNode",
-    "InputAttributeNode", "InputNode", "MultiOutputNode",
+    "ClassMethodNode", "ClassNode", "CompiledDAG", "CompiledDAGFuture", "CompiledDAGRef", "DAGInputData", "DAGNode",
+    "FunctionNode", "InputAttributeNode", "InputNode", "MultiOutputNode",
 ]  # fmt: skip

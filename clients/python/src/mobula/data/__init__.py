@@ -1,7 +1,7 @@
 """Datasets: tables of any size, streamed through tasks and actors within a memory budget.
 
-`Dataset` builds plans. Internally, ``_engine`` runs the plans, ``_io`` reads and writes files, ``_resume`` runs writes with a checkpoint,
-and ``_blocks`` transforms Arrow tables within one process.
+`Dataset` builds plans. Internally, ``_engine`` runs the plans, ``_io`` reads and writes files, ``_resume`` runs writes
+with a checkpoint, and ``_blocks`` transforms Arrow tables within one process.
 """
 
 from mobula.data import aggregate, checkpoint, datasource, expressions, preprocessors

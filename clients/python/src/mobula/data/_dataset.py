@@ -33,8 +33,9 @@ from mobula.data.expressions import Expr, parse
 class Dataset(Writing):
     """A lazily computed table: a plan that produces rows with named columns.
 
-    A method that returns a dataset only extends the plan. The plan runs each time that you read rows, unless `materialize` has stored them. Rows keep
-    their order. A method that takes a function also takes a callable class, whose instances run in a pool of actors.
+    A method that returns a dataset only extends the plan. The plan runs each time that you read rows, unless
+    `materialize` has stored them. Rows keep their order. A method that takes a function also takes a callable class,
+    whose instances run in a pool of actors.
     """
 
     def _derive(self, plan: Node) -> Dataset:
@@ -78,8 +79,10 @@ class Dataset(Writing):
 
         Args:
             fn: the function, or a class.
-            batch_size: the number of rows in a batch. The last batch of a task may have fewer. Without a number, each block is one batch.
-            batch_format: what the function gets: a dict of arrays ("numpy"), a DataFrame ("pandas") or a table ("pyarrow").
+            batch_size: the number of rows in a batch. The last batch of a task may have fewer. Without a number, each
+                block is one batch.
+            batch_format: what the function gets: a dict of arrays ("numpy"), a DataFrame ("pandas") or a table
+                ("pyarrow").
             zero_copy_batch: avoids a copy. The arrays are then read-only.
             udf_modifying_row_count: False lets a later `limit` apply before the function.
             options: the function's additional arguments, and its resources and compute strategy.
@@ -89,10 +92,21 @@ class Dataset(Writing):
         check_format(batch_format)
         function = Function("map_batches", fn, options)
         arguments = size, batch_format, not zero_copy_batch
-        step = function.step(functions.map_batches, *arguments, unit="block", batch_rows=size or 0, keeps_rows=not udf_modifying_row_count)
+        step = function.step(
+            functions.map_batches,
+            *arguments,
+            unit="block",
+            batch_rows=size or 0,
+            keeps_rows=not udf_modifying_row_count,
+        )
         return self._call(function, step)
 
-    def filter(self, fn: Callable[..., object] | Expr | None = None, expr: Expr | str | None = None, **options: Unpack[FunctionOptions]) -> Dataset:
+    def filter(
+        self,
+        fn: Callable[..., object] | Expr | None = None,
+        expr: Expr | str | None = None,
+        **options: Unpack[FunctionOptions],
+    ) -> Dataset:
         """Keeps the rows for which a function or an expression is true.
 
         An expression is much faster: ``col("age") > 30``, or the string ``"age > 30"``.
@@ -102,11 +116,22 @@ class Dataset(Writing):
             raise ValueError("filter needs either a function or expr")
         if isinstance(condition, Expr | str):
             condition = parse(condition) if isinstance(condition, str) else condition
-            return self._derive(evaluated(self._plan, f"Filter({condition})", partial(operations.where, condition), condition._needs, options))
+            return self._derive(
+                evaluated(
+                    self._plan, f"Filter({condition})", partial(operations.where, condition), condition._needs, options
+                )
+            )
         function = Function("filter", condition, options)
         return self._call(function, function.step(functions.filter_rows, unit="row"))
 
-    def add_column(self, col: str, fn: Callable[..., object], *, batch_format: BatchFormat = "pandas", **options: Unpack[ComputeOptions]) -> Dataset:
+    def add_column(
+        self,
+        col: str,
+        fn: Callable[..., object],
+        *,
+        batch_format: BatchFormat = "pandas",
+        **options: Unpack[ComputeOptions],
+    ) -> Dataset:
         """Adds or replaces a column: the values that a function returns for each batch."""
         check_format(batch_format)
         function = Function("add_column", fn, options)
@@ -116,16 +141,29 @@ class Dataset(Writing):
         """Adds or replaces a column: the values of an expression."""
         return self.with_columns({column_name: expr}, **options)
 
-    def with_columns(self, exprs: Mapping[str, Expr] | Expr, *more_exprs: Mapping[str, Expr] | Expr, **options: Unpack[ComputeOptions]) -> Dataset:
-        """Adds or replaces columns, given as dicts, as expressions with an alias, or as the fields of a struct by ``unnest``."""
+    def with_columns(
+        self,
+        exprs: Mapping[str, Expr] | Expr,
+        *more_exprs: Mapping[str, Expr] | Expr,
+        **options: Unpack[ComputeOptions],
+    ) -> Dataset:
+        """Adds or replaces columns.
+
+        They are given as dicts, as expressions with an alias, or as the fields of a struct by ``unnest``.
+        """
         named: dict[str, Expr] = {}
         for each in exprs, *more_exprs:
             named.update(each if isinstance(each, Mapping) else {getattr(each, "name", "?"): each})
         for name, expr in named.items():
             if not isinstance(expr, Expr):
-                raise TypeError(f'column {name!r} needs an expression such as col("a") + 1 or lit(1), not {expr!r}; add_column takes a function')
+                raise TypeError(
+                    f'column {name!r} needs an expression such as col("a") + 1 or lit(1), not {expr!r}; '
+                    "add_column takes a function"
+                )
         needs = [need for expr in named.values() for need in expr._needs]
-        return self._derive(evaluated(self._plan, f"WithColumns({', '.join(named)})", partial(operations.assign, named), needs, options))
+        return self._derive(
+            evaluated(self._plan, f"WithColumns({', '.join(named)})", partial(operations.assign, named), needs, options)
+        )
 
     def select_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
         """Keeps these columns, in this order. Right after `read_parquet`, the other columns are not read at all."""
@@ -137,10 +175,15 @@ class Dataset(Writing):
 
     def drop_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
         """Leaves out these columns."""
-        return self._apply(Step.each("DropColumns", partial(operations.drop, column_names("cols", cols)), keeps_rows=True), options)
+        return self._apply(
+            Step.each("DropColumns", partial(operations.drop, column_names("cols", cols)), keeps_rows=True), options
+        )
 
     def rename_columns(self, names: Sequence[str] | Mapping[str, str], **options: Unpack[ComputeOptions]) -> Dataset:
-        """Renames some columns with a dict from old to new names, or all columns with a list. With a list, it calls `columns` to get their order."""
+        """Renames some columns with a dict from old to new names, or all columns with a list.
+
+        With a list, it calls `columns` to get their order.
+        """
         if not isinstance(names, Mapping):
             new = column_names("names", names)
             old = self.columns() or new  # an empty dataset may not know its columns
@@ -148,7 +191,9 @@ class Dataset(Writing):
                 raise ValueError(f"rename_columns has {len(new)} names for the columns {old}")
             step = Step.each("RenameColumns", partial(operations.rename_all, old, new), keeps_rows=True)
             return self._apply(step, options)
-        return self._apply(Step.each("RenameColumns", partial(operations.rename, dict(names)), keeps_rows=True), options)
+        return self._apply(
+            Step.each("RenameColumns", partial(operations.rename, dict(names)), keeps_rows=True), options
+        )
 
     def limit(self, limit: int) -> Dataset:
         """Keeps the first rows. Earlier stages stop as soon as there are enough rows."""
@@ -161,13 +206,19 @@ class Dataset(Writing):
             raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
         return self._derive(Sample(self._plan, seed, fraction))
 
-    @ray_keywords(hints="num_cpus memory", refused={"num_blocks": None}, refuse_others=True)  # The hints size the tasks of Ray's shuffle.
+    # The hints size the tasks of Ray's shuffle.
+    @ray_keywords(hints="num_cpus memory", refused={"num_blocks": None}, refuse_others=True)
     def random_shuffle(self, *, seed: Seed = None) -> Dataset:
         """Shuffles all rows. Without a seed, each run has a different order."""
         return self._derive(Shuffle(self._plan, seed))
 
-    def shuffle_batches(self, batch_size: int | None = None, *, seed: Seed = None, **options: Unpack[ComputeOptions]) -> Dataset:
-        """Shuffles the rows within each batch, or by default within each block. Unlike `random_shuffle`, it does not hold all rows."""
+    def shuffle_batches(
+        self, batch_size: int | None = None, *, seed: Seed = None, **options: Unpack[ComputeOptions]
+    ) -> Dataset:
+        """Shuffles the rows within each batch, or by default within each block.
+
+        Unlike `random_shuffle`, it does not hold all rows.
+        """
         check_count("batch_size", batch_size)
         return self._derive(ShuffleBatches(self._plan, seed, batch_size, Compute.of("shuffle_batches", options)))
 
@@ -175,18 +226,30 @@ class Dataset(Writing):
         """Puts the blocks in random order."""
         return self._derive(ShuffleBlocks(self._plan, seed))
 
-    def sort(self, key: str | Sequence[str], descending: bool | Sequence[bool] = False, boundaries: Sequence[float] | None = None) -> Dataset:
-        """Sorts by columns, stably, with nulls last. ``boundaries`` are the values of a single key at which blocks begin."""
+    def sort(
+        self,
+        key: str | Sequence[str],
+        descending: bool | Sequence[bool] = False,
+        boundaries: Sequence[float] | None = None,
+    ) -> Dataset:
+        """Sorts by columns, stably, with nulls last.
+
+        ``boundaries`` are the values of a single key at which blocks begin.
+        """
         names = column_names("key", key)
         order = Order(names, list(descending) if isinstance(descending, Sequence) else [descending] * len(names))
         if not names or len(order.descending) != len(names):
-            raise ValueError(f"sort needs at least one key, and one direction for all or for each; it has {names} and {descending}")
+            raise ValueError(
+                f"sort needs at least one key, and one direction for all or for each; it has {names} and {descending}"
+            )
         if not boundaries:
             return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, splits_keys=True, needs_order=True))
         if len(names) > 1:
             raise ValueError("boundaries are for a sort by one key")
         bounds = order.keys(order.sort(tables.table({names[0]: columns.to_arrow(boundaries)})))
-        return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, len(bounds) + 1, exact=True, bounds=bounds))
+        return self._derive(
+            ByKey("Sort", [(self._plan, order)], order.sort, len(bounds) + 1, exact=True, bounds=bounds)
+        )
 
     def repartition(
         self,
@@ -198,10 +261,12 @@ class Dataset(Writing):
         sort: bool = False,
         strict: bool = False,
     ) -> Dataset:
-        """Splits the rows into ``num_blocks`` blocks, or into blocks of ``target_num_rows_per_block`` rows. Each block must fit in a worker's memory.
+        """Splits the rows into ``num_blocks`` blocks, or into blocks of ``target_num_rows_per_block`` rows.
 
-        With ``keys``, rows with equal keys go to the same block, and each block is sorted. With a target number of rows, all blocks but the last have
-        exactly that length. ``sort`` and ``strict`` therefore have no effect.
+        Each block must fit in a worker's memory.
+
+        With ``keys``, rows with equal keys go to the same block, and each block is sorted. With a target number of
+        rows, all blocks but the last have exactly that length. ``sort`` and ``strict`` therefore have no effect.
         """
         check_count("num_blocks", num_blocks)
         check_count("target_num_rows_per_block", target_num_rows_per_block)
@@ -209,14 +274,19 @@ class Dataset(Writing):
         if num_blocks is None and target_num_rows_per_block and not keys:
             return self._derive(Rebatch(plan, target_num_rows_per_block))
         if num_blocks is None or target_num_rows_per_block:
-            raise ValueError("repartition needs either num_blocks or target_num_rows_per_block, and keys need num_blocks")
+            raise ValueError(
+                "repartition needs either num_blocks or target_num_rows_per_block, and keys need num_blocks"
+            )
         if not keys:
             return self._derive(Repartition(plan, num_blocks))
         order = Order(column_names("keys", keys))
         return self._derive(ByKey(f"Repartition({num_blocks})", [(plan, order)], order.sort, num_blocks, exact=True))
 
     def groupby(self, key: str | Sequence[str] | None, num_partitions: int | None = None) -> GroupedData:
-        """Groups the rows by columns. With None, all rows form one group. The groups are spread over at least ``num_partitions`` tasks."""
+        """Groups the rows by columns.
+
+        With None, all rows form one group. The groups are spread over at least ``num_partitions`` tasks.
+        """
         check_count("num_partitions", num_partitions)
         return GroupedData(self, [] if key is None else column_names("key", key), num_partitions)
 
@@ -230,11 +300,17 @@ class Dataset(Writing):
         weights: Sequence[float] | None = None,
         stopping_condition: MixStoppingCondition = MixStoppingCondition.STOP_ON_LONGEST_DROP,
     ) -> Dataset:
-        """Interleaves whole blocks of datasets, so that their numbers of rows follow the weights. By default, all weights are equal."""
+        """Interleaves whole blocks of datasets, so that their numbers of rows follow the weights.
+
+        By default, all weights are equal.
+        """
         return self._derive(Mix(_plans("mix", self, *other), weights, stopping_condition))
 
     def zip(self, *other: Dataset) -> Dataset:
-        """Appends the columns of other datasets of the same length. A duplicate column name gets the suffix ``_1``, ``_2`` and so on."""
+        """Appends the columns of other datasets of the same length.
+
+        A duplicate column name gets the suffix ``_1``, ``_2`` and so on.
+        """
         return self._derive(reduce(Zip, _plans("zip", self, *other)))
 
     @ray_keywords(hints="partition_size_hint aggregator_ray_remote_args")  # They size the workers of Ray's join.
@@ -251,15 +327,25 @@ class Dataset(Writing):
         condition: Expr | None = None,
         validate_schemas: bool = False,
     ) -> Dataset:
-        """Joins with another dataset on equal keys. Null keys never match. The suffixes distinguish other columns that both datasets have.
+        """Joins with another dataset on equal keys.
 
-        ``condition`` names further columns that must be equal, as in ``col("a") == col("b")``. ``validate_schemas`` checks the keys at once.
+        Null keys never match. The suffixes distinguish other columns that both datasets have.
+
+        ``condition`` names further columns that must be equal, as in ``col("a") == col("b")``. ``validate_schemas``
+        checks the keys at once.
         """
         check_count("num_partitions", num_partitions)
         left = Order(column_names("on", on), by_value=True)
         right = Order(column_names("right_on", right_on or on), by_value=True)
         sources = list(zip(_plans("join", self, ds), (left, right), strict=True))
-        join = Join(join_type, left, right, left_suffix or "", right_suffix or "", () if condition is None else condition._equal_columns())
+        join = Join(
+            join_type,
+            left,
+            right,
+            left_suffix or "",
+            right_suffix or "",
+            () if condition is None else condition._equal_columns(),
+        )
         for side, keys in ((self, left), (ds, right)) if validate_schemas else ():
             tables.check_columns(side.columns() or keys.names, keys.names)
         return self._derive(ByKey("Join", sources, join, num_partitions))
@@ -272,16 +358,20 @@ class Dataset(Writing):
         """Returns an iterator over all rows."""
         return DataIterator(self)
 
-    def streaming_split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[DataIterator]:
+    def streaming_split(
+        self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None
+    ) -> list[DataIterator]:
         """Returns n iterators that divide the rows of each run between them. The readers may be in any processes.
 
-        The iterators' row counts differ by at most one. With ``equal`` the counts are the same, and up to n - 1 rows are dropped. Rows are
-        distributed in order, and ``locality_hints`` has no effect.
+        The iterators' row counts differ by at most one. With ``equal`` the counts are the same, and up to n - 1 rows
+        are dropped. Rows are distributed in order, and ``locality_hints`` has no effect.
         """
         check_count("n", n)
         return shares(self, n, equal)
 
-    def split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[MaterializedDataset]:
+    def split(
+        self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None
+    ) -> list[MaterializedDataset]:
         """Runs the plan and splits its rows into n datasets. The options are those of `streaming_split`."""
         check_count("n", n)
         kept = self.materialize()
@@ -306,18 +396,25 @@ class Dataset(Writing):
     ) -> tuple[MaterializedDataset, MaterializedDataset]:
         """Runs the plan and returns a training set and a test set.
 
-        The test set is the last rows, given as a fraction or a number. With ``stratify``, it has the same fraction of the rows for each value of that
-        column.
+        The test set is the last rows, given as a fraction or a number. With ``stratify``, it has the same fraction of
+        the rows for each value of that column.
         """
         kept = (self.random_shuffle(seed=seed) if shuffle else self).materialize()
         rows = kept.count()
         is_fraction = isinstance(test_size, float)
         if not 0 < test_size < (1 if is_fraction else rows):
-            raise ValueError(f"test_size must be a fraction between 0 and 1, or a number of rows between 0 and {rows}, not {test_size}")
+            raise ValueError(
+                f"test_size must be a fraction between 0 and 1, or a number of rows between 0 and {rows}, "
+                f"not {test_size}"
+            )
         if stratify is not None:
             train, test = stratified(kept, stratify, test_size if is_fraction else test_size / rows, shuffle, seed)
         else:
-            train, test = kept.split_proportionately([1 - test_size]) if is_fraction else kept.split_at_indices([rows - int(test_size)])
+            train, test = (
+                kept.split_proportionately([1 - test_size])
+                if is_fraction
+                else kept.split_at_indices([rows - int(test_size)])
+            )
         return train, test
 
     def streaming_train_test_split(
@@ -329,11 +426,14 @@ class Dataset(Writing):
         seed: int | None = None,
         **options: Unpack[ComputeOptions],
     ) -> tuple[Dataset, Dataset]:
-        """Returns a training set and a test set without running the plan. Each row is in the test set with the probability ``test_size``.
+        """Returns a training set and a test set without running the plan.
+
+        Each row is in the test set with the probability ``test_size``.
 
         Args:
             test_size: a fraction.
-            split_type: "random" chooses rows by their numbers, so the plan must give the same rows in each run. "hash" chooses by a column.
+            split_type: "random" chooses rows by their numbers, so the plan must give the same rows in each run. "hash"
+                chooses by a column.
             hash_column: rows with the same value in this column go to the same set.
             seed: the seed of a random split. By default, a seed is drawn now and used for all runs of both sets.
             options: the options of the tasks that select the rows.
@@ -344,12 +444,18 @@ class Dataset(Writing):
 
     def num_blocks(self) -> int:
         """Returns the number of blocks of a materialized dataset."""
-        raise NotImplementedError("the number of blocks is known when the plan has run: call materialize().num_blocks()")
+        raise NotImplementedError(
+            "the number of blocks is known when the plan has run: call materialize().num_blocks()"
+        )
 
     def __repr__(self) -> str:
         rows = self._plan.rows()
         schema = self.schema(fetch_if_missing=False)
-        fields = "?" if schema is None else "{" + ", ".join(f"{field.name}: {field.type}" for field in schema.base_schema) + "}"
+        fields = (
+            "?"
+            if schema is None
+            else "{" + ", ".join(f"{field.name}: {field.type}" for field in schema.base_schema) + "}"
+        )
         return f"{type(self).__name__}(num_rows={'?' if rows is None else rows}, schema={fields})"
 
     def __bool__(self) -> bool:
@@ -363,7 +469,10 @@ class Dataset(Writing):
 
 
 class MaterializedDataset(Dataset):
-    """A dataset whose blocks are in the object store. They are freed when this dataset and all datasets derived from it are gone."""
+    """A dataset whose blocks are in the object store.
+
+    They are freed when this dataset and all datasets derived from it are gone.
+    """
 
     _plan: Stored  # pyright: ignore[reportIncompatibleVariableOverride]
 

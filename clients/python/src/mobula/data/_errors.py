@@ -2,4 +2,7 @@
 
 
 class RecomputationError(RuntimeError):
-    """Rows were computed again after a worker or a node was lost, and differ so much that the run would lose or repeat rows."""
+    """Rows that were computed again differ so much that the run would lose or repeat rows.
+
+    They were computed again because a worker or a node was lost.
+    """

@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 
 
 class GroupedData:
-    """The result of `Dataset.groupby`. Results are sorted by key. Without ``on``, a method aggregates all columns except the keys."""
+    """The result of `Dataset.groupby`.
+
+    Results are sorted by key. Without ``on``, a method aggregates all columns except the keys.
+    """
 
     def __init__(self, dataset: Dataset, keys: Sequence[str], partitions: int | None) -> None:
         self._dataset = dataset
@@ -38,9 +41,17 @@ class GroupedData:
         return self._dataset._derive(aggregated(self._dataset._plan, self._keys, aggs, self._partitions))
 
     def map_groups(
-        self, fn: Callable[..., object], *, batch_format: BatchFormat = "default", zero_copy_batch: bool = False, **options: Unpack[FunctionOptions]
+        self,
+        fn: Callable[..., object],
+        *,
+        batch_format: BatchFormat = "default",
+        zero_copy_batch: bool = False,
+        **options: Unpack[FunctionOptions],
     ) -> Dataset:
-        """Like `Dataset.map_batches`, with each group as one batch. A group must fit in a worker's memory. By default the batch is a DataFrame."""
+        """Like `Dataset.map_batches`, with each group as one batch.
+
+        A group must fit in a worker's memory. By default the batch is a DataFrame.
+        """
         check_format(batch_format)
         batch_format = "pandas" if batch_format == "default" else batch_format
         function = Function("map_groups", fn, options)
@@ -52,10 +63,15 @@ class GroupedData:
     def with_column(self, column_name: str, expr: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
         """Like `Dataset.with_column`, except that a ``udf`` in the expression gets the rows of one group at a time."""
         if not isinstance(expr, Expr):
-            raise TypeError(f'column {column_name!r} needs an expression such as col("a") + 1, not {expr!r}; map_groups takes a function')
+            raise TypeError(
+                f'column {column_name!r} needs an expression such as col("a") + 1, not {expr!r}; '
+                "map_groups takes a function"
+            )
         name = f"WithColumns({column_name})"
         assign = partial(operations.assign, {column_name: expr})
-        return self._dataset._derive(evaluated(self._dataset._plan, name, assign, expr._needs, options, Order(self._keys), self._partitions))
+        return self._dataset._derive(
+            evaluated(self._dataset._plan, name, assign, expr._needs, options, Order(self._keys), self._partitions)
+        )
 
     def _each(self, on: Columns, make: Callable[[str], Aggregation]) -> Dataset:
         return self.aggregate(*map(make, self._dataset._chosen(on, self._keys)))

@@ -35,7 +35,8 @@ class BatchOptions(TypedDict, total=False):
         drop_last: leave out a last batch that has fewer.
         local_shuffle_buffer_size: draw each batch at random from at least so many rows.
         local_shuffle_seed: the seed for that.
-        prefetch_batches: how many batches a thread converts ahead. The default is 1 with a collate_fn, else 0. Blocks are always made ahead.
+        prefetch_batches: how many batches a thread converts ahead. The default is 1 with a collate_fn, else 0. Blocks
+            are always made ahead.
     """
 
     batch_size: int | None
@@ -90,7 +91,9 @@ class Iteration:
         """Returns the rows, as dicts."""
         return _Epochs(self._rows)
 
-    def iter_batches(self, *, batch_format: BatchFormat = "default", **options: Unpack[BatchOptions]) -> Iterable[Batch]:
+    def iter_batches(
+        self, *, batch_format: BatchFormat = "default", **options: Unpack[BatchOptions]
+    ) -> Iterable[Batch]:
         """Returns the rows in batches: dicts of NumPy arrays, or the given ``batch_format``."""
         formats.check_format(batch_format)
         return self._batches(partial(formats.to_batch, batch_format=batch_format), **options)
@@ -106,7 +109,8 @@ class Iteration:
     ) -> Iterable[Batch]:
         """Returns the rows as dicts of tensors, or as the result of ``collate_fn`` for each batch.
 
-        The tensors are moved to ``device``. In a trainer, "auto" means the worker's device. Elsewhere, "auto" does not move them.
+        The tensors are moved to ``device``. In a trainer, "auto" means the worker's device. Elsewhere, "auto" does not
+        move them.
         """
         if collate_fn is not None:
             if dtypes is not None:
@@ -115,7 +119,9 @@ class Iteration:
         collate = collate_fn or partial(_tensors, dtypes)
         batch_format = inspect.getattr_static(collate, "batch_format", "numpy")
         target = _training_device() if device == "auto" else device
-        return self._batches(lambda block: _placed(collate(formats.to_batch(block, batch_format)), target, pin_memory), **options)
+        return self._batches(
+            lambda block: _placed(collate(formats.to_batch(block, batch_format)), target, pin_memory), **options
+        )
 
     def _batches(
         self,
@@ -135,8 +141,16 @@ class Iteration:
                 blocks: Iterable[Block] = map(Part.load, with_schema_so_far(parts))
                 if local_shuffle_buffer_size:
                     blocks = _shuffled(blocks, local_shuffle_buffer_size, local_shuffle_seed)
-                batches = (batch for batch in tables.by_rows(blocks, batch_size) if not drop_last or batch_size in (None, len(batch)))
-                yield from _ahead(convert, batches, prefetch_batches) if prefetch_batches else (convert(batch) for batch in batches)
+                batches = (
+                    batch
+                    for batch in tables.by_rows(blocks, batch_size)
+                    if not drop_last or batch_size in (None, len(batch))
+                )
+                yield from (
+                    _ahead(convert, batches, prefetch_batches)
+                    if prefetch_batches
+                    else (convert(batch) for batch in batches)
+                )
 
         return _Epochs(begin)
 
@@ -166,7 +180,9 @@ def _ahead(convert: Callable[[Block], T], batches: Iterable[Block], count: int) 
         thread.shutdown(wait=False, cancel_futures=True)
 
 
-def _tensors(dtypes: torch.dtype | Mapping[str, torch.dtype] | None, batch: Mapping[str, Array]) -> dict[str, torch.Tensor]:
+def _tensors(
+    dtypes: torch.dtype | Mapping[str, torch.dtype] | None, batch: Mapping[str, Array]
+) -> dict[str, torch.Tensor]:
     import torch
 
     tensors = {}
@@ -176,7 +192,8 @@ def _tensors(dtypes: torch.dtype | Mapping[str, torch.dtype] | None, batch: Mapp
             tensors[name] = torch.as_tensor(array, dtype=dtypes.get(name) if isinstance(dtypes, Mapping) else dtypes)
         except (TypeError, ValueError) as error:
             raise TypeError(
-                f"column {name!r} does not hold numbers of one shape, so it cannot become a tensor: drop it, or give a collate_fn"
+                f"column {name!r} does not hold numbers of one shape, so it cannot become a tensor: drop it, "
+                "or give a collate_fn"
             ) from error
     return tensors
 

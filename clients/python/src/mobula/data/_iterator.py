@@ -24,12 +24,18 @@ _EPOCHS_MAX = 4
 """How many epochs are kept for readers that lag."""
 _ROUNDS_AHEAD = 4
 _LAG_WAIT_S = 1.0
-"""A reader that is so many rounds ahead of another waits for it before the next. Not for long: one thread may be both."""
+"""A reader that is so many rounds ahead of another waits for it before the next.
+
+Not for long: one thread may be both.
+"""
 
 
 @refuse_attributes("state_dict")
 class DataIterator(Iteration):
-    """An iterator over a dataset, which can be sent to a task or an actor. Each pass is an epoch, and runs the dataset's plan again."""
+    """An iterator over a dataset, which can be sent to a task or an actor.
+
+    Each pass is an epoch, and runs the dataset's plan again.
+    """
 
     def __init__(self, dataset: Dataset) -> None:
         self._dataset = dataset
@@ -81,7 +87,13 @@ class _Share(DataIterator):
 def shares(dataset: Dataset, readers: int, equal: bool) -> list[DataIterator]:
     """Returns iterators that share each run of a dataset. The actor that deals ends with the last of them."""
     # A reader has one call under way, and perhaps another of an epoch that it left.
-    coordinator = create_helper(_SplitCoordinator, {"max_concurrency": 2 * readers + 1, "scheduling_strategy": "DEFAULT"}, dataset, readers, equal)
+    coordinator = create_helper(
+        _SplitCoordinator,
+        {"max_concurrency": 2 * readers + 1, "scheduling_strategy": "DEFAULT"},
+        dataset,
+        readers,
+        equal,
+    )
     return [_Share(dataset, coordinator, reader) for reader in range(readers)]
 
 
@@ -116,7 +128,8 @@ class _Epoch:
         self._rounds = rounds  # used only by the thread that has set _dealing
         self._guard = threading.RLock()  # guards the rest; taken by itself, which an interrupt cannot leave half done
         self._changed = threading.Condition(self._guard)
-        self._queues: dict[int, deque[list[Part]]] = {reader: deque() for reader in range(readers)}  # of those who have not left
+        # of those who have not left
+        self._queues: dict[int, deque[list[Part]]] = {reader: deque() for reader in range(readers)}
         self._reading: set[int] = set()  # who has taken something since it was last waited for in vain
         self._dealing = self._ended = False
         self._error: Exception | None = None
@@ -166,7 +179,10 @@ class _Epoch:
 
 
 class _SplitCoordinator:
-    """The actor that runs a dataset for several readers. The n-th pass of each belongs to the same run, whenever it begins."""
+    """The actor that runs a dataset for several readers.
+
+    The n-th pass of each belongs to the same run, whenever it begins.
+    """
 
     def __init__(self, dataset: Dataset, readers: int, equal: bool) -> None:
         self._dataset = dataset
@@ -182,13 +198,18 @@ class _SplitCoordinator:
                 left.leave(reader)
             number = self._current[reader] = max(self._current[reader] + 1, min(self._epochs, default=0))
             if number not in self._epochs:
-                self._epochs[number] = _Epoch(_rounds(self._dataset, len(self._current), self._equal), len(self._current))
+                self._epochs[number] = _Epoch(
+                    _rounds(self._dataset, len(self._current), self._equal), len(self._current)
+                )
             oldest = max(min(self._current), max(self._current) - _EPOCHS_MAX + 1)
             self._epochs = {n: epoch for n, epoch in self._epochs.items() if n >= oldest}
             return number
 
     def take(self, reader: int, number: int) -> list[Part] | str | None:
-        """Returns a reader's next rows of an epoch, None at its end, or why it cannot go on: no error, for it may only have asked ahead."""
+        """Returns a reader's next rows of an epoch, None at its end, or why it cannot go on.
+
+        The last is no error, because the reader may only have asked ahead.
+        """
         with self._lock:
             epoch = self._epochs.get(number)
         parts = epoch.take(reader) if epoch else None

@@ -1,6 +1,7 @@
 """Datasets that are read when they run: from files, databases and ranges of numbers.
 
-The readers of files take a file, a folder, a local pattern such as ``logs/*.csv``, a URI that Arrow knows, or a list of those.
+The readers of files take a file, a folder, a local pattern such as ``logs/*.csv``, a URI that Arrow knows, or a list of
+those.
 """
 
 from __future__ import annotations
@@ -56,7 +57,9 @@ def _read(source: Source, options: ReadOptions, known: type = ReadOptions, *, on
     check_known(source.name, options, known.__annotations__)
     chosen = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
     compute = Compute.of(source.name, chosen if on_any_node else on_this_node(chosen))
-    return Dataset(Read(source, compute, block_count(options.get("override_num_blocks"), options.get("parallelism", -1))))
+    return Dataset(
+        Read(source, compute, block_count(options.get("override_num_blocks"), options.get("parallelism", -1)))
+    )
 
 
 def _read_files(source: Source, files: Files, options: FileOptions) -> Dataset:
@@ -64,7 +67,10 @@ def _read_files(source: Source, files: Files, options: FileOptions) -> Dataset:
 
 
 # The schemas of all files are always merged. The other hints tune Arrow's scanner.
-@ray_keywords(hints="merge_schema batch_size batch_readahead fragment_readahead use_threads", refused={"catalog": None, "include_row_hash": False})
+@ray_keywords(
+    hints="merge_schema batch_size batch_readahead fragment_readahead use_threads",
+    refused={"catalog": None, "include_row_hash": False},
+)
 def read_parquet(
     paths: Paths,
     *,
@@ -77,17 +83,24 @@ def read_parquet(
 ) -> Dataset:
     """Reads Parquet files.
 
-    ``columns`` selects columns, and ``filter`` selects rows. Without a ``schema``, the dataset has the columns of all files.
-    ``skip_paths`` names files to leave out, which need not exist. ``tensor_column_schema`` has the type and shape for columns of raw array bytes.
+    ``columns`` selects columns, and ``filter`` selects rows. Without a ``schema``, the dataset has the columns of all
+    files. ``skip_paths`` names files to leave out, which need not exist. ``tensor_column_schema`` has the type and
+    shape for columns of raw array bytes.
     """
     if options.get("arrow_open_stream_args"):
         check_known("read_parquet", options, options.keys() - {"arrow_open_stream_args"})
     files = Files(paths, options, ["parquet", "parq", "pq"], hive=True, skipped=skip_paths or ())
-    dataset = _read_files(ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema), files, options)
+    dataset = _read_files(
+        ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema),
+        files,
+        options,
+    )
     if not tensor_column_schema:
         return dataset
     tables.check_columns(dataset.columns() or (), tensor_column_schema)
-    return dataset._apply(Step.each("ToTensors", partial(tensors_from_bytes, tensor_column_schema), keeps_rows=True), {})
+    return dataset._apply(
+        Step.each("ToTensors", partial(tensors_from_bytes, tensor_column_schema), keeps_rows=True), {}
+    )
 
 
 def read_csv(
@@ -102,13 +115,15 @@ def read_csv(
     infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads CSV files. It detects the delimiter, title lines above the header and decimal commas, unless an option sets them.
+    """Reads CSV files.
 
-    A comma in ``parse_options`` and a point in ``convert_options`` are Arrow's defaults, so they do not turn detection off. To do that, pass
-    ``delimiter=","`` or ``decimal_point="."``.
+    It detects the delimiter, title lines above the header and decimal commas, unless an option sets them.
 
-    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes``, it reads only about that many
-    bytes, and a later value that needs another type is an error.
+    A comma in ``parse_options`` and a point in ``convert_options`` are Arrow's defaults, so they do not turn detection
+    off. To do that, pass ``delimiter=","`` or ``decimal_point="."``.
+
+    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes``,
+    it reads only about that many bytes, and a later value that needs another type is an error.
     """
     check_count("infer_bytes", infer_bytes)
     for name, mark in ("delimiter", delimiter), ("decimal_point", decimal_point):
@@ -129,28 +144,48 @@ def read_json(
     infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads JSON objects as rows: one on each line, one after another, or in an array. The layout is detected, so ``lines`` is not needed.
+    """Reads JSON objects as rows: one on each line, one after another, or in an array.
 
-    The first run reads all files once to infer the schema, unless ``parse_options`` gives all of it. ``infer_bytes`` is as in `read_csv`.
+    The layout is detected, so ``lines`` is not needed.
+
+    The first run reads all files once to infer the schema, unless
+    ``parse_options`` gives all of it. ``infer_bytes`` is as in `read_csv`.
     """
     check_count("infer_bytes", infer_bytes)
     files = Files(paths, options, ["json", "jsonl", "ndjson"], hive=True)
-    return _read_files(InferredSource("ReadJSON", files, JsonFormat(encoding, read_options, parse_options), infer_bytes), files, options)
+    return _read_files(
+        InferredSource("ReadJSON", files, JsonFormat(encoding, read_options, parse_options), infer_bytes),
+        files,
+        options,
+    )
 
 
-def read_text(paths: Paths, *, encoding: str | None = None, drop_empty_lines: bool = True, **options: Unpack[FileOptions]) -> Dataset:
+def read_text(
+    paths: Paths, *, encoding: str | None = None, drop_empty_lines: bool = True, **options: Unpack[FileOptions]
+) -> Dataset:
     """Reads lines into the column "text"."""
     files = Files(paths, options)
-    return _read_files(FileSource("ReadText", files, partial(text.read_lines, encoding, drop_empty_lines)), files, options)
+    return _read_files(
+        FileSource("ReadText", files, partial(text.read_lines, encoding, drop_empty_lines)), files, options
+    )
 
 
 @ray_keywords(refused={"arrow_open_file_args": {}})
-def read_images(paths: Paths, *, size: tuple[int, int] | None = None, mode: str | None = None, **options: Unpack[FileOptions]) -> Dataset:
-    """Reads images into the column "image", resized to ``size`` (height, width) and converted to a ``mode`` of Pillow, such as "RGB"."""
+def read_images(
+    paths: Paths, *, size: tuple[int, int] | None = None, mode: str | None = None, **options: Unpack[FileOptions]
+) -> Dataset:
+    """Reads images into the column "image".
+
+    They are resized to ``size`` (height, width) and converted to a ``mode`` of Pillow, such as "RGB".
+    """
     if size is not None and (not isinstance(size, Sequence) or len(size) != 2 or min(size) < 1):
         raise ValueError(f"size must be a height and a width, not {size!r}")
     files = Files(paths, options, ["png", "jpg", "jpeg", "tif", "tiff", "bmp", "gif", "webp"])
-    return _read_files(FileSource("ReadImage", files, partial(binary.read_image, size, mode), rows_per_file=1, growth=10), files, options)
+    return _read_files(
+        FileSource("ReadImage", files, partial(binary.read_image, size, mode), rows_per_file=1, growth=10),
+        files,
+        options,
+    )
 
 
 def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
@@ -160,7 +195,10 @@ def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
 
 
 def read_numpy(paths: Paths, *, allow_pickle: bool = False, **options: Unpack[FileOptions]) -> Dataset:
-    """Reads .npy files into the column "data". ``allow_pickle`` is for arrays of objects, and allows a file to run arbitrary code."""
+    """Reads .npy files into the column "data".
+
+    ``allow_pickle`` is for arrays of objects, and allows a file to run arbitrary code.
+    """
     files = Files(paths, options, ["npy"])
     return _read_files(FileSource("ReadNumpy", files, partial(binary.read_array, allow_pickle)), files, options)
 
@@ -205,7 +243,11 @@ class _OwnSource(Source):
     def paths(self) -> list[str]:
         if self._files is not None:
             return [file.path for file in self._files.found]
-        return [path for task in self._datasource.get_read_tasks(1, **self._keywords) for path in task.metadata.input_files or ()]
+        return [
+            path
+            for task in self._datasource.get_read_tasks(1, **self._keywords)
+            for path in task.metadata.input_files or ()
+        ]
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         return [
@@ -246,7 +288,9 @@ class _Range(Source):
         row_bytes = 8 * max(1, math.prod(self._shape))
         step = max(1, block_bytes // row_bytes)
         bounds = tables.even_bounds(self._count, max(tasks, min(self._PIECES_MAX, math.ceil(self._count / step))))
-        return [(Work(partial(self._blocks, a, b, step), b - a), (b - a) * row_bytes) for a, b in pairwise(bounds) if b > a]
+        return [
+            (Work(partial(self._blocks, a, b, step), b - a), (b - a) * row_bytes) for a, b in pairwise(bounds) if b > a
+        ]
 
     def definition(self) -> Definition:
         return Definition(None, (self._count, self._column, self._shape))

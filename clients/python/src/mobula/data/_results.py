@@ -67,7 +67,8 @@ class Results(Iteration):
         except BaseException as error:
             run.close(None if isinstance(error, GeneratorExit) else error)
             if isinstance(error, RayTaskError):
-                raise error.with_traceback(None) from None  # its text has the program's lines; the engine's would bury them
+                # its text has the program's lines; the engine's would bury them
+                raise error.with_traceback(None) from None
             raise
         run.close()
 
@@ -170,7 +171,9 @@ class Results(Iteration):
 
     def input_files(self) -> list[str]:
         """Returns the files that the plan reads."""
-        return list(dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths()))
+        return list(
+            dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths())
+        )
 
     @property
     def name(self) -> str | None:
@@ -182,7 +185,10 @@ class Results(Iteration):
         self._name = name
 
     def stats(self) -> str:
-        """Returns a table of each operator's work and memory in the latest run, even an unfinished one. It is empty before the first run."""
+        """Returns a table of each operator's work and memory in the latest run, even an unfinished one.
+
+        It is empty before the first run.
+        """
         return "" if self._stats is None else str(self._stats)
 
     def explain(self) -> None:
@@ -193,8 +199,13 @@ class Results(Iteration):
         """Returns the results of aggregations over all rows, by their names; None if there are no rows."""
         return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
 
-    def summary(self, columns: Sequence[str] | None = None, override_dtype_agg_mapping: AggregationsByType | None = None) -> DatasetSummary:
-        """Returns statistics of some columns, or of all. The mapping replaces the aggregations for the columns of a type."""
+    def summary(
+        self, columns: Sequence[str] | None = None, override_dtype_agg_mapping: AggregationsByType | None = None
+    ) -> DatasetSummary:
+        """Returns statistics of some columns, or of all.
+
+        The mapping replaces the aggregations for the columns of a type.
+        """
         stored = Results(Stored(self._all_parts()), self.context)  # The types of all rows choose the aggregations.
         return summarize(stored.schema(), stored._chosen(columns), override_dtype_agg_mapping or {}, stored.aggregate)
 
@@ -211,7 +222,10 @@ class Results(Iteration):
         return results.popitem()[1] if results and len(results) == 1 else results
 
     def sum(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the sum of a column, or None if it has no values. For several columns, returns a dict with keys such as ``sum(price)``."""
+        """Returns the sum of a column, or None if it has no values.
+
+        For several columns, returns a dict with keys such as ``sum(price)``.
+        """
         return self._total(on, lambda name: Sum(name, ignore_nulls))
 
     def min(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
@@ -232,7 +246,9 @@ class Results(Iteration):
 
 
 def _table_ref(part: Part, **options: float) -> mobula.ObjectRef[Batch]:
-    ref: mobula.ObjectRef[Batch] = part.ref if part.is_plain else _converted.options(**options).remote(part, "pyarrow", None)
+    ref: mobula.ObjectRef[Batch] = (
+        part.ref if part.is_plain else _converted.options(**options).remote(part, "pyarrow", None)
+    )
     return ref
 
 
@@ -253,7 +269,11 @@ def _convert(part: Part, batch_format: BatchFormat, column: str | None) -> Batch
     block = part.load()
     if batch_format == "pyarrow":
         return tables.for_storing(block)
-    return formats.to_batch(block, batch_format, writable=False) if column is None else columns.to_numpy(tables.column(block, column))
+    return (
+        formats.to_batch(block, batch_format, writable=False)
+        if column is None
+        else columns.to_numpy(tables.column(block, column))
+    )
 
 
 _converted: Any = mobula.remote(_convert)

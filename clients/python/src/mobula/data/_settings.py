@@ -1,4 +1,7 @@
-"""The settings of Ray's DataContext and ExecutionOptions that have no counterpart here. Each is a hint or is refused."""
+"""The settings of Ray's DataContext and ExecutionOptions that have no counterpart here.
+
+Each is a hint or is refused.
+"""
 
 from __future__ import annotations
 
@@ -45,15 +48,20 @@ def _all(default: object, names: str) -> dict[str, object]:
 LOGGING_HINTS: Mapping[str, object] = {
     **_all(
         False,
-        """accurate_map_phase_timing enable_get_object_locations_for_metrics enable_operator_progress_bars enable_per_node_metrics
-        enable_rich_progress_bars enable_stats_summary_collection log_internal_stack_trace log_internal_stack_trace_to_stdout per_stage_map_timing
-        print_on_execution_start raise_original_map_exception trace_allocations use_legacy_dataset_ids use_ray_tqdm verbose_stats_logs""",
+        """accurate_map_phase_timing enable_get_object_locations_for_metrics enable_operator_progress_bars
+        enable_per_node_metrics
+        enable_rich_progress_bars enable_stats_summary_collection log_internal_stack_trace
+        log_internal_stack_trace_to_stdout per_stage_map_timing
+        print_on_execution_start raise_original_map_exception trace_allocations use_legacy_dataset_ids use_ray_tqdm
+        verbose_stats_logs""",
     ),
     "dataset_logger_id": None,
     "enable_progress_bar_name_truncation": True,
     "hash_shuffle_aggregator_health_warning_interval_s": 30,
     "issue_detectors_config": SimpleNamespace(
-        hanging_detector_config=SimpleNamespace(op_task_stats_min_count=10, op_task_stats_std_factor=10, detection_time_interval_s=30),
+        hanging_detector_config=SimpleNamespace(
+            op_task_stats_min_count=10, op_task_stats_std_factor=10, detection_time_interval_s=30
+        ),
         hash_shuffle_detector_config=SimpleNamespace(detection_time_interval_s=30, min_wait_time_s=300),
         high_memory_detector_config=SimpleNamespace(detection_time_interval_s=30),
         detectors=[],
@@ -66,14 +74,18 @@ LOGGING_HINTS: Mapping[str, object] = {
 ENGINE_HINTS: Mapping[str, object] = {
     **_all(
         False,
-        """actor_prefetcher_enabled default_map_logical_memory_enabled eager_free enable_dynamic_output_queue_size_backpressure
-        enable_ray_data_reconstruction isolate_read_workers pandas_block_ignore_metadata use_disk_based_hash_shuffle use_external_hash_shuffle
+        """actor_prefetcher_enabled default_map_logical_memory_enabled eager_free
+        enable_dynamic_output_queue_size_backpressure
+        enable_ray_data_reconstruction isolate_read_workers pandas_block_ignore_metadata use_disk_based_hash_shuffle
+        use_external_hash_shuffle
         use_polars use_polars_sort use_push_based_shuffle""",
     ),
     **_all(
         True,
-        """batch_to_block_arrow_format decoding_size_estimation enable_aggregate_shuffle_elimination enable_aggregation_based_preprocessors
-        enable_lineage_reconstruction_resource_accounting enable_pandas_block enable_tensor_extension_casting op_resource_reservation_enabled
+        """batch_to_block_arrow_format decoding_size_estimation enable_aggregate_shuffle_elimination
+        enable_aggregation_based_preprocessors
+        enable_lineage_reconstruction_resource_accounting enable_pandas_block enable_tensor_extension_casting
+        op_resource_reservation_enabled
         pipeline_push_based_shuffle_reduce_tasks use_arrow_tensor_v2 use_datasource_v2""",
     ),
     **_all(
@@ -81,7 +93,8 @@ ENGINE_HINTS: Mapping[str, object] = {
         """gpu_shuffle_num_actors gpu_shuffle_rmm_pool_size hash_aggregate_operator_actor_num_cpus_override
         hash_shuffle_operator_actor_num_cpus_override join_operator_actor_num_cpus_override max_hash_shuffle_aggregators
         max_hash_shuffle_finalization_batch_size max_tasks_in_flight_per_actor object_store_memory_pressure_fraction
-        object_store_reservation_overshoot_ratio output_backpressure_guard_release_interval_s override_object_store_memory_limit_fraction""",
+        object_store_reservation_overshoot_ratio output_backpressure_guard_release_interval_s
+        override_object_store_memory_limit_fraction""",
     ),
     **_all(200, "default_hash_shuffle_parallelism min_parallelism read_op_min_num_blocks"),
     **_all(1800, "execution_no_progress_timeout_s hash_shuffle_reduce_get_timeout_s"),
@@ -108,10 +121,14 @@ ENGINE_HINTS: Mapping[str, object] = {
 
 UNREAD_HINTS: Mapping[str, object] = _all(
     None,
-    """block_splitting_enabled max_parallelism new_execution_backend optimize_fuse_read_stages optimize_fuse_shuffle_stages optimize_fuse_stages
+    """block_splitting_enabled max_parallelism new_execution_backend optimize_fuse_read_stages
+    optimize_fuse_shuffle_stages optimize_fuse_stages
     optimize_reorder_stages optimizer_enabled target_shuffle_buffer_size use_streaming_executor verbose_progress""",
 )
-"""Keys of DataContext that Ray does not read. Earlier versions had them, or packages such as Feast and dagster-ray set them."""
+"""Keys of DataContext that Ray does not read.
+
+Earlier versions had them, or packages such as Feast and dagster-ray set them.
+"""
 
 LOCALITY_HINTS: Mapping[str, object] = {"actor_locality_enabled": True, "locality_with_output": False}
 """Keys of ExecutionOptions that choose among the nodes on which a task may run, with their defaults."""
@@ -145,11 +162,17 @@ _HINTS = {"DataContext": {**LOGGING_HINTS, **ENGINE_HINTS, **UNREAD_HINTS}, "Exe
 
 def takes_settings(owner: str) -> Callable[[_Class], _Class]:
     """Returns a decorator that lets a constructor take the settings that only Ray has."""
-    return ray_keywords(hints=" ".join(_HINTS[owner]), refused={name: next(iter(allowed), None) for name, allowed in FIXED_SETTINGS[owner].items()})
+    return ray_keywords(
+        hints=" ".join(_HINTS[owner]),
+        refused={name: next(iter(allowed), None) for name, allowed in FIXED_SETTINGS[owner].items()},
+    )
 
 
 class Settings:
-    """Gives a dataclass the settings that only Ray has, as attributes. ``_OWNER`` is its name in the tables of this module."""
+    """Gives a dataclass the settings that only Ray has, as attributes.
+
+    ``_OWNER`` is its name in the tables of this module.
+    """
 
     _OWNER: ClassVar[str]
 
@@ -178,5 +201,7 @@ class Settings:
         elif not (name.startswith("_") or name in fields or name in _HINTS[self._OWNER] or name in vars(self)):
             if similar := difflib.get_close_matches(name, [*fields, *fixed], n=1, cutoff=0.9):
                 raise unsupported(f"{self._OWNER}.{name} = {value!r}", f"the setting {similar[0]} has a similar name")
-            logger.warning("%s.%s has no effect, because neither Mobula nor Ray 2.61 has such a setting", self._OWNER, name)
+            logger.warning(
+                "%s.%s has no effect, because neither Mobula nor Ray 2.61 has such a setting", self._OWNER, name
+            )
         super().__setattr__(name, value)

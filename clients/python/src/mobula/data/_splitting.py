@@ -36,7 +36,9 @@ def proportional_bounds(rows: int, proportions: Sequence[float]) -> list[int]:
     return [*bounds, rows]
 
 
-def stratified(dataset: MaterializedDataset, name: str, fraction: float, shuffle: bool, seed: int | None) -> list[MaterializedDataset]:
+def stratified(
+    dataset: MaterializedDataset, name: str, fraction: float, shuffle: bool, seed: int | None
+) -> list[MaterializedDataset]:
     """Returns a training set, and a test set with a fraction of the rows for each value of a column."""
     marked = dataset.groupby(name).map_groups(partial(_mark_test_rows, fraction), batch_format="pyarrow")
     marked = (marked.random_shuffle(seed=seed) if shuffle else marked).materialize()
@@ -44,7 +46,9 @@ def stratified(dataset: MaterializedDataset, name: str, fraction: float, shuffle
 
 
 def _mark_test_rows(fraction: float, group: Block) -> Block:
-    return group.append_column(_IN_TEST, columns.to_arrow(np.arange(len(group)) >= len(group) - int(len(group) * fraction)))
+    return group.append_column(
+        _IN_TEST, columns.to_arrow(np.arange(len(group)) >= len(group) - int(len(group) * fraction))
+    )
 
 
 def is_test_row(plan: Node, test_size: float, split_type: str, hash_column: str | None, seed: int | None) -> Expr:
@@ -63,7 +67,8 @@ def is_test_row(plan: Node, test_size: float, split_type: str, hash_column: str 
     for node in plan.walk():
         if node.varies:
             raise ValueError(
-                f"{node.name} gives other rows or another order in each run, so a random split could put a row into both sets. "
+                f"{node.name} gives other rows or another order in each run, "
+                "so a random split could put a row into both sets. "
                 'Give it a fixed seed, apply it after the split, call materialize() first, or use split_type="hash"'
             )
     drawn = Generated(random_numbers, Seeds(int.from_bytes(os.urandom(16)) if seed is None else seed, Purpose.SPLIT))
@@ -71,10 +76,15 @@ def is_test_row(plan: Node, test_size: float, split_type: str, hash_column: str 
 
 
 def hashed(values: Column) -> Array:
-    """Returns a number from 0 to below 1 for each value. Equal values get the same number in every process, whatever their Arrow type."""
+    """Returns a number from 0 to below 1 for each value.
+
+    Equal values get the same number in every process, whatever their Arrow type.
+    """
     if columns.special(values.type) or pa.types.is_nested(values.type):
         raise TypeError(f"hash_column must have plain values, not values of type {values.type}")
-    digests = b"".join(hashlib.blake2b(_text(value).encode(), digest_size=4).digest() for value in columns.to_list(values))
+    digests = b"".join(
+        hashlib.blake2b(_text(value).encode(), digest_size=4).digest() for value in columns.to_list(values)
+    )
     return np.frombuffer(digests, "<u4") / 2**32
 
 

@@ -26,7 +26,10 @@ class DatasetSummary:
         self._statistics = statistics
 
     def to_pandas(self) -> pd.DataFrame:
-        """Returns one row for each statistic, with its name in the column "statistic". Rows and columns are sorted by name."""
+        """Returns one row for each statistic, with its name in the column "statistic".
+
+        Rows and columns are sorted by name.
+        """
         return self._frame({name: name for name in sorted(self.columns)})
 
     def get_column_stats(self, column: str) -> pd.DataFrame:
@@ -44,7 +47,10 @@ class DatasetSummary:
 
 
 def summarize(
-    schema: Schema | None, names: Sequence[str], overrides: AggregationsByType, run: Callable[..., dict[str, Any] | None]
+    schema: Schema | None,
+    names: Sequence[str],
+    overrides: AggregationsByType,
+    run: Callable[..., dict[str, Any] | None],
 ) -> DatasetSummary:
     """Returns the summary of some columns. ``run`` computes aggregations over all rows."""
     if schema is None:
@@ -64,17 +70,25 @@ def summarize(
         value = results.get(each.name, 0 if isinstance(each, aggregate.Count) else None)
         if value is None and isinstance(each, aggregate.ApproximateQuantile | aggregate.ApproximateTopK):
             continue
-        statistics[name] |= {f"{label}[{at}]": item for at, item in enumerate(value)} if isinstance(value, list) else {label: value}
+        statistics[name] |= (
+            {f"{label}[{at}]": item for at, item in enumerate(value)} if isinstance(value, list) else {label: value}
+        )
     return DatasetSummary(schema.base_schema, statistics)
 
 
 def _defaults(name: str, kind: pa.DataType) -> list[aggregate.Aggregation]:
     counts: list[aggregate.Aggregation] = [aggregate.Count(name), aggregate.MissingValuePercentage(name)]
     extremes = [aggregate.Min(name), aggregate.Max(name)]
-    if any(test(kind) for test in (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)):
+    if any(
+        test(kind) for test in (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)
+    ):
         moments = [aggregate.Mean(name), aggregate.Std(name, ddof=0), aggregate.ZeroPercentage(name)]
         return [*counts, *extremes, *moments, aggregate.ApproximateQuantile(name, [0.5])]
     if pa.types.is_temporal(kind):
         return [*counts, *extremes]
     kind = kind.value_type if pa.types.is_dictionary(kind) else kind
-    return counts if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType) else [*counts, aggregate.ApproximateTopK(name, 10)]
+    return (
+        counts
+        if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType)
+        else [*counts, aggregate.ApproximateTopK(name, 10)]
+    )

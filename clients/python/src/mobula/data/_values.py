@@ -33,17 +33,26 @@ def _stored(blocks: Iterable[Block], count: int | None = None) -> MaterializedDa
         blocks = tables.split(whole, max(1, min(count, len(whole))))
     run = Run(DataContext.get_current())
     blocks = blocks if run.allows_pickles else map(tables.without_pickles, blocks)
-    return MaterializedDataset(Stored([Part.put(piece) for block in blocks for piece in tables.split_bytes(block, run.block_bytes)]))
+    return MaterializedDataset(
+        Stored([Part.put(piece) for block in blocks for piece in tables.split_bytes(block, run.block_bytes)])
+    )
 
 
 def _several(values: Any) -> Sequence[Any]:
     return values if isinstance(values, list | tuple) else [values]
 
 
-def from_items(items: Iterable[object], *, override_num_blocks: int | None = None, parallelism: int = -1) -> MaterializedDataset:
-    """Returns a dataset with one row per item. A dict becomes the row, and any other item goes into the column "item"."""
+def from_items(
+    items: Iterable[object], *, override_num_blocks: int | None = None, parallelism: int = -1
+) -> MaterializedDataset:
+    """Returns a dataset with one row per item.
+
+    A dict becomes the row, and any other item goes into the column "item".
+    """
     if isinstance(items, str | Mapping) or is_frame(items):
-        raise TypeError(f"from_items needs a list of rows, not a {type(items).__name__}; from_blocks([...]) takes columns")
+        raise TypeError(
+            f"from_items needs a list of rows, not a {type(items).__name__}; from_blocks([...]) takes columns"
+        )
     block = formats.from_rows([item if isinstance(item, Mapping) else {"item": item} for item in items])
     return _stored([block], block_count(override_num_blocks, parallelism) or _ITEM_BLOCKS)
 
@@ -53,7 +62,9 @@ def from_blocks(blocks: Iterable[Batch]) -> MaterializedDataset:
     return _stored(map(formats.from_batch, blocks))
 
 
-def from_pandas(dfs: pd.DataFrame | Sequence[pd.DataFrame], override_num_blocks: int | None = None) -> MaterializedDataset:
+def from_pandas(
+    dfs: pd.DataFrame | Sequence[pd.DataFrame], override_num_blocks: int | None = None
+) -> MaterializedDataset:
     """Returns the rows of DataFrames, without their index."""
     return _stored(map(formats.from_batch, _several(dfs)), block_count(override_num_blocks))
 
@@ -68,7 +79,9 @@ def from_numpy(ndarrays: Array | Sequence[Array]) -> MaterializedDataset:
     return from_blocks({"data": array} for array in _several(ndarrays))
 
 
-def from_pandas_refs(dfs: mobula.ObjectRef[pd.DataFrame] | Sequence[mobula.ObjectRef[pd.DataFrame]]) -> MaterializedDataset:
+def from_pandas_refs(
+    dfs: mobula.ObjectRef[pd.DataFrame] | Sequence[mobula.ObjectRef[pd.DataFrame]],
+) -> MaterializedDataset:
     """Like `from_pandas`, for refs, which are fetched one at a time."""
     return from_blocks(mobula.get(ref) for ref in _several(dfs))
 
@@ -92,7 +105,9 @@ def from_torch(dataset: torch.utils.data.Dataset[object]) -> MaterializedDataset
 
 
 @ray_keywords(hints="concurrency")  # The calling process reads the rows.
-def from_huggingface(dataset: datasets.Dataset, parallelism: int = -1, *, override_num_blocks: int | None = None) -> MaterializedDataset:
+def from_huggingface(
+    dataset: datasets.Dataset, parallelism: int = -1, *, override_num_blocks: int | None = None
+) -> MaterializedDataset:
     """Returns the rows of a Hugging Face dataset."""
     if isinstance(dataset, Mapping):
         raise TypeError(f"from_huggingface needs one split of a dataset: choose among {list(dataset)}")

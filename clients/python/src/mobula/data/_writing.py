@@ -48,11 +48,15 @@ class ParquetOptions(WriteOptions, total=False):
 
 
 @refuse_attributes(
-    "write_bigquery write_clickhouse write_delta write_iceberg write_kafka write_lance write_mongo write_orc write_snowflake write_tfrecords"
+    "write_bigquery write_clickhouse write_delta write_iceberg write_kafka write_lance write_mongo write_orc "
+    "write_snowflake write_tfrecords"
     " write_turbopuffer write_webdataset"
 )
 class Writing(Results):
-    """The methods of a dataset that write its rows. Each task writes one file into the folder, so use ``repartition(1)`` for a single file."""
+    """The methods of a dataset that write its rows.
+
+    Each task writes one file into the folder, so use ``repartition(1)`` for a single file.
+    """
 
     def write_datasink(self, datasink: Datasink[T], **options: Unpack[ComputeOptions]) -> None:
         """Writes to a custom `Datasink`."""
@@ -67,12 +71,21 @@ class Writing(Results):
 
             CheckpointedWrite(self.context, plan, datasink, compute, self._running).run()
             return
-        step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink, summarizes=True)
+        step = Step(
+            name,
+            partial(_write, datasink),
+            datasink.min_rows_per_write or 0,
+            light=type(datasink) is FileSink,
+            summarizes=True,
+        )
         if isinstance(datasink, FileSink):
             datasink.set_retried_errors(self.context.retried_io_errors)
             if not datasink.begin():
                 return
-        if type(datasink).on_write_start is not Datasink.on_write_start and read_signature(datasink.on_write_start).parameters:
+        if (
+            type(datasink).on_write_start is not Datasink.on_write_start
+            and read_signature(datasink.on_write_start).parameters
+        ):
             plan = WriteAfterFirstBlock(plan, datasink.on_write_start, step, compute)
         else:
             datasink.on_write_start()
@@ -80,13 +93,17 @@ class Writing(Results):
         try:
             rows = list(formats.to_rows(self._collect(plan)))
             tasks = [row["task"] for row in rows]
-            if type(datasink) is FileSink and (work := datasink.rewrites([(row["task"].write_returns[0], row["schemas"]) for row in rows])):
+            if type(datasink) is FileSink and (
+                work := datasink.rewrites([(row["task"].write_returns[0], row["schemas"]) for row in rows])
+            ):
                 self._collect(Rewrite(work, compute))
         except BaseException as error:
             datasink.on_write_failed(error)
             raise
         returns = [value for task in tasks for value in task.write_returns]
-        datasink.on_write_complete(WriteResult(sum(task.num_rows for task in tasks), sum(task.size_bytes for task in tasks), returns))
+        datasink.on_write_complete(
+            WriteResult(sum(task.num_rows for task in tasks), sum(task.size_bytes for task in tasks), returns)
+        )
 
     def _write_files(
         self,
@@ -102,7 +119,9 @@ class Writing(Results):
     ) -> None:
         check_known(f"the writer of {extension} files", options, WriteOptions.__annotations__)
         compute = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
-        self._write(plan or self._plan, FileSink(path, extension, encoder, options, partition_by, schema, decoder), compute)
+        self._write(
+            plan or self._plan, FileSink(path, extension, encoder, options, partition_by, schema, decoder), compute
+        )
 
     @ray_keywords(refused={"catalog": None, "min_bytes_per_file": None})
     def write_parquet(
@@ -119,8 +138,8 @@ class Writing(Results):
     ) -> None:
         """Writes Parquet; with ``partition_cols``, into folders such as ``year=2024``.
 
-        With a ``schema`` all files have exactly those columns and types. The options of Arrow's ParquetWriter, such as ``use_dictionary``,
-        can be keywords or come from ``arrow_parquet_args_fn``.
+        With a ``schema`` all files have exactly those columns and types. The options of Arrow's ParquetWriter, such as
+        ``use_dictionary``, can be keywords or come from ``arrow_parquet_args_fn``.
         """
         arrow_names = encoders.parquet_option_names()
         own: Any = {name: value for name, value in options.items() if name not in arrow_names}
@@ -139,10 +158,19 @@ class Writing(Results):
         if given is not None and not isinstance(given, pa.Schema):
             raise TypeError(f"schema must be a pyarrow.Schema, not {type(given).__name__}")
         if (own.get("arrow_open_stream_args") or {}).get("compression"):
-            raise ValueError("a Parquet file that is compressed as a whole cannot be read: give compression= instead of arrow_open_stream_args")
+            raise ValueError(
+                "a Parquet file that is compressed as a whole cannot be read: "
+                "give compression= instead of arrow_open_stream_args"
+            )
         partition_by = column_names("partition_cols", partition_cols or ())
         self._write_files(
-            path, "parquet", partial(encoders.parquet, arrow), own, partition_by=partition_by, schema=given, decoder=encoders.parquet_blocks
+            path,
+            "parquet",
+            partial(encoders.parquet, arrow),
+            own,
+            partition_by=partition_by,
+            schema=given,
+            decoder=encoders.parquet_blocks,
         )
 
     def write_csv(
@@ -156,14 +184,16 @@ class Writing(Results):
     ) -> None:
         """Writes CSV in UTF-8, each file with a header. ``arrow_csv_args_fn`` is another way to give ``write_options``.
 
-        With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so that a spreadsheet
-        does not run it.
+        With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so
+        that a spreadsheet does not run it.
         """
         arrow = {"write_options": write_options, **(arrow_csv_args_fn or dict)()}
         check_known("write_csv", arrow, ["write_options"])
         given = arrow["write_options"]  # which cannot be pickled
         fields = {name: getattr(given, name) for name in dir(given) if not name.startswith("_") and name != "validate"}
-        plan = self._plan if fields.get("include_header", True) else OrderColumns(self._plan, "write_csv without a header")
+        plan = (
+            self._plan if fields.get("include_header", True) else OrderColumns(self._plan, "write_csv without a header")
+        )
         self._write_files(path, "csv", partial(encoders.csv, fields, escape_formulas), options, plan=plan)
 
     @ray_keywords(refused={"date_format": "iso", "index": False})
@@ -177,12 +207,20 @@ class Writing(Results):
         pandas_json_args_fn: Callable[[], Mapping[str, Any]] | None = None,
         **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes one JSON object on each line. Without ``force_ascii``, other characters are written in UTF-8 and not as escapes.
+        """Writes one JSON object on each line.
+
+        Without ``force_ascii``, other characters are written in UTF-8 and not as escapes.
 
         ``pandas_json_args_fn`` is another way to give these keywords.
         """
         if pandas_json_args_fn is not None:
-            given: dict[str, Any] = {"force_ascii": force_ascii, "orient": orient, "lines": lines, **options, **pandas_json_args_fn()}
+            given: dict[str, Any] = {
+                "force_ascii": force_ascii,
+                "orient": orient,
+                "lines": lines,
+                **options,
+                **pandas_json_args_fn(),
+            }
             self.write_json(path, **given)
             return
         if orient != "records" or not lines:
@@ -198,10 +236,15 @@ class Writing(Results):
         """Writes each value of a column as an image."""
         self._write_files(path, file_format, partial(encoders.image, column, file_format), one_row_per_file(options))
 
-    def write_sql(self, sql: str, connection_factory: Callable[[], Connection], **options: Unpack[ComputeOptions]) -> None:
-        """Executes a statement such as ``INSERT INTO t VALUES (?, ?)`` with the values of each row, in the order of `columns`.
+    def write_sql(
+        self, sql: str, connection_factory: Callable[[], Connection], **options: Unpack[ComputeOptions]
+    ) -> None:
+        """Executes a statement such as ``INSERT INTO t VALUES (?, ?)`` with the values of each row.
 
-        Placeholders that have the names of columns, such as ``:price`` or ``%(price)s``, get the values of those columns.
+        The values are in the order of `columns`.
+
+        Placeholders that have the names of columns, such as ``:price`` or ``%(price)s``, get the values of those
+        columns.
         """
         self._write(OrderColumns(self._plan, "write_sql"), SQLDatasink(sql, connection_factory), options)
 
@@ -223,4 +266,6 @@ def _write(sink: Datasink[T], blocks: Iterable[Block], context: TaskContext) -> 
     filled = map(counted, filter(len, Intake.regrouped(blocks, RESIZE.apply(blocks, context))))
     if (first := next(filled, None)) is not None:
         returned = sink.write(chain([first], filled), context)
-        yield formats.from_batch({"task": columns.pickled([WriteResult(rows, size, [returned])]), "schemas": columns.pickled([schemas])})
+        yield formats.from_batch(
+            {"task": columns.pickled([WriteResult(rows, size, [returned])]), "schemas": columns.pickled([schemas])}
+        )

@@ -46,7 +46,9 @@ class CheckpointCorruptError(CheckpointError):
 @refuse_attributes("backend filesystem")
 @ray_keywords(
     hints="write_num_threads override_backend",  # The driver writes all records, and the file system decides how.
-    refused=dict.fromkeys(["generated_id_column", "checkpoint_path_partition_filter", "checkpoint_filter_cls", "checkpoint_manager_cls"]),
+    refused=dict.fromkeys(
+        ["generated_id_column", "checkpoint_path_partition_filter", "checkpoint_filter_cls", "checkpoint_manager_cls"]
+    ),
 )
 @dataclass
 class CheckpointConfig:
@@ -54,11 +56,13 @@ class CheckpointConfig:
 
     Attributes:
         id_column: a column of the input with unique integers, strings or bytes, and without nulls.
-        checkpoint_path: a folder or a URI that the driver of each run can reach. The default is ``ray_data_checkpoint`` below the path in
-            the variable RAY_DATA_CHECKPOINT_PATH_BUCKET.
-        delete_checkpoint_on_success: with False, the checkpoint stays, and the same write does nothing when it runs again.
+        checkpoint_path: a folder or a URI that the driver of each run can reach. The default is ``ray_data_checkpoint``
+            below the path in the variable RAY_DATA_CHECKPOINT_PATH_BUCKET.
+        delete_checkpoint_on_success: with False, the checkpoint stays, and the same write does nothing when it runs
+            again.
         override_filesystem: the file system of the checkpoint, from Arrow or fsspec.
-        checkpoint_version: a new value accepts a change of the program or its input, and keeps the rows that were written.
+        checkpoint_version: a new value accepts a change of the program or its input, and keeps the rows that were
+            written.
     """
 
     id_column: str | None = None
@@ -76,7 +80,9 @@ class CheckpointConfig:
         if not self.checkpoint_path or not isinstance(self.checkpoint_path, str | os.PathLike):
             raise InvalidCheckpointingConfig(f"checkpoint_path must be a folder or a URI, not {self.checkpoint_path!r}")
         if not isinstance(self.checkpoint_version, int | str):
-            raise InvalidCheckpointingConfig(f"checkpoint_version must be an integer or a string, not {self.checkpoint_version!r}")
+            raise InvalidCheckpointingConfig(
+                f"checkpoint_version must be an integer or a string, not {self.checkpoint_version!r}"
+            )
 
     def __repr__(self) -> str:
         return redacted_repr(self)

@@ -18,7 +18,8 @@ __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOpti
 
 
 @refuse_attributes(
-    "add combine combine_sum floordiv from_resource_dict is_non_negative is_zero max memory_str min object_store_memory_str satisfies_limit "
+    "add combine combine_sum floordiv from_resource_dict is_non_negative is_zero max memory_str min "
+    "object_store_memory_str satisfies_limit "
     "scale subtract to_resource_dict"
 )
 @dataclass(slots=True)
@@ -32,7 +33,11 @@ class ExecutionResources:
 
     @classmethod
     def for_limits(
-        cls, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None, memory: float | None = None
+        cls,
+        cpu: float | None = None,
+        gpu: float | None = None,
+        object_store_memory: float | None = None,
+        memory: float | None = None,
     ) -> ExecutionResources:
         """Returns these amounts."""
         return cls(cpu, gpu, object_store_memory, memory)
@@ -48,7 +53,11 @@ class ExecutionResources:
         return cls(math.inf, math.inf, math.inf, math.inf)
 
     def copy(
-        self, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None, memory: float | None = None
+        self,
+        cpu: float | None = None,
+        gpu: float | None = None,
+        object_store_memory: float | None = None,
+        memory: float | None = None,
     ) -> ExecutionResources:
         """Returns a copy in which the given amounts are replaced."""
         pairs = (cpu, self.cpu), (gpu, self.gpu), (object_store_memory, self.object_store_memory), (memory, self.memory)
@@ -62,7 +71,8 @@ class ExecutionOptions(Settings):
     """The limits of a dataset run.
 
     Attributes:
-        resource_limits: the maximum CPUs and GPUs of one stage, and the maximum bytes that are buffered between all stages.
+        resource_limits: the maximum CPUs and GPUs of one stage, and the maximum bytes that are buffered between all
+            stages.
         exclude_resources: the cluster resources that the run leaves to other work.
         preserve_order: has no effect. Rows always keep their order.
         verbose_progress: has no effect. Each stage always has a line of progress.
@@ -88,14 +98,17 @@ class DataContext(Settings):
     """The settings of datasets. A dataset copies the current settings when it is created.
 
     Attributes:
-        target_max_block_size: the size in bytes at which a task's output is split into blocks. A small object store lowers it.
+        target_max_block_size: the size in bytes at which a task's output is split into blocks. A small object store
+            lowers it.
         max_errored_blocks: how many tasks of a run may raise an exception. Their rows are dropped. -1 means no limit.
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
         enable_progress_bars: whether a long run shows its progress on standard error or in a notebook.
-        checkpoint_config: lets a write that runs again skip the rows that it has written. A dict of its arguments is accepted too.
-        retried_io_errors: an error of a file system is retried if its message or the name of its class contains one of these texts.
-            A reader uses the list that is current when it is created.
-        enable_fallback_to_arrow_object_ext_type: if it is False, values that fit no type of Arrow raise TypeError instead of being pickled.
+        checkpoint_config: lets a write that runs again skip the rows that it has written. A dict of its arguments is
+            accepted too.
+        retried_io_errors: an error of a file system is retried if its message or the name of its class contains one of
+            these texts. A reader uses the list that is current when it is created.
+        enable_fallback_to_arrow_object_ext_type: if it is False, values that fit no type of Arrow raise TypeError
+            instead of being pickled.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -114,8 +127,13 @@ class DataContext(Settings):
         if name == "checkpoint_config":
             value = CheckpointConfig(**value) if isinstance(value, dict) else value
             if not isinstance(value, CheckpointConfig | None):
-                raise TypeError(f"checkpoint_config must be a mobula.data.checkpoint.CheckpointConfig, a dict or None, not {value!r}")
-        if name == "retried_io_errors" and not (isinstance(value, list | tuple) and all(isinstance(text, str) for text in value)):
+                raise TypeError(
+                    "checkpoint_config must be a mobula.data.checkpoint.CheckpointConfig, a dict or None, "
+                    f"not {value!r}"
+                )
+        if name == "retried_io_errors" and not (
+            isinstance(value, list | tuple) and all(isinstance(text, str) for text in value)
+        ):
             raise TypeError(f"retried_io_errors must be a list of strings, not {value!r}")
         super().__setattr__(name, value)
 

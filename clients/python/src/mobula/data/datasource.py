@@ -17,8 +17,8 @@ from mobula.data._io.paths import Partitioning, PartitionStyle, PathPartitionFil
 from mobula.data._lazy import pa, pd
 
 __all__ = [
-    "Block", "BlockAccessor", "BlockMetadata", "Datasink", "Datasource", "FileShuffleConfig", "FilenameProvider", "PartitionStyle",
-    "Partitioning", "PathPartitionFilter", "ReadTask", "TaskContext", "WriteResult",
+    "Block", "BlockAccessor", "BlockMetadata", "Datasink", "Datasource", "FileShuffleConfig", "FilenameProvider",
+    "PartitionStyle", "Partitioning", "PathPartitionFilter", "ReadTask", "TaskContext", "WriteResult",
 ]  # fmt: skip
 
 T = TypeVar("T")
@@ -28,7 +28,10 @@ T = TypeVar("T")
 @ray_keywords(hints="node_id task_exec_stats")  # The run measures its own tasks.
 @dataclass(slots=True)
 class BlockMetadata:
-    """The known properties of a `ReadTask` before it runs. The sizes determine how tasks are bundled, and `Dataset.input_files` lists the files."""
+    """The known properties of a `ReadTask` before it runs.
+
+    The sizes determine how tasks are bundled, and `Dataset.input_files` lists the files.
+    """
 
     num_rows: int | None = None
     size_bytes: int | None = None
@@ -53,7 +56,8 @@ class ReadTask:
 
 
 @refuse_attributes(
-    "apply_predicate apply_projection create_reader estimate_inmemory_data_size get_current_predicate get_projection_map prepare_read "
+    "apply_predicate apply_projection create_reader estimate_inmemory_data_size get_current_predicate "
+    "get_projection_map prepare_read "
     "should_create_reader supports_predicate_pushdown supports_projection_pushdown"
 )
 class Datasource:
@@ -84,7 +88,10 @@ class WriteResult(Generic[T]):
 
 @refuse_attributes("min_bytes_per_write")
 class Datasink(Generic[T]):
-    """The base class of sinks. A subclass defines `write`, which workers call on copies of the sink. The other methods run in the calling program."""
+    """The base class of sinks.
+
+    A subclass defines `write`, which workers call on copies of the sink. The other methods run in the calling program.
+    """
 
     supports_distributed_writes: bool = True
     """Whether the tasks may run on any node. Otherwise they run on the node of the program."""
@@ -99,7 +106,10 @@ class Datasink(Generic[T]):
         return None
 
     def on_write_start(self, schema: pa.Schema | None = None) -> None:
-        """Is called before anything is written. An override may leave out ``schema``, which is that of the first block, if there is one."""
+        """Is called before anything is written.
+
+        An override may leave out ``schema``, which is that of the first block, if there is one.
+        """
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> T:
         """Writes Arrow tables. If its worker dies, it is called again, with the same ``ctx.task_idx``."""
@@ -113,8 +123,10 @@ class Datasink(Generic[T]):
 
 
 @refuse_attributes(
-    "batch_to_arrow_block batch_to_block batch_to_pandas_block block_type builder count drop get_metadata max mean merge_sorted_blocks min "
-    "random_shuffle rename_columns sample slice sort sort_and_partition sum sum_of_squared_diffs_from_mean take to_block to_default top_n "
+    "batch_to_arrow_block batch_to_block batch_to_pandas_block block_type builder count drop get_metadata max mean "
+    "merge_sorted_blocks min "
+    "random_shuffle rename_columns sample slice sort sort_and_partition sum sum_of_squared_diffs_from_mean take "
+    "to_block to_default top_n "
     "upsert_column zip"
 )
 @dataclass(frozen=True, slots=True)

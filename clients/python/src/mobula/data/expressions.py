@@ -1,4 +1,7 @@
-"""Expressions over columns, which Arrow evaluates for a whole block at a time: ``(col("price") * col("count") > 100) & col("paid")``."""
+"""Expressions over columns, which Arrow evaluates for a whole block at a time.
+
+An example is ``(col("price") * col("count") > 100) & col("paid")``.
+"""
 
 from __future__ import annotations
 
@@ -52,10 +55,16 @@ Kernel = str | Callable[..., Column]
 def _call(text: str, kernel: Kernel, operands: Iterable[object], /, *args: object, **kwargs: object) -> Expr:
     """Returns the expression ``kernel(*operands, *args, **kwargs)``."""
     inputs = [each if isinstance(each, Expr) else lit(each) for each in operands]
-    return Expr(text, functools.partial(_evaluate, text, kernel, inputs, args, kwargs), needs=[need for each in inputs for need in each._needs])
+    return Expr(
+        text,
+        functools.partial(_evaluate, text, kernel, inputs, args, kwargs),
+        needs=[need for each in inputs for need in each._needs],
+    )
 
 
-def _evaluate(text: str, kernel: Kernel, inputs: list[Expr], args: tuple[object, ...], kwargs: dict[str, object], block: Block) -> Column:
+def _evaluate(
+    text: str, kernel: Kernel, inputs: list[Expr], args: tuple[object, ...], kwargs: dict[str, object], block: Block
+) -> Column:
     values = [each._value(block) for each in inputs]
     try:
         return (getattr(pc, kernel) if isinstance(kernel, str) else kernel)(*values, *args, **kwargs)
@@ -89,7 +98,9 @@ def _comparison(symbol: str, kernel: str) -> Callable[[Expr, object], Expr]:
     return method
 
 
-def _division(symbol: str, kernel: Callable[[Column, Column], Column], reflected: bool = False) -> Callable[[Expr, object], Expr]:
+def _division(
+    symbol: str, kernel: Callable[[Column, Column], Column], reflected: bool = False
+) -> Callable[[Expr, object], Expr]:
     def method(self: Expr, other: object) -> Expr:
         left, right = (other, self) if reflected else (self, other)
         text = f"({left!r} {symbol} {right!r})"
@@ -130,15 +141,24 @@ def _add(left: Column, right: Column) -> Column:
 
 
 def _checked(kernel: str, *values: Column, **options: Any) -> Column:
-    """Calls one of Arrow's functions so that integers raise an error instead of wrapping around. Floats give infinity or NaN."""
-    return pc.call_function(f"{kernel}_checked" if all(pa.types.is_integer(value.type) for value in values) else kernel, list(values), **options)
+    """Calls one of Arrow's functions so that integers raise an error instead of wrapping around.
+
+    Floats give infinity or NaN.
+    """
+    return pc.call_function(
+        f"{kernel}_checked" if all(pa.types.is_integer(value.type) for value in values) else kernel,
+        list(values),
+        **options,
+    )
 
 
 _divide = functools.partial(_checked, "divide")
 
 
 def _negate(values: Column, *args: Any, **options: Any) -> Column:
-    return _checked("negate", values.cast(pa.int64()) if pa.types.is_unsigned_integer(values.type) else values, *args, **options)
+    return _checked(
+        "negate", values.cast(pa.int64()) if pa.types.is_unsigned_integer(values.type) else values, *args, **options
+    )
 
 
 def _floor_divide(left: Column, right: Column) -> Column:
@@ -151,30 +171,45 @@ def _remainder(left: Column, right: Column) -> Column:
 
 
 def _logical(kernel: str, *values: Column) -> Column:
-    return pc.call_function(kernel, [value.cast(pa.bool_()) if pa.types.is_null(value.type) else value for value in values])
+    return pc.call_function(
+        kernel, [value.cast(pa.bool_()) if pa.types.is_null(value.type) else value for value in values]
+    )
 
 
 def _is_in(values: Column, members: Column) -> Column:
     members = members.cast(values.type) if pa.types.is_null(members.type) else members
-    return pc.is_in(normalized(values.cast(members.type) if pa.types.is_null(values.type) else values), normalized(members))
+    return pc.is_in(
+        normalized(values.cast(members.type) if pa.types.is_null(values.type) else values), normalized(members)
+    )
 
 
 _and = functools.partial(_logical, "and_kleene")
 _or = functools.partial(_logical, "or_kleene")
 
 
-@refuse_attributes("data_type expand_projection get_type is_idempotent nullable structurally_equals to_field to_pyarrow")
+@refuse_attributes(
+    "data_type expand_projection get_type is_idempotent nullable structurally_equals to_field to_pyarrow"
+)
 class Expr:
-    """An expression, built from `col`, `lit` and operators. A division of two integers gives an integer, rounded toward zero, as in SQL."""
+    """An expression, built from `col`, `lit` and operators.
+
+    A division of two integers gives an integer, rounded toward zero, as in SQL.
+    """
 
     def __init__(
-        self, text: builtins.str, value: Callable[[Block], Column], name: builtins.str | None = None, *, needs: Sequence[Dependency] = ()
+        self,
+        text: builtins.str,
+        value: Callable[[Block], Column],
+        name: builtins.str | None = None,
+        *,
+        needs: Sequence[Dependency] = (),
     ) -> None:
         self._text = text
         self._value = value
         self._needs = needs
         self.name = name or text
-        self._operation: tuple[builtins.str, object, object] | None = None  # the symbol and the operands, if an operator has built it
+        # the symbol and the operands, if an operator has built it
+        self._operation: tuple[builtins.str, object, object] | None = None
 
     def _equal_columns(self) -> builtins.list[tuple[builtins.str, builtins.str]]:
         """Returns the pairs of columns that the condition of a join requires to be equal."""
@@ -183,7 +218,9 @@ class Expr:
                 return left._equal_columns() + right._equal_columns()
             case "==", _Column() as first, _Column() as second:
                 return [(first._text, second._text)]
-        raise ValueError(f'the condition of a join must consist of comparisons such as col("a") == col("b"), joined by &, not {self}')
+        raise ValueError(
+            f'the condition of a join must consist of comparisons such as col("a") == col("b"), joined by &, not {self}'
+        )
 
     def evaluate(self, block: Block) -> Column:
         """Returns the value for each row of an Arrow table."""
@@ -198,7 +235,10 @@ class Expr:
         return self._text
 
     def __bool__(self) -> NoReturn:
-        raise TypeError("an expression is neither true nor false: write &, | and ~ for and, or and not, with each comparison in parentheses")
+        raise TypeError(
+            "an expression is neither true nor false: write &, | and ~ for and, or and not, "
+            "with each comparison in parentheses"
+        )
 
     __add__ = _operator("+", _add)
     __radd__ = _operator("+", _add, True)
@@ -349,15 +389,27 @@ def _trim(kernel: str) -> Callable[..., Expr]:
 
 
 class _Text(_Namespace):
-    len, byte_len, reverse, slice = map(_method, ("utf8_length", "binary_length", "utf8_reverse", "utf8_slice_codeunits"))
-    upper, lower, capitalize, title, swapcase = map(_method, ("utf8_upper", "utf8_lower", "utf8_capitalize", "utf8_title", "utf8_swapcase"))
-    is_alpha, is_alnum, is_digit, is_numeric = map(_method, ("utf8_is_alpha", "utf8_is_alnum", "utf8_is_digit", "utf8_is_numeric"))
-    is_lower, is_upper, is_space, is_ascii = map(_method, ("utf8_is_lower", "utf8_is_upper", "utf8_is_space", "string_is_ascii"))
+    len, byte_len, reverse, slice = map(
+        _method, ("utf8_length", "binary_length", "utf8_reverse", "utf8_slice_codeunits")
+    )
+    upper, lower, capitalize, title, swapcase = map(
+        _method, ("utf8_upper", "utf8_lower", "utf8_capitalize", "utf8_title", "utf8_swapcase")
+    )
+    is_alpha, is_alnum, is_digit, is_numeric = map(
+        _method, ("utf8_is_alpha", "utf8_is_alnum", "utf8_is_digit", "utf8_is_numeric")
+    )
+    is_lower, is_upper, is_space, is_ascii = map(
+        _method, ("utf8_is_lower", "utf8_is_upper", "utf8_is_space", "string_is_ascii")
+    )
     starts_with, ends_with, contains = map(_method, ("starts_with", "ends_with", "match_substring"))
     match, match_regex, extract = map(_method, ("match_like", "match_substring_regex", "extract_regex"))
-    find, find_regex, count, count_regex = map(_method, ("find_substring", "find_substring_regex", "count_substring", "count_substring_regex"))
+    find, find_regex, count, count_regex = map(
+        _method, ("find_substring", "find_substring_regex", "count_substring", "count_substring_regex")
+    )
     replace, replace_regex, repeat = map(_method, ("replace_substring", "replace_substring_regex", "binary_repeat"))
-    split, split_regex, split_whitespace = map(_method, ("split_pattern", "split_pattern_regex", "utf8_split_whitespace"))
+    split, split_regex, split_whitespace = map(
+        _method, ("split_pattern", "split_pattern_regex", "utf8_split_whitespace")
+    )
     center, lpad, rpad = map(_method, ("utf8_center", "utf8_lpad", "utf8_rpad"))
     strip, lstrip, rstrip = map(_trim, ("utf8_trim", "utf8_ltrim", "utf8_rtrim"))
     is_decimal, is_printable, is_title = map(_method, ("utf8_is_decimal", "utf8_is_printable", "utf8_is_title"))
@@ -375,7 +427,9 @@ def _rounding(kernel: str) -> Callable[[_Namespace, str], Expr]:
 
 
 class _Time(_Namespace):
-    year, month, day, hour, minute, second, strftime = map(_method, ("year", "month", "day", "hour", "minute", "second", "strftime"))
+    year, month, day, hour, minute, second, strftime = map(
+        _method, ("year", "month", "day", "hour", "minute", "second", "strftime")
+    )
     floor, ceil, round = map(_rounding, ("floor_temporal", "ceil_temporal", "round_temporal"))
 
 
@@ -385,10 +439,16 @@ class _List(_Namespace):
     def __getitem__(self, at: int | builtins.slice) -> Expr:
         return self.slice(at.start, at.stop, at.step) if isinstance(at, slice) else self.get(at)
 
-    def slice(self, start: int | None = None, stop: int | None = None, step: int | None = None, **options: object) -> Expr:
+    def slice(
+        self, start: int | None = None, stop: int | None = None, step: int | None = None, **options: object
+    ) -> Expr:
         return _method("list_slice")(self, start or 0, stop, 1 if step is None else step, **options)
 
-    def sort(self, order: Literal["ascending", "descending"] = "ascending", null_placement: Literal["at_start", "at_end"] = "at_end") -> Expr:
+    def sort(
+        self,
+        order: Literal["ascending", "descending"] = "ascending",
+        null_placement: Literal["at_start", "at_end"] = "at_end",
+    ) -> Expr:
         if order not in ("ascending", "descending") or null_placement not in ("at_start", "at_end"):
             raise ValueError('order must be "ascending" or "descending", and null_placement "at_start" or "at_end"')
         return _call(f"list_sort({self._expr})", lists.sort, [self._expr], order, null_placement)
@@ -440,7 +500,9 @@ def monotonically_increasing_id() -> Expr:
 
 def random(*, seed: int | None = None, reseed_after_execution: bool = True) -> Expr:
     """A random number from 0 to below 1 for each row. The arguments are those of `RandomSeedConfig`."""
-    return _generated("random()", evaluation.random_numbers, Seeds(RandomSeedConfig(seed, reseed_after_execution), Purpose.COLUMN))
+    return _generated(
+        "random()", evaluation.random_numbers, Seeds(RandomSeedConfig(seed, reseed_after_execution), Purpose.COLUMN)
+    )
 
 
 def uuid() -> Expr:
@@ -454,16 +516,23 @@ def unnest(expr: Expr) -> Expr:
 
 
 def star() -> Expr:
-    """All columns as they are, for `Dataset.with_columns`. It is not a value, so it cannot have a name or be an operand."""
+    """All columns as they are, for `Dataset.with_columns`.
+
+    It is not a value, so it cannot have a name or be an operand.
+    """
 
     def value(block: Block) -> NoReturn:
-        raise TypeError("star() stands for all columns, so it can only be an argument of with_columns: use col() for one column")
+        raise TypeError(
+            "star() stands for all columns, so it can only be an argument of with_columns: use col() for one column"
+        )
 
     return _Star("star()", value)
 
 
 def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> Expr:
-    """The bytes of the file whose path or URI is in a column. If there is no such file the value is null, and a warning is logged.
+    """The bytes of the file whose path or URI is in a column.
+
+    If there is no such file the value is null, and a warning is logged.
 
     Args:
         uri_column_name: a column of text.
@@ -471,7 +540,11 @@ def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> E
     """
     paths = col(uri_column_name)
     retried = tuple(DataContext.get_current().retried_io_errors)
-    return Expr(f"download({paths})", lambda block: contents(paths.evaluate(block), filesystem, retried), needs=[FewRows(FILES_AT_ONCE)])
+    return Expr(
+        f"download({paths})",
+        lambda block: contents(paths.evaluate(block), filesystem, retried),
+        needs=[FewRows(FILES_AT_ONCE)],
+    )
 
 
 class _Types:
@@ -497,7 +570,8 @@ DataType = _Types()
 def udf(return_dtype: pa.DataType) -> Callable[[Callable[..., object]], Callable[..., Any]]:
     """Turns a function of Arrow arrays into a function of expressions, whose result has this type.
 
-    A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which creates one instance.
+    A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which
+    creates one instance.
     """
 
     def decorate(function: Callable[..., object]) -> Callable[..., Any]:
@@ -517,7 +591,13 @@ pyarrow_udf = udf
 
 
 def _udf_call(
-    name: str, prepare: Callable[[], Callable[..., object]], needs: list[Dependency], kind: pa.DataType, /, *args: object, **kwargs: object
+    name: str,
+    prepare: Callable[[], Callable[..., object]],
+    needs: list[Dependency],
+    kind: pa.DataType,
+    /,
+    *args: object,
+    **kwargs: object,
 ) -> Expr:
     def value(block: Block) -> Column:
         def given(argument: object) -> object:
@@ -528,18 +608,34 @@ def _udf_call(
         result = prepare()(*map(given, args), **{keyword: given(each) for keyword, each in kwargs.items()})
         if inspect.iscoroutine(result):
             (result,) = awaited(iter([result]))
-        return columns.copied(columns.to_arrow(result).cast(kind))  # the function may fill the same array in its next call
+        # the function may fill the same array in its next call
+        return columns.copied(columns.to_arrow(result).cast(kind))
 
     inherited = [need for each in (*args, *kwargs.values()) if isinstance(each, Expr) for need in each._needs]
     return Expr(f"{name}({', '.join(map(repr, args))})", value, needs=[*needs, *inherited])
 
 
 _OPERATORS: dict[type[ast.AST], Callable[..., Any]] = {
-    ast.Add: operator.add, ast.Sub: operator.sub, ast.Mult: operator.mul, ast.Div: operator.truediv, ast.FloorDiv: operator.floordiv,
-    ast.Mod: operator.mod, ast.Eq: operator.eq, ast.NotEq: operator.ne, ast.Lt: operator.lt, ast.LtE: operator.le, ast.Gt: operator.gt,
-    ast.GtE: operator.ge, ast.And: operator.and_, ast.BitAnd: operator.and_, ast.Or: operator.or_, ast.BitOr: operator.or_,
-    ast.Not: operator.invert, ast.Invert: operator.invert, ast.USub: operator.neg,
-}  # fmt: skip
+    ast.Add: operator.add,
+    ast.Sub: operator.sub,
+    ast.Mult: operator.mul,
+    ast.Div: operator.truediv,
+    ast.FloorDiv: operator.floordiv,
+    ast.Mod: operator.mod,
+    ast.Eq: operator.eq,
+    ast.NotEq: operator.ne,
+    ast.Lt: operator.lt,
+    ast.LtE: operator.le,
+    ast.Gt: operator.gt,
+    ast.GtE: operator.ge,
+    ast.And: operator.and_,
+    ast.BitAnd: operator.and_,
+    ast.Or: operator.or_,
+    ast.BitOr: operator.or_,
+    ast.Not: operator.invert,
+    ast.Invert: operator.invert,
+    ast.USub: operator.neg,
+}
 
 
 def parse(text: str) -> Expr:

@@ -15,7 +15,10 @@ def main() -> int:
     """Runs the command. Returns 0 for success, 2 for an error in a module, and 3 if the file cannot be written."""
     parser = argparse.ArgumentParser(
         prog="python -m mobula.gen",
-        description="Write a schema of the remote functions and actors of modules. mobula-gen generates Go, Python and TypeScript stubs from it.",
+        description=(
+            "Write a schema of the remote functions and actors of modules. mobula-gen generates Go, "
+            "Python and TypeScript stubs from it."
+        ),
     )
     parser.add_argument("modules", nargs="+", metavar="MODULE", help="the import name of a module, such as shop.prices")
     parser.add_argument("-o", dest="file", metavar="FILE.json", help="the file to write (default: standard output)")
@@ -30,7 +33,10 @@ def main() -> int:
         except ModuleNotFoundError as e:
             if e.name is None or not f"{name}.".startswith(f"{e.name}."):
                 raise
-            lines.append(f"{name}: there is no such module; give its import name, and run the command in a folder from which it can be imported")
+            lines.append(
+                f"{name}: there is no such module; give its import name, "
+                "and run the command in a folder from which it can be imported"
+            )
         except Exception:  # of the module itself
             lines.append(f"{name} cannot be imported:\n{traceback.format_exc(limit=-1).rstrip()}")
     if lines:

@@ -22,11 +22,13 @@ _RETRY_S = 1.0
 class JobSubmissionClient:
     """Submits commands to a cluster, and shows, stops and deletes them.
 
-    Its methods raise RuntimeError with the HTTP status if the server refuses a request, and ConnectionError if the server cannot be reached.
+    Its methods raise RuntimeError with the HTTP status if the server refuses a request, and ConnectionError if the
+    server cannot be reached.
 
     Args:
-        address: the dashboard's URL, for which the client sends the token in RAY_AUTH_TOKEN, RAY_AUTH_TOKEN_PATH or ~/.ray/auth_token. It may
-            also name a node on this machine, as in ``init``. The default is RAY_API_SERVER_ADDRESS, MOBULA_ADDRESS, RAY_ADDRESS, and "auto".
+        address: the dashboard's URL, for which the client sends the token in RAY_AUTH_TOKEN, RAY_AUTH_TOKEN_PATH or
+            ~/.ray/auth_token. It may also name a node on this machine, as in ``init``. The default is
+            RAY_API_SERVER_ADDRESS, MOBULA_ADDRESS, RAY_ADDRESS, and "auto".
         create_cluster_if_needed: refused if it is true, because Mobula starts no cluster for a client.
         cookies: cookies to send with each request.
         metadata: strings to keep with each submission.
@@ -82,7 +84,8 @@ class JobSubmissionClient:
         Args:
             entrypoint: the command, for /bin/sh.
             job_id: an older name of submission_id.
-            runtime_env: the runtime environment of the command and its tasks. Local directories and modules are uploaded.
+            runtime_env: the runtime environment of the command and its tasks. Local directories and modules are
+                uploaded.
             metadata: strings to keep with the submission.
             submission_id: the id. The default is a random id.
             entrypoint_num_cpus: CPUs to reserve for the command itself.
@@ -90,8 +93,10 @@ class JobSubmissionClient:
             entrypoint_memory: bytes of memory to reserve for the command itself.
             entrypoint_resources: custom resources to reserve for the command itself.
             entrypoint_label_selector: conditions on the labels of the command's node.
-            priority: the priority of the submission and of its job, from -9 to 9. Higher goes first, and the default is 0.
-            max_retries: how often the command runs again if its node is lost or it is killed for lack of memory, from 0 to 100.
+            priority: the priority of the submission and of its job, from -9 to 9. Higher goes first, and the default
+                is 0.
+            max_retries: how often the command runs again if its node is lost or it is killed for lack of memory, from 0
+                to 100.
             retry_errors: whether the retries are also used if the command fails by itself.
 
         Raises:
@@ -122,7 +127,10 @@ class JobSubmissionClient:
         return bool(self._call("DELETE", job_id)["deleted"])
 
     def get_job_info(self, job_id: str) -> JobDetails:
-        """Describes a submission or a plain driver. The id may be that of the submission or that of the driver's job."""
+        """Describes a submission or a plain driver.
+
+        The id may be that of the submission or that of the driver's job.
+        """
         return parse_details(self._call("GET", job_id))
 
     def list_jobs(self) -> list[JobDetails]:
@@ -138,7 +146,10 @@ class JobSubmissionClient:
         return str(self._call("GET", job_id, "/logs")["logs"])
 
     async def tail_job_logs(self, job_id: str) -> AsyncIterator[str]:
-        """Yields the log from its start, until the status is final. If the connection breaks, it tries to continue for a minute."""
+        """Yields the log from its start, until the status is final.
+
+        If the connection breaks, it tries to continue for a minute.
+        """
         page: dict[str, Any] = {"next": 0, "done": False}
         while not page["done"]:
             page = await self._read_page(job_id, page["next"])
@@ -157,7 +168,10 @@ class JobSubmissionClient:
             await asyncio.sleep(_RETRY_S)
 
     def _call_in_background(self, job_id: str, path: str) -> concurrent.futures.Future[Any]:
-        """Sends a GET on a daemon thread. The server may hold it for 20 s, and a thread of the loop's executor would delay the program's exit."""
+        """Sends a GET on a daemon thread.
+
+        The server may hold it for 20 s, and a thread of the loop's executor would delay the program's exit.
+        """
         future: concurrent.futures.Future[Any] = concurrent.futures.Future()
         future.set_running_or_notify_cancel()
 

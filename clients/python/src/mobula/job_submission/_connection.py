@@ -64,7 +64,9 @@ class Connection:
 
     def call(self, method: str, path: str, body: bytes | None = None, content_type: str = "application/json") -> Any:
         """Returns the JSON of an answer, or None if the answer is empty. Raises RequestError or ConnectionError."""
-        request = urllib.request.Request(self.url + path, body, {"Content-Type": content_type, **self._headers}, method=method)
+        request = urllib.request.Request(
+            self.url + path, body, {"Content-Type": content_type, **self._headers}, method=method
+        )
         try:
             try:
                 with self._opener.open(request, timeout=_TIMEOUT_S) as answer:
@@ -79,11 +81,17 @@ class Connection:
 
 def _local_access(address: str) -> dict[str, str]:
     """Returns what a node on this machine has written about its HTTP port."""
-    directory = lookup.look_up(address) if lookup.needs_lookup(address) else address.removeprefix("unix:").removesuffix("/node.sock")
+    directory = (
+        lookup.look_up(address)
+        if lookup.needs_lookup(address)
+        else address.removeprefix("unix:").removesuffix("/node.sock")
+    )
     try:
         return dict(json.loads(Path(directory, "http-api.json").read_bytes()))
     except (FileNotFoundError, NotADirectoryError):
-        raise ConnectionError(f"no node with a Jobs API runs in {directory}: start one with `mobula up`, or {_ADVICE}") from None
+        raise ConnectionError(
+            f"no node with a Jobs API runs in {directory}: start one with `mobula up`, or {_ADVICE}"
+        ) from None
 
 
 def _ray_token() -> str:
@@ -99,7 +107,11 @@ def _ray_token() -> str:
 
 def _trusting(verify: str | bool) -> ssl.SSLContext:
     if isinstance(verify, str):
-        return ssl.create_default_context(capath=verify) if os.path.isdir(verify) else ssl.create_default_context(cafile=verify)
+        return (
+            ssl.create_default_context(capath=verify)
+            if os.path.isdir(verify)
+            else ssl.create_default_context(cafile=verify)
+        )
     context = ssl.create_default_context()
     if not verify:
         context.check_hostname = False
@@ -108,7 +120,7 @@ def _trusting(verify: str | bool) -> ssl.SSLContext:
 
 
 def _pinned(certificate: bytes) -> ssl.SSLContext:
-    """Returns a context that trusts one certificate under any name, because a certificate rarely names the loopback address."""
+    """Returns a context that trusts one certificate under any name. A certificate rarely names the loopback address."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

@@ -21,7 +21,10 @@ _ADVICE = "Leave files out with .gitignore, .rayignore or 'excludes'."
 
 
 def upload_local_files(connection: Connection, runtime_env: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Returns a checked runtime environment that names no file of this machine. Raises TypeError or ValueError for a wrong field."""
+    """Returns a checked runtime environment that names no file of this machine.
+
+    Raises TypeError or ValueError for a wrong field.
+    """
     env = check_job(runtime_env)
     if callable(env.get("worker_process_setup_hook")):
         raise ValueError('The worker_process_setup_hook of a submission must be a string, such as "module.function".')
@@ -62,7 +65,9 @@ def _pack(source: str, excludes: Sequence[str], *, is_module: bool) -> tuple[byt
         _check_size(source, size)
         with open(source, "rb") as file:
             return file.read(), extension
-    raise ValueError(f"{source}: a working directory must be a directory or a .zip file, and a module may also be a .py or .whl file")
+    raise ValueError(
+        f"{source}: a working directory must be a directory or a .zip file, and a module may also be a .py or .whl file"
+    )
 
 
 def _zip(source: str, entries: Sequence[snapshot.Entry], prefix: str) -> bytes:

@@ -1,7 +1,8 @@
 """Ray's API on Mobula. Write ``import mobula.ray as ray``, and leave the rest of the program unchanged.
 
-``python -m mobula.ray script.py`` runs a program that still imports ``ray``. Each name refers to Mobula's implementation, and is looked up on first
-use. If Mobula lacks a name that Ray has, the AttributeError or ModuleNotFoundError says so.
+``python -m mobula.ray script.py`` runs a program that still imports ``ray``. Each name refers to Mobula's
+implementation, and is looked up on first use. If Mobula lacks a name that Ray has, the AttributeError or
+ModuleNotFoundError says so.
 """
 
 from __future__ import annotations
@@ -46,8 +47,9 @@ _HOMES = {
     "cpp_function": "mobula.ray.cross_language",
 }
 _MODULES = frozenset({
-    "_common", "_private", "_raylet", "_version", "actor", "autoscaler", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions",
-    "experimental", "job_config", "job_submission", "remote_function", "runtime_context", "runtime_env", "types", "util",
+    "_common", "_private", "_raylet", "_version", "actor", "autoscaler", "cloudpickle", "cluster_utils",
+    "cross_language", "dag", "exceptions", "experimental", "job_config", "job_submission", "remote_function",
+    "runtime_context", "runtime_env", "types", "util",
 })  # fmt: skip
 
 _hook.explain_missing()
@@ -55,7 +57,19 @@ _hook.explain_missing()
 
 def __getattr__(name: str) -> Any:
     if name == "__all__":
-        return sorted({*mobula.__all__, *_HOMES, "SCRIPT_MODE", "WORKER_MODE", "__version__", "LOCAL_MODE", "actor", "autoscaler", "util"})
+        return sorted(
+            {
+                *mobula.__all__,
+                *_HOMES,
+                "SCRIPT_MODE",
+                "WORKER_MODE",
+                "__version__",
+                "LOCAL_MODE",
+                "actor",
+                "autoscaler",
+                "util",
+            }
+        )
     if name == "logger":
         import logging
 

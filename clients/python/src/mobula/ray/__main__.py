@@ -1,7 +1,9 @@
-"""Runs an unmodified Ray program on Mobula: ``python -m mobula.ray script.py …`` or ``python -m mobula.ray -m module …``.
+"""Runs an unmodified Ray program on Mobula.
 
-The program sees what it would see under ``python``: its arguments in sys.argv, its directory (or the working directory, with -m) first
-in sys.path, and a ``__main__`` of its own.
+Use ``python -m mobula.ray script.py …`` or ``python -m mobula.ray -m module …``.
+
+The program sees what it would see under ``python``: its arguments in sys.argv, its directory (or the working directory,
+with -m) first in sys.path, and a ``__main__`` of its own.
 """
 
 from __future__ import annotations
@@ -24,7 +26,8 @@ Run a Ray program on Mobula. In this process and in its workers, "ray" and its s
 
   --libraries=ray     use the installed Ray's Tune, Train, Serve, Data and RLlib, and run them on Mobula's core
   --libraries=mobula  use Mobula's own libraries (the default, unless MOBULA_RAY_LIBRARIES is ray)
-  --restore-commands  write the commands "ray" and "serve" again, after uninstalling mobula-ray or Ray has deleted them"""
+  --restore-commands  write the commands "ray" and "serve" again, after uninstalling mobula-ray or Ray has \
+deleted them"""
 
 
 def main(arguments: list[str]) -> None:
@@ -35,7 +38,9 @@ def main(arguments: list[str]) -> None:
     if not arguments or arguments[0] in ("-h", "--help"):
         print(_USAGE, file=sys.stdout if arguments else sys.stderr)
         sys.exit(0 if arguments else 2)
-    if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (arguments[0] in ("-m", "-c") and len(arguments) < 2):
+    if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (
+        arguments[0] in ("-m", "-c") and len(arguments) < 2
+    ):
         print(f"mobula.ray: expected a script, a module or a command after {arguments[0]}\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
     # In the program's subprocesses, `import ray` must import Mobula too. They find that package through PYTHONPATH.

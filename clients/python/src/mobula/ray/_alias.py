@@ -9,7 +9,9 @@ from typing import Any
 from mobula.ray import _hook
 
 
-def attributes(package: str, home: str, submodules: frozenset[str] = frozenset(), elsewhere: Mapping[str, str] | None = None) -> Callable[[str], Any]:
+def attributes(
+    package: str, home: str, submodules: frozenset[str] = frozenset(), elsewhere: Mapping[str, str] | None = None
+) -> Callable[[str], Any]:
     """Returns the ``__getattr__`` of package (such as "mobula.ray.util").
 
     It looks a name up among its submodules, then in the module that elsewhere gives for it, then in home.

@@ -2,7 +2,8 @@
 
 1. MOBULA_RAY_LIBRARIES names them.
 2. The parent process has chosen, and has recorded its choice in MOBULA_RAY.
-3. If the package mobula-ray and a supported Ray are installed, they are Ray's, unless the program already uses Mobula's.
+3. If the package mobula-ray and a supported Ray are installed, they are Ray's, unless the program already uses
+   Mobula's.
 4. Otherwise they are Mobula's.
 """
 
@@ -64,11 +65,17 @@ def announce(libraries: str) -> None:
     """Prints one line to standard error that says which core and which libraries run."""
     found = _wheel.find()
     if found and libraries == "ray":
-        detail = f"the libraries of Ray {found.version}. {VARIABLE}=mobula selects Mobula's libraries, and MOBULA_RAY=0 selects Ray."
+        detail = (
+            f"the libraries of Ray {found.version}. {VARIABLE}=mobula selects Mobula's libraries, "
+            "and MOBULA_RAY=0 selects Ray."
+        )
     elif found and found.supported:
         detail = f"its own libraries. {VARIABLE}=ray selects Ray's libraries, and MOBULA_RAY=0 selects Ray."
     elif found:
-        detail = f"its own libraries. It supports those of Ray {_wheel.RANGE}, but {found.version} is installed. MOBULA_RAY=0 selects Ray."
+        detail = (
+            f"its own libraries. It supports those of Ray {_wheel.RANGE}, but {found.version} is installed. "
+            "MOBULA_RAY=0 selects Ray."
+        )
     else:
         detail = "its own libraries."
     if sys.stderr is not None:

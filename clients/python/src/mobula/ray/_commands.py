@@ -1,4 +1,7 @@
-"""The commands ``ray`` and ``serve``. Ray and mobula-ray both install scripts of these names, and either script leads here."""
+"""The commands ``ray`` and ``serve``.
+
+Ray and mobula-ray both install scripts of these names, and either script leads here.
+"""
 
 from __future__ import annotations
 
@@ -59,18 +62,29 @@ def _exec(*command: str) -> NoReturn:
 
 
 def restore() -> None:
-    """Writes the missing scripts of Ray or mobula-ray. Uninstalling either package deletes the scripts that both own."""
+    """Writes the missing scripts of Ray or mobula-ray.
+
+    Uninstalling either package deletes the scripts that both own.
+    """
     from importlib.metadata import distributions
 
-    packages = [package for name in ("ray", "mobula-ray") for package in distributions(name=name) if package.entry_points]
+    packages = [
+        package for name in ("ray", "mobula-ray") for package in distributions(name=name) if package.entry_points
+    ]
     if not packages:
         raise FileNotFoundError(f"neither Ray nor mobula-ray is installed for {sys.executable}")
     for package in packages:
         # Since Python 3.12, Distribution.files leaves out the files that are missing.
         files = [line.rsplit(",", 2)[0] for line in (package.read_text("RECORD") or "").splitlines()]
         for entry in package.entry_points.select(group="console_scripts"):
-            for path in (os.path.normpath(str(package.locate_file(file))) for file in files if file.endswith(f"bin/{entry.name}")):
+            for path in (
+                os.path.normpath(str(package.locate_file(file))) for file in files if file.endswith(f"bin/{entry.name}")
+            ):
                 if not os.path.lexists(path):
-                    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o777), "w", encoding="utf-8") as script:
-                        script.write(_SCRIPT.format(python=shlex.quote(sys.executable), module=entry.module, function=entry.attr))
+                    with open(
+                        os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o777), "w", encoding="utf-8"
+                    ) as script:
+                        script.write(
+                            _SCRIPT.format(python=shlex.quote(sys.executable), module=entry.module, function=entry.attr)
+                        )
                     print(f"Restored {path}")

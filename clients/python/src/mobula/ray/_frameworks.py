@@ -14,7 +14,8 @@
 | ``_common.usage.usage_lib.get_hardware_usages_to_report`` | ray.serve.llm |
 | ``experimental.internal_kv.internal_kv_get_gcs_client`` | ray.serve.llm |
 
-``_hook`` asks this module for the modules that have no file in the drop-in. The last two names exist only with the bridge, which adds them.
+``_hook`` asks this module for the modules that have no file in the drop-in. The last two names exist only with the
+bridge, which adds them.
 """
 
 from __future__ import annotations
@@ -45,7 +46,9 @@ def memory_summary(*args: Any, **kwargs: Any) -> str:
 
 def get_hardware_usages_to_report(gcs_client: object) -> list[str]:
     """Returns the types of the accelerators on the live nodes. Mobula reports them to nobody."""
-    return sorted({kind for node in mobula.nodes() if node["Alive"] and (kind := node["Labels"].get("ray.io/accelerator-type"))})
+    return sorted(
+        {kind for node in mobula.nodes() if node["Alive"] and (kind := node["Labels"].get("ray.io/accelerator-type"))}
+    )
 
 
 def internal_kv_get_gcs_client() -> object:
@@ -55,15 +58,22 @@ def internal_kv_get_gcs_client() -> object:
     return global_worker.gcs_client if global_worker.connected else None
 
 
-def get_prometheus_filename(os_type: str | None = None, architecture: str | None = None, prometheus_version: str | None = None) -> tuple[str, str]:
-    """Returns the name of a Prometheus archive, by default for this machine, and its version. Unlike in Ray, the default version is fixed."""
+def get_prometheus_filename(
+    os_type: str | None = None, architecture: str | None = None, prometheus_version: str | None = None
+) -> tuple[str, str]:
+    """Returns the name of a Prometheus archive, by default for this machine, and its version.
+
+    Unlike in Ray, the default version is fixed.
+    """
     version = prometheus_version or _PROMETHEUS_VERSION
     machine = platform.machine()
     architecture = architecture or {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
     return f"prometheus-{version}.{os_type or platform.system().lower()}-{architecture}.tar.gz", version
 
 
-def get_prometheus_download_url(os_type: str | None = None, architecture: str | None = None, prometheus_version: str | None = None) -> str:
+def get_prometheus_download_url(
+    os_type: str | None = None, architecture: str | None = None, prometheus_version: str | None = None
+) -> str:
     """Returns the address at which Prometheus publishes that archive."""
     name, version = get_prometheus_filename(os_type, architecture, prometheus_version)
     return f"https://github.com/prometheus/prometheus/releases/download/v{version}/{name}"
@@ -110,7 +120,10 @@ ALIASES = {
 
 
 def find(name: str) -> ModuleSpec | None:
-    """Returns the spec of ``mobula.NAME`` if ``name``, such as "ray.scripts", is one of these modules or a package above one."""
+    """Returns the spec of ``mobula.NAME`` if ``name`` is one of these modules or a package above one.
+
+    An example is "ray.scripts".
+    """
     if name in ALIASES:
         return ModuleSpec(f"mobula.{name}", _hook.Alias(ALIASES[name]))
     if any(f"{module}.".startswith(f"{name}.") for module in MODULES):

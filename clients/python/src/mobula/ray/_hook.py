@@ -1,13 +1,14 @@
 """Makes ``import ray`` mean Mobula, in this process.
 
-The modules of the drop-in are real ones, below ``mobula.ray``. A finder at the head of ``sys.meta_path`` answers for ``ray`` and every
-``ray.x.y`` with the module ``mobula.ray.x.y``: the same object under a second name, so that classes, ``isinstance`` and pickles agree
-whatever it was imported as. An installed Ray is neither imported nor found, unless its libraries were chosen (see ``_choice`` and
-``_bridge``). What Mobula does not have is a ModuleNotFoundError that says so.
+The modules of the drop-in are real ones, below
+``mobula.ray``. A finder at the head of ``sys.meta_path`` answers for ``ray`` and every
+``ray.x.y`` with the module ``mobula.ray.x.y``: the same object under a second name, so that classes, ``isinstance`` and
+pickles agree whatever it was imported as. An installed Ray is neither imported nor found, unless its libraries were
+chosen (see ``_choice`` and ``_bridge``). What Mobula does not have is a ModuleNotFoundError that says so.
 
-The runner (``python -m mobula.ray``) installs the hook before it runs the program, and sets MOBULA_RAY, by which workers and nodes
-that the program starts know to do the same. The package mobula-ray does both at the first ``import ray``. Without either,
-``ray`` means what it always meant.
+The runner (``python -m mobula.ray``) installs the hook before it runs the program, and sets MOBULA_RAY, by which
+workers and nodes that the program starts know to do the same. The package mobula-ray does both at the first
+``import ray``. Without either, ``ray`` means what it always meant.
 """
 
 from __future__ import annotations
@@ -23,11 +24,13 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from importlib.abc import Loader, MetaPathFinder
-else:  # Every worker imports this module, and importlib.abc would double its start time. The import system needs only the methods.
+else:
+    # Every worker imports this module, and importlib.abc would double its start time. The import system needs only the
+    # methods.
     Loader = MetaPathFinder = object
 
-# Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE or NATIVE once the libraries are chosen, and otherwise to 1.
-# The value 0 selects Ray itself.
+# Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE or NATIVE once the libraries are chosen, and
+# otherwise to 1. The value 0 selects Ray itself.
 VARIABLE = "MOBULA_RAY"
 BRIDGE = "libraries=ray"
 NATIVE = "libraries=mobula"
@@ -36,11 +39,13 @@ PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
 # The packages of Ray that are built on its core API.
 LIBRARIES = frozenset({"air", "data", "rllib", "serve", "train", "tune"})
 # Mobula's own libraries, which a process cannot mix with Ray's.
-NATIVE_MODULES = frozenset({"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"})
+NATIVE_MODULES = frozenset(
+    {"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"}
+)
 
 _HOME = "mobula.ray"
-# The benchmark of an installed Ray runs unmodified: this one module of it is read from there. It imports nothing but public API
-# and two modules of helpers, which are ours.
+# The benchmark of an installed Ray runs unmodified: this one module of it is read from there. It imports nothing but
+# public API and two modules of helpers, which are ours.
 _BORROWED = "ray._private.ray_perf"
 
 
@@ -49,7 +54,8 @@ def install() -> None:
     here = sys.modules.get("ray")
     if here is not None and here.__name__ != _HOME:
         raise ImportError(
-            f"ray was imported from {getattr(here, '__file__', '?')} before the import could be redirected to Mobula: install the hook first",
+            f"ray was imported from {getattr(here, '__file__', '?')} before the import could be redirected to Mobula: "
+            "install the hook first",
             name="ray",
         )
     if not _is_installed():
@@ -75,16 +81,24 @@ def switched() -> bool:
 
 
 def submodule(name: str) -> ModuleType:
-    """Imports a module such as "mobula.ray.tune". Under the hook, it also gets Ray's name in sys.modules, where packages look for it."""
+    """Imports a module such as "mobula.ray.tune".
+
+    Under the hook, it also gets Ray's name in sys.modules, where packages look for it.
+    """
     return importlib.import_module(name.removeprefix("mobula.") if _is_installed() else name)
 
 
 def optional_submodule(name: str) -> ModuleType:
-    """Imports a module that Ray would not import for an attribute. A failure is an AttributeError, so that ``hasattr`` does not raise."""
+    """Imports a module that Ray would not import for an attribute.
+
+    A failure is an AttributeError, so that ``hasattr`` does not raise.
+    """
     try:
         return submodule(name)
     except ImportError as error:
-        raise AttributeError(f"{name.removeprefix('mobula.')} cannot be imported: {error}", name=name.rpartition(".")[2]) from error
+        raise AttributeError(
+            f"{name.removeprefix('mobula.')} cannot be imported: {error}", name=name.rpartition(".")[2]
+        ) from error
 
 
 def _bridged() -> bool:
@@ -92,7 +106,10 @@ def _bridged() -> bool:
 
 
 def install_if_asked() -> None:
-    """Installs the hook in a process whose environment has MOBULA_RAY set: a worker of a program that runs under the runner."""
+    """Installs the hook in a process whose environment has MOBULA_RAY set.
+
+    That is a worker of a program that runs under the runner.
+    """
     if os.environ.get(VARIABLE, "") not in ("", "0"):
         install()
 
@@ -112,12 +129,18 @@ def missing(name: str) -> str:
             return found.lacks(name)
     said = f"{name} is not part of this version of Mobula"
     if name.split(".")[1] in LIBRARIES:
-        return f"{said}; with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+        return (
+            f"{said}; with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs "
+            "Ray's own libraries on Mobula"
+        )
     return said
 
 
 def fall_back(name: str) -> ModuleType:
-    """Resolves an attribute such as "ray.util.timer" to a module of the bridge or of ``_frameworks``, or raises AttributeError."""
+    """Resolves an attribute such as "ray.util.timer" to a module of the bridge or of ``_frameworks``.
+
+    It raises AttributeError if there is none.
+    """
     attribute = name.rpartition(".")[2]
     if _bridged() and not attribute.startswith("__") and _find(name):
         return optional_submodule(name)
@@ -129,13 +152,17 @@ def fall_back(name: str) -> ModuleType:
 class _Finder(MetaPathFinder):
     """Finds ``ray`` and its submodules."""
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         if fullname != "ray" and not fullname.startswith("ray."):
             return None
         home = _HOME + fullname.removeprefix("ray")
         found = _find(home)
         if found is not None:
-            return ModuleSpec(fullname, Alias(home), origin=found.origin, is_package=found.submodule_search_locations is not None)
+            return ModuleSpec(
+                fullname, Alias(home), origin=found.origin, is_package=found.submodule_search_locations is not None
+            )
         if fullname == _BORROWED:
             return _borrow()
         return refuse(fullname)
@@ -144,7 +171,9 @@ class _Finder(MetaPathFinder):
 class _Missing(MetaPathFinder):
     """The last finder, which runs only if no other finder has found the module."""
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         if fullname.startswith(_HOME + "."):
             name = fullname.removeprefix("mobula.")
             return _for_frameworks(name) or refuse(name)
@@ -159,7 +188,8 @@ class Alias(Loader):
         self._spec: ModuleSpec | None = None
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        # Here and not in exec_module, which may only fill a module: importlib.util.LazyLoader refuses one that was replaced.
+        # Here and not in exec_module, which may only fill a module: importlib.util.LazyLoader refuses one that was
+        # replaced.
         module = importlib.import_module(self._home)
         self._spec = module.__spec__
         return module

@@ -1,7 +1,7 @@
 """Ray's module paths for one of Mobula's libraries, declared in a table.
 
-Programs import one class by many paths (``ray.tune.schedulers``, ``ray.tune.schedulers.pbt``). A library has one file for all of
-them, which is named as in Ray: ``mobula/ray/tune.py``, ``mobula/ray/util/sgd.py``.
+Programs import one class by many paths (``ray.tune.schedulers``, ``ray.tune.schedulers.pbt``). A library has one file
+for all of them, which is named as in Ray: ``mobula/ray/tune.py``, ``mobula/ray/util/sgd.py``.
 
 ```python
 if TYPE_CHECKING:
@@ -18,8 +18,8 @@ _library.declare(
 )
 ```
 
-A key lists paths below the library, "" being the library itself. A package that only leads to others (``suggest``) needs no row.
-A value lists where the names of those modules come from, and the first source that has a name wins:
+A key lists paths below the library, "" being the library itself. A package that only leads to others (``suggest``)
+needs no row. A value lists where the names of those modules come from, and the first source that has a name wins:
 
 | Source | Gives |
 |---|---|
@@ -27,8 +27,9 @@ A value lists where the names of those modules come from, and the first source t
 | ``module:name`` | that one name |
 | ``other=module:name`` | that one name, called ``other`` |
 
-A source is imported when a name is first looked for in it. What the file defines itself belongs to the library's top level. Where a
-path is also the name of a function (``ray.serve.deployment``), the attribute is the function, and the module can still be imported from.
+A source is imported when a name is first looked for in it. What the file defines itself belongs to the library's top
+level. Where a path is also the name of a function (``ray.serve.deployment``), the attribute is the function, and the
+module can still be imported from.
 """
 
 from __future__ import annotations
@@ -124,7 +125,8 @@ class _Module(ModuleType):
         return value
 
     def __setattr__(self, name: str, value: object) -> None:
-        # An import binds a module in its package, where it would hide a function of the same name. __getattr__ chooses instead.
+        # An import binds a module in its package, where it would hide a function of the same name. __getattr__ chooses
+        # instead.
         if not (isinstance(value, _Module) and value.__name__ == f"{self.__name__}.{name}"):
             super().__setattr__(name, value)
 
@@ -132,14 +134,17 @@ class _Module(ModuleType):
         return sorted({*vars(self), *(name for source in _declared[self.__name__] for name in source.names())})
 
     def __reduce__(self) -> tuple[Callable[[str], ModuleType], tuple[str]]:
-        # A function that is sent by value may have the module among its globals, and cloudpickle only knows plain modules.
+        # A function that is sent by value may have the module among its globals, and cloudpickle only knows plain
+        # modules.
         return importlib.import_module, (self.__name__,)
 
 
 class _Finder(MetaPathFinder, Loader):
     """Finds and makes the declared modules."""
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         # Each is a package, so that `from module import missing` goes on to the finder that explains.
         return ModuleSpec(fullname, self, is_package=True) if fullname in _declared else None
 
@@ -147,4 +152,5 @@ class _Finder(MetaPathFinder, Loader):
         return _Module(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__file__ = sys.modules[module.__name__.rpartition(".")[0]].__file__  # It is the file that declares the module.
+        # It is the file that declares the module.
+        module.__file__ = sys.modules[module.__name__.rpartition(".")[0]].__file__

@@ -4,7 +4,18 @@ from __future__ import annotations
 
 import enum
 
-from mobula._calls.ids import ActorClassID, ActorID, BaseID, FunctionID, JobID, NodeID, PlacementGroupID, TaskID, UniqueID, WorkerID
+from mobula._calls.ids import (
+    ActorClassID,
+    ActorID,
+    BaseID,
+    FunctionID,
+    JobID,
+    NodeID,
+    PlacementGroupID,
+    TaskID,
+    UniqueID,
+    WorkerID,
+)
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator, ObjectRefGenerator
 

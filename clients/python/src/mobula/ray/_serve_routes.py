@@ -1,4 +1,7 @@
-"""The program that a node starts for the routes below ``/api/serve``. It runs the implementation for Mobula's Serve or for Ray's."""
+"""The program that a node starts for the routes below ``/api/serve``.
+
+It runs the implementation for Mobula's Serve or for Ray's.
+"""
 
 import sys
 

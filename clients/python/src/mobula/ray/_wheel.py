@@ -31,7 +31,10 @@ class Wheel(NamedTuple):
 
     def lacks(self, name: str) -> str:
         """Returns the error message for a name that this release needs and the bridge lacks."""
-        return f"{name} is not available with the libraries of Ray {self.version} on Mobula; they are tested with Ray {RANGE}"
+        return (
+            f"{name} is not available with the libraries of Ray {self.version} on Mobula; "
+            f"they are tested with Ray {RANGE}"
+        )
 
 
 @functools.cache
@@ -53,13 +56,17 @@ def installed() -> Wheel:
         return found
     raise ModuleNotFoundError(
         f"--libraries=ray needs Ray's wheel, which {sys.executable} on {os.uname().nodename} does not have: run "
-        f"pip install 'ray[tune,train,serve,data,rllib]=={SUPPORTED[-1]}.*' on every node, or start the program with MOBULA_RAY_LIBRARIES=mobula",
+        f"pip install 'ray[tune,train,serve,data,rllib]=={SUPPORTED[-1]}.*' on every node, "
+        "or start the program with MOBULA_RAY_LIBRARIES=mobula",
         name="ray",
     )
 
 
 class Partial:
-    """The base class of partial replacements for Ray's private classes. The error for a missing attribute names it and Ray's version."""
+    """The base class of partial replacements for Ray's private classes.
+
+    The error for a missing attribute names it and Ray's version.
+    """
 
     def __getattr__(self, name: str) -> object:
         raise AttributeError(installed().lacks(f"{type(self).__name__}.{name}"), name=name)

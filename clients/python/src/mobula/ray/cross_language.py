@@ -1,4 +1,7 @@
-"""Ray's ``ray.cross_language``, for Java and C++, which Mobula does not run. See `mobula.go_function` and `mobula.typescript_function`."""
+"""Ray's ``ray.cross_language``, for Java and C++, which Mobula does not run.
+
+See `mobula.go_function` and `mobula.typescript_function`.
+"""
 
 from __future__ import annotations
 

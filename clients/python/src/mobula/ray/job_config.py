@@ -44,7 +44,9 @@ class JobConfig:
     def ensure_logging_config(self, logging_config: LoggingConfig | dict[str, Any] | None) -> None:
         """Sets the logging of the driver and the workers, unless it is set already."""
         if self.py_logging_config is None:
-            self.py_logging_config = LoggingConfig(**logging_config) if isinstance(logging_config, dict) else logging_config
+            self.py_logging_config = (
+                LoggingConfig(**logging_config) if isinstance(logging_config, dict) else logging_config
+            )
 
     def set_default_actor_lifetime(self, default_actor_lifetime: str) -> None:
         """Sets the lifetime of actors that have no such option. ``init`` refuses "detached"."""
@@ -65,7 +67,8 @@ class JobConfig:
 class LoggingConfig:
     """The logging settings of the driver and the workers, for ``init(logging_config=…)``.
 
-    The encoding is TEXT or JSON. The level applies to the root logger. The additional attributes of `logging.LogRecord` are written with each record.
+    The encoding is TEXT or JSON. The level applies to the root logger. The additional attributes of `logging.LogRecord`
+    are written with each record.
     """
 
     encoding: str = "TEXT"
@@ -77,4 +80,6 @@ class LoggingConfig:
             raise ValueError(f"Invalid encoding type: {self.encoding}. Valid encoding types are: ['JSON', 'TEXT']")
         for name in self.additional_log_standard_attrs:
             if name not in ATTRIBUTES:
-                raise ValueError(f"Unknown python logging standard attribute: {name}. The valid attributes are: {sorted(ATTRIBUTES)}")
+                raise ValueError(
+                    f"Unknown python logging standard attribute: {name}. The valid attributes are: {sorted(ATTRIBUTES)}"
+                )

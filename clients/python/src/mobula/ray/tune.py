@@ -14,8 +14,13 @@ _library.declare(
     __name__,
     {
         "": "mobula.tune TuneContext=mobula.air:Context mobula.ray._result_names:TrainingResult",
-        "analysis analysis.experiment_analysis callback error progress_reporter result_grid tune tune_config tuner syncer": "mobula.tune",
-        "experiment experiment.experiment experiment.trial trial trainable trainable.trainable trainable.util": "mobula.tune",
+        (
+            "analysis analysis.experiment_analysis callback error progress_reporter result_grid tune tune_config "
+            "tuner syncer"
+        ): "mobula.tune",
+        (
+            "experiment experiment.experiment experiment.trial trial trainable trainable.trainable trainable.util"
+        ): "mobula.tune",
         "execution.placement_groups utils.placement_groups": "mobula.air:PlacementGroupFactory",
         "execution.tune_controller": "TuneController=mobula.tune.schedulers:Controller",
         "integration.lightgbm": "mobula.tune.integration.lightgbm",
@@ -28,11 +33,22 @@ _library.declare(
         "registry": "mobula.tune._registry",
         "result": "mobula.ray._result_names",
         "sample search.sample": "mobula.tune.search.sample",
-        "schedulers schedulers.hb_bohb": "mobula.tune.schedulers HyperBandForBOHB=mobula.tune.schedulers:HyperBandScheduler",
-        "schedulers.async_hyperband schedulers.hyperband schedulers.median_stopping_rule schedulers.pbt": "mobula.tune.schedulers",
-        "schedulers.trial_scheduler async_hyperband hyperband median_stopping_rule pbt trial_scheduler": "mobula.tune.schedulers",
-        "search search.basic_variant search.concurrency_limiter search.repeater search.searcher search.variant_generator": "mobula.tune.search",
-        "suggest suggest.basic_variant suggest.repeater suggest.suggestion suggest.variant_generator": "mobula.tune.search",
+        "schedulers schedulers.hb_bohb": (
+            "mobula.tune.schedulers HyperBandForBOHB=mobula.tune.schedulers:HyperBandScheduler"
+        ),
+        (
+            "schedulers.async_hyperband schedulers.hyperband schedulers.median_stopping_rule schedulers.pbt"
+        ): "mobula.tune.schedulers",
+        (
+            "schedulers.trial_scheduler async_hyperband hyperband median_stopping_rule pbt trial_scheduler"
+        ): "mobula.tune.schedulers",
+        (
+            "search search.basic_variant search.concurrency_limiter search.repeater search.searcher "
+            "search.variant_generator"
+        ): "mobula.tune.search",
+        (
+            "suggest suggest.basic_variant suggest.repeater suggest.suggestion suggest.variant_generator"
+        ): "mobula.tune.search",
         "search.bayesopt search.bayesopt.bayesopt_search suggest.bayesopt": "mobula.tune.search.bayesopt",
         "search.hyperopt search.hyperopt.hyperopt_search suggest.hyperopt": "mobula.tune.search.hyperopt",
         "search.optuna search.optuna.optuna_search suggest.optuna": "mobula.tune.search.optuna",

@@ -7,9 +7,10 @@ algorithm = rl.PPOConfig().environment("CartPole-v1").build_algo()
 print(algorithm.train()["env_runners"]["episode_return_mean"])
 ```
 
-An algorithm owns the policies and trains them. Its env runners are actors that sample episodes, and they get the current weights with every call. The
-weights are one flat vector, and a loss returns its gradient with respect to the network's outputs. The same algorithms can therefore train both the
-built-in NumPy networks and custom torch networks (docs/adr/0013-learning-without-torch.md).
+An algorithm owns the policies and trains them. Its env runners are actors that sample episodes, and they get the
+current weights with every call. The weights are one flat vector, and a loss returns its gradient with respect to the
+network's outputs. The same algorithms can therefore train both the built-in NumPy networks and custom torch networks
+(docs/adr/0013-learning-without-torch.md).
 """
 
 from __future__ import annotations
@@ -20,7 +21,14 @@ from typing import TYPE_CHECKING
 from mobula._options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class, register_env, register_model
-from mobula.rl._specs import DefaultModelConfig, FlattenObservations, MeanStdFilter, MultiRLModuleSpec, PolicySpec, RLModuleSpec
+from mobula.rl._specs import (
+    DefaultModelConfig,
+    FlattenObservations,
+    MeanStdFilter,
+    MultiRLModuleSpec,
+    PolicySpec,
+    RLModuleSpec,
+)
 
 if TYPE_CHECKING:
     from mobula.rl._algorithm import Algorithm
@@ -39,10 +47,11 @@ if TYPE_CHECKING:
     from mobula.rl._rollouts.runner import EnvRunner
 
 __all__ = [
-    "A3C", "A3CConfig", "DQN", "DQNConfig", "ES", "ESConfig", "PPO", "PPOConfig", "Algorithm", "AlgorithmConfig", "algorithm_class",
-    "Policy", "PolicySpec", "RLModule", "RLModuleSpec", "MultiRLModuleSpec", "DefaultModelConfig", "register_model",
-    "EnvContext", "MultiAgentEnv", "ParallelPettingZooEnv", "PettingZooEnv", "make_multi_agent", "register_env",
-    "EnvRunner", "EnvRunnerGroup", "Episode", "FlattenObservations", "MeanStdFilter", "MetricsLogger", "RLlibCallback",
+    "A3C", "A3CConfig", "DQN", "DQNConfig", "ES", "ESConfig", "PPO", "PPOConfig", "Algorithm", "AlgorithmConfig",
+    "algorithm_class", "Policy", "PolicySpec", "RLModule", "RLModuleSpec", "MultiRLModuleSpec", "DefaultModelConfig",
+    "register_model", "EnvContext", "MultiAgentEnv", "ParallelPettingZooEnv", "PettingZooEnv", "make_multi_agent",
+    "register_env", "EnvRunner", "EnvRunnerGroup", "Episode", "FlattenObservations", "MeanStdFilter", "MetricsLogger",
+    "RLlibCallback",
 ]  # fmt: skip
 
 # These need NumPy or Gymnasium, and are imported when they are first used.

@@ -33,19 +33,42 @@ from mobula.rl._rollouts.group import EnvRunnerGroup, check_room, runner_resourc
 from mobula.rl._rollouts.runner import EnvRunner, Rollout, make_envs
 from mobula.rl._rollouts.trajectory import Trajectory
 from mobula.rl._settings import attribute_or_advice, refuse_hooks, whole
-from mobula.rl._types import DEFAULT_POLICY_ID, Action, Array, EnvCreator, MultiAgentDict, Observation, PolicyID, ResultDict, Settings, State
+from mobula.rl._types import (
+    DEFAULT_POLICY_ID,
+    Action,
+    Array,
+    EnvCreator,
+    MultiAgentDict,
+    Observation,
+    PolicyID,
+    ResultDict,
+    Settings,
+    State,
+)
 from mobula.tune._trainable import Trainable
 
 # Methods that RLlib calls on subclasses, and Mobula does not.
-_UNCALLED = ("get_default_policy_class", "execution_plan", "validate_config", "validate_env", "before_init", "after_init", "_init")
+_UNCALLED = (
+    "get_default_policy_class",
+    "execution_plan",
+    "validate_config",
+    "validate_env",
+    "before_init",
+    "after_init",
+    "_init",
+)
 _UNCALLED_OF_CONFIG = (
-    "get_default_learner_class", "get_default_rl_module_spec", "get_rl_module_spec", "get_multi_rl_module_spec", "get_rollout_fragment_length",
-    "build_env_to_module_connector", "build_module_to_env_connector", "build_learner_connector", "build_learner", "build_learner_group",
+    "get_default_learner_class", "get_default_rl_module_spec", "get_rl_module_spec", "get_multi_rl_module_spec",
+    "get_rollout_fragment_length", "build_env_to_module_connector", "build_module_to_env_connector",
+    "build_learner_connector", "build_learner", "build_learner_group",
 )  # fmt: skip
 
 
 class Algorithm(Trainable):
-    """Trains policies in an environment. ``train`` runs one iteration. Tune can run an algorithm like any other Trainable."""
+    """Trains policies in an environment.
+
+    ``train`` runs one iteration. Tune can run an algorithm like any other Trainable.
+    """
 
     config_class: ClassVar[type[AlgorithmConfig]] = AlgorithmConfig
     learner_class: ClassVar[type[Learner[Any]]] = Learner
@@ -53,7 +76,9 @@ class Algorithm(Trainable):
     """The settings that may differ between policies."""
     _given_config: AlgorithmConfig | None = None
 
-    def __init__(self, config: AlgorithmConfig | Settings | None = None, env: str | EnvCreator | None = None, **others: object) -> None:
+    def __init__(
+        self, config: AlgorithmConfig | Settings | None = None, env: str | EnvCreator | None = None, **others: object
+    ) -> None:
         if others:
             raise unsupported(f"the argument {min(others)} of {type(self).__name__}", error=TypeError)
         if isinstance(config, AlgorithmConfig):
@@ -73,7 +98,11 @@ class Algorithm(Trainable):
         """Returns a bundle for the learner and one for each runner."""
         own = cls.get_default_config().update_from_dict(dict(config))
         groups = own, _for_evaluation(own)  # not validated: a bad value fails its own trial, and not the search
-        runners = [runner_resources(group) for group in groups for _ in range(whole("num_env_runners", group.num_env_runners, 0))]
+        runners = [
+            runner_resources(group)
+            for group in groups
+            for _ in range(whole("num_env_runners", group.num_env_runners, 0))
+        ]
         cpus = own.num_cpus_for_main_process
         if cpus == "auto":
             cpus = 0 if own.num_env_runners * own.num_cpus_per_env_runner else 1
@@ -96,11 +125,19 @@ class Algorithm(Trainable):
         self._aggregator = MetricsAggregator(own.metrics_num_episodes_for_smoothing)
         self.metrics = MetricsLogger()
         self.env_creator = creator_of(own.env)
-        envs = None if own.env is None else make_envs(own, self.env_creator, 0, 1 if own.num_env_runners else own.num_envs_per_env_runner)
+        envs = (
+            None
+            if own.env is None
+            else make_envs(own, self.env_creator, 0, 1 if own.num_env_runners else own.num_envs_per_env_runner)
+        )
         configs = {name: config_of(name, own, envs) for name in sorted(own.policies)}
-        self._policies = {name: Policy(self._blueprint(configs[name]), self._rng, on_gpu=own.num_gpus > 0) for name in configs}
+        self._policies = {
+            name: Policy(self._blueprint(configs[name]), self._rng, on_gpu=own.num_gpus > 0) for name in configs
+        }
         trained = configs if own.policies_to_train is None else sorted(own.policies_to_train)
-        self._learners: dict[PolicyID, Any] = {name: self.learner_class(self._policies[name], configs[name]) for name in trained}
+        self._learners: dict[PolicyID, Any] = {
+            name: self.learner_class(self._policies[name], configs[name]) for name in trained
+        }
         self.env_runner_group = self.workers = EnvRunnerGroup(own, self.env_creator, self._policies, self._rng, envs)
         evaluation = _for_evaluation(own)
         evaluation.validate()
@@ -117,7 +154,10 @@ class Algorithm(Trainable):
         return blueprint_of(config, "actor_critic")
 
     def _check_training(self) -> None:
-        """Raises ValueError for settings that training would ignore. They are not checked earlier, so that every checkpoint still opens."""
+        """Raises ValueError for settings that training would ignore.
+
+        They are not checked earlier, so that every checkpoint still opens.
+        """
         check_overrides(self.config, self._per_policy | _scopes.added_by_user(self.config))
         for learner in self._learners.values():
             if learner.policy.blueprint.model_class is not None:
@@ -140,7 +180,10 @@ class Algorithm(Trainable):
             policy.blueprint = replace(policy.blueprint, explore=self.config.explore)
 
     def training_step(self) -> None:
-        """Samples and updates the policies once. An iteration repeats this until it reaches its minimum steps and seconds."""
+        """Samples and updates the policies once.
+
+        An iteration repeats this until it reaches its minimum steps and seconds.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define training_step()")
 
     def _sample(self, steps: int, overlap: int = 0) -> list[Trajectory]:
@@ -162,7 +205,9 @@ class Algorithm(Trainable):
             check_room([config, self.eval_env_runner_group.config])
         steps = self._aggregator.steps + max(1, config.min_sample_timesteps_per_iteration)
         until = time.monotonic() + (config.min_time_s_per_iteration or 0)
-        with limited_threads(1 if config.num_cpus_for_main_process == "auto" else max(1, int(config.num_cpus_for_main_process))):
+        with limited_threads(
+            1 if config.num_cpus_for_main_process == "auto" else max(1, int(config.num_cpus_for_main_process))
+        ):
             while self._aggregator.steps < steps or time.monotonic() < until:
                 self.training_step()
         result = self._aggregator.result()
@@ -184,16 +229,18 @@ class Algorithm(Trainable):
 
         The result has these keys, among others. A slash separates the keys of nested dicts.
 
-        * ``env_runners/episode_return_mean``, or the older ``episode_reward_mean``, is the mean return of the recent episodes.
+        * ``env_runners/episode_return_mean``, or the older ``episode_reward_mean``, is the mean return of the recent
+          episodes.
         * ``num_env_steps_sampled_lifetime``, or the older ``timesteps_total``, counts the steps sampled so far.
         * ``learners``, or the older ``info/learner``, has the losses of each policy.
         * ``env_runners/module_episode_returns_mean`` has, for each policy, the return of all its agents together.
         * ``policy_reward_mean`` has, for each policy, the return of one of its agents.
 
-        Changes to ``config`` take effect first, except in a policy that overrides the setting. You can change the settings of the optimizer and
-        the loss, batch sizes, ``epsilon``, ``policy_mapping_fn``, ``explore``, ``horizon``, ``clip_rewards``, ``rollout_fragment_length``,
-        ``batch_mode``, the interval and duration of evaluation, and the settings that your own subclass of the configuration has added.
-        A change that cannot take effect raises ValueError.
+        Changes to ``config`` take effect first, except in a policy that overrides the setting. You can change the
+        settings of the optimizer and the loss, batch sizes,
+        ``epsilon``, ``policy_mapping_fn``, ``explore``, ``horizon``, ``clip_rewards``, ``rollout_fragment_length``,
+        ``batch_mode``, the interval and duration of evaluation, and the settings that your own subclass of the
+        configuration has added. A change that cannot take effect raises ValueError.
         """
         result = super().train()
         result["config"] = self.config.to_dict()
@@ -212,8 +259,12 @@ class Algorithm(Trainable):
         aggregator = MetricsAggregator(window=0, logged=self._evaluation_logger)
         differing = _scopes.differing(self.config, _for_evaluation(self.config))
         if ignored := [name for name in differing if name in _scopes.POLICY or name == "epsilon"]:
-            raise unsupported(f"{' and '.join(ignored)} in evaluation_config", "evaluation uses the same policies as training")
-        for report in group.each(_evaluate, [len(range(i, group.config.evaluation_duration, group.size)) for i in range(group.size)]):
+            raise unsupported(
+                f"{' and '.join(ignored)} in evaluation_config", "evaluation uses the same policies as training"
+            )
+        for report in group.each(
+            _evaluate, [len(range(i, group.config.evaluation_duration, group.size)) for i in range(group.size)]
+        ):
             aggregator.add(report)
         result = aggregator.result()
         self._announce("on_evaluate_end", evaluation_metrics=result)
@@ -229,13 +280,20 @@ class Algorithm(Trainable):
         prev_action: Action = None,
         prev_reward: float | None = None,
     ) -> Action:
-        """Returns the action for an observation or, with ``full_fetch``, the policy's whole output. The previous step's data has no effect."""
-        result = self.get_policy(policy_id).compute_single_action(observation, explore=self.config.explore if explore is None else explore)
+        """Returns the action for an observation or, with ``full_fetch``, the policy's whole output.
+
+        The previous step's data has no effect.
+        """
+        result = self.get_policy(policy_id).compute_single_action(
+            observation, explore=self.config.explore if explore is None else explore
+        )
         return result if full_fetch else result[0]
 
     compute_action = compute_single_action
 
-    def compute_actions(self, observations: MultiAgentDict, *, policy_id: PolicyID | None = None, explore: bool | None = None) -> MultiAgentDict:
+    def compute_actions(
+        self, observations: MultiAgentDict, *, policy_id: PolicyID | None = None, explore: bool | None = None
+    ) -> MultiAgentDict:
         """Returns an action for each observation of a dict."""
         explore = self.config.explore if explore is None else explore
         actions, _, _ = self.get_policy(policy_id).compute_actions(list(observations.values()), explore=explore)
@@ -270,17 +328,26 @@ class Algorithm(Trainable):
 
     def get_state(self) -> State:
         """Returns the state that is needed to resume training. It does not include unfinished episodes."""
-        with contextlib.suppress(ValueError):  # A refused change must not prevent the checkpoint, which stores the previous settings.
+        # A refused change must not prevent the checkpoint, which stores the previous settings.
+        with contextlib.suppress(ValueError):
             self._apply_changes()
         usual = algorithm_class(self.config.algorithm_name) if self.config.algorithm_name in ALGORITHMS else Algorithm
         classes = {"algorithm": type(self), "config": type(self.config)}
         return {
             "algorithm": self.config.algorithm_name,
-            "classes": {role: _files.describe_class(cls) for role, cls in classes.items() if cls not in (usual, usual.config_class)},
+            "classes": {
+                role: _files.describe_class(cls)
+                for role, cls in classes.items()
+                if cls not in (usual, usual.config_class)
+            },
             "config": self._tracker.accepted.to_dict(),
             "policies": {name: policy.get_state() for name, policy in self._policies.items()},
             "learners": {name: learner.get_state() for name, learner in self._learners.items()},
-            "counts": {"steps": self._aggregator.steps, "agent_steps": self._aggregator.agent_steps, "episodes": self._aggregator.episodes},
+            "counts": {
+                "steps": self._aggregator.steps,
+                "agent_steps": self._aggregator.agent_steps,
+                "episodes": self._aggregator.episodes,
+            },
             "metrics": {
                 "training": self._aggregator.get_state(),
                 "callbacks": self.metrics.get_state(),
@@ -359,7 +426,10 @@ class Algorithm(Trainable):
 
 
 def _config_to_restore(state: State) -> AlgorithmConfig | Settings:
-    """Returns the settings of a state, in the user's class if they had one. That class's constructor is not called, since it may need arguments."""
+    """Returns the settings of a state, in the user's class if they had one.
+
+    That class's constructor is not called, since it may need arguments.
+    """
     settings: Settings = state["config"]
     if "config" not in state.get("classes", {}):
         return settings
@@ -369,14 +439,20 @@ def _config_to_restore(state: State) -> AlgorithmConfig | Settings:
 
 
 def _class_to_restore(asked: type[Algorithm], state: State) -> type[Algorithm]:
-    """Returns the class that wrote a state. If the program asked a subclass of its own, the result is at least that subclass."""
+    """Returns the class that wrote a state.
+
+    If the program asked a subclass of its own, the result is at least that subclass.
+    """
     described = state.get("classes", {}).get("algorithm")
     if asked.__module__.startswith("mobula.") or asked.get_default_config().algorithm_name != state["algorithm"]:
         stored = _files.find_class(described, Algorithm) if described else algorithm_class(state["algorithm"])
         try:
             read_signature(stored).bind({})
         except TypeError:
-            message = "the constructor of %s needs more than a config, so the checkpoint is opened as %s; to keep the class, build one and restore()"
+            message = (
+                "the constructor of %s needs more than a config, so the checkpoint is opened as %s; "
+                "to keep the class, build one and restore()"
+            )
             logging.getLogger("mobula.rl").warning(message, stored.__name__, state["algorithm"])
             return algorithm_class(state["algorithm"])
         return stored

@@ -13,10 +13,12 @@ T = TypeVar("T")
 
 
 class RLlibCallback:
-    """The base class of callbacks. A subclass defines only the methods and keyword arguments that it needs. Every method can take ``metrics_logger``.
+    """The base class of callbacks.
 
-    The algorithm and each runner have their own instance. Episode events get ``episode``, ``env_runner`` (or ``worker``), ``env`` (or ``base_env``),
-    ``env_index`` and ``policies``.
+    A subclass defines only the methods and keyword arguments that it needs. Every method can take ``metrics_logger``.
+
+    The algorithm and each runner have their own instance. Episode events get
+    ``episode``, ``env_runner`` (or ``worker``), ``env`` (or ``base_env``), ``env_index`` and ``policies``.
     """
 
     def on_algorithm_init(self, *_: Any, **event: Any) -> None:
@@ -61,7 +63,9 @@ class Hooks:
         else:
             for instance in (make() for make in listed(classes)):
                 for event in dir(type(instance)):
-                    if event.startswith("on_") and getattr(type(instance), event) is not getattr(RLlibCallback, event, None):
+                    if event.startswith("on_") and getattr(type(instance), event) is not getattr(
+                        RLlibCallback, event, None
+                    ):
                         self._add(event, getattr(instance, event))
         for event, given in functions.items():
             for function in listed(given):
@@ -69,7 +73,9 @@ class Hooks:
 
     def _add(self, event: str, hook: Callable[..., object]) -> None:
         if event not in _EVENTS:
-            raise unsupported(f"the callback {event}", f"{event} would never be called, since mobula.rl has only {', '.join(_EVENTS)}")
+            raise unsupported(
+                f"the callback {event}", f"{event} would never be called, since mobula.rl has only {', '.join(_EVENTS)}"
+            )
         self._hooks.setdefault(event, []).append(tolerant(hook))
 
     def __contains__(self, event: str) -> bool:
@@ -87,12 +93,21 @@ def listed(value: Any) -> list[Any]:
 
 
 def tolerant(function: Callable[..., T]) -> Callable[..., T]:
-    """Wraps a function so that it gets only the arguments that it declares. Each version of RLlib has added arguments."""
+    """Wraps a function so that it gets only the arguments that it declares.
+
+    Each version of RLlib has added arguments.
+    """
     try:
         parameters = read_signature(function).parameters
     except ValueError:  # a built-in, such as str
         return lambda first, *_, **__: function(first)
     kinds = [parameter.kind for parameter in parameters.values()]
-    count = None if inspect.Parameter.VAR_POSITIONAL in kinds else sum(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for kind in kinds)
+    count = (
+        None
+        if inspect.Parameter.VAR_POSITIONAL in kinds
+        else sum(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for kind in kinds)
+    )
     any_name = inspect.Parameter.VAR_KEYWORD in kinds
-    return lambda *args, **named: function(*args[:count], **{name: value for name, value in named.items() if any_name or name in parameters})
+    return lambda *args, **named: function(
+        *args[:count], **{name: value for name, value in named.items() if any_name or name in parameters}
+    )

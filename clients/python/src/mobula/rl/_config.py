@@ -10,7 +10,16 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
 from mobula._options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class
-from mobula.rl._settings import ALIASES, FIXED, attribute_or_advice, canonical, check_choice, check_schedule, number, whole
+from mobula.rl._settings import (
+    ALIASES,
+    FIXED,
+    attribute_or_advice,
+    canonical,
+    check_choice,
+    check_schedule,
+    number,
+    whole,
+)
 from mobula.rl._specs import MODEL_DEFAULTS, DefaultModelConfig, MultiRLModuleSpec, RLModuleSpec
 from mobula.rl._types import DEFAULT_POLICY_ID, EnvCreator, PolicyID, Schedule, Settings, Space
 
@@ -18,15 +27,25 @@ if TYPE_CHECKING:
     from mobula.rl._algorithm import Algorithm
 
 _DICT_NAMES = {"lambda_": "lambda", "framework_str": "framework", "callbacks_class": "callbacks"}
-_MERGED = ("model", "env_config", "replay_buffer_config", "exploration_config", "evaluation_config", "callback_functions")
+_MERGED = (
+    "model",
+    "env_config",
+    "replay_buffer_config",
+    "exploration_config",
+    "evaluation_config",
+    "callback_functions",
+)
 """The settings that are dicts, and that an update merges instead of replacing."""
 
 
 @dataclass(kw_only=True)
 class AlgorithmConfig:
-    """The settings of an algorithm, as attributes. Each method that changes settings accepts any setting, and returns the configuration.
+    """The settings of an algorithm, as attributes.
 
-    Names are validated immediately. Values are validated when the algorithm is built, because until then they may be Tune search spaces.
+    Each method that changes settings accepts any setting, and returns the configuration.
+
+    Names are validated immediately. Values are validated when the algorithm is built, because until then they may be
+    Tune search spaces.
     """
 
     algorithm_name: ClassVar[str] = ""
@@ -38,9 +57,14 @@ class AlgorithmConfig:
     horizon: int | None = None
     """The number of steps after which an episode is truncated."""
     clip_rewards: bool | float | None = None
-    """With True, training uses the signs of the rewards. With a number, it clips them to that magnitude. Reported returns are never clipped."""
+    """With True, training uses the signs of the rewards.
+
+    With a number, it clips them to that magnitude. Reported returns are never clipped.
+    """
     normalize_actions: bool = True
-    """Whether the network gives continuous actions from -1 to 1, which are then scaled and clipped to the bounds of their space."""
+    """Whether the network gives continuous actions from -1 to 1, which are then scaled and clipped to the bounds of
+    their space.
+    """
     clip_actions: bool = False
     action_mask_key: str = "action_mask"
     render_env: bool = False
@@ -113,28 +137,40 @@ class AlgorithmConfig:
         for name, value in self._canonical(settings).items():
             old = getattr(self, name)
             new = vars(value) if isinstance(value, DefaultModelConfig) else value
-            merges = name in _MERGED and all(isinstance(side, dict) and "grid_search" not in side for side in (old, new))
+            merges = name in _MERGED and all(
+                isinstance(side, dict) and "grid_search" not in side for side in (old, new)
+            )
             setattr(self, name, {**old, **new} if merges else new)
         if shared is not None:
             self.model = {**self.model, "vf_share_layers": shared}
         return self
 
     def training(self, **settings: object) -> Self:
-        """Changes settings. RLlib's other sections, such as ``env_runners`` and ``evaluation``, are aliases of this method."""
+        """Changes settings.
+
+        RLlib's other sections, such as ``env_runners`` and ``evaluation``, are aliases of this method.
+        """
         return self.update_from_dict(settings)
 
     env_runners = rollouts = learners = resources = rl_module = multi_agent = evaluation = exploration = training
     reporting = debugging = fault_tolerance = api_stack = experimental = checkpointing = offline_data = training
 
     def environment(self, env: str | EnvCreator | None = None, **settings: object) -> Self:
-        """Sets the environment: a Gymnasium id, a registered name, or a class or function that takes the ``env_config``."""
+        """Sets the environment.
+
+        It is a Gymnasium id, a registered name, or a class or function that takes the ``env_config``.
+        """
         return self.training(env=self.env if env is None else env, **settings)
 
     def framework(self, framework: str = "torch", **settings: object) -> Self:
         """Sets ``framework_str``."""
         return self.training(framework=framework, **settings)
 
-    def callbacks(self, callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None, **hooks: Callable[..., object]) -> Self:
+    def callbacks(
+        self,
+        callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None,
+        **hooks: Callable[..., object],
+    ) -> Self:
         """Sets callback classes, and functions for single events, such as ``on_episode_end=f``."""
         return self.training(callbacks_class=callbacks_class or self.callbacks_class, callback_functions=hooks)
 
@@ -171,12 +207,30 @@ class AlgorithmConfig:
 
     def validate(self) -> None:
         """Raises ValueError for an invalid value, and converts counts that were given as floats to ints."""
-        self._check_counts(0, "num_env_runners", "evaluation_num_env_runners", "min_sample_timesteps_per_iteration", "max_num_env_runner_restarts")
-        self._check_counts(1, "num_envs_per_env_runner", "train_batch_size", "evaluation_duration", "metrics_num_episodes_for_smoothing")
+        self._check_counts(
+            0,
+            "num_env_runners",
+            "evaluation_num_env_runners",
+            "min_sample_timesteps_per_iteration",
+            "max_num_env_runner_restarts",
+        )
+        self._check_counts(
+            1,
+            "num_envs_per_env_runner",
+            "train_batch_size",
+            "evaluation_duration",
+            "metrics_num_episodes_for_smoothing",
+        )
         self._check_counts(0, *(name for name in ("horizon", "evaluation_interval", "seed") if self[name] is not None))
         if self.rollout_fragment_length != "auto":
             self._check_counts(1, "rollout_fragment_length")
-        for name in ("grad_clip", "clip_rewards", "min_time_s_per_iteration", "sample_timeout_s", "num_cpus_per_env_runner"):
+        for name in (
+            "grad_clip",
+            "clip_rewards",
+            "min_time_s_per_iteration",
+            "sample_timeout_s",
+            "num_cpus_per_env_runner",
+        ):
             number(name, self[name] or 0)
         if self.sample_timeout_s == 0:
             raise ValueError("sample_timeout_s must be above 0, or None for no limit")
@@ -195,7 +249,9 @@ class AlgorithmConfig:
         if callable(self.policies_to_train):
             raise unsupported("a function as policies_to_train", "list the names of the policies")
         if not set(self.policies_to_train or ()) <= set(self.policies):
-            raise ValueError(f"policies_to_train must list some of {sorted(self.policies)}, not {self.policies_to_train!r}")
+            raise ValueError(
+                f"policies_to_train must list some of {sorted(self.policies)}, not {self.policies_to_train!r}"
+            )
 
     def _check_exploration(self) -> None:
         check_choice("exploration_config", self.exploration_config, {}, {"type": "StochasticSampling"})
@@ -208,7 +264,10 @@ class AlgorithmConfig:
         return canonical(type(self).__name__, settings, self.__dataclass_fields__, aliases=ALIASES, fixed=FIXED)
 
     def _implied(self) -> Settings:
-        """Returns the settings that are not attributes: unset entries of FIXED, and settings that are nested in another setting."""
+        """Returns the settings that are not attributes.
+
+        They are the unset entries of FIXED, and settings that are nested in another setting.
+        """
         shared = self.model.get("vf_share_layers") if isinstance(self.model, dict) else None  # it may be a search space
         return {name: values[0] for name, values in FIXED.items()} | {"vf_share_layers": shared}
 

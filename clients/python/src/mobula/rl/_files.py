@@ -15,7 +15,10 @@ from mobula.rl._types import State
 T = TypeVar("T")
 
 FORMAT = 2
-"""Format 2 adds the user's classes, buffers of integers, metrics and random generators. Readers treat them as optional."""
+"""Format 2 adds the user's classes, buffers of integers, metrics and random generators.
+
+Readers treat them as optional.
+"""
 ALGORITHM = "algorithm.pkl"
 """The state that is needed to resume training. It is one file, so that it is replaced atomically."""
 POLICY = "policy.pkl"
@@ -32,7 +35,10 @@ def write(directory: StrPath, name: str, state: State) -> None:
 
 
 def read(directory: StrPath, name: str) -> State:
-    """Reads a file of a checkpoint. Raises FileNotFoundError if it is missing, ValueError if it is damaged or of a later format."""
+    """Reads a file of a checkpoint.
+
+    Raises FileNotFoundError if it is missing, ValueError if it is damaged or of a later format.
+    """
     file = Path(local_path(directory), name)
     if not file.is_file():
         raise FileNotFoundError(f"{file.parent} is not a checkpoint of mobula.rl: it has no {name}")
@@ -48,14 +54,22 @@ def read(directory: StrPath, name: str) -> State:
 
 
 def _drop_flattening(state: State) -> None:
-    """Replaces the connectors of format 1 by their effect at that time: FlattenObservations had none, so the weights may not fit it."""
+    """Replaces the connectors of format 1 by their effect at that time.
+
+    FlattenObservations had none, so the weights may not fit it.
+    """
     filters = {policy["blueprint"]["filters"] for policy in state["policies"].values()}
     if len(filters) == 1:
-        state["config"].update(env_to_module_connector=None, observation_filter="MeanStdFilter" if filters.pop() else "NoFilter")
+        state["config"].update(
+            env_to_module_connector=None, observation_filter="MeanStdFilter" if filters.pop() else "NoFilter"
+        )
 
 
 def describe_class(cls: type) -> State:
-    """Returns what ``find_class`` needs. The class is pickled separately, so that the checkpoint also opens where it cannot be imported."""
+    """Returns what ``find_class`` needs.
+
+    The class is pickled separately, so that the checkpoint also opens where it cannot be imported.
+    """
     try:
         pickled = _cloudpickle.dumps(cls)
     except (TypeError, pickle.PicklingError):
@@ -64,7 +78,10 @@ def describe_class(cls: type) -> State:
 
 
 def find_class(described: State, base: type[T]) -> type[T]:
-    """Returns this program's class of that name, or else the pickled one. Raises ImportError if neither is available."""
+    """Returns this program's class of that name, or else the pickled one.
+
+    Raises ImportError if neither is available.
+    """
     with contextlib.suppress(ImportError, AttributeError, ValueError):
         found = pkgutil.resolve_name(described["name"])
         if isinstance(found, type) and issubclass(found, base):

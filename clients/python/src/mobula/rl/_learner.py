@@ -16,8 +16,8 @@ Config = TypeVar("Config", bound=AlgorithmConfig)
 
 _DECAY = 0.9
 _SQUARES_DECAY = 0.999
-# The averages for a weight without gradient decay to subnormal floats, below 1e-38, with which processors are many times slower.
-# What is above _TINY at one sweep stays clear of them until the next: 0.9^256 is 2e-12.
+# The averages for a weight without gradient decay to subnormal floats, below 1e-38, with which processors are many
+# times slower. What is above _TINY at one sweep stays clear of them until the next: 0.9^256 is 2e-12.
 _TINY = 1e-24
 _SWEEP_EVERY = 256
 
@@ -29,7 +29,10 @@ def scheduled(schedule: Schedule, steps: int) -> float:
 
 
 def limited_threads(count: int) -> contextlib.AbstractContextManager[object]:
-    """Limits NumPy's threads for a while. On small matrices they gain nothing, and they spin on the CPUs of the runners."""
+    """Limits NumPy's threads for a while.
+
+    On small matrices they gain nothing, and they spin on the CPUs of the runners.
+    """
     try:
         from threadpoolctl import threadpool_limits
     except ModuleNotFoundError:
@@ -54,14 +57,24 @@ class Learner(Generic[Config]):
         self.config.update_from_dict(changes).validate()
 
     def descend(self, gradient: Array, steps: int, figures: dict[str, float]) -> None:
-        """Applies a gradient with the scheduled learning rate. Raises FloatingPointError if the gradient is not finite."""
+        """Applies a gradient with the scheduled learning rate.
+
+        Raises FloatingPointError if the gradient is not finite.
+        """
         config = self.config
         scratch = self._scratch
         norm = float(np.linalg.norm(gradient))
         if not math.isfinite(norm):
-            raise FloatingPointError(f"the gradient is {norm}: the observations are not finite, or the observations, the rewards or lr are too large")
+            raise FloatingPointError(
+                f"the gradient is {norm}: the observations are not finite, or the observations, "
+                "the rewards or lr are too large"
+            )
         if config.grad_clip and norm > config.grad_clip:
-            gradient = gradient.clip(-config.grad_clip, config.grad_clip) if config.grad_clip_by == "value" else gradient * (config.grad_clip / norm)
+            gradient = (
+                gradient.clip(-config.grad_clip, config.grad_clip)
+                if config.grad_clip_by == "value"
+                else gradient * (config.grad_clip / norm)
+            )
         rate = scheduled(config.lr_schedule or config.lr, steps)
         self.figures.append({**figures, "grad_gnorm": norm, "cur_lr": rate, "default_optimizer_learning_rate": rate})
         self._updates += 1

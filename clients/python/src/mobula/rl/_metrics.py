@@ -26,21 +26,33 @@ class _Series(NamedTuple):
 
 
 class MetricsLogger:
-    """Collects metrics from callbacks. Runners' metrics appear in the result under "env_runners", and the algorithm's at the top level."""
+    """Collects metrics from callbacks.
+
+    Runners' metrics appear in the result under "env_runners", and the algorithm's at the top level.
+    """
 
     def __init__(self) -> None:
         self._series: dict[tuple[str, ...], _Series] = {}
 
-    def log_value(self, key: Key, value: object, *, reduce: str = "mean", window: int | None = None, clear_on_reduce: bool = False) -> None:
-        """Adds a value to a metric, which is reduced over the last ``window`` values, or else over those of the iteration.
+    def log_value(
+        self, key: Key, value: object, *, reduce: str = "mean", window: int | None = None, clear_on_reduce: bool = False
+    ) -> None:
+        """Adds a value to a metric.
 
-        With ``clear_on_reduce`` the window holds no values of earlier iterations. A "lifetime_sum" always includes all values.
+        The metric is reduced over the last ``window`` values, or else over those of the iteration.
+
+        With ``clear_on_reduce`` the window holds no values of earlier iterations. A "lifetime_sum" always includes all
+        values.
         """
         check_choice("reduce", reduce, *_REDUCTIONS)
-        series = _Series(reduce, deque(maxlen=None if reduce == "lifetime_sum" else window), clear_on_reduce or window is None)
+        series = _Series(
+            reduce, deque(maxlen=None if reduce == "lifetime_sum" else window), clear_on_reduce or window is None
+        )
         self._series.setdefault(_path(key), series).values.append(value)
 
-    def log_dict(self, values: Mapping[str, object], *, key: Key = (), reduce: str = "mean", window: int | None = None) -> None:
+    def log_dict(
+        self, values: Mapping[str, object], *, key: Key = (), reduce: str = "mean", window: int | None = None
+    ) -> None:
         """Adds a value to each of several metrics below a key."""
         for name, value in values.items():
             self.log_value((*_path(key), name), value, reduce=reduce, window=window)
@@ -64,11 +76,15 @@ class MetricsLogger:
 
     def get_state(self) -> State:
         """Returns the values that later results still depend on."""
-        return {"series": {path: (reduce, values.copy(), clears) for path, (reduce, values, clears) in self._series.items()}}
+        return {
+            "series": {path: (reduce, values.copy(), clears) for path, (reduce, values, clears) in self._series.items()}
+        }
 
     def set_state(self, state: State) -> None:
         """Replaces all values."""
-        self._series = {path: _Series(reduce, values.copy(), clears) for path, (reduce, values, clears) in state["series"].items()}
+        self._series = {
+            path: _Series(reduce, values.copy(), clears) for path, (reduce, values, clears) in state["series"].items()
+        }
 
 
 def _path(key: Key) -> tuple[str, ...]:
@@ -92,7 +108,9 @@ class Outcome:
 
     def returns_by_policy(self) -> dict[PolicyID, list[float]]:
         """Returns the returns of the agents of each policy."""
-        return _grouped((self.policies[agent], value) for agent, value in self.returns.items() if agent in self.policies)
+        return _grouped(
+            (self.policies[agent], value) for agent, value in self.returns.items() if agent in self.policies
+        )
 
 
 @dataclass(slots=True)
@@ -117,7 +135,9 @@ class Report:
 class MetricsAggregator:
     """Aggregates reports. If an iteration has fewer than ``window`` episodes, its returns include earlier episodes."""
 
-    def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0, logged: MetricsLogger | None = None) -> None:
+    def __init__(
+        self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0, logged: MetricsLogger | None = None
+    ) -> None:
         self.steps = steps
         self.agent_steps = agent_steps
         self.episodes = episodes
@@ -153,12 +173,19 @@ class MetricsAggregator:
         # The older "policy_reward" is what one agent earns. A module's return is what all its agents earn together.
         module_means = means({policy: sum(values)} for policy, values in teams)
         custom = _grouped(item for o in outcomes for item in o.custom_metrics.items())
-        histograms = _grouped((name, value) for o in outcomes for name, values in o.hist_data.items() for value in values)
+        histograms = _grouped(
+            (name, value) for o in outcomes for name, values in o.hist_data.items() for value in values
+        )
         both: ResultDict = {
             **_summary("episode_reward", returns),
             **_summary("episode_len", lengths),
-            **{f"policy_reward_{name}": {key: f(values) for key, values in by_policy.items()} for name, f in _SUMMARIES.items()},
-            "custom_metrics": {key: value for name, values in custom.items() for key, value in _summary(name, values).items()},
+            **{
+                f"policy_reward_{name}": {key: f(values) for key, values in by_policy.items()}
+                for name, f in _SUMMARIES.items()
+            },
+            "custom_metrics": {
+                key: value for name, values in custom.items() for key, value in _summary(name, values).items()
+            },
             "hist_stats": {"episode_reward": returns, "episode_lengths": lengths, **histograms},
             "episodes_this_iter": now.episodes,
             "num_env_steps_sampled_lifetime": self.steps,
@@ -188,7 +215,9 @@ class MetricsAggregator:
 
 def means(records: Iterable[Mapping[str, float]]) -> dict[str, float]:
     """Returns the mean of each metric."""
-    return {name: fmean(values) for name, values in _grouped(item for record in records for item in record.items()).items()}
+    return {
+        name: fmean(values) for name, values in _grouped(item for record in records for item in record.items()).items()
+    }
 
 
 def _summary(name: str, values: list[float] | list[int]) -> dict[str, float]:

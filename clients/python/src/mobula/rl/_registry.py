@@ -74,7 +74,9 @@ class _Registry:
 
     def add(self, kind: _Kind, name: str, maker: Callable[..., Any]) -> None:
         if not callable(maker):
-            raise TypeError(f"the {kind} {name!r} must be registered as a function or a class that makes it, not as {maker!r}")
+            raise TypeError(
+                f"the {kind} {name!r} must be registered as a function or a class that makes it, not as {maker!r}"
+            )
         pickled = self._pickled[kind, name] = _cloudpickle.dumps(maker)
         self._makers[kind, name] = maker
         if mobula.is_initialized() and process.worker is None:  # an actor that a trial made would end with that trial

@@ -84,11 +84,19 @@ FIXED: dict[str, tuple[object, ...]] = {
     "soft_horizon": (False,),
     "use_critic": (True,),
 }
-"""Settings of RLlib that cannot be changed, with the values that match Mobula's behaviour. The first value is the default."""
+"""Settings of RLlib that cannot be changed, with the values that match Mobula's behaviour.
+
+The first value is the default.
+"""
 
 
 def canonical(
-    owner: str, given: Mapping[str, object], known: Collection[str], *, aliases: Mapping[str, str], fixed: Mapping[str, tuple[object, ...]]
+    owner: str,
+    given: Mapping[str, object],
+    known: Collection[str],
+    *,
+    aliases: Mapping[str, str],
+    fixed: Mapping[str, tuple[object, ...]],
 ) -> Settings:
     """Returns settings under their canonical names.
 
@@ -104,14 +112,19 @@ def canonical(
         elif name in known:
             found[name] = value
         else:
-            close = difflib.get_close_matches(written, [*known, *(old for old, new in aliases.items() if new in known)], n=1, cutoff=0.8)
+            close = difflib.get_close_matches(
+                written, [*known, *(old for old, new in aliases.items() if new in known)], n=1, cutoff=0.8
+            )
             guess = f" (did you mean {close[0]!r}?)" if close else ""
             raise unsupported(repr(written), f"{owner} has no setting {written!r}{guess}")
     return found
 
 
 def refuse_hooks(cls: type, hooks: Iterable[str]) -> None:
-    """Raises ValueError if a class of the user's defines one of these methods, which RLlib calls and Mobula does not."""
+    """Raises ValueError if a class of the user's defines one of these methods.
+
+    RLlib calls them, and Mobula does not.
+    """
     for hook in hooks:
         if callable(getattr(cls, hook, None)):
             raise unsupported(f"the method {hook} of {cls.__name__}", "it would never be called")
@@ -153,6 +166,10 @@ def check_schedule(name: str, value: object) -> None:
     if not isinstance(value, list | tuple):
         number(name, value)
         return
-    pairs = [(number(name, pair[0]), number(name, pair[1])) for pair in value if isinstance(pair, list | tuple) and len(pair) == 2]
+    pairs = [
+        (number(name, pair[0]), number(name, pair[1]))
+        for pair in value
+        if isinstance(pair, list | tuple) and len(pair) == 2
+    ]
     if not pairs or len(pairs) < len(value) or pairs != sorted(pairs, key=lambda pair: pair[0]):
         raise ValueError(f"{name} must be a number, or pairs of (steps, number) with rising steps, not {value!r}")

@@ -11,7 +11,12 @@ from mobula.rl._settings import canonical
 from mobula.rl._types import PolicyID, Settings, Space
 
 _MODEL_ALIASES = {"post_fcnet_hiddens": "head_fcnet_hiddens", "post_fcnet_activation": "head_fcnet_activation"}
-MODEL_FIXED = {"use_lstm": (False,), "use_attention": (False,), "no_final_linear": (False,), "fcnet_use_layernorm": (False,)}
+MODEL_FIXED = {
+    "use_lstm": (False,),
+    "use_attention": (False,),
+    "no_final_linear": (False,),
+    "fcnet_use_layernorm": (False,),
+}
 """Features of RLlib's networks that can only be off."""
 
 
@@ -28,7 +33,10 @@ class _Spec:
 
 @dataclass(kw_only=True)
 class DefaultModelConfig(_Spec):
-    """The built-in network: convolutions for images or else dense layers, then a head for actions and one for the value."""
+    """The built-in network.
+
+    It has convolutions for images or else dense layers, and then a head for actions and one for the value.
+    """
 
     fcnet_hiddens: Sequence[int] = (256, 256)
     fcnet_activation: str | None = "tanh"
@@ -40,7 +48,9 @@ class DefaultModelConfig(_Spec):
     vf_share_layers: bool = True
     """Whether the action head and the value head share their layers."""
     free_log_std: bool = False
-    """Whether the standard deviation of continuous actions is a free parameter, instead of a function of the observation."""
+    """Whether the standard deviation of continuous actions is a free parameter, instead of a function of the
+    observation.
+    """
     use_lstm: bool = False
     """Recurrent networks are not supported."""
     custom_model: str | type | None = None
@@ -51,13 +61,19 @@ MODEL_DEFAULTS = vars(DefaultModelConfig())
 
 
 def model_settings(model: Mapping[str, object]) -> Settings:
-    """Returns all settings of the built-in network, with today's names. Raises ValueError for one that it does not have."""
+    """Returns all settings of the built-in network, with today's names.
+
+    Raises ValueError for one that it does not have.
+    """
     return MODEL_DEFAULTS | canonical("the model", model, MODEL_DEFAULTS, aliases=_MODEL_ALIASES, fixed=MODEL_FIXED)
 
 
 @dataclass
 class PolicySpec(_Spec):
-    """One of several policies. The spaces default to those of its agents. ``config`` has the settings that differ for this policy."""
+    """One of several policies.
+
+    The spaces default to those of its agents. ``config`` has the settings that differ for this policy.
+    """
 
     policy_class: None = None
     observation_space: Space = None
@@ -84,7 +100,10 @@ class MultiRLModuleSpec(_Spec):
 
 @dataclass(kw_only=True)
 class FlattenObservations(_Spec):
-    """For ``env_to_module_connector``: the network gets each observation as one vector, in which discrete parts are one-hot."""
+    """Gives the network each observation as one vector, in which discrete parts are one-hot.
+
+    Use it in ``env_to_module_connector``.
+    """
 
     multi_agent: bool = False
 

@@ -25,11 +25,17 @@ Batch: TypeAlias = Mapping[str, Any]
 _Observe: TypeAlias = Callable[[Tensor], Any]
 """Turns rows of encoded observations into the "obs" of a batch."""
 
-_DISTRIBUTION_GETTERS = ("get_inference_action_dist_cls", "get_exploration_action_dist_cls", "get_train_action_dist_cls")
+_DISTRIBUTION_GETTERS = (
+    "get_inference_action_dist_cls",
+    "get_exploration_action_dist_cls",
+    "get_train_action_dist_cls",
+)
 
 
 class TorchRLModule(nn.Module):
-    """A network for ``RLModuleSpec(module_class=...)``. A subclass defines ``setup``, ``_forward`` and, for PPO and A3C, ``compute_values``.
+    """A network for ``RLModuleSpec(module_class=...)``.
+
+    A subclass defines ``setup``, ``_forward`` and, for PPO and A3C, ``compute_values``.
 
     Discrete observations and Boxes of integers beyond 2**24 arrive as integers, and all others as float32.
     With the connector FlattenObservations they arrive as one vector.
@@ -38,7 +44,8 @@ class TorchRLModule(nn.Module):
 
     _mobula_input_form: ClassVar[str] = "raw"
     _mobula_uncalled: ClassVar[tuple[str, ...]] = (
-        "get_state", "set_state", "compute_self_supervised_loss", "compute_q_values", "compute_advantage_distribution", "forward_target",
+        "get_state", "set_state", "compute_self_supervised_loss", "compute_q_values", "compute_advantage_distribution",
+        "forward_target",
     )  # fmt: skip
     """Methods that RLlib calls while it trains. Training refuses a module that has one."""
     _mobula_other_distributions: Sequence[str] = ()
@@ -69,7 +76,10 @@ class TorchRLModule(nn.Module):
         """Creates the layers."""
 
     def _forward(self, batch: Batch) -> Batch:
-        """Returns "action_dist_inputs": logits, Q-values, or means and then logarithms of deviations. "embeddings" go to ``compute_values``."""
+        """Returns "action_dist_inputs": logits, Q-values, or means and then logarithms of deviations.
+
+        "embeddings" go to ``compute_values``.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define _forward()")
 
     def _forward_inference(self, batch: Batch) -> Batch:
@@ -103,14 +113,27 @@ class TorchRLModule(nn.Module):
         raise NotImplementedError(f"{type(self).__name__} must define compute_values()")
 
     @classmethod
-    def _mobula_make(cls, observation_space: Space, action_space: Space, outputs: int, model: Settings) -> TorchRLModule:
-        whole = {"inference_only": False, "learner_only": False, "catalog_class": None}  # runners and the learner have the same module
-        module = tolerant(cls)(observation_space=observation_space, action_space=action_space, model_config=model, **whole)
+    def _mobula_make(
+        cls, observation_space: Space, action_space: Space, outputs: int, model: Settings
+    ) -> TorchRLModule:
+        # runners and the learner have the same module
+        whole = {"inference_only": False, "learner_only": False, "catalog_class": None}
+        module = tolerant(cls)(
+            observation_space=observation_space, action_space=action_space, model_config=model, **whole
+        )
         _refuse_recurrence(module)
-        usual = TorchCategorical if isinstance(action_space, spaces.Discrete) else TorchDiagGaussian if isinstance(action_space, spaces.Box) else None
+        usual = (
+            TorchCategorical
+            if isinstance(action_space, spaces.Discrete)
+            else TorchDiagGaussian
+            if isinstance(action_space, spaces.Box)
+            else None
+        )
         asked = {name: getattr(module, name)() for name in _DISTRIBUTION_GETTERS if hasattr(module, name)}
         asked["action_dist_cls"] = getattr(module, "action_dist_cls", None)
-        module._mobula_other_distributions = [name for name, distribution in asked.items() if distribution not in (None, usual)]
+        module._mobula_other_distributions = [
+            name for name, distribution in asked.items() if distribution not in (None, usual)
+        ]
         return module
 
     def _mobula_defines(self, method: str) -> bool:
@@ -125,7 +148,9 @@ class TorchRLModule(nn.Module):
     def _mobula_run(self, observe: _Observe, rows: Tensor, with_values: bool) -> tuple[Tensor, Tensor | None]:
         batch = {"obs": observe(rows)}
         result = self.forward_train(batch)
-        return self._mobula_outputs(result), self.compute_values(batch, result.get("embeddings")) if with_values else None
+        return self._mobula_outputs(result), self.compute_values(
+            batch, result.get("embeddings")
+        ) if with_values else None
 
     def _mobula_act(self, observe: _Observe, rows: Tensor, explore: bool) -> tuple[Tensor, Tensor | None]:
         batch = {"obs": observe(rows)}
@@ -141,16 +166,28 @@ class TorchRLModule(nn.Module):
             advice = 'only _forward_inference may return "actions", and only for a Discrete or Box space'
             raise unsupported(f'the "actions" that {type(self).__name__} returns', advice, error=CannotActError)
         actions = torch.as_tensor(result["actions"]).reshape(len(rows), -1).float() - int(getattr(space, "start", 0))
-        return self._mobula_outputs(result if "action_dist_inputs" in result else self.forward_exploration(batch)), actions
+        return self._mobula_outputs(
+            result if "action_dist_inputs" in result else self.forward_exploration(batch)
+        ), actions
 
 
 class TorchModelV2:
-    """The older form, for ``model={"custom_model": ...}``. A subclass is also an ``nn.Module``, and defines ``forward`` and ``value_function``."""
+    """The older form, for ``model={"custom_model": ...}``.
 
-    _mobula_uncalled: ClassVar[tuple[str, ...]] = ("custom_loss", "metrics", "get_q_value_distributions", "get_state_value")
+    A subclass is also an ``nn.Module``, and defines ``forward`` and ``value_function``.
+    """
+
+    _mobula_uncalled: ClassVar[tuple[str, ...]] = (
+        "custom_loss",
+        "metrics",
+        "get_q_value_distributions",
+        "get_state_value",
+    )
     """Methods that RLlib calls while it trains. Training refuses a model that has one."""
 
-    def __init__(self, obs_space: Space, action_space: Space, num_outputs: int, model_config: Settings, name: str) -> None:
+    def __init__(
+        self, obs_space: Space, action_space: Space, num_outputs: int, model_config: Settings, name: str
+    ) -> None:
         self.obs_space = obs_space
         self.action_space = action_space
         self.num_outputs = num_outputs
@@ -158,14 +195,19 @@ class TorchModelV2:
         self.name = name
 
     def forward(self, input_dict: Batch, state: list[Tensor], seq_lens: None) -> tuple[Tensor, list[Tensor]]:
-        """Returns ``num_outputs`` numbers for each observation, and the state, which is empty. "obs_flat" has the observations as rows."""
+        """Returns ``num_outputs`` numbers for each observation, and the state, which is empty.
+
+        "obs_flat" has the observations as rows.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define forward()")
 
     def value_function(self) -> Tensor:
         """Returns the values of the observations that ``forward`` was last given."""
         raise NotImplementedError(f"{type(self).__name__} must define value_function()")
 
-    def __call__(self, input_dict: Batch, state: list[Tensor] | None = None, seq_lens: None = None) -> tuple[Tensor, list[Tensor]]:
+    def __call__(
+        self, input_dict: Batch, state: list[Tensor] | None = None, seq_lens: None = None
+    ) -> tuple[Tensor, list[Tensor]]:
         """Calls ``forward``."""
         return self.forward({"obs_flat": input_dict["obs"], **input_dict}, state or [], seq_lens)
 
@@ -180,7 +222,9 @@ class TorchModelV2:
         return module
 
     def _mobula_run(self, observe: _Observe, rows: Tensor, with_values: bool) -> tuple[Tensor, Tensor | None]:
-        outputs, _ = self.forward({"obs": observe(rows), "obs_flat": rows.float(), "is_training": getattr(self, "training", False)}, [], None)
+        outputs, _ = self.forward(
+            {"obs": observe(rows), "obs_flat": rows.float(), "is_training": getattr(self, "training", False)}, [], None
+        )
         return outputs, self.value_function() if with_values else None
 
     def _mobula_act(self, observe: _Observe, rows: Tensor, explore: bool) -> tuple[Tensor, Tensor | None]:
@@ -196,7 +240,9 @@ def _refuse_recurrence(module: object) -> None:
 class FullyConnectedNetwork(TorchModelV2, nn.Module):
     """The built-in network, as a part for a TorchModelV2."""
 
-    def __init__(self, obs_space: Space, action_space: Space, num_outputs: int, model_config: Settings, name: str) -> None:
+    def __init__(
+        self, obs_space: Space, action_space: Space, num_outputs: int, model_config: Settings, name: str
+    ) -> None:
         TorchModelV2.__init__(self, obs_space, action_space, num_outputs, model_config, name)
         nn.Module.__init__(self)
         layout = Layout(model_settings(model_config), spaces.flatten_space(obs_space), num_outputs, has_value=True)

@@ -13,14 +13,25 @@ class Hello:
 serve.run(Hello.bind(), blocking=True)
 ```
 
-`run` gives an application to the controller (`_controller`), an actor that outlives the program. The controller stores its state in the control plane
-(`_controller_state`, `_store`), so a new controller adopts the running actors. Its loop (`_control_loop`) gets decisions from the pure modules
-`_applications`, `_reconcile`, `_placement` and `_autoscaling`, and `_replica_set` and `_proxy_set` carry them out. The proxies (`_proxy`), which are
-Go processes that serve HTTP, and handles (`_router`) call replicas (`_replica`) directly.
+`run` gives an application to the controller (`_controller`), an actor that outlives the program. The controller stores
+its state in the control plane (`_controller_state`, `_store`), so a new controller adopts the running actors. Its loop
+(`_control_loop`) gets decisions from the pure modules `_applications`, `_reconcile`, `_placement` and `_autoscaling`,
+and `_replica_set` and `_proxy_set` carry them out. The proxies (`_proxy`), which are Go processes that serve HTTP, and
+handles (`_router`) call replicas (`_replica`) directly.
 """
 
 from mobula.serve import _starlette, config, exceptions, schema
-from mobula.serve._api import RunTarget, delete, get_app_handle, get_deployment_handle, run, run_many, shutdown, shutdown_async, status
+from mobula.serve._api import (
+    RunTarget,
+    delete,
+    get_app_handle,
+    get_deployment_handle,
+    run,
+    run_many,
+    shutdown,
+    shutdown_async,
+    status,
+)
 from mobula.serve._backends import BackendConfig, Client, accept_batch, connect, start
 from mobula.serve._batch import batch
 from mobula.serve._context import ReplicaContext, get_multiplexed_model_id, get_replica_context

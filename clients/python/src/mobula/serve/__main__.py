@@ -43,32 +43,63 @@ def _parser() -> argparse.ArgumentParser:
         commands.add_parser, ("run", "deploy", "build", "start", "status", "config", "shutdown")
     )
     for command in (run, deploy, start, status, config, shutdown):
-        command.add_argument("--address", "-a", help="the node's address, as mobula up prints it (default: $MOBULA_ADDRESS, or the default node)")
-    for command in (run, deploy, build):
-        command.add_argument("--app-dir", "-d", default=".", help="the directory from which modules are imported (default: .)")
-    for command in (run, deploy):
-        command.add_argument("target", help="module:name of an application or of a function that builds one, or a YAML file")
         command.add_argument(
-            "arguments", nargs="*", default=[], type=_argument, metavar="key=value", help="arguments for a builder function, as a dict"
+            "--address",
+            "-a",
+            help="the node's address, as mobula up prints it (default: $MOBULA_ADDRESS, or the default node)",
+        )
+    for command in (run, deploy, build):
+        command.add_argument(
+            "--app-dir", "-d", default=".", help="the directory from which modules are imported (default: .)"
+        )
+    for command in (run, deploy):
+        command.add_argument(
+            "target", help="module:name of an application or of a function that builds one, or a YAML file"
+        )
+        command.add_argument(
+            "arguments",
+            nargs="*",
+            default=[],
+            type=_argument,
+            metavar="key=value",
+            help="arguments for a builder function, as a dict",
         )
         command.add_argument("--name", help="the application's name (default: default)")
         command.add_argument("--route-prefix", help="the application's HTTP path (default: /)")
         command.add_argument("--host", help="the address to listen on (default: 127.0.0.1)")
         command.add_argument("--port", type=int, help="the HTTP port; 0 picks a free port (default: 8000)")
-        command.add_argument("--working-dir", help="a directory or a URI that is sent to all nodes, and in which the application is imported")
+        command.add_argument(
+            "--working-dir",
+            help="a directory or a URI that is sent to all nodes, and in which the application is imported",
+        )
         environment = command.add_mutually_exclusive_group()
-        environment.add_argument("--runtime-env", metavar="FILE", help="a YAML file with the application's runtime environment")
-        environment.add_argument("--runtime-env-json", metavar="JSON", type=json.loads, help="the application's runtime environment, as JSON")
+        environment.add_argument(
+            "--runtime-env", metavar="FILE", help="a YAML file with the application's runtime environment"
+        )
+        environment.add_argument(
+            "--runtime-env-json", metavar="JSON", type=json.loads, help="the application's runtime environment, as JSON"
+        )
     waiting = run.add_mutually_exclusive_group()
-    waiting.add_argument("--blocking", action="store_true", help="serve until interrupted, and then delete the applications (default)")
-    waiting.add_argument("--non-blocking", action="store_true", help="return when the applications are ready; this needs a running node")
-    run.add_argument("--reload", "-r", action="store_true", help="deploy again when a file changes in --working-dir, or else in --app-dir")
+    waiting.add_argument(
+        "--blocking", action="store_true", help="serve until interrupted, and then delete the applications (default)"
+    )
+    waiting.add_argument(
+        "--non-blocking", action="store_true", help="return when the applications are ready; this needs a running node"
+    )
+    run.add_argument(
+        "--reload",
+        "-r",
+        action="store_true",
+        help="deploy again when a file changes in --working-dir, or else in --app-dir",
+    )
     build.add_argument("import_paths", nargs="+", metavar="module:name", help="the applications")
     build.add_argument("--output-path", "-o", help="the file to write (default: standard output)")
     start.add_argument("--http-host", help="the address to listen on (default: 127.0.0.1)")
     start.add_argument("--http-port", type=int, help="the HTTP port; 0 picks a free port (default: 8000)")
     start.add_argument(
-        "--proxy-location", choices=[location.value for location in ProxyLocation], help="where HTTP proxies run (default: one proxy, on this node)"
+        "--proxy-location",
+        choices=[location.value for location in ProxyLocation],
+        help="where HTTP proxies run (default: one proxy, on this node)",
     )
     for command in (status, config):
         command.add_argument("--name", "-n", help="show only this application")
@@ -135,7 +166,9 @@ def _deploy(options: argparse.Namespace, *, stays: bool) -> Sequence[AppSpec | s
     if not _is_file(options):  # As with `serve.run`, the code is taken to be new.
         return deploy_config(config, declarative=False, revision=secrets.token_hex(8))
     watched = _watched_files(options) if getattr(options, "reload", False) else {}
-    others = {path: changed for path, changed in watched.items() if os.path.abspath(path) != os.path.abspath(options.target)}
+    others = {
+        path: changed for path, changed in watched.items() if os.path.abspath(path) != os.path.abspath(options.target)
+    }
     return deploy_config(config, path=options.target, revision=repr(others) if others else "")
 
 
@@ -150,7 +183,11 @@ def _watched_files(options: argparse.Namespace) -> dict[str, int]:
     times = {}
     paths = [options.target] if _is_file(options) else []
     with contextlib.suppress(OSError):  # A directory was removed during the walk, and the next walk sees the result.
-        paths += [entry.path for entry in snapshot.walk(options.working_dir or options.app_dir, _NOT_WATCHED) if entry.size >= 0]
+        paths += [
+            entry.path
+            for entry in snapshot.walk(options.working_dir or options.app_dir, _NOT_WATCHED)
+            if entry.size >= 0
+        ]
     for path in paths:
         with contextlib.suppress(OSError):
             times[path] = os.stat(path).st_mtime_ns
@@ -187,7 +224,9 @@ def _run(options: argparse.Namespace) -> None:
 
 
 def _build(options: argparse.Namespace) -> None:
-    text = "# This file was written by `mobula serve build`.\n\n" + _manifest.to_yaml(_manifest.generate(options.import_paths))
+    text = "# This file was written by `mobula serve build`.\n\n" + _manifest.to_yaml(
+        _manifest.generate(options.import_paths)
+    )
     if options.output_path is None:
         print(text, end="")
         return
@@ -212,7 +251,9 @@ def _status(options: argparse.Namespace) -> None:
     status = _rays_serve.status() if _rays_serve.runs() else dataclasses.asdict(serve.status())
     if options.name is not None and options.name not in status["applications"]:
         raise RayServeException(f"there is no application {options.name!r}")
-    print(json.dumps(_without_logins(status if options.name is None else status["applications"][options.name]), indent=2))
+    print(
+        json.dumps(_without_logins(status if options.name is None else status["applications"][options.name]), indent=2)
+    )
 
 
 def _config(options: argparse.Namespace) -> None:
@@ -221,7 +262,11 @@ def _config(options: argparse.Namespace) -> None:
     entries = [entry for name, entry in deployed.items() if options.name in (None, name)]
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
-    print("---\n".join(map(_manifest.to_yaml, _without_logins(entries))) or "# No application has been deployed from a file.\n", end="")
+    print(
+        "---\n".join(map(_manifest.to_yaml, _without_logins(entries)))
+        or "# No application has been deployed from a file.\n",
+        end="",
+    )
 
 
 def _without_logins(value: Any) -> Any:
@@ -234,7 +279,11 @@ def _without_logins(value: Any) -> Any:
 
 def _shutdown(options: argparse.Namespace) -> None:
     mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
-    if not options.yes and sys.stdin.isatty() and input("Delete all Serve applications of this cluster? [y/N] ").strip().lower() not in ("y", "yes"):
+    if (
+        not options.yes
+        and sys.stdin.isatty()
+        and input("Delete all Serve applications of this cluster? [y/N] ").strip().lower() not in ("y", "yes")
+    ):
         raise RayServeException("nothing was deleted")
     serve.shutdown()
 

@@ -39,7 +39,10 @@ _CONTROLLER_DEATHS_MAX = 100
 
 
 class ServeOwner:
-    """An actor that exits with its program. Serve shuts down when it is gone, if that program has called ``start(detached=False)``."""
+    """An actor that exits with its program.
+
+    Serve shuts down when it is gone, if that program has called ``start(detached=False)``.
+    """
 
 
 _owners: list[ActorHandle[Any]] = []  # keeps the owner alive
@@ -48,7 +51,8 @@ _owners: list[ActorHandle[Any]] = []  # keeps the owner alive
 def answer(ref: ObjectRef[Any]) -> Any:
     """Returns what one of Serve's actors answers. What it refuses is raised as if it had been refused here."""
     try:
-        return mobula.get(ref) if ReplicaContext.current is None else ref.future().result()  # get would warn of the event loop
+        # get would warn of the event loop
+        return mobula.get(ref) if ReplicaContext.current is None else ref.future().result()
     except RayTaskError as e:
         if isinstance(e.cause, (RayServeException, ValueError)):
             raise e.cause.with_traceback(None) from None
@@ -56,13 +60,19 @@ def answer(ref: ObjectRef[Any]) -> Any:
 
 
 def _controller(method: str) -> ActorHandle[Any] | None:
-    """Returns the controller for a call, or None if Serve does not run. If Serve runs and its controller is gone for good, creates a new one."""
+    """Returns the controller for a call, or None if Serve does not run.
+
+    If Serve runs and its controller is gone for good, creates a new one.
+    """
     found = _actors.find(_actors.CONTROLLER) if method == "shutdown" else _actors.find_controller()
     return found or (create_controller() if _store.read(_store.STATE)[1] else None)
 
 
 def call(method: str, *args: object, starts: bool = False) -> Any:
-    """Calls a method of the controller, and repeats the call if the controller dies. Raises RayServeException if Serve does not run."""
+    """Calls a method of the controller, and repeats the call if the controller dies.
+
+    Raises RayServeException if Serve does not run.
+    """
     deaths = 0
     while True:
         if (controller := create_controller() if starts else _controller(method)) is None:
@@ -91,7 +101,9 @@ def call_if_running(method: str, *args: object) -> Any:
         return None
 
 
-def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, *, detached: bool = True) -> HTTPOptions:
+def start_serve(
+    http: HTTPOptions | None, logging_config: LoggingConfig | None, *, detached: bool = True
+) -> HTTPOptions:
     """Starts Serve with these options unless it runs, and returns the HTTP options in force."""
     for name in ("RAY_SERVE_CONTROLLER_CALLBACK_IMPORT_PATH", "RAY_SERVE_HTTP_PROXY_CALLBACK_IMPORT_PATH"):
         if os.environ.get(name):  # Such a callback may add the middleware that authenticates requests.
@@ -99,7 +111,8 @@ def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, 
     if _actors.find_controller() is None:  # That opens the session if necessary.
         create_controller()
     node = mobula.get_runtime_context().get_node_id()
-    binary = "" if gateway() else os.path.abspath(find_binary())  # Without a path, each proxy finds the program on its own machine.
+    # Without a path, each proxy finds the program on its own machine.
+    binary = "" if gateway() else os.path.abspath(find_binary())
     settings = Settings(http or HTTPOptions(), logging_config, binary, node, detached)
     try:
         started = None
@@ -117,19 +130,26 @@ def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, 
     return in_force.http
 
 
-def open_serve(http: HTTPOptions | None = None, logging_config: LoggingConfig | None = None, *, detached: bool = True) -> None:
+def open_serve(
+    http: HTTPOptions | None = None, logging_config: LoggingConfig | None = None, *, detached: bool = True
+) -> None:
     """Starts Serve with these options unless it runs. If it runs with other HTTP options, warns."""
     in_force = start_serve(http, logging_config, detached=detached)
     if http is not None and http.ssl_certfile and not in_force.ssl_certfile:
         raise RayServeException("Serve is already running, without TLS: call serve.shutdown() first to serve HTTPS")
     if http is not None and http != in_force:
-        warnings.warn(f"Serve is already running, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=4)
+        warnings.warn(
+            f"Serve is already running, and keeps its {in_force}: call serve.shutdown() first to change them",
+            stacklevel=4,
+        )
 
 
 def create_launcher(runtime_env: Mapping[str, Any] | None = None) -> tuple[str, ActorHandle[Any]]:
     """Creates the launcher of an application, and returns its name and its handle."""
     name = _actors.LAUNCHER + secrets.token_hex(4)
-    return name, _actors.create_helper(ServeLauncher, name, {"max_restarts": -1, "max_concurrency": CALLS_MAX, "runtime_env": runtime_env})
+    return name, _actors.create_helper(
+        ServeLauncher, name, {"max_restarts": -1, "max_concurrency": CALLS_MAX, "runtime_env": runtime_env}
+    )
 
 
 def with_launcher(name: str, route_prefix: str | None, deployments: list[DeploymentSpec]) -> AppSpec:
@@ -141,10 +161,17 @@ def with_launcher(name: str, route_prefix: str | None, deployments: list[Deploym
 
 
 def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
-    """Gives applications to the controller, and returns when they run. ``config`` is the configuration file that they come from, if any."""
+    """Gives applications to the controller, and returns when they run.
+
+    ``config`` is the configuration file that they come from, if any.
+    """
     accepted: Accepted = call("submit", specs, config)
     # The controller of an earlier version lacks the method.
-    if node_groups() and hasattr(_actors.find_controller(), "node_notice") and (notice := call("node_notice", list(accepted.deploying))):
+    if (
+        node_groups()
+        and hasattr(_actors.find_controller(), "node_notice")
+        and (notice := call("node_notice", list(accepted.deploying)))
+    ):
         print(f"mobula.serve: {notice}", file=sys.stderr, flush=True)
     for name, submission in accepted.deploying.items():
         call("wait", name, submission)
@@ -183,7 +210,9 @@ def run(
     port: int | None = None,
     _local_testing_mode: bool = False,
 ) -> DeploymentHandle:
-    """Runs an application, or updates the one of that name, and returns a handle of its ingress when all replicas are ready.
+    """Runs an application, or updates the one of that name.
+
+    It returns a handle of its ingress when all replicas are ready.
 
     Args:
         target: the result of ``Deployment.bind``.
@@ -196,10 +225,13 @@ def run(
         _local_testing_mode: run one instance of each deployment in this process, without a cluster and without HTTP.
 
     Raises:
-        DeployError: a constructor raised, the route is taken, or the cluster has no room. The previous version of the application keeps serving.
+        DeployError: a constructor raised, the route is taken, or the cluster has no room. The previous version of the
+            application keeps serving.
     """
     default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
-    checked = RunTarget(target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config)
+    checked = RunTarget(
+        target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config
+    )
     if _local_testing_mode or _is_local_mode_forced():
         return _local.run(checked.target, name)
     if address := {option: value for option, value in (("host", host), ("port", port)) if value is not None}:
@@ -208,8 +240,13 @@ def run(
 
 
 # The call waits until the applications run, which includes the creation of their ingresses.
-@ray_keywords(hints="wait_for_ingress_deployment_creation", refused={"controller_options": {}, "wait_for_applications_running": True})
-def run_many(targets: Sequence[RunTarget], blocking: bool = False, *, _local_testing_mode: bool = False) -> list[DeploymentHandle]:
+@ray_keywords(
+    hints="wait_for_ingress_deployment_creation",
+    refused={"controller_options": {}, "wait_for_applications_running": True},
+)
+def run_many(
+    targets: Sequence[RunTarget], blocking: bool = False, *, _local_testing_mode: bool = False
+) -> list[DeploymentHandle]:
     """Like `run`, for several applications, which start concurrently."""
     if _local_testing_mode or _is_local_mode_forced():
         return [_local.run(t.target, t.name) for t in targets]

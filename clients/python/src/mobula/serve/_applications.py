@@ -24,8 +24,16 @@ _GROWING_MAX_S = 3600
 
 
 def check_route(state: State, path: str | None, owner: str, leaving: Collection[str] = ()) -> None:
-    """Raises DeployError if a route belongs to another owner. The applications in ``leaving`` are about to give up their routes."""
-    owners = {spec.route_prefix: f"application {app.name!r}" for app in state.apps.values() if app.name not in leaving for spec in app.specs()}
+    """Raises DeployError if a route belongs to another owner.
+
+    The applications in ``leaving`` are about to give up their routes.
+    """
+    owners = {
+        spec.route_prefix: f"application {app.name!r}"
+        for app in state.apps.values()
+        if app.name not in leaving
+        for spec in app.specs()
+    }
     owners |= {endpoint.route: f"endpoint {name!r}" for name, endpoint in state.endpoints.items()}
     if path is not None and owners.get(path, owner) != owner:
         raise DeployError(f"{owner} cannot have the route {path}: {owners[path]} has it")
@@ -39,7 +47,10 @@ def check(
     capacity: float | None,
     cluster: Capacity | None = None,
 ) -> None:
-    """Raises DeployError if the applications conflict with each other or with those that stay, or need more resources than the cluster can have."""
+    """Raises DeployError if the applications conflict with each other or with those that stay.
+
+    It also does so if they need more resources than the cluster can have.
+    """
     leaving = {*removed, *(spec.name for spec in specs)}
     total: Counter[str] = Counter()
     for node in nodes.values():
@@ -47,22 +58,32 @@ def check(
     for machine in cluster.addable if cluster else ():
         total.update(machine.resources)
     at_most = cluster.at_most if cluster else ""
-    others = [spec for app in state.apps.values() if app.target and app.name not in leaving for spec in app.target.deployments]
+    others = [
+        spec for app in state.apps.values() if app.target and app.name not in leaving for spec in app.target.deployments
+    ]
     for number, new in enumerate(specs):
         check_route(state, new.route_prefix, f"application {new.name!r}", leaving)
         for earlier in specs[:number]:
             if earlier.name == new.name:
                 raise DeployError(f"two applications have the name {new.name!r}")
             if new.route_prefix is not None and earlier.route_prefix == new.route_prefix:
-                raise DeployError(f"application {new.name!r} cannot have the route {new.route_prefix}: application {earlier.name!r} has it")
+                raise DeployError(
+                    f"application {new.name!r} cannot have the route {new.route_prefix}: "
+                    f"application {earlier.name!r} has it"
+                )
         for resource in () if new.waits_for_nodes else {name for spec in new.deployments for name in spec.demand()}:
-            needs = {spec.key: spec.demand()[resource] * bounds_of(spec, capacity).initial for spec in (*new.deployments, *others)}
+            needs = {
+                spec.key: spec.demand()[resource] * bounds_of(spec, capacity).initial
+                for spec in (*new.deployments, *others)
+            }
             need = max(sum(needs.values()), *(spec.demand()[resource] for spec in new.deployments))
             if round(need, 4) > total[resource]:
                 users = ", ".join(f"{key}: {amount:g}" for key, amount in needs.items() if amount) or "one replica"
                 raise DeployError(
-                    f"Deploying application {new.name} failed: replicas need {need:g} {resource} ({users}), and the cluster has "
-                    f"{total[resource]:g}{at_most}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
+                    f"Deploying application {new.name} failed: replicas need {need:g} {resource} ({users}), "
+                    "and the cluster has "
+                    f"{total[resource]:g}{at_most}. Ask for fewer replicas, or for less in ray_actor_options, "
+                    "where num_cpus is 1 by default."
                 )
         others += new.deployments
 
@@ -72,16 +93,23 @@ def lacks_nodes(state: State, deployment: Deployment, nodes: Mapping[str, Node])
     target = state.apps[deployment.spec.app].target
     if target is None or not target.waits_for_nodes:
         return False
-    wanted = [state.deployments[spec.key] for app in state.apps.values() if app.target for spec in app.target.deployments]
+    wanted = [
+        state.deployments[spec.key] for app in state.apps.values() if app.target for spec in app.target.deployments
+    ]
     demand = deployment.spec.demand()
     needs = {resource: sum(each.spec.demand()[resource] * each.target for each in wanted) for resource in demand}
-    return any(round(need, 4) > sum(node.total.get(resource, 0) for node in nodes.values()) for resource, need in needs.items())
+    return any(
+        round(need, 4) > sum(node.total.get(resource, 0) for node in nodes.values()) for resource, need in needs.items()
+    )
 
 
 def submit(state: State, spec: AppSpec, wall_time: float) -> None:
-    """Makes a spec the target of its application, unless the application has been built from the same entry and the same source files.
+    """Makes a spec the target of its application.
 
-    An application whose replicas fail to start takes the spec in any case, because its launcher or the refs in its arguments may be lost.
+    It does nothing if the application has been built from the same entry and the same source files.
+
+    An application whose replicas fail to start takes the spec in any case, because its launcher or the refs in its
+    arguments may be lost.
     """
     app = state.apps.setdefault(spec.name, App(spec.name))
     failing = app.message or any(d.failures or d.failure for d in state.deployments.values() if d.spec.app == app.name)
@@ -120,14 +148,20 @@ def _set_target(state: State, app: App, target: AppSpec | None) -> None:
 
 
 def _outdate_replicas(state: State, spec: DeploymentSpec) -> None:
-    """Has the replicas of a version replaced. A replica cannot undo a call of ``reconfigure``, so it cannot lose its ``user_config``."""
+    """Has the replicas of a version replaced.
+
+    A replica cannot undo a call of ``reconfigure``, so it cannot lose its ``user_config``.
+    """
     for replica in state.replicas_of(spec.key):
         if replica.version == spec.version:
             replica.version = ""
 
 
 def apply_file(state: State, config: dict[str, Any]) -> list[App]:
-    """Applies the options that a configuration file sets for all applications, and returns the running applications that must adjust."""
+    """Applies the options that a configuration file sets for all applications.
+
+    It returns the running applications that must adjust.
+    """
     before = (state.target_capacity, state.logging_config())
     state.config, state.target_capacity = config, config.get("target_capacity")
     if (state.target_capacity, state.logging_config()) == before:
@@ -150,13 +184,18 @@ def options_of(state: State, replica: Replica) -> tuple[DeploymentSpec, ReplicaR
 
 
 def identify(options: tuple[DeploymentSpec, ReplicaRank, int] | None) -> object:
-    """Returns a value that is equal for equal results of `options_of`. Ranks themselves compare like numbers, without their other fields."""
+    """Returns a value that is equal for equal results of `options_of`.
+
+    Ranks themselves compare like numbers, without their other fields.
+    """
     return options and (options[0], repr(options[1]), options[2])
 
 
 def _is_settled(state: State, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
     replicas = state.replicas_of(deployment.spec.key)
-    running = len(replicas) == deployment.target and all(r.phase == Phase.RUNNING and is_current(r, deployment, nodes) for r in replicas)
+    running = len(replicas) == deployment.target and all(
+        r.phase == Phase.RUNNING and is_current(r, deployment, nodes) for r in replicas
+    )
     return running and all(r.configured == identify(options_of(state, r)) for r in replicas)
 
 
@@ -182,13 +221,17 @@ def _failure(deployment: Deployment, now: float, waits_for_nodes: bool) -> str:
     spec = deployment.spec
     if not waits_for_nodes and (overdue := _overdue(deployment, now)):
         return overdue
-    return deployment.failure and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
+    return (
+        deployment.failure
+        and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
+    )
 
 
 def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> None:
     """Takes the next step of an update, a rollback or a deletion.
 
-    Deployments that are not in the target keep serving until the new deployments are ready, unless the new deployments need their resources.
+    Deployments that are not in the target keep serving until the new deployments are ready, unless the new deployments
+    need their resources.
     """
     if app.status not in (ApplicationStatus.DEPLOYING, ApplicationStatus.DELETING):
         return
@@ -206,23 +249,37 @@ def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> No
     app.routed = app.target
     if any(r.key not in state.deployments and r.key.startswith(key_of(app.name, "")) for r in state.replicas.values()):
         return
-    if unwanted := [key for key, deployment in state.deployments.items() if deployment.spec.app == app.name and key not in keys]:
-        del state.deployments[unwanted[-1]]  # Callers go first, because their last requests need the deployments that they call.
+    if unwanted := [
+        key for key, deployment in state.deployments.items() if deployment.spec.app == app.name and key not in keys
+    ]:
+        # Callers go first, because their last requests need the deployments that they call.
+        del state.deployments[unwanted[-1]]
     elif app.status == ApplicationStatus.DELETING:
         del state.apps[app.name]
     elif done:
-        app.proven, app.status = app.target, ApplicationStatus.DEPLOY_FAILED if app.message else ApplicationStatus.RUNNING
+        app.proven, app.status = (
+            app.target,
+            ApplicationStatus.DEPLOY_FAILED if app.message else ApplicationStatus.RUNNING,
+        )
 
 
 def routes(state: State) -> dict[str, object]:
-    """Returns the routes of the proxies, by path. A route that moves between applications goes to its new owner once that is ready.
+    """Returns the routes of the proxies, by path.
 
-    A new application has its route from the start, and its requests wait for a replica. So a proxy is healthy before the application runs,
-    which KubeRay relies on when it moves a service to a new cluster.
+    A route that moves between applications goes to its new owner once that is ready.
+
+    A new application has its route from the start, and its requests wait for a replica. So a proxy is healthy before
+    the application runs, which KubeRay relies on when it moves a service to a new cluster.
     """
-    routed = {app.name: app.routed for app in sorted(state.apps.values(), key=lambda app: app.routed == app.target) if app.routed}
+    routed = {
+        app.name: app.routed
+        for app in sorted(state.apps.values(), key=lambda app: app.routed == app.target)
+        if app.routed
+    }
     owners = [*(app.target for app in state.apps.values() if app.target and not app.routed), *routed.values()]
-    found: dict[str | None, object] = {a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in owners}
+    found: dict[str | None, object] = {
+        a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in owners
+    }
     for name, e in state.endpoints.items():
         traffic = {routed[app].deployments[-1].key: share for app, share in e.traffic.items() if app in routed}
         found[e.route] = {"Name": name, "Exact": True, "Methods": e.methods, "Traffic": traffic}
@@ -231,14 +288,28 @@ def routes(state: State) -> dict[str, object]:
 
 def overview(state: State, app: App, nodes: Mapping[str, Node]) -> ApplicationStatusOverview:
     """Returns the status of an application."""
-    deployments = {d.spec.name: _deployment_overview(state, app, d, nodes) for d in state.deployments.values() if d.spec.app == app.name}
-    ailing = app.status == ApplicationStatus.RUNNING and any(d.status == DeploymentStatus.UNHEALTHY for d in deployments.values())
-    waiting = (f"{d.spec.name}: {deployments[d.spec.name].message}" for d in state.deployments.values() if d.spec.app == app.name and d.lacks_nodes)
+    deployments = {
+        d.spec.name: _deployment_overview(state, app, d, nodes)
+        for d in state.deployments.values()
+        if d.spec.app == app.name
+    }
+    ailing = app.status == ApplicationStatus.RUNNING and any(
+        d.status == DeploymentStatus.UNHEALTHY for d in deployments.values()
+    )
+    waiting = (
+        f"{d.spec.name}: {deployments[d.spec.name].message}"
+        for d in state.deployments.values()
+        if d.spec.app == app.name and d.lacks_nodes
+    )
     message = app.message or next(waiting, "")
-    return ApplicationStatusOverview(ApplicationStatus.UNHEALTHY if ailing else app.status, message, app.deployed_at, deployments)
+    return ApplicationStatusOverview(
+        ApplicationStatus.UNHEALTHY if ailing else app.status, message, app.deployed_at, deployments
+    )
 
 
-def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: Mapping[str, Node]) -> DeploymentStatusOverview:
+def _deployment_overview(
+    state: State, app: App, deployment: Deployment, nodes: Mapping[str, Node]
+) -> DeploymentStatusOverview:
     replicas = state.replicas_of(deployment.spec.key)
     running = sum(r.phase == Phase.RUNNING for r in replicas)
     if deployment.failure and app.status != ApplicationStatus.DEPLOYING:
@@ -251,7 +322,11 @@ def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: 
         status = DeploymentStatus.UPSCALING if running < deployment.target else DeploymentStatus.DOWNSCALING
     else:
         status = DeploymentStatus.UNHEALTHY if running < deployment.target else DeploymentStatus.UPDATING
-    message = deployment.failure if deployment.crowded_since is None else f"a replica waits for {_wanted_node(deployment.spec)}"
+    message = (
+        deployment.failure
+        if deployment.crowded_since is None
+        else f"a replica waits for {_wanted_node(deployment.spec)}"
+    )
     if deployment.lacks_nodes:
         message = f"a replica waits until the cluster has {_wanted_node(deployment.spec)}"
     if deployment.growing_since is not None:

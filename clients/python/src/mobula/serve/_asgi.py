@@ -48,8 +48,9 @@ def begin(head: bytes, body: bytes) -> Exchange:
 class Exchange:
     """An HTTP request and its response.
 
-    As under uvicorn, ``receive`` reports a disconnect, and ``send`` then drops its messages. That is version 2.3 of the ASGI specification.
-    Under version 2.4 ``send`` raises instead, and Starlette then skips the background task of a stream.
+    As under uvicorn, ``receive`` reports a disconnect, and ``send`` then drops its messages. That is version 2.3 of the
+    ASGI specification. Under version 2.4 ``send`` raises instead, and Starlette then skips the background task of a
+    stream.
     """
 
     def __init__(self, head: bytes, body: bytes) -> None:
@@ -99,12 +100,16 @@ class Exchange:
         return {"type": "http.disconnect"}
 
     async def deliver(self, message: bytes) -> bool:
-        """Handles the proxy's message that the client has disconnected, and reports whether the application has noticed that in time."""
+        """Handles the proxy's message that the client has disconnected.
+
+        It reports whether the application has noticed that in time.
+        """
         self._disconnected = True
         self._wake()
         with contextlib.suppress(TimeoutError):
             while not (self._noticed or self._complete):
-                async with asyncio.timeout(NOTICE_S):  # It starts again whenever a WebSocket's application receives an earlier message.
+                # It starts again whenever a WebSocket's application receives an earlier message.
+                async with asyncio.timeout(NOTICE_S):
                     await self._change()
         return self._noticed or self._complete
 
@@ -115,7 +120,11 @@ class Exchange:
         self._streams.add(stream)
 
     def close(self) -> None:
-        """Is called last. After a disconnect, it cancels the streams that the application has left open. A reference cycle may keep them alive."""
+        """Is called last.
+
+        After a disconnect, it cancels the streams that the application has left open. A reference cycle may keep them
+        alive.
+        """
         self._notice()
         if self._disconnected and not self._complete:
             for stream in self._streams or ():
@@ -139,7 +148,8 @@ class Exchange:
             body = message.get("body", b"")
             if self._missing is not None:
                 self._missing -= len(body)
-            # A client may disconnect once it has Content-Length bytes. That must not cancel the application's remaining work.
+            # A client may disconnect once it has Content-Length bytes. That must not cancel the application's remaining
+            # work.
             await self._write(body, last=not message.get("more_body") or self._missing == 0)
         else:
             raise RuntimeError(f"the ASGI message {message['type']!r} is not expected here")
@@ -156,7 +166,10 @@ class Exchange:
             raise RuntimeError("the application returned before its response was complete")
 
     async def fail(self, status: int, text: str) -> None:
-        """Responds with an error if nothing was sent yet. Otherwise the proxy sees an incomplete response and aborts it."""
+        """Responds with an error if nothing was sent yet.
+
+        Otherwise the proxy sees an incomplete response and aborts it.
+        """
         if not self._begun:
             await self.answer(status, PLAIN_TEXT, text.encode())
 
@@ -182,8 +195,8 @@ class Exchange:
 
     async def _write(self, body: bytes, *, last: bool, ending: bool = False) -> None:
         if self._complete or self._disconnected:
-            # A producer that never waits must not block the event loop. But a cancellation should usually arrive inside the producer, whose
-            # clean-up otherwise waits for the garbage collector.
+            # A producer that never waits must not block the event loop. But a cancellation should usually arrive inside
+            # the producer, whose clean-up otherwise waits for the garbage collector.
             self._dropped += 1
             if self._dropped % 64 == 0:
                 await asyncio.sleep(0)
@@ -192,7 +205,10 @@ class Exchange:
             return
         head = self._head
         flags = _LAST if last else 0
-        await self._writer.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body), ending=ending)
+        await self._writer.give(
+            b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body),
+            ending=ending,
+        )
         self._head = b""
         self._begun = True
         if last:
@@ -201,18 +217,28 @@ class Exchange:
 
 
 class Socket(Exchange):
-    """A WebSocket. As version 2.4 of the ASGI specification says, ``send`` raises an OSError after the client has disconnected."""
+    """A WebSocket.
+
+    As version 2.4 of the ASGI specification says, ``send`` raises an OSError after the client has disconnected.
+    """
 
     def __init__(self, head: bytes, body: bytes) -> None:
         super().__init__(head, body)
-        offered = b",".join(value for name, value in self.scope["headers"] if name == b"sec-websocket-protocol").decode("latin-1")
-        self.scope.update(type="websocket", subprotocols=offered.replace(",", " ").split(), extensions={"websocket.http.response": {}})
+        offered = b",".join(value for name, value in self.scope["headers"] if name == b"sec-websocket-protocol").decode(
+            "latin-1"
+        )
+        self.scope.update(
+            type="websocket", subprotocols=offered.replace(",", " ").split(), extensions={"websocket.http.response": {}}
+        )
         self.scope["asgi"]["spec_version"] = "2.4"
         self._inbox: deque[bytes] = deque()
         self._close = b""  # the payload of the first close, by either side
 
     async def receive(self) -> dict[str, Any]:
-        """Returns the next message from the client. Once the socket is closed and all messages are read, it returns the disconnect."""
+        """Returns the next message from the client.
+
+        Once the socket is closed and all messages are read, it returns the disconnect.
+        """
         if self._body is not None:
             self._body = None
             return {"type": "websocket.connect"}
@@ -224,7 +250,10 @@ class Socket(Exchange):
             return {"type": "websocket.disconnect", "code": code, "reason": self._close[2:].decode(errors="replace")}
         message = self._inbox.popleft()
         self._wake()
-        return {"type": "websocket.receive", **({"text": message[1:].decode()} if message[:1] == _TEXT else {"bytes": message[1:]})}
+        return {
+            "type": "websocket.receive",
+            **({"text": message[1:].decode()} if message[:1] == _TEXT else {"bytes": message[1:]}),
+        }
 
     async def deliver(self, message: bytes) -> bool:
         """Queues a message from the client, and waits while the queue is full. For a close, see `Exchange.deliver`."""
@@ -246,11 +275,16 @@ class Socket(Exchange):
             self._notice()
             raise ClientDisconnectedError("the client has closed the WebSocket")
         if kind == "websocket.accept" and not self.status:
-            chosen = [(b"sec-websocket-protocol", message["subprotocol"].encode())] if message.get("subprotocol") else []
+            chosen = (
+                [(b"sec-websocket-protocol", message["subprotocol"].encode())] if message.get("subprotocol") else []
+            )
             self._begin(101, [*chosen, *(message.get("headers") or ())])
             await self._write(b"", last=False)
         elif kind == "websocket.send" and accepted and not self._complete:
-            await self._write(_BINARY + message["bytes"] if message.get("text") is None else _TEXT + message["text"].encode(), last=False)
+            await self._write(
+                _BINARY + message["bytes"] if message.get("text") is None else _TEXT + message["text"].encode(),
+                last=False,
+            )
         elif kind == "websocket.close" and accepted:
             self._close = self._close or message.get("code", 1000).to_bytes(2) + (message.get("reason") or "").encode()
             await self._write(_CLOSE + self._close, last=True)

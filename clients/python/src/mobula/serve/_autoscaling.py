@@ -26,13 +26,18 @@ class Bounds(NamedTuple):
 
 
 def bounds_of(spec: DeploymentSpec, capacity: float | None) -> Bounds:
-    """Returns the bounds of a deployment at a target capacity in percent. Only a capacity of 0 reduces a positive number to 0."""
+    """Returns the bounds of a deployment at a target capacity in percent.
+
+    Only a capacity of 0 reduces a positive number to 0.
+    """
     scaling = spec.config.autoscaling_config
     initial = spec.initial_replicas
     numbers = (initial, initial, initial) if scaling is None else (scaling.min_replicas, initial, scaling.max_replicas)
     if capacity is None:
         return Bounds(*numbers)
-    return Bounds(*(max(1, math.floor(number * capacity / 100 + 0.5)) if number and capacity else 0 for number in numbers))
+    return Bounds(
+        *(max(1, math.floor(number * capacity / 100 + 0.5)) if number and capacity else 0 for number in numbers)
+    )
 
 
 def aggregate(values: list[float], config: AutoscalingConfig) -> float:
@@ -73,7 +78,10 @@ class Autoscaler:
         return self.load / config.get_target_ongoing_requests()
 
     def decide(self, config: AutoscalingConfig, bounds: Bounds, replicas: int, asked: float, now: float) -> int:
-        """Returns the new number of replicas, after applying bounds, delays and factors to the number that a policy asks for."""
+        """Returns the new number of replicas.
+
+        It applies bounds, delays and factors to the number that a policy asks for.
+        """
         if replicas == 0 and self._latest[1] > 0:
             return bounds.clamp(1)  # A waiting request starts the first replica without a delay.
         wanted = bounds.clamp(math.ceil(asked - _ROUNDING))

@@ -40,11 +40,13 @@ def start(
     http_host: str | None = None,
     http_port: int | None = None,
 ) -> Client:
-    """Starts Serve with the given options, unless it is already running. Without this call, `run` starts Serve with the defaults.
+    """Starts Serve with the given options, unless it is already running.
+
+    Without this call, `run` starts Serve with the defaults.
 
     Args:
-        proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, "EveryNode" for a proxy on each node. By default there is
-            one proxy, on this program's node.
+        proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, "EveryNode" for a proxy on each
+            node. By default there is one proxy, on this program's node.
         http_options: address and limits of the proxy.
         logging_config: the default for deployments that have no logging configuration.
         detached: whether Serve outlives this program. That needs a node that outlives the program too.
@@ -101,7 +103,9 @@ def _max_ongoing(config: BackendConfig) -> int:
 def _batching(served: Callable[..., object], config: BackendConfig) -> Batching:
     functions = [f for _, f in inspect.getmembers(served, inspect.isfunction)] if inspect.isclass(served) else [served]
     if (config.max_batch_size or 1) > 1 and not any(hasattr(f, "accepts_batch") for f in functions):
-        raise ValueError(f"max_batch_size needs a function or method with @serve.accept_batch, and {served.__name__} has none")
+        raise ValueError(
+            f"max_batch_size needs a function or method with @serve.accept_batch, and {served.__name__} has none"
+        )
     return Batching(config.max_batch_size, config.batch_wait_timeout)
 
 
@@ -152,9 +156,13 @@ class EndpointHandle:
         return self.options(name)
 
     def remote(self, request_data: object = None, **kwargs: object) -> ObjectRef[Any]:
-        """Makes a call and returns its ref. The backend finds the argument in ``request.data``, and those with names in ``request.args``."""
+        """Makes a call and returns its ref.
+
+        The backend finds the argument in ``request.data``, and those with names in ``request.args``.
+        """
         shares = sorted((tag, share) for tag, share in _endpoint(self.endpoint_name).traffic.items() if share)
-        point = zlib.crc32(self.shard_key.encode()) / 0xFFFFFFFF if self.shard_key else _random.random()  # the proxy chooses alike
+        # the proxy chooses alike
+        point = zlib.crc32(self.shard_key.encode()) / 0xFFFFFFFF if self.shard_key else _random.random()
         while len(shares) > 1 and point > shares[0][1]:
             point -= shares.pop(0)[1]
         tag = shares[0][0]
@@ -162,7 +170,10 @@ class EndpointHandle:
 
 
 class Client:
-    """Manages backends, which run code, and endpoints, which route requests to them. An unknown or duplicate name raises ValueError."""
+    """Manages backends, which run code, and endpoints, which route requests to them.
+
+    An unknown or duplicate name raises ValueError.
+    """
 
     @property
     def root_url(self) -> str | None:
@@ -178,27 +189,44 @@ class Client:
         ray_actor_options: Mapping[str, object] | None = None,
         config: BackendConfig | Mapping[str, object] | None = None,
     ) -> None:
-        """Starts the replicas of a backend, which hold no CPU unless they ask for one. Raises DeployError when they do not start."""
+        """Starts the replicas of a backend, which hold no CPU unless they ask for one.
+
+        Raises DeployError when they do not start.
+        """
         c = parse(BackendConfig, config or {})
         check_name(backend_tag, "a backend")
         if backend_tag in call("applications"):
             raise ValueError(f"the backend {backend_tag!r} already exists")
-        deployment = Deployment(func_or_class, {"name": backend_tag, "ray_actor_options": {"num_cpus": 0, **(ray_actor_options or {})}})
-        deployment = deployment.options(num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c), user_config=c.user_config)
+        deployment = Deployment(
+            func_or_class, {"name": backend_tag, "ray_actor_options": {"num_cpus": 0, **(ray_actor_options or {})}}
+        )
+        deployment = deployment.options(
+            num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c), user_config=c.user_config
+        )
         *others, spec = flatten(deployment.bind(*init_args), backend_tag, None, routed=True)
-        _api.deploy([_api.with_launcher(backend_tag, None, [*others, dataclasses.replace(spec, backend=_batching(func_or_class, c))])])
+        _api.deploy(
+            [
+                _api.with_launcher(
+                    backend_tag, None, [*others, dataclasses.replace(spec, backend=_batching(func_or_class, c))]
+                )
+            ]
+        )
 
     def update_backend_config(self, backend_tag: str, config_options: BackendConfig | Mapping[str, object]) -> None:
         """Changes options of a backend. Its existing replicas keep running."""
         app = _backend(backend_tag)
         *others, spec = app.deployments
         if isinstance(config_options, BackendConfig):
-            config_options = {name: value for name, value in vars(config_options).items() if value != getattr(BackendConfig, name)}
+            config_options = {
+                name: value for name, value in vars(config_options).items() if value != getattr(BackendConfig, name)
+            }
         c = parse(BackendConfig, {**vars(self.get_backend_config(backend_tag)), **config_options})
         spec = dataclasses.replace(
             spec,
             config=dataclasses.replace(spec.config, num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c)),
-            user_config=None if c.user_config is None else StoredValue.of(c.user_config, f"The user_config of {backend_tag}"),
+            user_config=None
+            if c.user_config is None
+            else StoredValue.of(c.user_config, f"The user_config of {backend_tag}"),
             backend=_batching(spec.code.load()[0], c) if c.max_batch_size else Batching(None, c.batch_wait_timeout),
         )
         _api.deploy([dataclasses.replace(app, deployments=[*others, spec], id=secrets.token_hex(8))])
@@ -207,7 +235,11 @@ class Client:
         """Returns the options of a backend."""
         spec = _backend(backend_tag).deployments[-1]
         assert spec.backend is not None
-        c = BackendConfig(num_replicas=spec.config.num_replicas, max_batch_size=spec.backend.size, batch_wait_timeout=spec.backend.wait_s)
+        c = BackendConfig(
+            num_replicas=spec.config.num_replicas,
+            max_batch_size=spec.backend.size,
+            batch_wait_timeout=spec.backend.wait_s,
+        )
         c.user_config = None if spec.user_config is None else spec.user_config.load()
         if spec.config.max_ongoing_requests != _max_ongoing(c):
             c.max_concurrent_queries = spec.config.max_ongoing_requests
@@ -221,8 +253,13 @@ class Client:
         """Deletes a backend that no endpoint uses."""
         _api.delete(_backend(backend_tag).name)
 
-    def create_endpoint(self, endpoint_name: str, *, backend: str, route: str | None = None, methods: Sequence[str] = ("GET",)) -> None:
-        """Creates an endpoint that sends all requests to one backend. Without a route, it can be called only through handles."""
+    def create_endpoint(
+        self, endpoint_name: str, *, backend: str, route: str | None = None, methods: Sequence[str] = ("GET",)
+    ) -> None:
+        """Creates an endpoint that sends all requests to one backend.
+
+        Without a route, it can be called only through handles.
+        """
         check_name(endpoint_name, "an endpoint")
         if route is not None:
             check_route(route, "route")

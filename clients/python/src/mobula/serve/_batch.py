@@ -68,12 +68,18 @@ class _Line:
 
 @functools.lru_cache(maxsize=256)
 def _is_method(function: Callable[..., Any], cls: type) -> bool:
-    """Reports whether a batched function is a method or a class method of a class, whatever its first parameter is called."""
-    place = getattr(function, "__qualname__", "").split(".")[-2:]  # It identifies a method that another decorator hides.
+    """Reports whether a batched function is a method or a class method of a class.
+
+    The name of its first parameter does not matter.
+    """
+    # It identifies a method that another decorator hides.
+    place = getattr(function, "__qualname__", "").split(".")[-2:]
     for base in cls.__mro__:
         for name, member in vars(base).items():
             inner = member.__func__ if isinstance(member, classmethod) else member
-            if [base.__name__, name] == place or (inspect.isfunction(inner) and inspect.unwrap(inner) is inspect.unwrap(function)):
+            if [base.__name__, name] == place or (
+                inspect.isfunction(inner) and inspect.unwrap(inner) is inspect.unwrap(function)
+            ):
                 return not isinstance(member, staticmethod)
     return False
 
@@ -94,7 +100,9 @@ class _Batcher:
     def join(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _Caller:
         loop = asyncio.get_running_loop()
         model = _context.request.get().model_id
-        owned = bool(args) and (self._takes_self or _is_method(self._function, args[0] if isinstance(args[0], type) else type(args[0])))
+        owned = bool(args) and (
+            self._takes_self or _is_method(self._function, args[0] if isinstance(args[0], type) else type(args[0]))
+        )
         owner, args = args[:owned], args[owned:]
         key = (loop, *map(id, owner), model, len(args), *sorted(kwargs))
         line = self._lines.get(key) or self._lines.setdefault(key, _Line(owner))
@@ -165,7 +173,9 @@ class _Batcher:
             try:
                 grown = measure([(*c.args, *c.kwargs.values())[0] for c in (*callers, caller)]) if measure else size + 1
                 if grown > limit and not callers:
-                    raise RayServeException(f"batch_size_fn gives {grown} for a single call, and max_batch_size is {limit}")
+                    raise RayServeException(
+                        f"batch_size_fn gives {grown} for a single call, and max_batch_size is {limit}"
+                    )
             except Exception as e:
                 caller.fail(e)
                 continue
@@ -175,7 +185,9 @@ class _Batcher:
 
     async def _run(self, owner: tuple[object, ...], callers: list[_Caller]) -> None:
         args = map(list, zip(*(caller.args for caller in callers), strict=True))
-        running = self._function(*owner, *args, **{name: [caller.kwargs[name] for caller in callers] for name in callers[0].kwargs})
+        running = self._function(
+            *owner, *args, **{name: [caller.kwargs[name] for caller in callers] for name in callers[0].kwargs}
+        )
         if not inspect.isasyncgen(running):
             self._share(await running, callers)
             return
@@ -191,7 +203,9 @@ class _Batcher:
     def _share(self, results: Any, callers: list[_Caller]) -> None:
         count = len(results) if hasattr(results, "__len__") else f"a {type(results).__name__}"
         if count != len(callers):
-            raise RayServeException(f"{self._function.__name__} must give a list of {len(callers)} results for its batch, and gave {count}")
+            raise RayServeException(
+                f"{self._function.__name__} must give a list of {len(callers)} results for its batch, and gave {count}"
+            )
         for caller, result in zip(callers, results, strict=True):
             caller.give(_END if result is StopIteration or result is StopAsyncIteration else result)
 
@@ -219,11 +233,14 @@ def batch(
     max_concurrent_batches: int = 1,
     batch_size_fn: Callable[[list[Any]], float] | None = None,
 ) -> Callable[..., Any]:
-    """Turns an ``async`` function or method that takes lists and returns a list into one that is called with single values.
+    """Turns a function that takes lists and returns a list into one that is called with single values.
 
-    A batch runs when it is full, or when its first call has waited for ``batch_wait_timeout_s``. Its size is the number of its calls, or the result
-    of ``batch_size_fn`` for their first arguments. A function that yields lists becomes one that yields single values. ``StopIteration`` in such a
-    list ends the stream of that caller. The decorated function has the methods ``set_max_batch_size`` and ``set_batch_wait_timeout_s``.
+    It must be an ``async`` function or method.
+
+    A batch runs when it is full, or when its first call has waited for ``batch_wait_timeout_s``. Its size is the number
+    of its calls, or the result of ``batch_size_fn`` for their first arguments. A function that yields lists becomes one
+    that yields single values. ``StopIteration`` in such a list ends the stream of that caller. The decorated function
+    has the methods ``set_max_batch_size`` and ``set_batch_wait_timeout_s``.
     """
     options = _Options(max_batch_size, batch_wait_timeout_s, max_concurrent_batches, batch_size_fn)
 
@@ -241,7 +258,11 @@ def batch(
 
         wrapper = functools.wraps(function)(stream if yields else call)
         vars(wrapper).update(
-            {_BATCHER: batcher, "set_max_batch_size": batcher.set_max_batch_size, "set_batch_wait_timeout_s": batcher.set_batch_wait_timeout_s}
+            {
+                _BATCHER: batcher,
+                "set_max_batch_size": batcher.set_max_batch_size,
+                "set_batch_wait_timeout_s": batcher.set_batch_wait_timeout_s,
+            }
         )
         return wrapper
 
@@ -250,6 +271,10 @@ def batch(
 
 def capacity(served: object) -> int:
     """Returns how many calls the batches of a function, or of any method of a class, hold at a time."""
-    members = [member for cls in served.__mro__ for member in vars(cls).values()] if inspect.isclass(served) else [served]
-    options = [vars(member)[_BATCHER].options for member in members if inspect.isfunction(member) and _BATCHER in vars(member)]
+    members = (
+        [member for cls in served.__mro__ for member in vars(cls).values()] if inspect.isclass(served) else [served]
+    )
+    options = [
+        vars(member)[_BATCHER].options for member in members if inspect.isfunction(member) and _BATCHER in vars(member)
+    ]
     return max((o.max_batch_size * o.max_concurrent_batches for o in options), default=0)

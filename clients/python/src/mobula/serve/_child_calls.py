@@ -1,4 +1,7 @@
-"""Cancels the calls of a request together with that request. The node does so only for the calls that have left their router."""
+"""Cancels the calls of a request together with that request.
+
+The node does so only for the calls that have left their router.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ class _Call(Protocol):
 
 
 class ChildCalls:
-    """The unfinished calls that one request has made through handles. The request runs inside it, as a context manager."""
+    """The unfinished calls that one request has made through handles.
+
+    The request runs inside it, as a context manager.
+    """
 
     __slots__ = ("_calls", "_task")
 
@@ -43,7 +49,10 @@ _of_request: ContextVar[ChildCalls | None] = ContextVar("mobula_serve_child_call
 
 
 def adopt(call: _Call) -> ChildCalls | None:
-    """Adds a call to those of the running request, and returns them. A call that cleans up after a cancellation is not added."""
+    """Adds a call to those of the running request, and returns them.
+
+    A call that cleans up after a cancellation is not added.
+    """
     calls = _of_request.get()
     if calls is None or calls.cancelled:
         return None

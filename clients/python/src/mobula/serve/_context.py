@@ -35,7 +35,9 @@ class ReplicaID(str):
 
 
 class ReplicaRank(int):
-    """The rank of a replica. The replicas of a deployment have the ranks from 0 to ``world_size - 1``, and a replacement inherits the rank.
+    """The rank of a replica.
+
+    The replicas of a deployment have the ranks from 0 to ``world_size - 1``, and a replacement inherits the rank.
 
     Attributes:
         node_rank: the rank of its node among the nodes that run the deployment.
@@ -91,5 +93,8 @@ def get_replica_context() -> ReplicaContext:
 
 
 def get_multiplexed_model_id() -> str:
-    """Returns the model id from the request's header ``serve_multiplexed_model_id`` or from the handle's option, or else an empty string."""
+    """Returns the model id of the request, or an empty string if it has none.
+
+    The id comes from the header ``serve_multiplexed_model_id`` or from the handle's option.
+    """
     return request.get().model_id

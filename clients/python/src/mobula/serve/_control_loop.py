@@ -34,7 +34,10 @@ _ROUND_S = 0.1
 _NODES_EVERY_S = 1
 _SWEEP_EVERY_S = 10
 _LAUNCHER_UNUSED_S = 3600
-"""How long an unknown launcher may live. It may be installing packages for an application that has not been submitted yet."""
+"""How long an unknown launcher may live.
+
+It may be installing packages for an application that has not been submitted yet.
+"""
 _FAILURE_GRACE_S = 5
 """How long requests still wait at a failed deployment, so that a rollback can serve them."""
 
@@ -49,7 +52,10 @@ def list_nodes(groups: Mapping[str, NodeGroup]) -> dict[str, Node]:
         if draining or record.status == controlplane_pb2.NODE_STATUS_ALIVE:
             node_id = record.ref.node_id.hex()
             names = {f"node:{cluster.address_of(info)[0]}": 1.0} | ({HEAD: 1.0} if head else {})
-            total, free = (cluster._quantities({u.name: getattr(u, which) for u in info.resources}) | names for which in ("total", "free"))
+            total, free = (
+                cluster._quantities({u.name: getattr(u, which) for u in info.resources}) | names
+                for which in ("total", "free")
+            )
             labels = {"ray.io/node-id": node_id} | {x.name: x.value for x in record.labels}
             nodes[node_id] = Node(node_id, total, free, labels, head, draining, is_removable(labels, groups))
     return nodes
@@ -90,7 +96,10 @@ class ControlLoop:
         self._due.set()
 
     def take_over(self, spec: AppSpec) -> None:
-        """Takes over the launcher and the stored values of a submitted application, whether or not the application is accepted."""
+        """Takes over the launcher and the stored values of a submitted application.
+
+        It does so whether or not the application is accepted.
+        """
         self._launchers.add(spec.launcher)
         self._values.update(value for deployment in spec.deployments for value in deployment.stored_values())
 
@@ -152,7 +161,11 @@ class ControlLoop:
         had_needs, self.needs = bool(self.needs), {}
         self._decide(now)
         if self.needs or had_needs:  # A pending placement group is demand already.
-            unsubmitted = [need for key, need in self.needs.items() if not state.deployments[key].spec.config.placement_group_bundles]
+            unsubmitted = [
+                need
+                for key, need in self.needs.items()
+                if not state.deployments[key].spec.config.placement_group_bundles
+            ]
             await asyncio.to_thread(self._demand.state, unsubmitted, self.capacity)
         launchers = self._launchers - state.launchers()
         values = self._values - state.stored_values()
@@ -201,10 +214,14 @@ class ControlLoop:
         candidates = list[Machine]()
         decision = reconcile(deployment, replicas, self.nodes, now)
         if decision.crowded and self.capacity.groups:
-            need = self.needs[deployment.spec.key] = need_of(deployment.spec, decision.lacking, self.nodes, self.capacity)
+            need = self.needs[deployment.spec.key] = need_of(
+                deployment.spec, decision.lacking, self.nodes, self.capacity
+            )
             if candidates := need.candidates(self.capacity):
                 decision = reconcile(deployment, replicas, self.nodes, now, may_grow=True)
-        deployment.lacks_nodes = decision.crowded and not candidates and _applications.lacks_nodes(self.state, deployment, self.nodes)
+        deployment.lacks_nodes = (
+            decision.crowded and not candidates and _applications.lacks_nodes(self.state, deployment, self.nodes)
+        )
         if deployment.lacks_nodes:
             decision = reconcile(deployment, replicas, self.nodes, now, may_grow=True)
         is_crowded = decision.crowded and not candidates and not deployment.lacks_nodes
@@ -223,8 +240,12 @@ class ControlLoop:
         deployment = self.state.deployments[key]
         running = tuple(replica.id for replica in self.state.replicas_of(key) if replica.phase == Phase.RUNNING)
         hopeless = not running and deployment.target > 0 and now - deployment.failing_since >= _FAILURE_GRACE_S
-        failure = "the target capacity is 0" if self.state.target_capacity == 0 else deployment.failure if hopeless else ""
-        return Table(running, deployment.spec.config.max_ongoing_requests, deployment.spec.config.max_queued_requests, failure)
+        failure = (
+            "the target capacity is 0" if self.state.target_capacity == 0 else deployment.failure if hopeless else ""
+        )
+        return Table(
+            running, deployment.spec.config.max_ongoing_requests, deployment.spec.config.max_queued_requests, failure
+        )
 
     def close(self) -> None:
         """Starts to shut Serve down."""
@@ -247,7 +268,10 @@ class ControlLoop:
             await self.check_owner()
 
     async def _sweep(self) -> None:
-        """Kills the actors that the state does not know. A start that was cancelled, or a program that was killed, can leave one behind."""
+        """Kills the actors that the state does not know.
+
+        A start that was cancelled, or a program that was killed, can leave one behind.
+        """
         unknown_since: dict[str, float] = {}
         while True:
             await asyncio.sleep(_SWEEP_EVERY_S)
@@ -255,7 +279,11 @@ class ControlLoop:
                 names = await asyncio.to_thread(_actors.names)
                 now = time.monotonic()
                 state = self.state
-                known = {*state.launchers(), *state.proxies.values(), *(_actors.REPLICA + replica for replica in state.replicas)}
+                known = {
+                    *state.launchers(),
+                    *state.proxies.values(),
+                    *(_actors.REPLICA + replica for replica in state.replicas),
+                }
                 unknown_since = {name: unknown_since.get(name, now) for name in names if name not in known}
                 for name, since in unknown_since.items():
                     if not name.startswith(_actors.LAUNCHER) or now - since > _LAUNCHER_UNUSED_S:

@@ -1,4 +1,7 @@
-"""The actor that programs, commands and handles ask. It keeps nothing that its successor cannot read from the control plane or learn again."""
+"""The actor that programs, commands and handles ask.
+
+It keeps nothing that its successor cannot read from the control plane or learn again.
+"""
 
 from __future__ import annotations
 
@@ -26,16 +29,24 @@ _FOLLOW_S = 5
 """How long the long poll of a router or a program waits if nothing changes."""
 _LOAD_EVERY_S = 0.25
 _SUBMITTED_BYTES_MAX = 256 << 10
-"""The greatest size of the stored state right after a submission. The rest of a key's 1 MiB is for replicas and for further copies of the specs."""
+"""The greatest size of the stored state right after a submission.
+
+The rest of a key's 1 MiB is for replicas and for further copies of the specs.
+"""
 
 
 def create_controller() -> ActorHandle[Any]:
     """Returns the controller, which is created if there is none."""
-    return _actors.create_helper(ServeController, _actors.CONTROLLER, {"get_if_exists": True, "max_restarts": -1, "max_concurrency": CALLS_MAX})
+    return _actors.create_helper(
+        ServeController, _actors.CONTROLLER, {"get_if_exists": True, "max_restarts": -1, "max_concurrency": CALLS_MAX}
+    )
 
 
 class ServeController:
-    """The single controller of a cluster. All its methods run in one event loop, and a caller may repeat any of them after a restart."""
+    """The single controller of a cluster.
+
+    All its methods run in one event loop, and a caller may repeat any of them after a restart.
+    """
 
     def __init__(self) -> None:
         self._loop: ControlLoop | None = None
@@ -50,7 +61,10 @@ class ServeController:
             await asyncio.sleep(1)
 
     async def _open(self, settings: Settings | None = None) -> ControlLoop | None:
-        """Returns the loop. Starts it from the stored state, or else from the settings. Returns None if there is neither."""
+        """Returns the loop.
+
+        Starts it from the stored state, or else from the settings. Returns None if there is neither.
+        """
         async with self._opening:
             if self._loop is None or self._loop.ended:
                 data, _ = await asyncio.to_thread(_store.read, _store.STATE)
@@ -69,8 +83,8 @@ class ServeController:
     async def start(self, settings: Settings) -> tuple[Settings, list[str]] | None:
         """Starts Serve unless it runs, and waits for the proxies.
 
-        Returns the settings in force, with the errors of the additional proxies if this call has started Serve. Returns None if Serve is shutting
-        down. If the first proxy cannot run, shuts Serve down and raises RayServeException.
+        Returns the settings in force, with the errors of the additional proxies if this call has started Serve. Returns
+        None if Serve is shutting down. If the first proxy cannot run, shuts Serve down and raises RayServeException.
         """
         loop = await self._open(settings)
         assert loop is not None
@@ -88,13 +102,17 @@ class ServeController:
             raise RayServeException(error)
         state.started = True
         await loop.published()
-        return state.settings, [f"Node {node} does not serve HTTP. {r.error}" for node, r in loop.proxies.reports().items() if r.error]
+        return state.settings, [
+            f"Node {node} does not serve HTTP. {r.error}" for node, r in loop.proxies.reports().items() if r.error
+        ]
 
     async def ended(self) -> bool:
         """Returns True when Serve has shut down. Returns False after a while, because the caller may be gone."""
         if (loop := await self._open()) is not None:
             try:
-                await asyncio.wait_for(loop.until(lambda: loop.ended), DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S)
+                await asyncio.wait_for(
+                    loop.until(lambda: loop.ended), DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S
+                )
             except TimeoutError:
                 return False
         return True
@@ -129,18 +147,27 @@ class ServeController:
         if state.closing:
             raise DeployError("Serve is shutting down")
         names = {spec.name for spec in specs}
-        removed = [] if config is None else [name for name, app in state.apps.items() if app.entry is not None and name not in names]
+        removed = (
+            []
+            if config is None
+            else [name for name, app in state.apps.items() if app.entry is not None and name not in names]
+        )
         for name in removed:
             self._check_unused(state, name)
         capacity = state.target_capacity if config is None else config.get("target_capacity")
         _applications.check(state, specs, removed, loop.nodes, capacity, loop.capacity)
         submitted = dataclasses.replace(state, config={"config": config or state.config, "specs": specs})
         if len(encode(submitted)) > _SUBMITTED_BYTES_MAX:
-            raise DeployError(f"the options of all applications would take more than {_SUBMITTED_BYTES_MAX >> 10} KiB in the control plane")
+            raise DeployError(
+                f"the options of all applications would take more than {_SUBMITTED_BYTES_MAX >> 10} KiB in the "
+                "control plane"
+            )
         for name in removed:
             _applications.delete(state, name)
         adjusting = [] if config is None else _applications.apply_file(state, config)
-        accepted = Accepted({app.name: app.submission for app in adjusting} | {spec.name: spec.id for spec in specs}, removed)
+        accepted = Accepted(
+            {app.name: app.submission for app in adjusting} | {spec.name: spec.id for spec in specs}, removed
+        )
         for spec in specs:
             if spec.name not in state.apps or state.apps[spec.name].submission != spec.id:
                 _applications.submit(state, spec, time.time())
@@ -158,7 +185,10 @@ class ServeController:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(loop.until(lambda: all(map(is_known, state.replicas.values()))), _FOLLOW_S)
         await loop.published()
-        return notice([loop.needs[key] for key, d in state.deployments.items() if d.spec.app in apps and key in loop.needs], loop.capacity)
+        return notice(
+            [loop.needs[key] for key, d in state.deployments.items() if d.spec.app in apps and key in loop.needs],
+            loop.capacity,
+        )
 
     async def wait(self, name: str, submission: str) -> None:
         """Returns when an application runs as submitted. Raises DeployError."""
@@ -177,7 +207,10 @@ class ServeController:
             raise DeployError(f"Deploying application {name} failed: {failure}")
 
     async def delete(self, name: str, blocking: bool = True) -> None:
-        """Deletes an application. If ``blocking`` is set, returns when the application is gone or has been deployed again."""
+        """Deletes an application.
+
+        If ``blocking`` is set, returns when the application is gone or has been deployed again.
+        """
         if (loop := await self._open()) is None:
             return
         apps = loop.state.apps
@@ -226,7 +259,9 @@ class ServeController:
         """Returns the status of the proxies and all applications."""
         if (loop := await self._open()) is None:
             return ServeStatus()
-        applications = {name: _applications.overview(loop.state, app, loop.nodes) for name, app in loop.state.apps.items()}
+        applications = {
+            name: _applications.overview(loop.state, app, loop.nodes) for name, app in loop.state.apps.items()
+        }
         return ServeStatus(loop.proxies.statuses(), applications, loop.state.target_capacity)
 
     async def details(self) -> dict[str, Any] | None:
@@ -245,7 +280,10 @@ class ServeController:
             self._loop.traffic.errors[key] = error
 
     async def follow(self, key: str, known: Table | None, router: str, load: list[float]) -> Table | None:
-        """Returns a deployment's routing table when it differs from ``known``, or after a while. Returns None if the deployment is gone."""
+        """Returns a deployment's routing table when it differs from ``known``, or after a while.
+
+        Returns None if the deployment is gone.
+        """
         loop = await self._running()
         timeout_s = DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S
         if loop.traffic.is_reporting(router):  # A router reports between its polls.
@@ -259,5 +297,11 @@ class ServeController:
         await loop.until(lambda: key in loop.tables or key not in loop.state.deployments)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                await loop.until(lambda: key not in loop.tables or loop.tables[key] != known or loop.state.deployments.get(key) is not deployment)
+                await loop.until(
+                    lambda: (
+                        key not in loop.tables
+                        or loop.tables[key] != known
+                        or loop.state.deployments.get(key) is not deployment
+                    )
+                )
         return loop.tables.get(key)

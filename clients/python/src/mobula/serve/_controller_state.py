@@ -1,7 +1,8 @@
 """The state of the controller, and the form in which the control plane stores it.
 
-The stored form is JSON, compressed with zlib. It has the fields of the classes below, except those that `_volatile` marks: a new controller learns
-those again from the running actors. `FORMAT` must be raised, and `decode` must convert the older format, when the meaning of a field changes.
+The stored form is JSON, compressed with zlib. It has the fields of the classes below, except those that `_volatile`
+marks: a new controller learns those again from the running actors. `FORMAT` must be raised, and `decode` must convert
+the older format, when the meaning of a field changes.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ class Replica:
     demand: dict[str, float]
     grace_s: float
     phase: Phase = Phase.STARTING
-    launcher: str = ""  # set if it has a placement group, which only an actor in the namespace of the application's job can remove
+    # set if it has a placement group, which only an actor in the namespace of the application's job can remove
+    launcher: str = ""
     waiting: bool = _volatile(False)  # for resources that other work holds
     configured: object = _volatile(None)  # identifies the options that it has applied
 
@@ -73,8 +75,10 @@ class Deployment:
     lost: int = _volatile(0)  # replicas that died or were unhealthy
     retry_at: float = _volatile(0.0)
     crowded_since: float | None = _volatile(None)  # since when a replica has been waiting for resources
-    growing_since: float | None = _volatile(None)  # set instead of crowded_since if the autoscaler can add a node for the replica
-    lacks_nodes: bool = _volatile(False)  # set instead of crowded_since if the cluster is too small, and the replica waits for nodes to join
+    # set instead of crowded_since if the autoscaler can add a node for the replica
+    growing_since: float | None = _volatile(None)
+    # set instead of crowded_since if the cluster is too small, and the replica waits for nodes to join
+    lacks_nodes: bool = _volatile(False)
     launch_failure: str = _volatile("")  # why the autoscaler cannot add that node at present
 
 
@@ -109,12 +113,16 @@ class State:
     target_capacity: float | None = None  # in percent
     apps: dict[str, App] = field(default_factory=dict)
     endpoints: dict[str, Endpoint] = field(default_factory=dict)
-    deployments: dict[str, Deployment] = field(default_factory=dict)  # by key; a deployment comes after those that it calls
+    # by key; a deployment comes after those that it calls
+    deployments: dict[str, Deployment] = field(default_factory=dict)
     replicas: dict[str, Replica] = field(default_factory=dict)  # by id, oldest first
     proxies: dict[str, str] = field(default_factory=dict)  # the names of their actors, by node
 
     def logging_config(self) -> LoggingConfig | None:
-        """Returns the logging options of the deployments that have none: those of the file, or else those with which Serve was started."""
+        """Returns the logging options of the deployments that have none.
+
+        They are those of the file, or else those with which Serve was started.
+        """
         of_file = (self.config or {}).get("logging_config")
         return self.settings.logging_config if of_file is None else parse(LoggingConfig, of_file)
 
@@ -144,7 +152,11 @@ def _fields(value: Any) -> Any:
     if isinstance(value, StoredValue):
         return {"id": value.id, "pieces": value.pieces, "digest": value.digest}
     kind: type = type(value)
-    return {name: getattr(value, name) for name in _stored_fields(kind) if name not in (_SELECTORS, "waits_for_nodes") or getattr(value, name)}
+    return {
+        name: getattr(value, name)
+        for name in _stored_fields(kind)
+        if name not in (_SELECTORS, "waits_for_nodes") or getattr(value, name)
+    }
 
 
 @functools.cache
@@ -153,9 +165,12 @@ def _stored_fields(kind: Any) -> list[str]:
 
 
 def snapshot(state: State) -> list[object]:
-    """Returns a value that changes whenever the stored form of a state changes. It is much cheaper to create and compare than that form.
+    """Returns a value that changes whenever the stored form of a state changes.
 
-    It copies only the mutable classes of this module. Their other fields are replaced and never modified, so they compare by identity.
+    It is much cheaper to create and compare than that form.
+
+    It copies only the mutable classes of this module. Their other fields are replaced and never modified, so they
+    compare by identity.
     """
     tables: list[Mapping[str, object]] = [state.apps, state.deployments, state.replicas, state.endpoints, state.proxies]
     records = [state, *state.apps.values(), *state.deployments.values(), *state.replicas.values()]
@@ -166,25 +181,42 @@ def encode(state: State) -> bytes:
     """Returns the stored form of a state."""
     selects = any(spec.config.placement_group_bundle_label_selector for spec in state.deployment_specs())
     waits = any(spec.waits_for_nodes for app in state.apps.values() for spec in app.specs())
-    return zlib.compress(json.dumps({"format": 3 if waits else 2 if selects else 1, "state": state}, default=_fields).encode(), 1)
+    return zlib.compress(
+        json.dumps({"format": 3 if waits else 2 if selects else 1, "state": state}, default=_fields).encode(), 1
+    )
 
 
 def decode(data: bytes) -> State:
     """Returns the state in a stored form. Raises RayServeException if a newer version of Mobula wrote it."""
     document = json.loads(zlib.decompress(data))
     if document["format"] > FORMAT:
-        raise RayServeException(f"Serve's stored state has format {document['format']}, and this version reads only {FORMAT}: upgrade Mobula")
+        raise RayServeException(
+            f"Serve's stored state has format {document['format']}, and this version reads only {FORMAT}: "
+            "upgrade Mobula"
+        )
     state: State = _read(State, document["state"])
     return state
 
 
 _NESTED: dict[type, dict[str, Any]] = {
-    State: {"settings": Settings, "apps": {str: App}, "endpoints": {str: Endpoint}, "deployments": {str: Deployment}, "replicas": {str: Replica}},
+    State: {
+        "settings": Settings,
+        "apps": {str: App},
+        "endpoints": {str: Endpoint},
+        "deployments": {str: Deployment},
+        "replicas": {str: Replica},
+    },
     Settings: {"http": HTTPOptions, "logging_config": LoggingConfig},
     App: {"target": AppSpec, "routed": AppSpec, "proven": AppSpec, "status": ApplicationStatus},
     AppSpec: {"deployments": [DeploymentSpec]},
     Deployment: {"spec": DeploymentSpec},
-    DeploymentSpec: {"config": DeploymentConfig, "code": StoredValue, "user_config": StoredValue, "policy": StoredValue, "backend": Batching},
+    DeploymentSpec: {
+        "config": DeploymentConfig,
+        "code": StoredValue,
+        "user_config": StoredValue,
+        "policy": StoredValue,
+        "backend": Batching,
+    },
     DeploymentConfig: {"autoscaling_config": AutoscalingConfig, "logging_config": LoggingConfig},
     Replica: {"phase": Phase},
 }

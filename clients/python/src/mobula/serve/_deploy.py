@@ -23,11 +23,13 @@ from mobula.serve.exceptions import DeployError, RayServeException
 def deploy_config(
     config: dict[str, Any], *, declarative: bool = True, path: str | None = None, revision: str = "", wait: bool = True
 ) -> list[AppSpec]:
-    """Deploys the content of a file, and returns when its applications run. If an import fails or an option is refused, nothing changes.
+    """Deploys the content of a file, and returns when its applications run.
 
-    If ``declarative`` is set, the applications of earlier files that this one lacks are deleted. ``path`` is where the file is. Running
-    replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns when the controller has the applications,
-    which then wait for resources without a time limit.
+    If an import fails or an option is refused, nothing changes.
+
+    If ``declarative`` is set, the applications of earlier files that this one lacks are deleted. ``path`` is where the
+    file is. Running replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns
+    when the controller has the applications, which then wait for resources without a time limit.
     """
     manifest = parse_manifest(config)
     submitted = as_json(config)
@@ -51,7 +53,16 @@ def deploy_config(
                 undo.callback(value.delete)
             source = original if declarative else None
             specs.append(
-                AppSpec(entry.name, entry.route_prefix, deployments, name, secrets.token_hex(8), fingerprint, source, waits_for_nodes=not wait)
+                AppSpec(
+                    entry.name,
+                    entry.route_prefix,
+                    deployments,
+                    name,
+                    secrets.token_hex(8),
+                    fingerprint,
+                    source,
+                    waits_for_nodes=not wait,
+                )
             )
         if failures:
             raise DeployError("\n".join(failures))
@@ -66,14 +77,20 @@ def deploy_config(
 
 
 def _with_snapshots(entry: ApplicationEntry, path: str | None) -> ApplicationEntry:
-    """Replaces the local directories in an entry's runtime environment by snapshots, which are named after their content.
+    """Replaces the local directories in an entry's runtime environment by snapshots.
 
-    The configuration file at ``path`` is left out of the working directory. Otherwise every change of the file would replace the replicas.
+    The snapshots are named after their content.
+
+    The configuration file at ``path`` is left out of the working directory. Otherwise every change of the file would
+    replace the replicas.
     """
     try:
         environment = _runtime_env.check_job(entry.runtime_env)
         if path is not None and os.path.isdir(directory := environment.get("working_dir", "")):
-            environment["excludes"] = [*environment.get("excludes", ()), "/" + glob.escape(os.path.relpath(path, directory))]
+            environment["excludes"] = [
+                *environment.get("excludes", ()),
+                "/" + glob.escape(os.path.relpath(path, directory)),
+            ]
         return dataclasses.replace(entry, runtime_env=resolve_environment(environment))
     except (TypeError, ValueError, RayError) as e:
         raise DeployError(f"the runtime_env of application {entry.name!r}: {e}") from None
@@ -85,5 +102,10 @@ def _start(manifest: Manifest) -> None:
     wanted = parse(HTTPOptions, given)
     in_force = _api.start_serve(wanted, None)  # The controller reads the logging options from the current file.
     if differing := [name for name in given if getattr(in_force, name) != getattr(wanted, name)]:
-        details = ", ".join(f"{name} is {getattr(in_force, name)!r}, not {getattr(wanted, name)!r}" for name in differing)
-        raise DeployError(f"Serve is already running with other HTTP options ({details}): run `mobula serve shutdown` first to change them")
+        details = ", ".join(
+            f"{name} is {getattr(in_force, name)!r}, not {getattr(wanted, name)!r}" for name in differing
+        )
+        raise DeployError(
+            f"Serve is already running with other HTTP options ({details}): "
+            "run `mobula serve shutdown` first to change them"
+        )

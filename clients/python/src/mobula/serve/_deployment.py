@@ -19,7 +19,15 @@ from mobula.serve import _batch, _ingress
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve._store import StoredValue
 from mobula.serve._substitute import Placeholder, substitute
-from mobula.serve.config import DEFAULT_POLICY, AutoscalingConfig, AutoscalingPolicy, DeploymentConfig, LoggingConfig, check_route, parse
+from mobula.serve.config import (
+    DEFAULT_POLICY,
+    AutoscalingConfig,
+    AutoscalingPolicy,
+    DeploymentConfig,
+    LoggingConfig,
+    check_route,
+    parse,
+)
 from mobula.serve.handle import DeploymentHandle, RayServeHandle
 
 _AUTO = {"min_replicas": 1, "max_replicas": 100}
@@ -63,7 +71,9 @@ class Options(TypedDict, total=False):
 
 
 def _configure(target: object, options: Mapping[str, Any]) -> DeploymentConfig:
-    given = {name: value for name, value in options.items() if value is not None and name not in ("name", "route_prefix")}
+    given = {
+        name: value for name, value in options.items() if value is not None and name not in ("name", "route_prefix")
+    }
     scaling = given.get("autoscaling_config")
     if given.get("num_replicas") == "auto":
         del given["num_replicas"]
@@ -82,7 +92,10 @@ def _configure(target: object, options: Mapping[str, Any]) -> DeploymentConfig:
 
 @refuse_attributes("backpressure_config init_args init_kwargs set_logging_config")
 class Deployment:
-    """A class or function with its serving options, which are available as attributes. The decorator `deployment` creates it."""
+    """A class or function with its serving options, which are available as attributes.
+
+    The decorator `deployment` creates it.
+    """
 
     version: str | None
     num_replicas: int
@@ -93,7 +106,9 @@ class Deployment:
     logging_config: LoggingConfig | None
 
     def __init__(self, func_or_class: Callable[..., object], options: Options) -> None:
-        if isinstance(func_or_class, Deployment) or not (inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)):
+        if isinstance(func_or_class, Deployment) or not (
+            inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)
+        ):
             raise TypeError(f"a deployment needs a class or a function, not {func_or_class!r}")
         self.func_or_class: Callable[..., object] = func_or_class
         self.name: str = options.get("name") or func_or_class.__name__
@@ -107,11 +122,16 @@ class Deployment:
         if name in vars(Deployment):
             raise unsupported(f"Deployment.{name}", error=AttributeError)
         if name not in DeploymentConfig.__dataclass_fields__:
-            raise AttributeError(f"a Deployment has no attribute {name!r}; the class or function that it serves is its func_or_class")
+            raise AttributeError(
+                f"a Deployment has no attribute {name!r}; the class or function that it serves is its func_or_class"
+            )
         return getattr(self._config, name)
 
     def __call__(self, *args: object, **kwargs: object) -> NoReturn:
-        raise RuntimeError(f"{self.name} is a deployment and cannot be called: use serve.run({self.name}.bind(…)), or {self.name}.func_or_class")
+        raise RuntimeError(
+            f"{self.name} is a deployment and cannot be called: use serve.run({self.name}.bind(…)), "
+            f"or {self.name}.func_or_class"
+        )
 
     def __repr__(self) -> str:
         return f"Deployment(name={self.name})"
@@ -129,13 +149,19 @@ class Deployment:
         return Deployment(func_or_class or self.func_or_class, {**kept, **options})
 
     def bind(self, /, *args: object, **kwargs: object) -> Application:
-        """Returns an application with these arguments for the constructor. Applications among them arrive as handles."""
+        """Returns an application with these arguments for the constructor.
+
+        Applications among them arrive as handles.
+        """
         if (args or kwargs) and not inspect.isclass(self.func_or_class):
             raise ValueError(f"{self.name} is a function: it has no constructor to take arguments")
         return Application(self, args, kwargs)
 
     def deploy(self, /, *args: object, **kwargs: object) -> None:
-        """Runs the deployment as an application of its name, at its ``route_prefix`` or else ``/name``, as Ray 1 did."""
+        """Runs the deployment as an application of its name.
+
+        The route is its ``route_prefix`` or else ``/name``, as Ray 1 did.
+        """
         from mobula.serve._api import run
 
         run(self.bind(*args, **kwargs), name=self.name, route_prefix=self._options.get("route_prefix", f"/{self.name}"))
@@ -170,7 +196,10 @@ def deployment(**options: Unpack[Options]) -> Callable[[Callable[..., object]], 
 
 @_RAY_OPTIONS
 def deployment(func_or_class: Callable[..., object] | None = None, /, **options: Unpack[Options]) -> object:
-    """Turns a class or function into a deployment. Raises TypeError or ValueError for an invalid or unsupported option."""
+    """Turns a class or function into a deployment.
+
+    Raises TypeError or ValueError for an invalid or unsupported option.
+    """
     if func_or_class is None:
         return lambda target: Deployment(target, options)
     return Deployment(func_or_class, options)
@@ -193,15 +222,21 @@ def named_deployments(target: Application) -> dict[Application, str]:
             substitute((bound.args, bound.kwargs), visit)
             name = bound.deployment.name
             taken = set(names.values())
-            names[bound] = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
+            names[bound] = next(
+                free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken
+            )
         return bound
 
     visit(target)
     return names
 
 
-def flatten(target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool, code_version: str = "") -> list[DeploymentSpec]:
-    """Returns the deployments of an application, each after those that it calls, with their code stored in the control plane.
+def flatten(
+    target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool, code_version: str = ""
+) -> list[DeploymentSpec]:
+    """Returns the deployments of an application, each after those that it calls.
+
+    Their code is stored in the control plane.
 
     If ``code_version`` is given, replicas that were started with the same one are kept.
     """
@@ -225,10 +260,14 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
             except TypeError as e:
                 raise TypeError(f"deployment {name} or an argument of it cannot be sent to its replicas: {e}") from e
             plain = _plain(config, logging_config)
-            user_config = None if config.user_config is None else store(config.user_config, f"The user_config of {name}")
+            user_config = (
+                None if config.user_config is None else store(config.user_config, f"The user_config of {name}")
+            )
             policy = None if (function := _policy(config)) is None else store(function, "The autoscaling policy")
             version = _version(plain, code_version)
-            specs.append(DeploymentSpec(app, name, version, plain, code, user_config, routed and bound is target, policy=policy))
+            specs.append(
+                DeploymentSpec(app, name, version, plain, code, user_config, routed and bound is target, policy=policy)
+            )
         undo.pop_all()
     return specs
 
@@ -267,6 +306,13 @@ def _version(config: DeploymentConfig, code_version: str) -> str:
     if config.version is None and not code_version:
         return secrets.token_hex(8)
     placement: tuple[object, ...]
-    placement = (config.ray_actor_options, config.placement_group_bundles, config.placement_group_strategy, config.max_replicas_per_node)
+    placement = (
+        config.ray_actor_options,
+        config.placement_group_bundles,
+        config.placement_group_strategy,
+        config.max_replicas_per_node,
+    )
     placement += tuple(sorted(selector.items()) for selector in config.placement_group_bundle_label_selector or ())
-    return hashlib.sha256(repr((config.version, code_version or mobula.get_runtime_context().get_job_id(), placement)).encode()).hexdigest()[:16]
+    return hashlib.sha256(
+        repr((config.version, code_version or mobula.get_runtime_context().get_job_id(), placement)).encode()
+    ).hexdigest()[:16]

@@ -1,4 +1,7 @@
-"""The state of Serve in the form of Ray's REST API. Ray's clients refuse keys that they do not know in an application or a deployment."""
+"""The state of Serve in the form of Ray's REST API.
+
+Ray's clients refuse keys that they do not know in an application or a deployment.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +29,21 @@ def describe(loop: ControlLoop) -> dict[str, Any]:
     http = loop.state.settings.http
     reports = loop.proxies.reports()
     proxies = {
-        node: {"node_id": node, "actor_name": state.proxies.get(node), "status": status, "url": reports[node].url, "message": reports[node].error}
+        node: {
+            "node_id": node,
+            "actor_name": state.proxies.get(node),
+            "status": status,
+            "url": reports[node].url,
+            "message": reports[node].error,
+        }
         for node, status in loop.proxies.statuses().items()
     }
-    listening = {"host": http.host, "port": http.port, "root_path": http.root_path, "request_timeout_s": http.request_timeout_s}
+    listening = {
+        "host": http.host,
+        "port": http.port,
+        "root_path": http.root_path,
+        "request_timeout_s": http.request_timeout_s,
+    }
     return {
         "controller_info": {"node_id": mobula.get_runtime_context().get_node_id(), "actor_name": _actors.CONTROLLER},
         "proxy_location": "Disabled" if http.host is None else http.location,
@@ -53,7 +67,9 @@ def _application(loop: ControlLoop, app: App) -> dict[str, Any]:
         "last_deployed_time_s": overview.last_deployed_time_s,
         "deployed_app_config": app.entry,
         "source": "declarative" if app.entry or (spec and spec.entry) else "imperative",
-        "deployments": {d.spec.name: _deployment(loop.state, d, overview.deployments[d.spec.name]) for d in deployments},
+        "deployments": {
+            d.spec.name: _deployment(loop.state, d, overview.deployments[d.spec.name]) for d in deployments
+        },
         "external_scaler_enabled": False,
     }
 
@@ -65,10 +81,18 @@ def _deployment(state: State, deployment: Deployment, overview: DeploymentStatus
     if (scaling := config.autoscaling_config) is None:
         options["num_replicas"] = config.num_replicas
     else:
-        options["autoscaling_config"] = {name: getattr(scaling, name) for name in ("min_replicas", "max_replicas", "target_ongoing_requests")}
+        options["autoscaling_config"] = {
+            name: getattr(scaling, name) for name in ("min_replicas", "max_replicas", "target_ongoing_requests")
+        }
     # Ray's clients need the start time of a replica, which the controller does not keep.
     replicas = [
-        {"replica_id": r.id, "state": r.phase.value, "node_id": r.node or None, "actor_name": _actors.REPLICA + r.id, "start_time_s": 0}
+        {
+            "replica_id": r.id,
+            "state": r.phase.value,
+            "node_id": r.node or None,
+            "actor_name": _actors.REPLICA + r.id,
+            "start_time_s": 0,
+        }
         for r in state.replicas_of(spec.key)
     ]
     return {

@@ -14,7 +14,10 @@ from mobula.serve import _actors
 
 
 class ErrorReporter:
-    """Sends at most one exception a second, and drops all others but the latest. Only the replica's event loop uses it."""
+    """Sends at most one exception a second, and drops all others but the latest.
+
+    Only the replica's event loop uses it.
+    """
 
     def __init__(self, key: str) -> None:
         self._key = key

@@ -39,22 +39,36 @@ def ingress(app: Callable[..., object]) -> Callable[[T], T]:
         cls = cast("T", type("ASGIIngressDeployment", (), {})) if cls is None else cls
         if not inspect.isclass(cls):
             raise TypeError(f"@serve.ingress is for a class, and must be below @serve.deployment; this is {cls!r}")
-        names = {_APP: staticmethod(app), "__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
+        names = {
+            _APP: staticmethod(app),
+            "__module__": cls.__module__,
+            "__qualname__": cls.__qualname__,
+            "__doc__": cls.__doc__,
+        }
         subclass = type(cls.__name__, (cls,), names)
-        _route_owners.claim(subclass, [getattr(route, "endpoint", None) for routes in _route_lists(app) for route in routes])
+        _route_owners.claim(
+            subclass, [getattr(route, "endpoint", None) for routes in _route_lists(app) for route in routes]
+        )
         return cast("T", subclass)
 
     return decorate
 
 
 def _layers(app: object, seen: set[int]) -> Iterator[Any]:
-    """Yields an application and everything inside it: what its middleware wraps, its routes, and what it includes or mounts."""
+    """Yields an application and everything inside it.
+
+    That is what its middleware wraps, its routes, and what it includes or mounts.
+    """
     if app is None or id(app) in seen:
         return
     seen.add(id(app))
     yield app
     routes = getattr(app, "routes", None)
-    for inner in (getattr(app, "app", None), getattr(app, "original_router", None), *(routes if isinstance(routes, list) else ())):
+    for inner in (
+        getattr(app, "app", None),
+        getattr(app, "original_router", None),
+        *(routes if isinstance(routes, list) else ()),
+    ):
         yield from _layers(inner, seen)
 
 
@@ -69,13 +83,17 @@ def _new_lock(reentrant: bool) -> object:
 
 def _reduce_lock(lock: object) -> tuple[Any, ...]:
     if not _renews_locks.get():
-        raise TypeError(f"cannot pickle '{type(lock).__module__}.{type(lock).__name__}' object")  # as without this function
+        # as without this function
+        raise TypeError(f"cannot pickle '{type(lock).__module__}.{type(lock).__name__}' object")
     return _new_lock, (not isinstance(lock, type(threading.Lock())),)
 
 
 @contextlib.contextmanager
 def picklable(served: object) -> Generator[None]:
-    """Lets the block pickle a class with an ASGI application. Each replica gets a new, unlocked lock for each lock in the pickle."""
+    """Lets the block pickle a class with an ASGI application.
+
+    Each replica gets a new, unlocked lock for each lock in the pickle.
+    """
     app = getattr(served, _APP, None)
     if (structures := sys.modules.get("starlette.datastructures")) is not None:
         copyreg.pickle(structures.State, lambda state: (type(state), (state._state,)))
@@ -93,7 +111,10 @@ def picklable(served: object) -> Generator[None]:
 
 
 def _evaluate_annotations(dependant: Any) -> None:
-    """Evaluates annotations that are text, of an endpoint and its dependencies: a pickled function has only the globals that its code uses."""
+    """Evaluates annotations that are text, of an endpoint and its dependencies.
+
+    A pickled function has only the globals that its code uses.
+    """
     call = dependant.call
     for function in (call, inspect.getattr_static(call, "__init__" if inspect.isclass(call) else "__call__", None)):
         if inspect.isfunction(function := getattr(function, "__func__", function)):
@@ -125,7 +146,10 @@ async def _service_unavailable(_request: object, _error: Exception) -> object:
 
 
 def _handle_overload(app: object) -> None:
-    """Makes the Starlette applications answer with 503 instead of 500 for `UNAVAILABLE`, unless they have their own handler for the error."""
+    """Makes the Starlette applications answer with 503 instead of 500 for `UNAVAILABLE`.
+
+    An application that has its own handler for the error keeps it.
+    """
     for layer in _layers(app, set()):
         if hasattr(layer, "add_exception_handler") and hasattr(layer, "middleware_stack"):
             for error in UNAVAILABLE:
@@ -157,7 +181,11 @@ class RunningApp:
 
     async def _live(self) -> Exception | None:
         try:
-            await self._app({"type": "lifespan", "asgi": {"version": "3.0"}, "state": self._state}, self._events.get, self._replies.put)
+            await self._app(
+                {"type": "lifespan", "asgi": {"version": "3.0"}, "state": self._state},
+                self._events.get,
+                self._replies.put,
+            )
         except Exception as e:  # without a reply it only means that the application knows no lifespan
             return e
         finally:
@@ -171,11 +199,16 @@ class RunningApp:
         self._events.put_nowait({"type": f"lifespan.{event}"})
         reply = await self._replies.get()
         if reply["type"].endswith(".failed"):
-            raise (self._lifespan.done() and self._lifespan.result()) or RuntimeError(f"the application's {event} failed: {reply.get('message')}")
+            raise (self._lifespan.done() and self._lifespan.result()) or RuntimeError(
+                f"the application's {event} failed: {reply.get('message')}"
+            )
 
 
 async def start(served: object, *, routed: bool = True) -> RunningApp | None:
-    """Starts the application of an instance, if its class has one. Without ``routed``, only its lifespan runs and it stays unchanged."""
+    """Starts the application of an instance, if its class has one.
+
+    Without ``routed``, only its lifespan runs and it stays unchanged.
+    """
     app = getattr(served, _APP, None)
     if app is None:
         return None

@@ -1,6 +1,7 @@
 """Local testing mode: an application runs in the calling process, without a cluster and without HTTP.
 
-Each deployment has one instance, and a thread with an event loop in which its methods run. Arguments and results are not copied.
+Each deployment has one instance, and a thread with an event loop in which its methods run. Arguments and results are
+not copied.
 """
 
 from __future__ import annotations
@@ -73,7 +74,14 @@ class _Instance:
             ranked = {"rank": _context.ReplicaRank(0)} if "rank" in read_signature(reconfigure).parameters else {}
             await resolved(reconfigure(user_config, **ranked))
 
-    async def call(self, method: str, request: _context.Request, args: tuple[Any, ...], kwargs: dict[str, Any], items: _Items | None) -> Any:
+    async def call(
+        self,
+        method: str,
+        request: _context.Request,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        items: _Items | None,
+    ) -> Any:
         """Runs a method. With ``items``, the method must yield, and its items go there."""
         _context.request.set(request)
         with _child_calls.ChildCalls():
@@ -98,7 +106,11 @@ class _Instance:
         return None
 
     def _method(self, name: str) -> Any:
-        method = self._served if name == "__call__" and inspect.isroutine(self._served) else getattr(self._served, name, None)
+        method = (
+            self._served
+            if name == "__call__" and inspect.isroutine(self._served)
+            else getattr(self._served, name, None)
+        )
         if not callable(method):
             raise RayServeException(f"deployment {self.name} has no method {name!r}")
         return method
@@ -190,6 +202,8 @@ class _LocalHandle(DeploymentHandle):
     def remote(self, /, *args: object, **kwargs: object) -> Any:
         request = _context.Request(_context.request.get().id or secrets.token_hex(12), self._model_id)
         items = _Items() if self._stream else None
-        call: Any = _LocalCall(request, self._instance.submit(self._instance.call(self._method, request, args, kwargs, items)))
+        call: Any = _LocalCall(
+            request, self._instance.submit(self._instance.call(self._method, request, args, kwargs, items))
+        )
         _child_calls.adopt(call)
         return _LocalResponse(call) if items is None else _LocalGenerator(call, items)

@@ -21,13 +21,25 @@ class _Formatter(logging.Formatter):
         self._attributes = config.additional_log_standard_attrs
 
     def format(self, record: logging.LogRecord) -> str:
-        fields = {"levelname": record.levelname, "asctime": self.formatTime(record), "request_id": _context.request.get().id}
+        fields = {
+            "levelname": record.levelname,
+            "asctime": self.formatTime(record),
+            "request_id": _context.request.get().id,
+        }
         message = super().format(record)
         r = self._replica
         more = {name: str(getattr(record, name)) for name in self._attributes if name not in (*fields, "message")}
         fields |= more if self._as_json else {name: f"{name}={value}" for name, value in more.items()}
         if self._as_json:
-            return json.dumps({**fields, "application": r.app_name, "deployment": r.deployment, "replica": r.replica_id, "message": message})
+            return json.dumps(
+                {
+                    **fields,
+                    "application": r.app_name,
+                    "deployment": r.deployment,
+                    "replica": r.replica_id,
+                    "message": message,
+                }
+            )
         return " ".join(filter(None, [*fields.values(), "--", message]))
 
 
@@ -37,7 +49,9 @@ def configure(config: LoggingConfig | None, replica: ReplicaContext) -> bool:
     handlers: list[logging.Handler] = [logging.StreamHandler()]
     if config.logs_dir is not None:
         os.makedirs(config.logs_dir, exist_ok=True)
-        handlers.append(logging.FileHandler(os.path.join(config.logs_dir, f"replica_{replica.replica_id}.log"), encoding="utf-8"))
+        handlers.append(
+            logging.FileHandler(os.path.join(config.logs_dir, f"replica_{replica.replica_id}.log"), encoding="utf-8")
+        )
     for handler in handlers:
         handler.setFormatter(_Formatter(replica, config))
     for each in (logger, logging.getLogger("ray.serve")):

@@ -1,6 +1,7 @@
 """Configuration files, in the format of Ray Serve. Every mistake in a file is a RayServeException.
 
-Each option of Ray's format is honoured or refused. An option that Mobula lacks is accepted only with a value that switches nothing on.
+Each option of Ray's format is honoured or refused. An option that Mobula lacks is accepted only with a value that
+switches nothing on.
 """
 
 from __future__ import annotations
@@ -76,7 +77,10 @@ def _blaming(source: str) -> Iterator[None]:
 
 
 def _supported(section: str, options: object) -> dict[str, Any]:
-    """Returns the options of a section without those that Mobula lacks. Raises ValueError if one of those switches something on."""
+    """Returns the options of a section without those that Mobula lacks.
+
+    Raises ValueError if one of those switches something on.
+    """
     if not isinstance(options, Mapping):
         raise TypeError(f"a mapping of {section.removesuffix('_options')} options is needed, not {options!r}")
     for name, instead in _LACKING[section].items():
@@ -90,7 +94,10 @@ def _supported(section: str, options: object) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class ApplicationEntry:
-    """One application of a file. ``deployments`` are options, each with the ``name`` of the deployment whose own they replace."""
+    """One application of a file.
+
+    ``deployments`` are options, each with the ``name`` of the deployment whose own they replace.
+    """
 
     import_path: str
     name: str = "default"
@@ -124,24 +131,30 @@ class ApplicationEntry:
             declared = read_type_hints(app).get(next(iter(read_signature(app).parameters), ""))
             app = app(getattr(declared, "model_validate", dict)(self.args))  # the parameter may be a model of pydantic
         elif self.args:
-            raise RayServeException(f"{self.import_path} is not a function that builds an application, so it takes no arguments")
+            raise RayServeException(
+                f"{self.import_path} is not a function that builds an application, so it takes no arguments"
+            )
         if not isinstance(app, Application):
-            raise RayServeException(f"{self.import_path}: an application is needed, as Deployment.bind() returns it, not {app!r}")
+            raise RayServeException(
+                f"{self.import_path}: an application is needed, as Deployment.bind() returns it, not {app!r}"
+            )
         with _blaming(self.import_path):
             return self._override(app)
 
     def build(self, revision: str) -> tuple[list[DeploymentSpec], str]:
         """Imports the application and stores its code. This process must have the entry's runtime environment.
 
-        Returns the deployments, and a digest of the entry and the source files. The versions of the deployments do not depend on the options that a
-        running replica can change. Another ``revision`` gives them other versions.
+        Returns the deployments, and a digest of the entry and the source files. The versions of the deployments do not
+        depend on the options that a running replica can change. Another ``revision`` gives them other versions.
         """
         app = self.application()
         sources = digest_sources(self.import_path.replace(":", ".").partition(".")[0])
         code_version = _digest([self.import_path, self.args, self.runtime_env, sys.executable, sources, revision])
         logging_config = None if self.logging_config is None else parse(LoggingConfig, self.logging_config)
         with _blaming(self.import_path):
-            deployments = flatten(app, self.name, logging_config, routed=self.route_prefix is not None, code_version=code_version)
+            deployments = flatten(
+                app, self.name, logging_config, routed=self.route_prefix is not None, code_version=code_version
+            )
         return deployments, _digest([code_version, vars(self)])
 
     def _override(self, app: Application) -> Application:
@@ -150,7 +163,8 @@ class ApplicationEntry:
         for bound, name in named_deployments(app).items():
             options: dict[str, Any] = {**overrides.pop(name, {}), "name": name}
             rebuilt[bound] = Application(bound.deployment.options(**options), (), {})
-        for bound, new in rebuilt.items():  # An argument may refer back to its own application, so all applications must exist first.
+        # An argument may refer back to its own application, so all applications must exist first.
+        for bound, new in rebuilt.items():
             vars(new).update(substitute({"args": bound.args, "kwargs": bound.kwargs}, rebuilt.__getitem__))
         if overrides:
             raise ValueError(f"there is no deployment {next(iter(overrides))!r}")
@@ -166,7 +180,9 @@ def _deployment_options(given: object) -> dict[str, Any]:
     if unknown := options.keys() - Options.__annotations__.keys():
         raise ValueError(f"a deployment has no option {unknown.pop()!r}")
     if isinstance(options.get("ray_actor_options"), Mapping):
-        options["ray_actor_options"] = {name: value for name, value in options["ray_actor_options"].items() if value not in (None, {})}
+        options["ray_actor_options"] = {
+            name: value for name, value in options["ray_actor_options"].items() if value not in (None, {})
+        }
     return options
 
 
@@ -197,8 +213,13 @@ class Manifest:
             raise TypeError(f"applications must be a list, not {self.applications!r}")
         object.__setattr__(self, "http_options", _supported("http_options", self.http_options or {}))
         parse(HTTPOptions, self.given_http_options())
-        if unknown := _supported("grpc_options", self.grpc_options or {}).keys() - {"port", "request_timeout_s", "enable_reflection"}:
-            raise ValueError(f"grpc_options has no option {unknown.pop()!r}")  # The known ones have no effect without a gRPC service.
+        if unknown := _supported("grpc_options", self.grpc_options or {}).keys() - {
+            "port",
+            "request_timeout_s",
+            "enable_reflection",
+        }:
+            # The known ones have no effect without a gRPC service.
+            raise ValueError(f"grpc_options has no option {unknown.pop()!r}")
         parse(LoggingConfig, self.logging_config or {})
         check_numbers(self, "target_capacity", least=0)
         if (self.target_capacity or 0) > 100:
@@ -262,9 +283,18 @@ def generate(import_paths: Sequence[str]) -> dict[str, Any]:
     applications = []
     for number, import_path in enumerate(import_paths, 1):
         names = named_deployments(ApplicationEntry(import_path).application())
-        deployments = [{"name": name, **_written_options(bound.deployment._options, bound.deployment._config)} for bound, name in names.items()]
+        deployments = [
+            {"name": name, **_written_options(bound.deployment._options, bound.deployment._config)}
+            for bound, name in names.items()
+        ]
         route_prefix = "/" if len(import_paths) == 1 else f"/app{number}"
-        entry = {"name": f"app{number}", "route_prefix": route_prefix, "import_path": import_path, "runtime_env": {}, "deployments": deployments}
+        entry = {
+            "name": f"app{number}",
+            "route_prefix": route_prefix,
+            "import_path": import_path,
+            "runtime_env": {},
+            "deployments": deployments,
+        }
         applications.append(entry)
     return {
         "proxy_location": "EveryNode",
@@ -275,7 +305,11 @@ def generate(import_paths: Sequence[str]) -> dict[str, Any]:
 
 
 def _written_options(options: Options, config: object) -> dict[str, Any]:
-    written = {name: _written(value) for name, value in options.items() if value is not None and name not in ("name", "route_prefix")}
+    written = {
+        name: _written(value)
+        for name, value in options.items()
+        if value is not None and name not in ("name", "route_prefix")
+    }
     if "max_concurrent_queries" in written:
         written.setdefault("max_ongoing_requests", written.pop("max_concurrent_queries"))
     if written.get("num_replicas") == "auto":

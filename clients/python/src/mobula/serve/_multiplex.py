@@ -17,7 +17,10 @@ from mobula.serve import _context, _logs
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, object]])
 
 _IN_USE_S = 60
-"""How long an eviction waits for the requests that use the model. One of them might itself be waiting for the request that needs the room."""
+"""How long an eviction waits for the requests that use the model.
+
+One of them might itself be waiting for the request that needs the room.
+"""
 
 
 class _Entry:
@@ -48,8 +51,11 @@ class _Entry:
         try:
             await asyncio.wait_for(self.unused.wait(), _IN_USE_S)
         except TimeoutError:
-            _logs.logger.warning("An evicted model is still in use after %d s. Loading the next model exceeds the limit.", _IN_USE_S)
-        if inspect.iscoroutinefunction(destructor := getattr(self.model, "__del__", None)):  # Python would not await it.
+            _logs.logger.warning(
+                "An evicted model is still in use after %d s. Loading the next model exceeds the limit.", _IN_USE_S
+            )
+        # Python would not await it.
+        if inspect.iscoroutinefunction(destructor := getattr(self.model, "__del__", None)):
             try:
                 await destructor()
             except Exception:
@@ -118,16 +124,22 @@ def multiplexed(*, max_num_models_per_replica: int = 3) -> Callable[[F], F]: ...
 
 
 def multiplexed(func: F | None = None, max_num_models_per_replica: int = 3) -> F | Callable[[F], F]:
-    """Caches the models that an ``async`` function or method loads by id. At the limit, the least recently used model is evicted. -1 means no limit.
+    """Caches the models that an ``async`` function or method loads by id.
 
-    Models that are loading, or that a request still uses, count towards the limit. A request for another model may therefore have to wait. Requests
-    for the same model go to the same replica while that replica has capacity.
+    At the limit, the least recently used model is evicted. -1 means no limit.
 
-    A running request uses only the model that it asked for last. An eviction waits for its model to finish loading, and then for up to a minute
-    while requests still use it.
+    Models that are loading, or that a request still uses, count towards the limit. A request for another model may
+    therefore have to wait. Requests for the same model go to the same replica while that replica has capacity.
+
+    A running request uses only the model that it asked for last. An eviction waits for its model to finish loading, and
+    then for up to a minute while requests still use it.
     """
-    if not isinstance(max_num_models_per_replica, int) or (max_num_models_per_replica < 1 and max_num_models_per_replica != -1):
-        raise ValueError(f"max_num_models_per_replica must be a whole number above 0, or -1, not {max_num_models_per_replica!r}")
+    if not isinstance(max_num_models_per_replica, int) or (
+        max_num_models_per_replica < 1 and max_num_models_per_replica != -1
+    ):
+        raise ValueError(
+            f"max_num_models_per_replica must be a whole number above 0, or -1, not {max_num_models_per_replica!r}"
+        )
 
     def decorate(load: F) -> F:
         if not inspect.iscoroutinefunction(load):
@@ -138,7 +150,10 @@ def multiplexed(func: F | None = None, max_num_models_per_replica: int = 3) -> F
         async def get(*args: Any, **kwargs: Any) -> object:
             *owner, model_id = (*args, *kwargs.values())
             if not isinstance(model_id, str) or not model_id:
-                raise ValueError(f"the id of a model must be text, not {model_id!r}: does the request have the header serve_multiplexed_model_id?")
+                raise ValueError(
+                    f"the id of a model must be text, not {model_id!r}: "
+                    "does the request have the header serve_multiplexed_model_id?"
+                )
             return await cache.get((*map(id, owner), model_id), functools.partial(load, *args, **kwargs))
 
         return cast("F", get)

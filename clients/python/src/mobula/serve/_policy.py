@@ -40,7 +40,10 @@ class PolicyRunner:
         self._samples: dict[str, list[tuple[float, dict[str, float]]]] = {}  # by replica: the time and the metrics
 
     async def run(self, spec: DeploymentSpec, facts: dict[str, Any]) -> float:
-        """Returns the number of replicas that the policy asks for. ``facts`` are the fields of the context that the controller knows."""
+        """Returns the number of replicas that the policy asks for.
+
+        ``facts`` are the fields of the context that the controller knows.
+        """
         config = spec.config.autoscaling_config
         now = time.time()
         assert config is not None
@@ -51,13 +54,27 @@ class PolicyRunner:
             for at, metrics in samples:
                 for name, value in metrics.items():
                     raw.setdefault(name, {}).setdefault(replica, []).append(Sample(at, value))
-        combined = {name: {r: aggregate([s.value for s in series], config) for r, series in by_replica.items()} for name, by_replica in raw.items()}
+        combined = {
+            name: {r: aggregate([s.value for s in series], config) for r, series in by_replica.items()}
+            for name, by_replica in raw.items()
+        }
         names: dict[str, Any] = {"deployment_id": spec.key, "deployment_name": spec.name, "app_name": spec.app}
         context = AutoscalingContext(
-            **names, **facts, aggregated_metrics=combined, raw_metrics=raw, policy_state=self._state, current_time=now, config=config
+            **names,
+            **facts,
+            aggregated_metrics=combined,
+            raw_metrics=raw,
+            policy_state=self._state,
+            current_time=now,
+            config=config,
         )
         result = await resolved(self._function(context))
-        if not (isinstance(result, tuple) and len(result) == 2 and isinstance(result[0], numbers.Real) and math.isfinite(result[0])):
+        if not (
+            isinstance(result, tuple)
+            and len(result) == 2
+            and isinstance(result[0], numbers.Real)
+            and math.isfinite(result[0])
+        ):
             raise TypeError(f"an autoscaling policy must return the number of replicas and its state, not {result!r}")
         self._state = result[1] or {}
         return float(result[0])
@@ -68,5 +85,7 @@ class PolicyRunner:
             return
         samples[:] = [sample for sample in samples if now - sample[0] <= config.look_back_period_s]
         with contextlib.suppress(RayError, TimeoutError):  # The policy runs without the metrics of this replica.
-            if (actor := await asyncio.to_thread(_actors.find, _actors.REPLICA + replica, None, _STATS_TIMEOUT_S)) is not None:
+            if (
+                actor := await asyncio.to_thread(_actors.find, _actors.REPLICA + replica, None, _STATS_TIMEOUT_S)
+            ) is not None:
                 samples.append((now, await asyncio.wait_for(actor.autoscaling_stats.remote(), _STATS_TIMEOUT_S)))

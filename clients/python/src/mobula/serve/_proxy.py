@@ -1,7 +1,8 @@
 """The actor that runs the proxy of one node.
 
-The proxy is a Go process (services/serve). It reads plans from its standard input and writes reports to its standard output, one line of JSON each.
-It exits when its standard input closes. The actor keeps the listening socket and the last plan, so it can replace the process without the controller.
+The proxy is a Go process (services/serve). It reads plans from its standard input and writes reports to its standard
+output, one line of JSON each. It exits when its standard input closes. The actor keeps the listening socket and the
+last plan, so it can replace the process without the controller.
 """
 
 from __future__ import annotations
@@ -43,8 +44,10 @@ class Report:
     url: str | None = None
     error: str = ""  # why it does not serve
     serial: int = 0  # of the plan that it has applied
-    held: list[str] = field(default_factory=list)  # the ids of the replicas to which it has sent or may send a request that is not finished
-    loads: dict[str, list[float]] = field(default_factory=dict)  # by deployment key: the running and waiting requests, and the waiting ones
+    # the ids of the replicas to which it has sent or may send a request that is not finished
+    held: list[str] = field(default_factory=list)
+    # by deployment key: the running and waiting requests, and the waiting ones
+    loads: dict[str, list[float]] = field(default_factory=dict)
 
 
 def nanoseconds(seconds: float | None) -> int:
@@ -53,7 +56,10 @@ def nanoseconds(seconds: float | None) -> int:
 
 
 class _TrafficRelay:
-    """Passes the traffic of one process on to the controller. While a report is under way, it drops the next ones, which later ones repeat."""
+    """Passes the traffic of one process on to the controller.
+
+    While a report is under way, it drops the next ones, which later ones repeat.
+    """
 
     def __init__(self) -> None:
         self._id = secrets.token_hex(8)
@@ -66,7 +72,9 @@ class _TrafficRelay:
 
     async def _send(self, report: traffic.Report) -> None:
         try:
-            self._controller = self._controller or await asyncio.to_thread(_actors.find, _actors.CONTROLLER, None, _POLL_S)
+            self._controller = self._controller or await asyncio.to_thread(
+                _actors.find, _actors.CONTROLLER, None, _POLL_S
+            )
             if self._controller is not None and hasattr(self._controller, "note_traffic"):
                 await self._controller.note_traffic.remote(self._id, report)
         except FAILURES:
@@ -130,21 +138,27 @@ class ServeProxy:
         host = self._options.host or ""
         port = self._options.port
         try:
-            return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096)
+            return socket.create_server(
+                (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096
+            )
         except (OSError, OverflowError) as e:
             raise RayServeException(
-                f"Serve cannot listen on port {port} of {host}: {e}. Choose another port with serve.start(http_options=…)"
+                f"Serve cannot listen on port {port} of {host}: {e}. "
+                "Choose another port with serve.start(http_options=…)"
             ) from None
 
     async def _run_process(self, listener: socket.socket) -> str:
         """Runs the process, and returns its exit status with its last message."""
         host = self._options.host or ""
-        url = f"{'https' if self._options.ssl_certfile else 'http'}://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
+        scheme = "https" if self._options.ssl_certfile else "http"
+        url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
         binary = self._binary if os.access(self._binary, os.X_OK) else find_binary()
         pipe = asyncio.subprocess.PIPE
         descriptor = listener.fileno()
         command = [binary, "serve", "proxy", json.dumps(self._config(descriptor))]
-        process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=[descriptor], limit=_LINE_BYTES_MAX)
+        process = await asyncio.create_subprocess_exec(
+            *command, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=[descriptor], limit=_LINE_BYTES_MAX
+        )
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None
         self._process = process
         self._send_plan()

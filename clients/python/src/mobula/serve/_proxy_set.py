@@ -1,4 +1,7 @@
-"""The controller's side of the proxies: it starts and stops their actors, sends them plans, and collects their reports."""
+"""The controller's side of the proxies.
+
+It starts and stops their actors, sends them plans, and collects their reports.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,9 @@ from mobula.serve.config import ProxyLocation
 _QUEUED_MAX = 10_000
 """HTTP requests that may wait for a deployment without ``max_queued_requests``."""
 _DRAIN_S = 5
-"""How long the proxy of a draining node fails its health check before it closes its port, so that a load balancer can notice."""
+"""How long the proxy of a draining node fails its health check before it closes its port, so that a load balancer can
+notice.
+"""
 _ACKNOWLEDGE_S = 30
 """How long the controller waits for a proxy to apply a plan."""
 _RETRY_S = 1
@@ -58,15 +63,21 @@ class ProxySet:
     def decide(self, now: float) -> None:
         """Adds the missing proxies to the state, and marks those that must stop."""
         state = self._state
-        wanted = [] if state.closing and not state.apps else proxy_nodes(state.settings, self._nodes, {r.node for r in state.replicas.values()})
+        wanted = (
+            []
+            if state.closing and not state.apps
+            else proxy_nodes(state.settings, self._nodes, {r.node for r in state.replicas.values()})
+        )
         if wanted and wanted[0] != state.settings.node:
             state.settings = dataclasses.replace(state.settings, node=wanted[0])
-        for node in wanted if state.started else wanted[:1]:  # The first proxy gets the port if several nodes share a machine.
+        # The first proxy gets the port if several nodes share a machine.
+        for node in wanted if state.started else wanted[:1]:
             if node not in self._proxies:
                 name = state.proxies[node] = _actors.PROXY + secrets.token_hex(4)
                 self._proxies[node] = _Proxy(name, adopted=False)
         for node, proxy in self._proxies.items():
-            if node in wanted and proxy.draining_since is not None and not proxy.stopping:  # Its node has a replica again.
+            # Its node has a replica again.
+            if node in wanted and proxy.draining_since is not None and not proxy.stopping:
                 proxy.draining_since = None
                 proxy.due.set()
             if node in wanted or proxy.stopping:
@@ -76,7 +87,9 @@ class ProxySet:
                     proxy.draining_since = now
                     proxy.due.set()
                 everywhere = state.settings.http.location == ProxyLocation.EveryNode
-                if now - proxy.draining_since < _DRAIN_S or (not everywhere and any(r.node == node for r in state.replicas.values())):
+                if now - proxy.draining_since < _DRAIN_S or (
+                    not everywhere and any(r.node == node for r in state.replicas.values())
+                ):
                     continue
             proxy.stopping = True
             proxy.due.set()
@@ -109,7 +122,10 @@ class ProxySet:
                 proxy.task = spawn(self._run(node, proxy))
 
     def has_applied(self, serial: int) -> bool:
-        """Reports whether all working proxies have applied a plan. A proxy that does not answer is not waited for indefinitely."""
+        """Reports whether all working proxies have applied a plan.
+
+        A proxy that does not answer is not waited for indefinitely.
+        """
         applied = all(proxy.report.serial >= serial or proxy.report.error for proxy in self._proxies.values())
         return applied or time.monotonic() - self._published_at > _ACKNOWLEDGE_S
 
@@ -119,20 +135,34 @@ class ProxySet:
 
     def reports(self) -> dict[str, Report]:
         """Returns the last reports by node, that of the first proxy first."""
-        return {node: self._proxies[node].report for node in sorted(self._proxies, key=lambda node: node != self._state.settings.node)}
+        return {
+            node: self._proxies[node].report
+            for node in sorted(self._proxies, key=lambda node: node != self._state.settings.node)
+        }
 
     def statuses(self) -> dict[str, str]:
         """Returns the statuses by node."""
         return {
-            node: "DRAINING" if p.draining_since else "UNHEALTHY" if p.report.error else "HEALTHY" if p.report.serial else "STARTING"
+            node: "DRAINING"
+            if p.draining_since
+            else "UNHEALTHY"
+            if p.report.error
+            else "HEALTHY"
+            if p.report.serial
+            else "STARTING"
             for node, p in self._proxies.items()
         }
 
     async def _run(self, node: str, proxy: _Proxy) -> None:
-        """Serves one actor until it dies or must stop. `decide` then creates another one if the node still needs a proxy."""
+        """Serves one actor until it dies or must stop.
+
+        `decide` then creates another one if the node still needs a proxy.
+        """
         try:
             if not proxy.adopted:
-                await _actors.create_on(node, ServeProxy, proxy.name, {"max_concurrency": CALLS_MAX}, self._state.settings)
+                await _actors.create_on(
+                    node, ServeProxy, proxy.name, {"max_concurrency": CALLS_MAX}, self._state.settings
+                )
             if (actor := await self._find(node, proxy)) is not None:
                 polling = spawn(self._poll(node, proxy, actor))
                 try:
@@ -157,7 +187,9 @@ class ProxySet:
     async def _send_plans(self, proxy: _Proxy, actor: ActorHandle[Any]) -> None:
         while not proxy.stopping:
             proxy.due.clear()
-            await actor.apply.remote(json.dumps({**self._plan, "Serial": self.serial, "Draining": proxy.draining_since is not None}).encode())
+            await actor.apply.remote(
+                json.dumps({**self._plan, "Serial": self.serial, "Draining": proxy.draining_since is not None}).encode()
+            )
             await proxy.due.wait()
         await actor.stop.remote()
 
@@ -173,6 +205,8 @@ class ProxySet:
     def _note_report(self, node: str, proxy: _Proxy, report: Report) -> None:
         proxy.report = report
         if report.error and self._state.started and not proxy.stopping and self._errors.get(node) != report.error:
-            print(f"Node {node} does not serve HTTP, and Serve keeps trying. {report.error}", file=sys.stderr, flush=True)
+            print(
+                f"Node {node} does not serve HTTP, and Serve keeps trying. {report.error}", file=sys.stderr, flush=True
+            )
         self._errors[node] = report.error
         self._changed()

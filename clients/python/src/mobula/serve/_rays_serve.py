@@ -21,13 +21,17 @@ def runs() -> bool:
 
 def _ask(command: str) -> dict[str, Any]:
     program = [sys.executable, "-m", "mobula.ray._serve_routes", command, session().gateway or session().address]
-    done = subprocess.run(program, input="\n", capture_output=True, text=True, env={**os.environ, "MOBULA_RAY_LIBRARIES": "ray"})
+    done = subprocess.run(
+        program, input="\n", capture_output=True, text=True, env={**os.environ, "MOBULA_RAY_LIBRARIES": "ray"}
+    )
     try:
         answer: dict[str, Any] = json.loads(done.stdout)
     except ValueError:
         answer = {"error": done.stderr.strip()[-1000:]}
     if "error" in answer:
-        raise RayServeException(f"Ray's own Serve runs on this cluster, and {sys.executable} cannot reach it: {answer['error']}")
+        raise RayServeException(
+            f"Ray's own Serve runs on this cluster, and {sys.executable} cannot reach it: {answer['error']}"
+        )
     return answer
 
 
@@ -40,7 +44,10 @@ def status() -> dict[str, Any]:
 
     def application(row: dict[str, Any]) -> dict[str, Any]:
         deployments = {name: deployment(inner) for name, inner in row["deployments"].items()}
-        return {**{name: row.get(name) for name in ("status", "message", "last_deployed_time_s")}, "deployments": deployments}
+        return {
+            **{name: row.get(name) for name in ("status", "message", "last_deployed_time_s")},
+            "deployments": deployments,
+        }
 
     details = _ask("details")["details"] or {}
     return {

@@ -1,4 +1,7 @@
-"""Decides which replicas of a deployment start and stop. The functions are pure: the caller passes the time, and carries out the decision."""
+"""Decides which replicas of a deployment start and stop.
+
+The functions are pure: the caller passes the time, and carries out the decision.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +39,21 @@ def _is_draining(replica: Replica, nodes: Mapping[str, Node]) -> bool:
     return replica.node in nodes and nodes[replica.node].draining
 
 
-def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mapping[str, Node], now: float, *, may_grow: bool = False) -> Decision:
-    """Returns the next steps towards one running replica of the target version for each rank. ``replicas`` are those of all deployments.
+def reconcile(
+    deployment: Deployment,
+    replicas: Sequence[Replica],
+    nodes: Mapping[str, Node],
+    now: float,
+    *,
+    may_grow: bool = False,
+) -> Decision:
+    """Returns the next steps towards one running replica of the target version for each rank.
 
-    A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the replacement lacks resources, one
-    outdated replica at a time stops first, unless ``may_grow`` says that it waits for a new node.
+    ``replicas`` are those of all deployments.
+
+    A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the
+    replacement lacks resources, one outdated replica at a time stops first, unless ``may_grow`` says that it waits for
+    a new node.
     """
     spec = deployment.spec
     decision = Decision()
@@ -57,16 +70,33 @@ def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mappin
     if any(r.version != spec.version for r in outgoing):
         missing = missing[: max(0, max(1, deployment.target // _SURGE_SHARE) - (len(current) - len(ready)))]
     for rank in missing if now >= deployment.retry_at else ():
-        node = "" if spec.config.placement_group_bundles else choose_node(spec, nodes.values(), [*replicas, *decision.start])
+        node = (
+            ""
+            if spec.config.placement_group_bundles
+            else choose_node(spec, nodes.values(), [*replicas, *decision.start])
+        )
         if node is None:
             decision.lacking = len(missing) - len(decision.start)
             break
-        decision.start.append(Replica("", spec.key, spec.version, rank, node, dict(spec.demand()), spec.config.graceful_shutdown_timeout_s))
+        decision.start.append(
+            Replica(
+                "", spec.key, spec.version, rank, node, dict(spec.demand()), spec.config.graceful_shutdown_timeout_s
+            )
+        )
 
     for replica in (r for r in current if r.waiting):
         decision.lacking += 1
-        if replica.node and choose_node(spec, nodes.values(), [*replicas, *decision.start], may_wait=False) not in (None, replica.node):
+        if replica.node and choose_node(spec, nodes.values(), [*replicas, *decision.start], may_wait=False) not in (
+            None,
+            replica.node,
+        ):
             decision.stop.append(replica)  # Its replacement starts on the node that has become free.
-    if decision.crowded and not may_grow and not decision.stop and not decision.start and all(r.phase != Phase.STOPPING for r in own):
+    if (
+        decision.crowded
+        and not may_grow
+        and not decision.stop
+        and not decision.start
+        and all(r.phase != Phase.STOPPING for r in own)
+    ):
         decision.stop = [r for r in outgoing if not _is_draining(r, nodes)][:1]
     return decision

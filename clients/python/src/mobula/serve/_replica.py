@@ -1,4 +1,7 @@
-"""The actor that runs a user's class or function. By default, synchronous methods also run in its event loop, one at a time, as on Ray."""
+"""The actor that runs a user's class or function.
+
+By default, synchronous methods also run in its event loop, one at a time, as on Ray.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,10 @@ async def construct(cls: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> 
 
 
 async def destroy(instance: object) -> None:
-    """Runs the ``__del__`` of a class's only instance now, and prevents it from running again. The destructor may be ``async``."""
+    """Runs the ``__del__`` of a class's only instance now, and prevents it from running again.
+
+    The destructor may be ``async``.
+    """
     if (destructor := getattr(instance, "__del__", None)) is not None:
         type(instance).__del__ = lambda _: None  # type: ignore[attr-defined]
         await resolved(destructor())
@@ -64,7 +70,9 @@ class _Limiter:
 
     async def acquire(self) -> None:
         self.requests += 1
-        span = process.tracer.wait("wait in the replica") if process.tracer is not None and self._slots.locked() else None
+        span = (
+            process.tracer.wait("wait in the replica") if process.tracer is not None and self._slots.locked() else None
+        )
         try:
             await self._slots.acquire()
         except asyncio.CancelledError:
@@ -83,7 +91,10 @@ class _Limiter:
 
 
 class _RequestScope:
-    """Holds a slot while a request runs. Afterwards it passes on the request's cancellation, or reports its exception."""
+    """Holds a slot while a request runs.
+
+    Afterwards it passes on the request's cancellation, or reports its exception.
+    """
 
     __slots__ = ("_calls", "_errors", "_limiter")
 
@@ -99,19 +110,27 @@ class _RequestScope:
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._limiter.release()
         self._calls.__exit__(kind, error, traceback)
-        if isinstance(error, Exception) and not (self._calls.cancelled or isinstance(error, _asgi.ClientDisconnectedError)):
+        if isinstance(error, Exception) and not (
+            self._calls.cancelled or isinstance(error, _asgi.ClientDisconnectedError)
+        ):
             self._errors.note(error)
 
 
 class ServeReplica:
-    """One replica. The controller calls `build` and the methods after it. Handles call `call` and `stream`. The proxy calls `http` and `deliver`."""
+    """One replica.
+
+    The controller calls `build` and the methods after it. Handles call `call` and `stream`. The proxy calls `http` and
+    `deliver`.
+    """
 
     def __init__(self, spec: DeploymentSpec, replica_id: str, refs: object = None) -> None:
         self._spec = spec
         self._refs = refs  # holds the objects and actors that the stored code refers to
         self._building: asyncio.Future[None] | None = None
         self._reconfigured: object = None  # identifies the arguments of the last successful call of reconfigure
-        self._context = ReplicaContext.current = ReplicaContext(spec.app, spec.name, ReplicaID(replica_id), ReplicaRank(0), spec.initial_replicas)
+        self._context = ReplicaContext.current = ReplicaContext(
+            spec.app, spec.name, ReplicaID(replica_id), ReplicaRank(0), spec.initial_replicas
+        )
         self._served: Any = None
         self._app: _ingress.RunningApp | None = None
         self._methods: dict[str, Callable[..., Any]] = {}
@@ -136,7 +155,9 @@ class ServeReplica:
                 raise TypeError(f"{self._spec.name}.{method} yields: call it with handle.options(stream=True)")
             return result
 
-    async def stream(self, method: str, request_id: str, model_id: str, /, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+    async def stream(
+        self, method: str, request_id: str, model_id: str, /, *args: Any, **kwargs: Any
+    ) -> AsyncIterator[Any]:
         """Runs a method that yields for a handle."""
         async with self._enter(Request(request_id, model_id)):
             items = await resolved(self._invoke(method, args, kwargs))
@@ -150,7 +171,10 @@ class ServeReplica:
                 raise TypeError(f"{self._spec.name}.{method} does not yield: call it without stream=True")
 
     async def http(self, head: bytes, body: bytes) -> tuple[()]:
-        """Answers an HTTP request. The call is a stream to which the exchange writes directly, so it returns no items."""
+        """Answers an HTTP request.
+
+        The call is a stream to which the exchange writes directly, so it returns no items.
+        """
         began = time.perf_counter()
         exchange = _asgi.begin(head, body)
         scope = exchange.scope
@@ -175,18 +199,29 @@ class ServeReplica:
             if self._exchanges.get(exchange.key) is exchange:
                 del self._exchanges[exchange.key]
             if self._access_log:
-                _logs.logger.info("%s %r %s %.1fms", scope["method"], scope["path"], exchange.status, 1000 * (time.perf_counter() - began))
+                _logs.logger.info(
+                    "%s %r %s %.1fms",
+                    scope["method"],
+                    scope["path"],
+                    exchange.status,
+                    1000 * (time.perf_counter() - began),
+                )
         return ()
 
     async def deliver(self, key: str, message: bytes) -> bool:
-        """Receives a WebSocket message or the disconnect of a client. If it returns False for a disconnect, the proxy cancels the request."""
+        """Receives a WebSocket message or the disconnect of a client.
+
+        If it returns False for a disconnect, the proxy cancels the request.
+        """
         exchange = self._exchanges.get(key)
         return exchange is not None and await exchange.deliver(message)
 
     async def _answer(self, exchange: _asgi.Exchange, body: bytes) -> None:
         from mobula.serve import _requests
 
-        request = (_requests.BackendRequest if self._spec.backend else _requests.HTTPRequest)(exchange.scope, body, exchange.receive)
+        request = (_requests.BackendRequest if self._spec.backend else _requests.HTTPRequest)(
+            exchange.scope, body, exchange.receive
+        )
         handler = self._method("__call__")
         await _requests.respond(exchange, await resolved(handler(request) if self._takes_request else handler()))
 
@@ -205,16 +240,31 @@ class ServeReplica:
 
     def _method(self, name: str) -> Callable[..., Any]:
         if name not in self._methods:
-            method = self._served if name == "__call__" and inspect.isroutine(self._served) else getattr(self._served, name, None)
+            method = (
+                self._served
+                if name == "__call__" and inspect.isroutine(self._served)
+                else getattr(self._served, name, None)
+            )
             if not callable(method):
-                public = [n for n, _ in inspect.getmembers(type(self._served), inspect.isfunction) if n == "__call__" or not n.startswith("_")]
+                public = [
+                    n
+                    for n, _ in inspect.getmembers(type(self._served), inspect.isfunction)
+                    if n == "__call__" or not n.startswith("_")
+                ]
                 raise RayServeException(f"deployment {self._spec.name} has no method {name!r}; it has {public}")
             call = self._threads.adapt(method)
-            self._methods[name] = _in_batches(call, self._spec.backend) if self._spec.backend and hasattr(method, "accepts_batch") else call
+            self._methods[name] = (
+                _in_batches(call, self._spec.backend)
+                if self._spec.backend and hasattr(method, "accepts_batch")
+                else call
+            )
         return self._methods[name]
 
     async def build(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> tuple[str, bool]:
-        """Runs the user's constructor once, however many controllers ask. Returns the node's id, and whether the class checks its own health."""
+        """Runs the user's constructor once, however many controllers ask.
+
+        Returns the node's id, and whether the class checks its own health.
+        """
         if self._building is None:
             self._context.rank = rank
             self._context.world_size = world_size
@@ -247,7 +297,9 @@ class ServeReplica:
         if spec.user_config is None:
             return
         if (reconfigure := getattr(self._served, "reconfigure", None)) is None:
-            raise RayServeException(f"deployment {spec.name} has a user_config, but no method reconfigure(self, config) to take it")
+            raise RayServeException(
+                f"deployment {spec.name} has a user_config, but no method reconfigure(self, config) to take it"
+            )
         ranked = {"rank": rank} if "rank" in read_signature(reconfigure).parameters else {}
         if (arguments := (spec.user_config.digest, repr(ranked))) != self._reconfigured:
             self._reconfigured = None
@@ -258,17 +310,25 @@ class ServeReplica:
         """Returns the user's metrics for a custom autoscaling policy."""
         if not hasattr(self._served, "record_autoscaling_stats"):
             return {}
-        return {str(name): float(value) for name, value in (await resolved(self._served.record_autoscaling_stats())).items()}
+        return {
+            str(name): float(value) for name, value in (await resolved(self._served.record_autoscaling_stats())).items()
+        }
 
     async def check_health(self, after_s: float) -> None:
-        """Waits, and then runs the user's health check. One such call is always pending, so the controller detects a death immediately."""
+        """Waits, and then runs the user's health check.
+
+        One such call is always pending, so the controller detects a death immediately.
+        """
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._ended.wait(), after_s)
         if not self._ended.is_set() and hasattr(self._served, "check_health"):
             await resolved(self._served.check_health())
 
     async def stop(self, grace_s: float) -> None:
-        """Finishes all requests, including those that handles send before they learn of the stop. Then cleans up and exits the actor."""
+        """Finishes all requests, including those that handles send before they learn of the stop.
+
+        Then cleans up and exits the actor.
+        """
         deadline = time.monotonic() + grace_s
         while (left := deadline - time.monotonic()) > 0:
             await asyncio.sleep(min(left, self._spec.config.graceful_shutdown_wait_loop_s))

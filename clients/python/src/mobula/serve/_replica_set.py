@@ -12,7 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula import ActorHandle, get_runtime_context
-from mobula._calls.placement_group import get_placement_group, placement_group, placement_group_table, remove_placement_group
+from mobula._calls.placement_group import (
+    get_placement_group,
+    placement_group,
+    placement_group_table,
+    remove_placement_group,
+)
 from mobula._session.process import process
 from mobula.exceptions import RayActorError, RayError, RayTaskError
 from mobula.serve import _actors
@@ -55,15 +60,21 @@ def spawn(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
 
 
 def own_node_drains(nodes: Mapping[str, Node]) -> bool:
-    """Reports whether the controller's node drains. A drain waits for all calls from and to the controller, so no call may then stay pending."""
+    """Reports whether the controller's node drains.
+
+    A drain waits for all calls from and to the controller, so no call may then stay pending.
+    """
     node = nodes.get(get_runtime_context().get_node_id())
     return node is not None and node.draining
 
 
 class ServeLauncher:
-    """Runs what needs the modules of an application: its import, the creation of its replicas, and its autoscaling policies.
+    """Runs what needs the modules of an application.
 
-    It belongs to the job that ran the application and has the application's runtime environment, so the replicas inherit both.
+    That is its import, the creation of its replicas, and its autoscaling policies.
+
+    It belongs to the job that ran the application and has the application's runtime environment, so the replicas
+    inherit both.
     """
 
     def __init__(self) -> None:
@@ -79,17 +90,24 @@ class ServeLauncher:
 
         There the application's modules can run an event loop, and what they load is freed when the worker exits.
         """
-        deployments, fingerprint = await mobula.remote(num_cpus=0, max_calls=1, max_retries=0)(_build).remote(entry, revision)
+        deployments, fingerprint = await mobula.remote(num_cpus=0, max_calls=1, max_retries=0)(_build).remote(
+            entry, revision
+        )
         await self.hold(deployments)
         return deployments, fingerprint
 
     async def launch(self, spec: DeploymentSpec, replica_id: str, node_id: str) -> None:
-        """Creates a replica's actor on a node, without waiting for its process. If it has a placement group, that node has the first bundle."""
+        """Creates a replica's actor on a node, without waiting for its process.
+
+        If it has a placement group, that node has the first bundle.
+        """
         c = spec.config
         name = _actors.REPLICA + replica_id
         options = {"num_cpus": 1, "max_concurrency": CALLS_MAX, **c.ray_actor_options}
         if c.placement_group_bundles:
-            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(get_placement_group(name), 0, placement_group_capture_child_tasks=True)
+            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(
+                get_placement_group(name), 0, placement_group_capture_child_tasks=True
+            )
         else:
             options |= {"label_selector": None, "fallback_strategy": None}  # The controller has applied them.
         await _actors.create_on(node_id, ServeReplica, name, options, spec, replica_id, self._refs)
@@ -101,11 +119,18 @@ class ServeLauncher:
         if len(selectors) == 1:
             selectors = selectors * len(bundles)
         placement_group(
-            bundles, spec.config.placement_group_strategy, name=_actors.REPLICA + replica_id, lifetime="detached", bundle_label_selector=selectors
+            bundles,
+            spec.config.placement_group_strategy,
+            name=_actors.REPLICA + replica_id,
+            lifetime="detached",
+            bundle_label_selector=selectors,
         )
 
     async def node_of_group(self, replica_id: str) -> str:
-        """Returns the node with the first bundle of a replica's placement group. Returns "" if the group still lacks resources after a moment."""
+        """Returns the node with the first bundle of a replica's placement group.
+
+        Returns "" if the group still lacks resources after a moment.
+        """
         group = get_placement_group(_actors.REPLICA + replica_id)
         deadline = time.monotonic() + _PLACED_POLL_S
         while (table := placement_group_table(group))["state"] != "CREATED":
@@ -115,7 +140,10 @@ class ServeLauncher:
         return str(table["bundles_to_node_id"][0])
 
     async def remove_group(self, replica_id: str) -> None:
-        """Removes a replica's placement group, if it has one. The controller may belong to a job that cannot see the group."""
+        """Removes a replica's placement group, if it has one.
+
+        The controller may belong to a job that cannot see the group.
+        """
         with contextlib.suppress(ValueError):
             remove_placement_group(get_placement_group(_actors.REPLICA + replica_id))
 
@@ -146,22 +174,32 @@ async def find_launcher(name: str) -> ActorHandle[Any]:
     deadline = time.monotonic() + _LAUNCHER_WAIT_S
     while (launcher := await asyncio.to_thread(_actors.find, name)) is None:
         if time.monotonic() > deadline:
-            raise RayServeException("the actor that starts the application's replicas was lost with its node: deploy the application again")
+            raise RayServeException(
+                "the actor that starts the application's replicas was lost with its node: deploy the application again"
+            )
         await asyncio.sleep(0.25)
     return launcher
 
 
 class ReplicaSet:
-    """Runs one task for each replica in the state, which takes the replica through its phases and finally removes it from the state."""
+    """Runs one task for each replica in the state.
+
+    The task takes the replica through its phases and finally removes it from the state.
+    """
 
     def __init__(
-        self, state: State, nodes: Mapping[str, Node], changed: Callable[[], None], released: Callable[[str], Coroutine[Any, Any, None]]
+        self,
+        state: State,
+        nodes: Mapping[str, Node],
+        changed: Callable[[], None],
+        released: Callable[[str], Coroutine[Any, Any, None]],
     ) -> None:
         self._state = state
         self._nodes = nodes
         self._changed = changed
         self._released = released  # returns when no proxy uses a stopping replica
-        self._actors: dict[str, ActorHandle[Any]] = {}  # of the replicas that have been built, by id, like the fields below
+        # of the replicas that have been built, by id, like the fields below
+        self._actors: dict[str, ActorHandle[Any]] = {}
         self._tasks: dict[str, tuple[asyncio.Task[None], bool]] = {}  # each with whether it stops the replica
         self._configuring: dict[str, asyncio.Task[None]] = {}
         self._adopted = set(state.replicas)  # an earlier controller has started these
@@ -171,7 +209,10 @@ class ReplicaSet:
         return self._actors[replica_id]._actor_id.hex() if replica_id in self._actors else ""
 
     def act(self) -> None:
-        """Starts the work that the state asks for. The state must have been stored, so that no actor exists without a record."""
+        """Starts the work that the state asks for.
+
+        The state must have been stored, so that no actor exists without a record.
+        """
         for replica in list(self._state.replicas.values()):
             task, stops = self._tasks.get(replica.id, (None, False))
             if replica.phase == Phase.STOPPING:
@@ -188,7 +229,11 @@ class ReplicaSet:
         """Starts or adopts a replica, and watches it until it is dead or unhealthy."""
         try:
             if (started := await self._start(replica)) is not None:
-                print(f"A replica of {replica.key} is being replaced: {await self._watch(replica, *started)}", file=sys.stderr, flush=True)
+                print(
+                    f"A replica of {replica.key} is being replaced: {await self._watch(replica, *started)}",
+                    file=sys.stderr,
+                    flush=True,
+                )
                 if (deployment := self._state.deployments.get(replica.key)) is not None:
                     deployment.lost += 1
         except FAILURES as e:
@@ -198,7 +243,10 @@ class ReplicaSet:
             self._changed()
 
     async def _start(self, replica: Replica) -> tuple[ActorHandle[Any], bool] | None:
-        """Returns the running actor and whether its class checks its own health, or None if the replica is no longer wanted or has vanished."""
+        """Returns the running actor and whether its class checks its own health.
+
+        It returns None if the replica is no longer wanted or has vanished.
+        """
         options = options_of(self._state, replica)
         if options is None and replica.phase == Phase.STARTING:
             return None
@@ -210,11 +258,14 @@ class ReplicaSet:
             raise RayServeException("its actor died before it had a process")
         await self._wait_for_process(replica, actor)
         options = options_of(self._state, replica) or options
-        replica.node, checks_health = await actor.build.remote(*(options or (None, None, None)))  # A running replica ignores the arguments.
+        # A running replica ignores the arguments.
+        replica.node, checks_health = await actor.build.remote(*(options or (None, None, None)))
         if replica.phase == Phase.STARTING:
             replica.phase = Phase.RUNNING
             replica.configured = None if replica.id in self._adopted else identify(options)
-            if (deployment := self._state.deployments.get(replica.key)) is not None and deployment.spec.version == replica.version:
+            if (
+                deployment := self._state.deployments.get(replica.key)
+            ) is not None and deployment.spec.version == replica.version:
                 deployment.failures = 0
                 deployment.failure = ""
         self._actors[replica.id] = actor
@@ -242,9 +293,14 @@ class ReplicaSet:
                 await asyncio.sleep(_PLACED_POLL_S)
 
     async def _find_alive(self, replica: Replica) -> ActorHandle[Any] | None:
-        """Returns a new handle of a replica that still answers. A call also fails if only the connection to the replica's node was lost."""
+        """Returns a new handle of a replica that still answers.
+
+        A call also fails if only the connection to the replica's node was lost.
+        """
         with contextlib.suppress(*FAILURES):
-            if (actor := await asyncio.to_thread(_actors.find, _actors.REPLICA + replica.id, None, _CONFIRM_S)) is not None:
+            if (
+                actor := await asyncio.to_thread(_actors.find, _actors.REPLICA + replica.id, None, _CONFIRM_S)
+            ) is not None:
                 await actor.__ray_ready__.remote()
                 return actor
         return None

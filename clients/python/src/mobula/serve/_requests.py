@@ -1,4 +1,7 @@
-"""The request that a plain callable gets, and the answer that is made of what it returns. Only this module needs Starlette."""
+"""The request that a plain callable gets, and the answer that is made of what it returns.
+
+Only this module needs Starlette.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ except ImportError as e:
 
 
 def _receive_only(body: bytes) -> Callable[[], Awaitable[Any]]:
-    """Returns the ``receive`` of a request that was passed on. It reports no disconnect, because such a call is cancelled instead."""
+    """Returns the ``receive`` of a request that was passed on.
+
+    It reports no disconnect, because such a call is cancelled instead.
+    """
     messages = [{"type": "http.request", "body": body, "more_body": False}]
 
     async def receive() -> Any:
@@ -59,7 +65,10 @@ def _awaitable_kind(kind: type) -> type:
 
 
 def _both_ways(value: object) -> object:
-    """Returns what is the value, as Flask's ``request.json`` is, and gives it when called and awaited, as Starlette's does."""
+    """Returns the value in a form that serves both Flask's and Starlette's ``request.json``.
+
+    It is the value, and also gives the value when it is called and awaited.
+    """
     if type(value) in (dict, list, str, int, float):
         return _awaitable_kind(type(value))(value)  # type: ignore[arg-type]
     return value
@@ -120,10 +129,17 @@ def _plain(value: Any) -> object:
     for kinds, convert in _CONVERSIONS:
         if isinstance(value, kinds):
             return convert(value)
-    # Functions, classes, modules, exceptions and results that were not awaited have attributes too, but returning them is a mistake.
-    if hasattr(value, "__dict__") and not (callable(value) or inspect.isawaitable(value) or isinstance(value, (types.ModuleType, BaseException))):
-        return {name: item for name, item in vars(value).items() if not name.startswith("_sa_")}  # without the state of SQLAlchemy
-    raise TypeError(f"the answer has a {type(value).__name__}, which JSON cannot hold: return plain data, text, bytes or a Starlette response")
+    # Functions, classes, modules, exceptions and results that were not awaited have attributes too, but returning them
+    # is a mistake.
+    if hasattr(value, "__dict__") and not (
+        callable(value) or inspect.isawaitable(value) or isinstance(value, (types.ModuleType, BaseException))
+    ):
+        # without the state of SQLAlchemy
+        return {name: item for name, item in vars(value).items() if not name.startswith("_sa_")}
+    raise TypeError(
+        f"the answer has a {type(value).__name__}, which JSON cannot hold: return plain data, text, "
+        "bytes or a Starlette response"
+    )
 
 
 _CONVERSIONS: list[tuple[tuple[type, ...], Callable[[Any], object]]] = [
@@ -147,7 +163,9 @@ def _all_plain(value: Any) -> Any:
     if isinstance(value, _SCALARS):
         return value
     if isinstance(value, dict):
-        return {key if isinstance(key, (tuple, *_SCALARS)) else _plain(key): _all_plain(item) for key, item in value.items()}
+        return {
+            key if isinstance(key, (tuple, *_SCALARS)) else _plain(key): _all_plain(item) for key, item in value.items()
+        }
     return [_all_plain(item) for item in value] if isinstance(value, (list, tuple)) else _all_plain(_plain(value))
 
 

@@ -1,9 +1,10 @@
 """The program that a node starts for the routes below ``/api/serve``. services/rayapi has the other side.
 
-Its arguments are a command and the node's address. It reads lines from its standard input, and answers each with one line of JSON, which has the
-key ``error`` after a failure. It exits at the end of its input.
+Its arguments are a command and the node's address. It reads lines from its standard input, and answers each with one
+line of JSON, which has the key ``error`` after a failure. It exits at the end of its input.
 
-* ``deploy`` checks the configuration file in the first line. After the second line, it imports the applications and submits them.
+* ``deploy`` checks the configuration file in the first line. After the second line, it imports the applications and
+  submits them.
 * ``details`` answers each line with the state of Serve under the key ``details``.
 * ``shutdown`` shuts Serve down after the first line.
 """
@@ -30,8 +31,13 @@ Answer = dict[str, Any]
 
 
 def http_options(manifest: Manifest) -> HTTPOptions:
-    """Returns the options with which a file starts Serve. As in Ray, every node by default has a proxy that other machines can reach."""
-    return parse(HTTPOptions, {"host": "0.0.0.0", "location": ProxyLocation.EveryNode.value, **manifest.given_http_options()})
+    """Returns the options with which a file starts Serve.
+
+    As in Ray, every node by default has a proxy that other machines can reach.
+    """
+    return parse(
+        HTTPOptions, {"host": "0.0.0.0", "location": ProxyLocation.EveryNode.value, **manifest.given_http_options()}
+    )
 
 
 def _check(text: str) -> tuple[dict[str, Any], Manifest]:
@@ -58,7 +64,10 @@ def _details(connect: Callable[[], object]) -> Iterator[Answer]:
     connect()
     while sys.stdin.readline():
         if (controller := _actors.find_controller()) is not None and not hasattr(controller, "details"):
-            raise RayServeException("an earlier version of Mobula has started Serve: use `mobula serve status`, or shut Serve down and deploy again")
+            raise RayServeException(
+                "an earlier version of Mobula has started Serve: use `mobula serve status`, "
+                "or shut Serve down and deploy again"
+            )
         yield {"details": _api.call_if_running("details")}
 
 
@@ -74,8 +83,11 @@ def main() -> None:
     command, address = sys.argv[1:]
 
     def connect() -> None:
-        mobula.init(address, namespace=None if command == "deploy" else _actors.OWN_JOBS, log_to_driver=False, reconnect=False)
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # An interrupted deployment then deletes what it has created.
+        mobula.init(
+            address, namespace=None if command == "deploy" else _actors.OWN_JOBS, log_to_driver=False, reconnect=False
+        )
+        # An interrupted deployment then deletes what it has created.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     with open(os.dup(1), "w", encoding="utf-8") as answers, contextlib.suppress(KeyboardInterrupt):
         os.dup2(2, 1)  # Nothing else may write between the answers.

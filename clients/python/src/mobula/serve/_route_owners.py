@@ -14,7 +14,8 @@ from mobula._annotations import read_signature
 _OWNER = "__serve_route_owner__"
 _CLASS_IDS = "__serve_class_ids__"
 
-# Two classes can have the same name, for example if a function creates them. Their ids tell them apart, also after pickling.
+# Two classes can have the same name, for example if a function creates them. Their ids tell them apart, also after
+# pickling.
 _ids: weakref.WeakKeyDictionary[type, str] = weakref.WeakKeyDictionary()
 
 

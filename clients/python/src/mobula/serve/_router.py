@@ -1,7 +1,9 @@
-"""The way of a handle's call to a replica: one router for each process and deployment, with a queue as the proxy has one.
+"""Routes a handle's calls to replicas.
 
-A router sends calls on the thread of a caller, and on the one that runs the callbacks of refs. A thread of its own follows the controller. While
-there is no controller, the router keeps using the replicas that it knows.
+There is one router for each process and deployment, with a queue like the proxy's.
+
+A router sends calls on the thread of a caller, and on the one that runs the callbacks of refs. A thread of its own
+follows the controller. While there is no controller, the router keeps using the replicas that it knows.
 """
 
 from __future__ import annotations
@@ -29,7 +31,13 @@ from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancell
 from mobula.serve import _actors, _child_calls, _store
 from mobula.serve._context import Request
 from mobula.serve._specs import Table, key_of
-from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError, RequestCancelledError
+from mobula.serve.exceptions import (
+    BackPressureError,
+    DeploymentUnavailableError,
+    RayServeException,
+    ReplicaUnavailableError,
+    RequestCancelledError,
+)
 
 _MISSES_MAX = 100
 """How many dead replicas one call may find."""
@@ -49,7 +57,9 @@ class Call:
         siblings: the calls of the request that has made this call.
     """
 
-    def __init__(self, router: Router, method: str, request: Request, args: list[Any], kwargs: dict[str, Any], *, stream: bool) -> None:
+    def __init__(
+        self, router: Router, method: str, request: Request, args: list[Any], kwargs: dict[str, Any], *, stream: bool
+    ) -> None:
         self.router = router
         self.method = method
         self.request = request
@@ -63,7 +73,8 @@ class Call:
         self.misses = 0
         self.began = 0.0  # when the router got it, on the monotonic clock
         self._wait: Span | None = None
-        self._context = contextvars.copy_context()  # so that it is a child of the task that made it, whichever thread sends it
+        # so that it is a child of the task that made it, whichever thread sends it
+        self._context = contextvars.copy_context()
         self.siblings = _child_calls.adopt(self)
 
     def trace_wait(self) -> None:
@@ -107,7 +118,10 @@ class Call:
 
 
 class Router:
-    """Gives calls to the least busy replica that has room. It counts only those of this process; a replica holds back what is too much for it."""
+    """Gives calls to the least busy replica that has room.
+
+    It counts only those of this process; a replica holds back what is too much for it.
+    """
 
     def __init__(self, key: str) -> None:
         self._last_session = session()
@@ -115,9 +129,11 @@ class Router:
         self._key = key
         self._id = secrets.token_hex(8)
         if not _store.read(_store.STATE, self._session)[1]:
-            _actors.find_controller(self._session)  # It raises for an earlier version of Serve, which has stored no state.
+            # It raises for an earlier version of Serve, which has stored no state.
+            _actors.find_controller(self._session)
             raise RayServeException("Serve does not run on this cluster: serve.run or serve.start starts it")
-        self._guard = threading.RLock()  # guards the fields below; taken by itself, which an interrupt cannot leave half done
+        # guards the fields below; taken by itself, which an interrupt cannot leave half done
+        self._guard = threading.RLock()
         self._changed = threading.Condition(self._guard)
         self._table: Table | None = None
         self._ongoing: dict[ActorHandle[Any], int] = {}  # of the replicas that take calls, in the order of the table
@@ -154,7 +170,11 @@ class Router:
 
     def _is_full(self) -> bool:
         with self._guard:
-            return self._table is None or bool(self._queue) or all(n >= self._table.max_ongoing for n in self._ongoing.values())
+            return (
+                self._table is None
+                or bool(self._queue)
+                or all(n >= self._table.max_ongoing for n in self._ongoing.values())
+            )
 
     def _count(self, call: Call, error: BaseException | None) -> None:
         failed = error is not None and not call.cancelled and not isinstance(error, TaskCancelledError)
@@ -167,7 +187,10 @@ class Router:
             self._queue.pop(call, None)
 
     def send_now(self, call: Call) -> Any:
-        """Sends a call whether or not there is room, once, and returns its ref. It waits only while there is no replica at all."""
+        """Sends a call whether or not there is room, once, and returns its ref.
+
+        It waits only while there is no replica at all.
+        """
         call.began = time.monotonic()
         with self._guard:
             self._used = True
@@ -213,7 +236,9 @@ class Router:
                     error = DeploymentUnavailableError(refusal)
                 elif self._table is not None and 0 < self._table.max_queued < len(self._queue):
                     call = next(reversed(self._queue))
-                    error = BackPressureError(f"{self._table.max_queued} calls wait for {self._key}, which is the limit max_queued_requests")
+                    error = BackPressureError(
+                        f"{self._table.max_queued} calls wait for {self._key}, which is the limit max_queued_requests"
+                    )
                 else:
                     self._meter.note_queue(time.time(), len(self._queue))
                     return
@@ -254,8 +279,11 @@ class Router:
 
     def _ended(self, call: Call, replica: ActorHandle[Any], attempt: Future[Any]) -> None:
         error = attempt.exception()
-        died = isinstance(error, RayActorError) and not isinstance(error, RayTaskError)  # else it is an actor that the replica called
-        missed = isinstance(error, ReplicaUnavailableError) or (died and isinstance(error, RayError) and error.execution == "not executed")
+        # else it is an actor that the replica called
+        died = isinstance(error, RayActorError) and not isinstance(error, RayTaskError)
+        missed = isinstance(error, ReplicaUnavailableError) or (
+            died and isinstance(error, RayError) and error.execution == "not executed"
+        )
         self._release(replica, gone=died or missed)
         if missed and not call.outcome.done() and call.misses < _MISSES_MAX:
             call.misses += 1
@@ -309,21 +337,28 @@ class Router:
         with process.lock:  # A call after the end of the session would start a new node.
             if not self.connected:
                 raise ConnectionError("the session is closed")
-            if samples and time.monotonic() >= self._report_at and hasattr(controller, "note_traffic"):  # An earlier version lacks it.
+            # An earlier version lacks it.
+            if samples and time.monotonic() >= self._report_at and hasattr(controller, "note_traffic"):
                 self._report_at = time.monotonic() + traffic.REPORT_EVERY_S
-                controller.note_traffic.remote(self._id, {self._key: samples}).future()  # If it fails, the poll fails too.
+                # If it fails, the poll fails too.
+                controller.note_traffic.remote(self._id, {self._key: samples}).future()
             reply = controller.follow.remote(self._key, self._table, self._id, load).future()
         table: Table | None = reply.result()
         return table
 
     def _use(self, table: Table) -> None:
-        """Finds the actors of the table's new replicas, and of those that seemed dead, and sends them the waiting calls."""
+        """Finds the actors of the table's new replicas, and of those that seemed dead.
+
+        It then sends them the waiting calls.
+        """
         with self._guard:
             known = {replica: actor for replica, actor in self._replicas.items() if actor in self._ongoing}
         found = {}
         for replica in table.replicas:
             with contextlib.suppress(RayError, TimeoutError):
-                if (actor := known.get(replica) or _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)) is not None:
+                if (
+                    actor := known.get(replica) or _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)
+                ) is not None:
                     found[replica] = actor
         with self._guard:
             self._table = table
@@ -347,7 +382,10 @@ def router_of(app: str, deployment: str) -> Router:
 
 
 def forget(app: str | None = None) -> None:
-    """Gives no more calls to the routers of an application that was deleted, or of all: they may not have heard of it yet."""
+    """Gives no more calls to the routers of an application that was deleted, or of all.
+
+    They may not have heard of it yet.
+    """
     with _routers_lock:
         for key in [key for key in _routers if app in (None, key[0])]:
             del _routers[key]

@@ -1,4 +1,7 @@
-"""The controller's side of autoscaling: it collects the load from handles and proxies, asks the policies, and sets the targets."""
+"""The controller's side of autoscaling.
+
+It collects the load from handles and proxies, asks the policies, and sets the targets.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,8 @@ _POLICY_TIMEOUT_S = 30
 @dataclass
 class _Scaled:
     autoscaler: Autoscaler
-    routers: dict[str, tuple[float, list[float]]] = field(default_factory=dict)  # by id: the time of its report and its load
+    # by id: the time of its report and its load
+    routers: dict[str, tuple[float, list[float]]] = field(default_factory=dict)
     queued: float = 0
     ongoing: float = 0
     asked: float | None = None  # the last decision of a custom policy
@@ -32,7 +36,10 @@ class _Scaled:
 
 
 class Scaling:
-    """The autoscalers of all deployments. A load is a list of two numbers: the running and waiting requests, and the waiting ones."""
+    """The autoscalers of all deployments.
+
+    A load is a list of two numbers: the running and waiting requests, and the waiting ones.
+    """
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -55,8 +62,13 @@ class Scaling:
             if config is None:
                 continue
             scaled = self._scaled[key] = before.get(key) or _Scaled(Autoscaler(now))
-            scaled.routers = {router: report for router, report in scaled.routers.items() if now - report[0] < _LOAD_COUNTS_S}
-            loads = [*(load for _, load in scaled.routers.values()), *(loads[key] for loads in proxy_loads if key in loads)]
+            scaled.routers = {
+                router: report for router, report in scaled.routers.items() if now - report[0] < _LOAD_COUNTS_S
+            }
+            loads = [
+                *(load for _, load in scaled.routers.values()),
+                *(loads[key] for loads in proxy_loads if key in loads),
+            ]
             scaled.ongoing, scaled.queued = sum(load[0] for load in loads), sum(load[1] for load in loads)
             scaled.autoscaler.observe(config, scaled.ongoing, now)
             asked = scaled.autoscaler.by_load(config)
@@ -67,24 +79,39 @@ class Scaling:
             _set_target(deployment, scaled, scaled.autoscaler.decide(config, bounds, deployment.target, asked, now))
 
     async def _run_policy(self, key: str, scaled: _Scaled) -> None:
-        """Asks a custom policy for as long as the deployment has one. While the policy fails, the number of replicas stays."""
+        """Asks a custom policy for as long as the deployment has one.
+
+        While the policy fails, the number of replicas stays.
+        """
         printed = ""
-        while self._scaled.get(key) is scaled and (deployment := self._state.deployments.get(key)) and deployment.spec.policy:
+        while (
+            self._scaled.get(key) is scaled
+            and (deployment := self._state.deployments.get(key))
+            and deployment.spec.policy
+        ):
             try:
                 launcher = await find_launcher(deployment.launcher)
                 while self._scaled.get(key) is scaled and self._state.deployments.get(key) is deployment:
                     facts = self._facts(deployment, scaled, bounds_of(deployment.spec, self._state.target_capacity))
-                    scaled.asked = await asyncio.wait_for(launcher.run_policy.remote(deployment.spec, facts), _POLICY_TIMEOUT_S)
+                    scaled.asked = await asyncio.wait_for(
+                        launcher.run_policy.remote(deployment.spec, facts), _POLICY_TIMEOUT_S
+                    )
                     await asyncio.sleep(_POLICY_EVERY_S)
             except FAILURES as e:
                 reason = describe(e) or f"it took more than {_POLICY_TIMEOUT_S} s"
                 if reason != printed and self._state.deployments.get(key) is deployment:
-                    print(f"The autoscaling policy of {key} has failed: {(printed := reason)}", file=sys.stderr, flush=True)
+                    print(
+                        f"The autoscaling policy of {key} has failed: {(printed := reason)}",
+                        file=sys.stderr,
+                        flush=True,
+                    )
             scaled.asked = None
             await asyncio.sleep(_POLICY_EVERY_S)
 
     def _facts(self, deployment: Deployment, scaled: _Scaled, bounds: Bounds) -> dict[str, Any]:
-        running = [replica.id for replica in self._state.replicas_of(deployment.spec.key) if replica.phase == Phase.RUNNING]
+        running = [
+            replica.id for replica in self._state.replicas_of(deployment.spec.key) if replica.phase == Phase.RUNNING
+        ]
         return {
             "current_num_replicas": len(running),
             "target_num_replicas": deployment.target,

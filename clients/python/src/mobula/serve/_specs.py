@@ -35,12 +35,16 @@ class Batching(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DeploymentSpec:
-    """A deployment as it is to run. Only replicas open ``code``: the class or function, its arguments, and its keyword arguments."""
+    """A deployment as it is to run.
+
+    Only replicas open ``code``: the class or function, its arguments, and its keyword arguments.
+    """
 
     app: str
     name: str
     version: str  # replicas of another are replaced
-    config: DeploymentConfig  # without user_config and the autoscaling policy, which the controller may be unable to unpickle
+    # without user_config and the autoscaling policy, which the controller may be unable to unpickle
+    config: DeploymentConfig
     code: StoredValue
     user_config: StoredValue | None
     routed: bool = False  # whether HTTP is expected
@@ -63,7 +67,12 @@ class DeploymentSpec:
     def demand(self) -> Counter[str]:
         """Returns the resources of one replica."""
         options = self.config.ray_actor_options
-        own = {"CPU": options.get("num_cpus", 1), "GPU": options.get("num_gpus"), "memory": options.get("memory"), **(options.get("resources") or {})}
+        own = {
+            "CPU": options.get("num_cpus", 1),
+            "GPU": options.get("num_gpus"),
+            "memory": options.get("memory"),
+            **(options.get("resources") or {}),
+        }
         total: Counter[str] = Counter()
         for bundle in self.config.placement_group_bundles or [own]:
             total.update({name: amount for name, amount in bundle.items() if amount})
@@ -79,15 +88,19 @@ class AppSpec:
     deployments: list[DeploymentSpec]
     launcher: str  # the name of the actor that creates its replicas
     id: str  # identifies this submission, so that the controller recognizes a repeated call
-    fingerprint: str = ""  # of its entry and its source files, if it was imported by a command; an equal one changes nothing
-    entry: dict[str, Any] | None = None  # its entry in the configuration file, as submitted; None if it does not come from a file
-    waits_for_nodes: bool = False  # It comes from the REST API. KubeRay sends a file only once, and before the workers have joined.
+    # of its entry and its source files, if it was imported by a command; an equal one changes nothing
+    fingerprint: str = ""
+    # its entry in the configuration file, as submitted; None if it does not come from a file
+    entry: dict[str, Any] | None = None
+    # It comes from the REST API. KubeRay sends a file only once, and before the workers have joined.
+    waits_for_nodes: bool = False
 
 
 class Accepted(NamedTuple):
     """What a submission has started. It has taken effect when these applications run or are gone."""
 
-    deploying: dict[str, str]  # the ids of their specs, by name; a file's target capacity also affects applications that it does not list
+    # the ids of their specs, by name; a file's target capacity also affects applications that it does not list
+    deploying: dict[str, str]
     deleting: list[str]
 
 
@@ -104,7 +117,10 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A route that shares its requests out among the ingresses of applications; ``traffic`` has their shares by their names."""
+    """A route that shares its requests out among the ingresses of applications.
+
+    ``traffic`` has their shares by their names.
+    """
 
     route: str | None
     methods: list[str]

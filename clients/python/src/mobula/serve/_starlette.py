@@ -1,4 +1,6 @@
-"""Programs for Ray import only ``starlette``, and then use ``starlette.requests`` and ``starlette.responses``, which Ray Serve has imported.
+"""Imports ``starlette.requests`` and ``starlette.responses``, as Ray Serve does.
+
+Programs for Ray import only ``starlette``, and then use those modules.
 
 Importing them costs 60 ms in every process, so Mobula does it only once a process has imported ``starlette``.
 """
@@ -27,7 +29,9 @@ def _import_submodules() -> None:
 
 class _Finder:
     @staticmethod
-    def find_spec(fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         spec = PathFinder.find_spec(fullname, path, target) if fullname == "starlette" else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
             spec.loader = _Loader(spec.loader.name, spec.loader.path)

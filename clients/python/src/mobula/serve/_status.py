@@ -13,11 +13,15 @@ from mobula.serve._placement import Node
 from mobula.serve._specs import key_of
 
 
-def status_publisher(state: State, nodes: Mapping[str, Node], traffic: History, actor_id: Callable[[str], str]) -> StatusPublisher:
+def status_publisher(
+    state: State, nodes: Mapping[str, Node], traffic: History, actor_id: Callable[[str], str]
+) -> StatusPublisher:
     """Returns the publisher of a controller's state."""
 
     def replicas(key: str) -> list[Document]:
-        return [{"id": r.id, "state": r.phase.name, "actor": actor_id(r.id), "node": r.node} for r in state.replicas_of(key)]
+        return [
+            {"id": r.id, "state": r.phase.name, "actor": actor_id(r.id), "node": r.node} for r in state.replicas_of(key)
+        ]
 
     return publisher(traffic, lambda: {key: (fields, replicas(key)) for key, fields in _deployments(state, nodes)})
 

@@ -30,12 +30,18 @@ _VALUE_BYTES_MAX = 16 << 20
 """The size of the largest value that is stored. All keys of a cluster share 256 MiB."""
 
 
-def _ask(op: Any, key: str, value: bytes = b"", version: int = 0, s: Session | None = None) -> list[session_pb2.KeyValueEntry]:
+def _ask(
+    op: Any, key: str, value: bytes = b"", version: int = 0, s: Session | None = None
+) -> list[session_pb2.KeyValueEntry]:
     request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE, key=key, value=value, version=version)
     s = s or session()
     reply = s.queries.ask(session_pb2.Query(key_value=request), timeout=None if s.gateway else _TIMEOUT_S)
-    if reply.HasField("error") and not (op == session_pb2.KeyValue.OP_DELETE and reply.error.kind == value_pb2.ERROR_KIND_NOT_FOUND):
-        raise RayServeException(f"Serve cannot use its key {key!r} in the control plane: {errors.from_error_value(reply.error)}")
+    if reply.HasField("error") and not (
+        op == session_pb2.KeyValue.OP_DELETE and reply.error.kind == value_pb2.ERROR_KIND_NOT_FOUND
+    ):
+        raise RayServeException(
+            f"Serve cannot use its key {key!r} in the control plane: {errors.from_error_value(reply.error)}"
+        )
     return list(reply.entries)
 
 
@@ -47,7 +53,12 @@ def read(key: str, s: Session | None = None) -> tuple[bytes, int]:
 
 def replace(key: str, value: bytes, version: int) -> None:
     """Writes a key. Raises RayServeException unless the key has the version that `read` returned."""
-    _ask(session_pb2.KeyValue.OP_COMPARE_AND_SET if version else session_pb2.KeyValue.OP_PUT_IF_ABSENT, key, value, version)
+    _ask(
+        session_pb2.KeyValue.OP_COMPARE_AND_SET if version else session_pb2.KeyValue.OP_PUT_IF_ABSENT,
+        key,
+        value,
+        version,
+    )
 
 
 def erase() -> None:
@@ -60,18 +71,23 @@ def erase() -> None:
 class StoredValue:
     """A serialized value in the control plane, which outlives the program and the node that stored it.
 
-    The pieces together are a header, the ids of the refs in the value, the pickle, and its buffers. The header has the value's format (1 byte), the
-    numbers of refs and of parts (4 bytes each), and the length of each part (8 bytes each), all big-endian.
+    The pieces together are a header, the ids of the refs in the value, the pickle, and its buffers. The header has the
+    value's format (1 byte), the numbers of refs and of parts (4 bytes each), and the length of each part (8 bytes
+    each), all big-endian.
     """
 
     id: str
     pieces: int
     digest: str
-    refs: object = field(default=None, compare=False, repr=False)  # holds the objects and actors that the value refers to; not stored
+    # holds the objects and actors that the value refers to; not stored
+    refs: object = field(default=None, compare=False, repr=False)
 
     @classmethod
     def of(cls, value: object, what: str) -> StoredValue:
-        """Stores a value. A value that is too large, or for which there is no room, stays in the object store, and only its ref is stored."""
+        """Stores a value.
+
+        A value that is too large, or for which there is no room, stays in the object store, and only its ref is stored.
+        """
         packed = _values.pack(value)
         reason = f"Serve stores at most {_VALUE_BYTES_MAX >> 20} MiB"
         if packed.size <= _VALUE_BYTES_MAX:
@@ -81,7 +97,8 @@ class StoredValue:
                 reason = str(e).removesuffix(".")
         stored = cls._write(_values.pack(_InObjectStore(mobula.put(value))))
         warnings.warn(
-            f"{what} has {packed.size >> 20} MiB, and {reason}. New replicas cannot start after this node is lost or restarted. Load large data in "
+            f"{what} has {packed.size >> 20} MiB, and {reason}. "
+            "New replicas cannot start after this node is lost or restarted. Load large data in "
             "the constructor.",
             stacklevel=2,
         )
@@ -118,7 +135,9 @@ class StoredValue:
     def _read(self) -> object:
         data = b"".join(read(key)[0] for key in self._keys())
         if hashlib.sha256(data).hexdigest()[:32] != self.digest:
-            raise RayServeException("the stored code or configuration of the deployment has been deleted: deploy the application again")
+            raise RayServeException(
+                "the stored code or configuration of the deployment has been deleted: deploy the application again"
+            )
         return decode_value(data)
 
     def delete(self) -> None:

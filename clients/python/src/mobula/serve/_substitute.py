@@ -32,7 +32,9 @@ def substitute(value: Any, replace: Callable[[Any], object]) -> Any:
     containers = _containers(value)
     if not containers:
         return value
-    memo: dict[Any, Any] = {id(part): part for part in gc.get_referents(*containers.values()) if id(part) not in containers}
+    memo: dict[Any, Any] = {
+        id(part): part for part in gc.get_referents(*containers.values()) if id(part) not in containers
+    }
     memo[_REPLACE] = replace
     return copy.deepcopy(value, memo)
 

@@ -46,7 +46,8 @@ class MethodThreads:
         try:
             return await asyncio.shield(running)
         except asyncio.CancelledError:
-            await asyncio.wait([running])  # A thread cannot be interrupted, so the request counts as ongoing until the method returns.
+            # A thread cannot be interrupted, so the request counts as ongoing until the method returns.
+            await asyncio.wait([running])
             raise
 
 

@@ -1,4 +1,7 @@
-"""The options of deployments and of the HTTP proxy. You can pass a dict of its fields in place of any of these classes."""
+"""The options of deployments and of the HTTP proxy.
+
+You can pass a dict of its fields in place of any of these classes.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,16 @@ C = TypeVar("C", bound="DataclassInstance")
 DEFAULT_POLICY = "ray.serve.autoscaling_policy:default_autoscaling_policy"
 """The name of the built-in autoscaling policy in Ray's configuration files."""
 
-_ACTOR_OPTIONS = ("accelerator_type", "fallback_strategy", "label_selector", "memory", "num_cpus", "num_gpus", "resources", "runtime_env")
+_ACTOR_OPTIONS = (
+    "accelerator_type",
+    "fallback_strategy",
+    "label_selector",
+    "memory",
+    "num_cpus",
+    "num_gpus",
+    "resources",
+    "runtime_env",
+)
 
 
 def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
@@ -54,7 +66,10 @@ def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
 
 
 def check_numbers(options: object, names: str, *, least: float, whole: bool = False) -> None:
-    """Raises TypeError or ValueError unless each of the named attributes is a number of the required kind, or None where that is its default."""
+    """Raises TypeError or ValueError unless each of the named attributes is a number of the required kind.
+
+    An attribute whose default is None may also be None.
+    """
     for name in names.split():
         value = getattr(options, name)
         if value is None and getattr(type(options), name, 0) is None:
@@ -73,10 +88,13 @@ class AutoscalingContext:
     Attributes:
         running_replicas: the ids of the replicas that take requests.
         total_num_requests: the running and waiting requests, combined over ``look_back_period_s``.
-        total_queued_requests: the requests that wait for a replica now; ``total_running_requests`` are those at replicas.
-        aggregated_metrics: what ``record_autoscaling_stats`` of the replicas returned, by name and replica, combined over ``look_back_period_s``.
+        total_queued_requests: the requests that wait for a replica now; ``total_running_requests`` are those at
+            replicas.
+        aggregated_metrics: what ``record_autoscaling_stats`` of the replicas returned, by name and replica, combined
+            over ``look_back_period_s``.
         raw_metrics: the same as lists of samples, each with a ``timestamp`` and a ``value``.
-        policy_state: what the policy returned as its state last time. It is empty after a restart of the application's launcher.
+        policy_state: what the policy returned as its state last time. It is empty after a restart of the application's
+            launcher.
         current_time: seconds since the Unix epoch, like ``last_scale_up_time`` and ``last_scale_down_time``.
     """
 
@@ -101,15 +119,16 @@ class AutoscalingContext:
 
 
 @refuse_attributes(
-    "from_serialized_policy_def get_policy get_serialized_policy_def is_default_policy_function serialize_policy set_serialized_policy_def"
+    "from_serialized_policy_def get_policy get_serialized_policy_def is_default_policy_function serialize_policy "
+    "set_serialized_policy_def"
 )
 @dataclass(frozen=True, kw_only=True)
 class AutoscalingPolicy:
     """A custom autoscaling policy. The bounds, delays and factors of the `AutoscalingConfig` apply to its decisions.
 
     Attributes:
-        policy_function: a function, or its "module:name", that takes an `AutoscalingContext` and returns the number of replicas and a dict with its
-            state. It may also be a class whose instances are such functions.
+        policy_function: a function, or its "module:name", that takes an `AutoscalingContext` and returns the number of
+            replicas and a dict with its state. It may also be a class whose instances are such functions.
         policy_kwargs: keyword arguments for the function, or for the constructor of the class.
     """
 
@@ -128,12 +147,15 @@ class AutoscalingConfig:
     Attributes:
         min_replicas: with 0, the first request starts a replica.
         initial_replicas: by default ``min_replicas``.
-        target_ongoing_requests: the desired number of requests per replica. ``target_num_ongoing_requests_per_replica`` is its former name.
+        target_ongoing_requests: the desired number of requests per replica. ``target_num_ongoing_requests_per_replica``
+            is its former name.
         look_back_period_s: the time over which the load is averaged.
-        upscale_delay_s: how long the load must stay high before replicas are added. ``downscale_delay_s`` is the same for removing replicas.
-        upscaling_factor: multiplies the size of a step up, and ``downscaling_factor`` that of a step down. The smoothing factors are their former
-            names.
-        metrics_interval_s: the longest time between two reports of a handle's load. Handles report four times a second regardless.
+        upscale_delay_s: how long the load must stay high before replicas are added. ``downscale_delay_s`` is the same
+            for removing replicas.
+        upscaling_factor: multiplies the size of a step up, and ``downscaling_factor`` that of a step down. The
+            smoothing factors are their former names.
+        metrics_interval_s: the longest time between two reports of a handle's load. Handles report four times a second
+            regardless.
         aggregation_function: how the load within ``look_back_period_s`` is combined: "mean", "max" or "min".
         policy: a custom policy, which chooses the number of replicas in place of ``target_ongoing_requests``.
     """
@@ -166,8 +188,14 @@ class AutoscalingConfig:
         check_numbers(self, "initial_replicas", least=self.min_replicas, whole=True)
         check_numbers(self, "max_replicas", least=max(1, self.min_replicas, self.initial_replicas or 0), whole=True)
         check_numbers(self, "look_back_period_s upscale_delay_s downscale_delay_s downscale_to_zero_delay_s", least=0)
-        check_numbers(self, "target_ongoing_requests target_num_ongoing_requests_per_replica metrics_interval_s", least=0.001)
-        check_numbers(self, "upscaling_factor downscaling_factor smoothing_factor upscale_smoothing_factor downscale_smoothing_factor", least=0.001)
+        check_numbers(
+            self, "target_ongoing_requests target_num_ongoing_requests_per_replica metrics_interval_s", least=0.001
+        )
+        check_numbers(
+            self,
+            "upscaling_factor downscaling_factor smoothing_factor upscale_smoothing_factor downscale_smoothing_factor",
+            least=0.001,
+        )
 
     @classmethod
     def default(cls) -> AutoscalingConfig:
@@ -206,8 +234,14 @@ class LoggingConfig:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "additional_log_standard_attrs", tuple(self.additional_log_standard_attrs))
-        if unknown := set(self.additional_log_standard_attrs) - {*vars(logging.makeLogRecord({})), "asctime", "message"}:
-            raise ValueError(f"additional_log_standard_attrs cannot have {unknown.pop()!r}, only attributes of a logging.LogRecord")
+        if unknown := set(self.additional_log_standard_attrs) - {
+            *vars(logging.makeLogRecord({})),
+            "asctime",
+            "message",
+        }:
+            raise ValueError(
+                f"additional_log_standard_attrs cannot have {unknown.pop()!r}, only attributes of a logging.LogRecord"
+            )
         if not isinstance(self.log_level, int) and self.log_level not in logging.getLevelNamesMapping():
             raise ValueError(f"log_level must be a level of Python's logging, such as 'INFO', not {self.log_level!r}")
         if self.encoding not in ("TEXT", "JSON"):
@@ -238,13 +272,22 @@ class DeploymentConfig:
     logging_config: LoggingConfig | None = None
 
     def __post_init__(self) -> None:
-        check_numbers(self, "num_replicas max_ongoing_requests max_constructor_retry_count max_replicas_per_node", least=1, whole=True)
+        check_numbers(
+            self,
+            "num_replicas max_ongoing_requests max_constructor_retry_count max_replicas_per_node",
+            least=1,
+            whole=True,
+        )
         if self.max_replicas_per_node is not None and self.placement_group_bundles:
             raise ValueError("give max_replicas_per_node or placement_group_bundles, not both")
         if selectors := self.placement_group_bundle_label_selector:
             if not self.placement_group_bundles:
                 raise ValueError("placement_group_bundle_label_selector needs placement_group_bundles")
-            check_selectors("placement_group_bundle_label_selector", selectors, 1 if len(selectors) == 1 else len(self.placement_group_bundles))
+            check_selectors(
+                "placement_group_bundle_label_selector",
+                selectors,
+                1 if len(selectors) == 1 else len(self.placement_group_bundles),
+            )
         if self.max_queued_requests != -1:
             check_numbers(self, "max_queued_requests", least=1, whole=True)
         check_numbers(self, "graceful_shutdown_wait_loop_s graceful_shutdown_timeout_s", least=0)
@@ -304,7 +347,9 @@ class HTTPOptions:
     def __post_init__(self) -> None:
         check_numbers(self, "port", least=0, whole=True)
         if self.location not in (None, "NoServer", *ProxyLocation):
-            raise ValueError(f"the location of the proxy must be one of {', '.join(ProxyLocation)}, not {self.location!r}")
+            raise ValueError(
+                f"the location of the proxy must be one of {', '.join(ProxyLocation)}, not {self.location!r}"
+            )
         check_numbers(self, "max_body_bytes", least=1, whole=True)
         check_numbers(self, "request_timeout_s keep_alive_timeout_s client_timeout_s", least=0.001)
         if self.root_path:

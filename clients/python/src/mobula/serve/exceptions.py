@@ -15,7 +15,14 @@ import functools
 from mobula._options import refuse_attributes
 from mobula.exceptions import TaskCancelledError
 
-__all__ = ["BackPressureError", "DeployError", "DeploymentUnavailableError", "RayServeException", "ReplicaUnavailableError", "RequestCancelledError"]
+__all__ = [
+    "BackPressureError",
+    "DeployError",
+    "DeploymentUnavailableError",
+    "RayServeException",
+    "ReplicaUnavailableError",
+    "RequestCancelledError",
+]
 
 
 class RayServeException(Exception):

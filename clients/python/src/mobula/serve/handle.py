@@ -19,7 +19,17 @@ from mobula.serve._router import Call, router_of
 
 __all__ = ["DeploymentHandle", "DeploymentResponse", "DeploymentResponseGenerator", "RayServeHandle"]
 
-_RAY_METHODS = frozenset({"broadcast", "choose_replica", "dispatch", "is_initialized", "running_replicas_populated", "shutdown", "shutdown_async"})
+_RAY_METHODS = frozenset(
+    {
+        "broadcast",
+        "choose_replica",
+        "dispatch",
+        "is_initialized",
+        "running_replicas_populated",
+        "shutdown",
+        "shutdown_async",
+    }
+)
 """What only Ray's handles have. A deployment may have methods with the same names."""
 
 
@@ -37,7 +47,10 @@ class _Response:
         return self._call.request.id
 
     def cancel(self) -> None:
-        """Cancels the call. A waiting call is dropped. A running ``async`` method gets CancelledError, and so do the calls that it has made."""
+        """Cancels the call.
+
+        A waiting call is dropped. A running ``async`` method gets CancelledError, and so do the calls that it has made.
+        """
         self._call.cancel()
 
     def cancelled(self) -> bool:
@@ -45,7 +58,9 @@ class _Response:
         return self._call.cancelled
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError("a response cannot be sent, except as a direct argument of a handle's call: await it, or take its result()")
+        raise TypeError(
+            "a response cannot be sent, except as a direct argument of a handle's call: await it, or take its result()"
+        )
 
     async def _outcome(self) -> Any:
         if self._call.outcome.done():
@@ -58,7 +73,10 @@ class _Response:
 
 
 class DeploymentResponse(_Response):
-    """The future result of a call. Await it, wait for it with `result`, or pass it to another call, which then gets its value."""
+    """The future result of a call.
+
+    Await it, wait for it with `result`, or pass it to another call, which then gets its value.
+    """
 
     def result(self, *, timeout_s: float | None = None) -> Any:
         """Returns the result, or raises the method's exception. After a TimeoutError, the call keeps running."""
@@ -92,7 +110,10 @@ class DeploymentResponse(_Response):
 
 @refuse_attributes("result")
 class DeploymentResponseGenerator(_Response):
-    """The items that a method yields, for ``for`` and ``async for``. Dropping the generator before its end cancels the call."""
+    """The items that a method yields, for ``for`` and ``async for``.
+
+    Dropping the generator before its end cancels the call.
+    """
 
     _ended = False
 
@@ -126,7 +147,10 @@ class DeploymentResponseGenerator(_Response):
 
 
 class _AmbiguousMethod:
-    """Stands for a method of the deployment in ``handle.broadcast.remote()``, and refuses Ray's method in ``handle.broadcast()``."""
+    """Stands for a method of the deployment in ``handle.broadcast.remote()``.
+
+    It refuses Ray's method in ``handle.broadcast()``.
+    """
 
     def __init__(self, handle: _Handle) -> None:
         self._handle = handle
@@ -135,7 +159,11 @@ class _AmbiguousMethod:
         return getattr(object.__getattribute__(self, "_handle"), name)
 
     def __call__(self, *args: object, **kwargs: object) -> NoReturn:
-        raise unsupported(f"DeploymentHandle.{self._handle._method}", "add .remote to call a method of the deployment", error=TypeError)
+        raise unsupported(
+            f"DeploymentHandle.{self._handle._method}",
+            "add .remote to call a method of the deployment",
+            error=TypeError,
+        )
 
 
 @refuse_attributes(" ".join(_RAY_METHODS))
@@ -161,10 +189,16 @@ class _Handle:
 
     # The hints choose among equal replicas, or choose how Ray transports a call.
     @ray_keywords(
-        hints="session_id request_serialization response_serialization _by_reference _prefer_local_routing", refused={"use_new_handle_api": True}
+        hints="session_id request_serialization response_serialization _by_reference _prefer_local_routing",
+        refused={"use_new_handle_api": True},
     )
-    def options(self, method_name: str | None = None, *, stream: bool | None = None, multiplexed_model_id: str | None = None) -> Self:
-        """Returns a handle that calls another method, reads what a method yields, or asks a multiplexed deployment for a model."""
+    def options(
+        self, method_name: str | None = None, *, stream: bool | None = None, multiplexed_model_id: str | None = None
+    ) -> Self:
+        """Returns a handle with other options.
+
+        It can call another method, read what a method yields, or ask a multiplexed deployment for a model.
+        """
         if not isinstance(multiplexed_model_id, str | None):
             raise TypeError(f"multiplexed_model_id must be text, not {multiplexed_model_id!r}")
         other = copy.copy(self)
@@ -175,7 +209,14 @@ class _Handle:
 
     def _new_call(self, args: tuple[object, ...], kwargs: dict[str, object]) -> Call:
         request = _context.Request(_context.request.get().id or secrets.token_hex(12), self._model_id)
-        return Call(router_of(self.app_name, self.deployment_name), self._method, request, list(args), kwargs, stream=self._stream)
+        return Call(
+            router_of(self.app_name, self.deployment_name),
+            self._method,
+            request,
+            list(args),
+            kwargs,
+            stream=self._stream,
+        )
 
 
 class DeploymentHandle(_Handle):
@@ -185,7 +226,10 @@ class DeploymentHandle(_Handle):
     """
 
     def remote(self, /, *args: object, **kwargs: object) -> Any:
-        """Submits a call, and immediately returns a `DeploymentResponse` or, with the option ``stream``, a `DeploymentResponseGenerator`."""
+        """Submits a call, and immediately returns a `DeploymentResponse`.
+
+        With the option ``stream``, it returns a `DeploymentResponseGenerator`.
+        """
         call = self._new_call(args, kwargs)
         _submit_after_arguments(call)
         if not self._stream:
@@ -207,7 +251,10 @@ class RayServeHandle(_Handle):
 
 
 def _submit_after_arguments(call: Call) -> None:
-    """Submits a call when the responses among its arguments are there, with their refs in their place. Their error is its error."""
+    """Submits a call when the responses among its arguments are there, with their refs in their place.
+
+    Their error is its error.
+    """
     for arguments, places in ((call.args, range(len(call.args))), (call.kwargs, list(call.kwargs))):
         container: Any = arguments
         for place in places:

@@ -61,7 +61,10 @@ class DeploymentStatus(enum.StrEnum):
 @refuse_attributes("status_trigger")
 @dataclass(frozen=True, slots=True)
 class DeploymentStatusOverview:
-    """The status of a deployment. ``replica_states`` counts its "STARTING", "RUNNING" and "STOPPING" replicas, and omits counts of zero."""
+    """The status of a deployment.
+
+    ``replica_states`` counts its "STARTING", "RUNNING" and "STOPPING" replicas, and omits counts of zero.
+    """
 
     status: DeploymentStatus
     replica_states: dict[str, int]

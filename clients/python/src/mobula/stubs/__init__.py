@@ -29,7 +29,10 @@ Arg: TypeAlias = T | ObjectRef[T]
 """An argument of a remote function: a value, or a ref to one."""
 
 PointerArg: TypeAlias = T | ObjectRef[T | None]
-"""An argument for which a Go function may take a pointer. It may also be the ref of a pointer that another Go function returns."""
+"""An argument for which a Go function may take a pointer.
+
+It may also be the ref of a pointer that another Go function returns.
+"""
 
 __all__ = [
     "Actor",

@@ -31,7 +31,9 @@ if TYPE_CHECKING:
     class Actor:
         """A handle of an actor in another language. The actor stays alive while any handle of it exists."""
 
-        def __init_subclass__(cls, *, source: Source, of: str, isolated: bool = False, **options: Unpack[typed.ActorOptions]) -> None: ...
+        def __init_subclass__(
+            cls, *, source: Source, of: str, isolated: bool = False, **options: Unpack[typed.ActorOptions]
+        ) -> None: ...
         @classmethod
         def options(cls, **options: Unpack[typed.ActorOptions]) -> type[Self]:
             """Returns the class with other options for the actors that it creates."""
@@ -72,7 +74,12 @@ else:
             """Returns the class with other options for the actors that it creates."""
             check_actor({k: v for k, v in {**cls._defaults, **options}.items() if k != "isolated"}, in_options=True)
             declared = cls.__dict__.get("_declared", cls)
-            return type(cls.__name__, (cls,), {"__module__": cls.__module__, "__doc__": cls.__doc__, "_declared": declared}, **options)
+            return type(
+                cls.__name__,
+                (cls,),
+                {"__module__": cls.__module__, "__doc__": cls.__doc__, "_declared": declared},
+                **options,
+            )
 
         @classmethod
         def named(cls, name, namespace=None):
@@ -86,8 +93,13 @@ else:
             actor_class = cls._constructors.get((constructor, program))
             if actor_class is None:
                 actor_class = ForeignActorClass(
-                    source.full_name(cls._name), source.full_name(constructor), source.language, cls._defaults, program, source.contract(constructor)
-                )  # fmt: skip
+                    source.full_name(cls._name),
+                    source.full_name(constructor),
+                    source.language,
+                    cls._defaults,
+                    program,
+                    source.contract(constructor),
+                )
                 cls._constructors[constructor, program] = actor_class
             return cls._of(actor_class.remote(*args, **kwargs))
 
@@ -99,7 +111,10 @@ else:
 
 
 class Method(Generic[P, Out_co]):
-    """A method of one actor. ``.remote(...)`` submits a call and immediately returns its ref. Any argument may be a ref of its type."""
+    """A method of one actor.
+
+    ``.remote(...)`` submits a call and immediately returns its ref. Any argument may be a ref of its type.
+    """
 
     __slots__ = ("_declared", "_handle", "_overrides")
 
@@ -132,7 +147,10 @@ class Method(Generic[P, Out_co]):
         return made if declared.finish is None else declared.finish(made)  # type: ignore[no-any-return]
 
     def options(self, **options: Unpack[typed.MethodCallOptions]) -> Method[P, Out_co]:
-        """Returns a copy of this method with other options for its calls. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this method with other options for its calls.
+
+        Raises ValueError or TypeError for invalid options.
+        """
         check_method_call(options, is_generator=self._declared.streams)
         return Method(self._declared, self._handle, {**(self._overrides or {}), **options})
 
@@ -168,12 +186,19 @@ class MethodOf(Generic[P, Out_co]):
         return bind_call(Called(self.name, ANYTHING, False, {}), handle, options, contract)
 
 
-def method(name: str, **options: Unpack[typed.MethodOptions]) -> Callable[[Callable[Concatenate[Any, P], R]], MethodOf[P, ObjectRef[R]]]:
-    """Returns a decorator that binds a declaration to the method with this name. The options are the defaults for its calls."""
+def method(
+    name: str, **options: Unpack[typed.MethodOptions]
+) -> Callable[[Callable[Concatenate[Any, P], R]], MethodOf[P, ObjectRef[R]]]:
+    """Returns a decorator that binds a declaration to the method with this name.
+
+    The options are the defaults for its calls.
+    """
     return lambda declared: MethodOf(name, declared, dict(options))
 
 
-def several(name: str, **options: Unpack[typed.MethodOptions]) -> Callable[[Callable[Concatenate[Any, P], R]], MethodOf[P, R]]:
+def several(
+    name: str, **options: Unpack[typed.MethodOptions]
+) -> Callable[[Callable[Concatenate[Any, P], R]], MethodOf[P, R]]:
     """Is like `method`, for a method with several results. The declaration returns a tuple of refs."""
     return lambda declared: MethodOf(name, declared, {**options, "num_returns": SEVERAL})
 

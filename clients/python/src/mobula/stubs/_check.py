@@ -1,4 +1,7 @@
-"""Stops calls that no type checker has looked at: an argument of the wrong kind, or with a part of the wrong kind, is refused before it is sent."""
+"""Checks calls that no type checker has looked at.
+
+An argument of the wrong kind, or with a part of the wrong kind, is refused before it is sent.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,9 @@ _KINDS: tuple[tuple[str, type | tuple[type, ...]], ...] = (
 )
 
 _UNPICKLED = (type(None), bool, int, float, complex, str, bytes, object, Any)
-"""The types whose values every language can read however Python stored them, and the types that say nothing about their values."""
+"""The types whose values every language can read however Python stored them, and the types that say nothing about their
+values.
+"""
 
 
 @functools.lru_cache(maxsize=256)
@@ -76,7 +81,8 @@ class _Declared:
         self._hints = _alternatives(hint)
         self._kinds = [_kind(typing.get_origin(one) or one) for one in self._hints]
         classes: list[Any] = [typing.get_origin(one) or one for one in self._hints]
-        self.pickled = Array not in classes and any(one not in _UNPICKLED for one in classes)  # a copy would cost an array its shared memory
+        # a copy would cost an array its shared memory
+        self.pickled = Array not in classes and any(one not in _UNPICKLED for one in classes)
         self._fitting: set[type] = set()  # classes without parts that have passed
         self._elements = self._within(list, Sequence, tuple)
         self._values = None if any(map(dataclasses.is_dataclass, self._hints)) else self._within(dict, Mapping)
@@ -84,7 +90,11 @@ class _Declared:
     def _within(self, *origins: object) -> _Declared | None:
         """Returns the type of all that lies in such a container, if only one can be meant."""
         meant = [one for one in self._hints if typing.get_origin(one) in origins]
-        return _Declared(typing.get_args(meant[0])[-1]) if len(meant) == 1 and typing.get_origin(meant[0]) is not tuple else None
+        return (
+            _Declared(typing.get_args(meant[0])[-1])
+            if len(meant) == 1 and typing.get_origin(meant[0]) is not tuple
+            else None
+        )
 
     def mismatch(self, value: Any) -> _Mismatch | None:
         """Returns the first part of a value that is of another kind than was declared."""
@@ -116,7 +126,10 @@ class _Declared:
 
 @functools.cache
 def _declared(thing: object) -> dict[str, _Declared]:
-    """Returns the fields of a dataclass, or the parameters of a function. That waits for the first call: they mention what is declared later."""
+    """Returns the fields of a dataclass, or the parameters of a function.
+
+    That waits for the first call: they mention what is declared later.
+    """
     return {name: _Declared(hint) for name, hint in type_hints(thing).items()}
 
 
@@ -135,7 +148,9 @@ class Parameters:
     def pickled(self) -> frozenset[str]:
         """Returns the names of the parameters whose values Python pickles when it puts or returns them."""
         if self._pickled is None:
-            self._pickled = frozenset(name for name, declared in _declared(self._function).items() if declared.pickled and name != "return")
+            self._pickled = frozenset(
+                name for name, declared in _declared(self._function).items() if declared.pickled and name != "return"
+            )
         return self._pickled
 
     def name(self, position: int) -> str:
@@ -145,13 +160,19 @@ class Parameters:
     def check(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
         """Raises TypeError for an argument, or a part of one, of a kind that its parameter does not take."""
         declared = _declared(self._function)
-        for name, value in (*zip(itertools.chain(self._names, itertools.repeat(self._rest)), args, strict=False), *kwargs.items()):
+        for name, value in (
+            *zip(itertools.chain(self._names, itertools.repeat(self._rest)), args, strict=False),
+            *kwargs.items(),
+        ):
             try:
                 found = declared[name].mismatch(value) if name in declared else None
             except RecursionError:  # packing it tells whether it holds itself
                 continue
             if found:
-                raise TypeError(f"{self._function.__qualname__}() takes {found.wanted} as '{name}{found.path}', and was given {found.given}")
+                raise TypeError(
+                    f"{self._function.__qualname__}() takes {found.wanted} as '{name}{found.path}', "
+                    f"and was given {found.given}"
+                )
 
 
 def checked(constructor: Callable[..., Any]) -> Callable[..., Any]:

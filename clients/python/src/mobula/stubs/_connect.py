@@ -22,7 +22,10 @@ sources: weakref.WeakValueDictionary[tuple[int, str], Source] = weakref.WeakValu
 
 
 def _connect() -> None:
-    """Raises StaleStubsError for a broken contract. A source that cannot be loaded now, or in time, is checked when it is called."""
+    """Raises StaleStubsError for a broken contract.
+
+    A source that cannot be loaded now, or in time, is checked when it is called.
+    """
     if os.environ.get("MOBULA_LAZY_STUBS") == "1":
         return
     end = time.monotonic() + _TIMEOUT_S

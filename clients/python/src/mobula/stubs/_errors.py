@@ -22,7 +22,10 @@ class RemoteError(CrossLanguageError):
 
 
 def error(name: str, *fields: str) -> Callable[[type[E]], type[E]]:
-    """Binds an exception class to the errors that are registered as ``name``. ``fields`` lists the source's names of its attributes, in order."""
+    """Binds an exception class to the errors that are registered as ``name``.
+
+    ``fields`` lists the source's names of its attributes, in order.
+    """
 
     def register(cls: type[E]) -> type[E]:
         def make(link: value_pb2.ErrorLink) -> BaseException:
@@ -45,5 +48,8 @@ def error(name: str, *fields: str) -> Callable[[type[E]], type[E]]:
 
 
 def named_error(name: str) -> type[RemoteError]:
-    """Returns a class that stands for the errors which are registered as ``name``, for options such as ``retry_exceptions``."""
+    """Returns a class that stands for the errors which are registered as ``name``.
+
+    It is for options such as ``retry_exceptions``.
+    """
     return type("RemoteError", (RemoteError,), {"__mobula_error__": name})

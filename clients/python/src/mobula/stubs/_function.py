@@ -43,19 +43,26 @@ class Source:
     def __init__(self, language: Literal["go", "python", "typescript"], module: str, contract: str = "") -> None:
         """Names the source: a Go import path, a Python module, or a Node.js module specifier.
 
-        The contract lists what the declarations expect, with one line for each function and each type. If the source has changed so that a call could
-        not work, ``mobula.init`` fails, or else the call fails.
+        The contract lists what the declarations expect, with one line for each function and each type. If the source
+        has changed so that a call could not work, ``mobula.init`` fails, or else the call fails.
         """
         self.language = LANGUAGES[language]
         self.module = module
-        self._lines = {re.split(r"[({]", line, maxsplit=1)[0]: line for line in map(str.strip, contract.splitlines()) if line}
+        self._lines = {
+            re.split(r"[({]", line, maxsplit=1)[0]: line for line in map(str.strip, contract.splitlines()) if line
+        }
         if self._lines:
             sources[self.language, module] = self
 
     def connect(self) -> ObjectRef[None]:
-        """Checks the whole contract against the source. The returned ref has a StaleStubsError if the source breaks the contract."""
+        """Checks the whole contract against the source.
+
+        The returned ref has a StaleStubsError if the source breaks the contract.
+        """
         options = {"num_cpus": 0, "max_retries": 0}
-        call = cross_language_call(self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values()))
+        call = cross_language_call(
+            self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values())
+        )
         outcome: ObjectRef[None] = call.submit((), {})
         call.session.failures.handled((outcome._id,))  # later calls report why the source cannot be loaded
         return outcome
@@ -69,46 +76,63 @@ class Source:
         """
         return lambda declared: Function(self, name, declared, {**options, "isolated": isolated})
 
-    def several(self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]) -> Callable[[Callable[P, R]], Function[P, R]]:
+    def several(
+        self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]
+    ) -> Callable[[Callable[P, R]], Function[P, R]]:
         """Is like `function`, for a function with several results. The declaration returns a tuple of refs."""
-        return lambda declared: Function(self, name, declared, {**options, "isolated": isolated, "num_returns": SEVERAL})
+        return lambda declared: Function(
+            self, name, declared, {**options, "isolated": isolated, "num_returns": SEVERAL}
+        )
 
     def stream(
         self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]
     ) -> Callable[[Callable[P, Iterator[R]]], Function[P, ObjectRefGenerator[R]]]:
         """Is like `function`, for a function that yields."""
-        return lambda declared: Function(self, name, declared, {**options, "isolated": isolated, "num_returns": "streaming"})
+        return lambda declared: Function(
+            self, name, declared, {**options, "isolated": isolated, "num_returns": "streaming"}
+        )
 
     def full_name(self, name: str) -> str:
         """Returns the name by which workers find a function or a class."""
         return f"{self.module}{'#' if self.language == TYPESCRIPT else '.'}{name}"
 
     def contract(self, name: str) -> str:
-        """Returns the lines of the contract that concern a function: its own, and those of the types that it mentions."""
+        """Returns the lines of the contract that concern a function.
+
+        They are its own, and those of the types that it mentions.
+        """
         found: dict[str, str] = {}
         left = [name]
         while left:
             line = self._lines.get(name := left.pop())
-            if line is not None and name not in found and (not found or line[len(name)] == "{"):  # a field may have the same name as a function
+            # a field may have the same name as a function
+            if line is not None and name not in found and (not found or line[len(name)] == "{"):
                 found[name] = line
                 left += re.findall(r"[^\W\d]\w*", line[len(name) :])
         return "\n".join(found.values())
 
     def executable(self) -> str:
-        """Returns the program that serves a Go source, or an empty string. Raises InvalidArgumentError if a driver has not named the program."""
+        """Returns the program that serves a Go source, or an empty string.
+
+        Raises InvalidArgumentError if a driver has not named the program.
+        """
         if self.language != GO:
             return ""
         program = program_of(self.module)
         if not program and process.worker is None:
             raise InvalidArgumentError(
-                f"no program is set to serve the functions of {self.module}: build it and call mobula.stubs.go_program('./program'), "
+                f"no program is set to serve the functions of {self.module}: "
+                "build it and call mobula.stubs.go_program('./program'), "
                 "or set the environment variable MOBULA_GO_PROGRAM"
             )
         return program
 
 
 class Function(Generic[P, Out_co]):
-    """A function in another language. ``.remote(...)`` submits a call and immediately returns its ref. Any argument may be a ref of its type."""
+    """A function in another language.
+
+    ``.remote(...)`` submits a call and immediately returns its ref. Any argument may be a ref of its type.
+    """
 
     def __init__(self, source: Source, name: str, declared: Callable[..., Any], options: dict[str, Any]) -> None:
         """Creates a function from its declaration, whose body never runs."""
@@ -126,7 +150,10 @@ class Function(Generic[P, Out_co]):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
         """Raises TypeError, because the function can only be called remotely."""
-        raise TypeError(f"Remote functions cannot be called directly. Instead of '{self.__name__}()', use '{self.__name__}.remote()'.")
+        raise TypeError(
+            f"Remote functions cannot be called directly. Instead of '{self.__name__}()', "
+            f"use '{self.__name__}.remote()'."
+        )
 
     def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Out_co:
         """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
@@ -143,7 +170,11 @@ class Function(Generic[P, Out_co]):
     def options(self, **options: Unpack[typed.TaskOptions]) -> Function[P, Out_co]:
         """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
         merged = {**self._options, **options}
-        check_task({k: v for k, v in merged.items() if k not in ("isolated", "num_returns")}, in_options=True, is_generator=True)
+        check_task(
+            {k: v for k, v in merged.items() if k not in ("isolated", "num_returns")},
+            in_options=True,
+            is_generator=True,
+        )
         return Function(self._source, self._name, self.__wrapped__, merged)
 
     def _connect(self) -> Call:
@@ -164,13 +195,18 @@ class Function(Generic[P, Out_co]):
 
 
 def finisher(declared: Any, options: dict[str, Any], language: int) -> tuple[dict[str, Any], Reader | None]:
-    """Returns the options of a call with its number of results, and a function that gives the refs their declared types (None if not needed)."""
+    """Returns the options of a call with its number of results, and a function or None.
+
+    The function gives the refs their declared types, if that is needed.
+    """
     hint = returned(declared)
     returns = options.get("num_returns")
     if returns == SEVERAL:
         parts = [reader_of(part) for part in get_args(hint)]
         options = {**options, "num_returns": len(parts)}
-        return options, lambda refs: tuple(ref if read is None else read(ref) for ref, read in zip(refs, parts, strict=True))
+        return options, lambda refs: tuple(
+            ref if read is None else read(ref) for ref, read in zip(refs, parts, strict=True)
+        )
     hint = get_args(hint)[0] if returns == "streaming" else hint
     if reader_of(hint) is None or (hint is float and language == GO):  # Go never sends an integer for a float
         return options, None
@@ -184,7 +220,10 @@ def finisher(declared: Any, options: dict[str, Any], language: int) -> tuple[dic
 
 
 class Arguments:
-    """Arranges the arguments of a call for sending. They go by position, except that a Python function gets keyword arguments by name."""
+    """Arranges the arguments of a call for sending.
+
+    They go by position, except that a Python function gets keyword arguments by name.
+    """
 
     __slots__ = ("by_name", "names", "pack", "parameters", "plain", "required", "signature")
 
@@ -193,10 +232,13 @@ class Arguments:
         self.by_name = language == PYTHON
         self.signature = signature_of(declared, skip_first=skip_first)
         self.names = self.signature.names
-        self.required = declared.__code__.co_varnames[skip_first : declared.__code__.co_argcount - len(declared.__defaults__ or ())]
+        self.required = declared.__code__.co_varnames[
+            skip_first : declared.__code__.co_argcount - len(declared.__defaults__ or ())
+        ]
         self.pack = language == GO and bool(declared.__code__.co_flags & _VARARGS)
         self.parameters = Parameters(declared, skip_first)
-        self.plain: list[type] | None = None  # the types of the last arguments that needed no conversion, so that a loop checks them only once
+        # the types of the last arguments that needed no conversion, so that a loop checks them only once
+        self.plain: list[type] | None = None
 
     def arrange(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the positional and keyword arguments to send. Raises TypeError if they do not match the signature."""

@@ -21,14 +21,21 @@ def to_portable(value: Any) -> Any:
     return value
 
 
-def portable_refs(parameters: Parameters, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Replaces each ref whose value may be pickled with the ref of a portable copy. A ref from a generated stub has a subclass, and is portable."""
+def portable_refs(
+    parameters: Parameters, args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Replaces each ref whose value may be pickled with the ref of a portable copy.
+
+    A ref from a generated stub has a subclass, and is portable.
+    """
     pickled = parameters.pickled()
 
     def replace(name: str, value: Any) -> Any:
         return _portable(value) if type(value) is ObjectRef and name in pickled else value
 
-    return tuple(replace(parameters.name(i), v) for i, v in enumerate(args)), {name: replace(name, v) for name, v in kwargs.items()}
+    return tuple(replace(parameters.name(i), v) for i, v in enumerate(args)), {
+        name: replace(name, v) for name, v in kwargs.items()
+    }
 
 
 def _portable(ref: ObjectRef[Any]) -> ObjectRef[Any]:

@@ -5,20 +5,26 @@ from __future__ import annotations
 import os
 
 VARIABLE = "MOBULA_GO_PROGRAM"
-"""Programs, separated as paths are: one for all packages, and ``package=program`` for some. Workers have it from their driver."""
+"""Programs, separated as paths are: one for all packages, and ``package=program`` for some.
+
+Workers have it from their driver.
+"""
 
 
 def go_program(program: str | os.PathLike[str], package: str = "") -> None:
     """Sets the program that serves Go functions and actors.
 
-    With ``package``, an import path, the program serves only that package. Otherwise it serves all packages that have no program of their own. The
-    environment variable ``MOBULA_GO_PROGRAM`` can name the program too. A program that is set before ``init`` also applies in tasks.
+    With ``package``, an import path, the program serves only that package. Otherwise it serves all packages that have
+    no program of their own. The environment variable ``MOBULA_GO_PROGRAM`` can name the program too. A program that is
+    set before ``init`` also applies in tasks.
 
     Raises ValueError if the program does not exist.
     """
     path = os.path.abspath(program)
     if not os.path.isfile(path):
-        raise ValueError(f"there is no program {path}: build it first, as in `go build -o {os.path.basename(path)} ./…`")
+        raise ValueError(
+            f"there is no program {path}: build it first, as in `go build -o {os.path.basename(path)} ./…`"
+        )
     programs = _programs()
     programs[package] = path
     os.environ[VARIABLE] = os.pathsep.join(f"{name}={path}" if name else path for name, path in programs.items())

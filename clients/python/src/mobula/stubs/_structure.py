@@ -14,7 +14,8 @@ C = TypeVar("C")
 def structure(*names: str, omit_none: str = "") -> Callable[[type[C]], type[C]]:
     """Declares the source's names of the fields of a dataclass, in order.
 
-    ``omit_none`` lists the fields, separated by spaces, that are not sent while they are None, so that the source uses its own default.
+    ``omit_none`` lists the fields, separated by spaces, that are not sent while they are None, so that the source uses
+    its own default.
     """
 
     def name(cls: type[C]) -> type[C]:

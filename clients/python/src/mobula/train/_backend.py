@@ -14,10 +14,12 @@ if TYPE_CHECKING:
 
 @refuse_attributes("has_replica_groups")
 class Backend:
-    """Sets up a framework. Its methods are called in the driver, for every group that starts, and reach the workers through the group.
+    """Sets up a framework.
 
-    Before ``on_start`` each worker has RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, NODE_RANK, MASTER_ADDR and MASTER_PORT in its
-    environment, which is all that many frameworks need.
+    Its methods are called in the driver, for every group that starts, and reach the workers through the group.
+
+    Before ``on_start`` each worker has RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, NODE_RANK, MASTER_ADDR and
+    MASTER_PORT in its environment, which is all that many frameworks need.
     """
 
     share_cuda_visible_devices = False
@@ -30,7 +32,10 @@ class Backend:
         """Is called just before the training function starts."""
 
     def on_shutdown(self, worker_group: WorkerGroup, backend_config: Any) -> None:
-        """Disconnects the workers after a successful run. After a failed or interrupted run, the workers are killed instead."""
+        """Disconnects the workers after a successful run.
+
+        After a failed or interrupted run, the workers are killed instead.
+        """
 
 
 @refuse_attributes("framework to_dict")

@@ -19,7 +19,10 @@ _TUNABLE = ("label_column", "params", "num_boost_round")
 
 
 class BoostingTrainer(DataParallelTrainer):
-    """A trainer that runs the user's function, or else one that boosts on its datasets with ``label_column`` and ``params``."""
+    """A trainer that runs the user's function.
+
+    Without a function, it boosts on its datasets with ``label_column`` and ``params``.
+    """
 
     _backend_keyword: ClassVar[str]
     _backend_config_class: ClassVar[type[BackendConfig]]
@@ -43,7 +46,13 @@ class BoostingTrainer(DataParallelTrainer):
         **train_kwargs: object,
     ) -> None:
         backend_config: Any = train_kwargs.pop(self._backend_keyword, None)
-        _check_own_function(train_loop_per_worker, label_column=label_column, params=params, num_boost_round=num_boost_round, **train_kwargs)
+        _check_own_function(
+            train_loop_per_worker,
+            label_column=label_column,
+            params=params,
+            num_boost_round=num_boost_round,
+            **train_kwargs,
+        )
         super().__init__(
             train_loop_per_worker or self._built_in,
             train_loop_config=train_loop_config,
@@ -58,14 +67,21 @@ class BoostingTrainer(DataParallelTrainer):
         if train_loop_per_worker is None:
             self._use_built_in(label_column, params, num_boost_round, train_kwargs)
 
-    def _use_built_in(self, label_column: str | None, params: Metrics | None, num_boost_round: int | None, train_kwargs: Metrics) -> None:
+    def _use_built_in(
+        self, label_column: str | None, params: Metrics | None, num_boost_round: int | None, train_kwargs: Metrics
+    ) -> None:
         """Sets the configuration of the built-in function."""
         if label_column is None or TRAIN_DATASET not in self.datasets:
-            raise ValueError(f'without a training function, a trainer needs label_column and datasets={{"{TRAIN_DATASET}": ...}}')
+            raise ValueError(
+                f'without a training function, a trainer needs label_column and datasets={{"{TRAIN_DATASET}": ...}}'
+            )
         if train_kwargs.pop("dmatrix_params", None):
             raise unsupported("dmatrix_params", "pass a training function that makes its own DMatrix")
         if given := [name for name in _TUNABLE if name in (self.train_loop_config or {})]:
-            raise ValueError(f"without a training function, {' and '.join(given)} must be given to the trainer and not in train_loop_config")
+            raise ValueError(
+                f"without a training function, {' and '.join(given)} must be given to the trainer and not in "
+                "train_loop_config"
+            )
         keeping = self.run_config.checkpoint_config
         self.train_loop_config = {
             **train_kwargs,
@@ -74,7 +90,10 @@ class BoostingTrainer(DataParallelTrainer):
             "params": params or {},
             "num_boost_round": 10 if num_boost_round is None else num_boost_round,
             "_datasets": list(self.datasets),
-            "_checkpoints": {"frequency": keeping.checkpoint_frequency, "checkpoint_at_end": keeping.checkpoint_at_end is not False},
+            "_checkpoints": {
+                "frequency": keeping.checkpoint_frequency,
+                "checkpoint_at_end": keeping.checkpoint_at_end is not False,
+            },
         }
         self._tunable_loop_keys = _TUNABLE
         keeping = dataclasses.replace(keeping, checkpoint_frequency=0, checkpoint_at_end=None)
@@ -85,19 +104,28 @@ def _check_own_function(function: Callable[..., object] | None, **options: objec
     """Raises ValueError if a trainer has both a training function and options of the built-in one."""
     if function is not None and (given := [name for name, value in options.items() if value is not None]):
         raise ValueError(
-            f"{', '.join(given)} would have no effect together with a training function: pass them in train_loop_config, and use them there"
+            f"{', '.join(given)} would have no effect together with a training function: "
+            "pass them in train_loop_config, and use them there"
         )
 
 
 def train_options(config: Metrics) -> Metrics:
-    """Returns the further keywords for the package's ``train``: those of the trainer, and those that a search has put into train_loop_config."""
+    """Returns the further keywords for the package's ``train``.
+
+    They are those of the trainer, and those that a search has put into train_loop_config.
+    """
     return {name: value for name, value in config.items() if name not in (*_TUNABLE, "_datasets", "_checkpoints")}
 
 
 def labelled_tables(config: Metrics) -> Iterator[tuple[str, Any, Any]]:
-    """Yields the name, the features and the labels of this rank's part of each dataset, with the training data first."""
+    """Yields the name, the features and the labels of this rank's part of each dataset.
+
+    The training data comes first.
+    """
     import pandas
 
     for name in sorted(config["_datasets"], key=lambda name: name != TRAIN_DATASET):
-        table = pandas.concat(get_dataset_shard(name).iter_batches(batch_size=None, batch_format="pandas"), ignore_index=True)
+        table = pandas.concat(
+            get_dataset_shard(name).iter_batches(batch_size=None, batch_format="pandas"), ignore_index=True
+        )
         yield name, table.drop(columns=config["label_column"]), table[config["label_column"]]

@@ -27,7 +27,10 @@ class RunContext:
 
 @refuse_attributes("after_health_decision")
 class UserCallback:
-    """The base class of a trainer's ``RunConfig(callbacks=...)``. The workers wait while a callback runs, and an exception stops the run."""
+    """The base class of a trainer's ``RunConfig(callbacks=...)``.
+
+    The workers wait while a callback runs, and an exception stops the run.
+    """
 
     def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
         """Is called with the metrics of all ranks, when their checkpoint is stored."""
@@ -37,7 +40,10 @@ class UserCallback:
 
 
 class TuneReportCallback(UserCallback):
-    """A callback for a Tune trial that calls ``fit``. It reports the metrics of rank 0 to Tune, with ``checkpoint_path``."""
+    """A callback for a Tune trial that calls ``fit``.
+
+    It reports the metrics of rank 0 to Tune, with ``checkpoint_path``.
+    """
 
     def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
         """Reports to Tune."""

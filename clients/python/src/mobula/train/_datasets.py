@@ -20,7 +20,10 @@ Datasets: TypeAlias = Mapping[str, "Dataset | Callable[[], Dataset]"]
 @ray_keywords(hints="enable_shard_locality", refused={"dataset_checkpoint_configs": {}})
 @dataclass
 class DataConfig:
-    """Selects the datasets that are split among the workers, in parts of equal length. Every worker reads the other datasets in full."""
+    """Selects the datasets that are split among the workers, in parts of equal length.
+
+    Every worker reads the other datasets in full.
+    """
 
     datasets_to_split: Literal["all"] | Sequence[str] = "all"
     execution_options: ExecutionOptions | Mapping[str, ExecutionOptions] | None = None
@@ -40,43 +43,68 @@ class DataConfig:
     def _with_options(self, name: str, dataset: Dataset) -> Dataset:
         from mobula.data import ExecutionOptions
 
-        options = self.execution_options.get(name) if isinstance(self.execution_options, Mapping) else self.execution_options
+        options = (
+            self.execution_options.get(name) if isinstance(self.execution_options, Mapping) else self.execution_options
+        )
         if options is None:
             return dataset
         if not isinstance(options, ExecutionOptions):
-            raise TypeError(f"execution_options must be an ExecutionOptions, or a dict of them by dataset, not {options!r}")
+            raise TypeError(
+                f"execution_options must be an ExecutionOptions, or a dict of them by dataset, not {options!r}"
+            )
         dataset = copy.copy(dataset)
         dataset.context = dataset.context.copy()
         dataset.context.execution_options = copy.deepcopy(options)
         return dataset
 
     def shards(
-        self, datasets: Datasets, world_size: int, worker_handles: Sequence[object] | None = None, worker_node_ids: Sequence[str] | None = None
+        self,
+        datasets: Datasets,
+        world_size: int,
+        worker_handles: Sequence[object] | None = None,
+        worker_node_ids: Sequence[str] | None = None,
     ) -> list[dict[str, DataIterator]]:
         """Returns for each rank its part of every dataset, as ``configure`` divides them."""
         made = {name: given() if callable(given) else given for name, given in datasets.items()}
         for name, dataset in made.items():
             if not hasattr(dataset, "streaming_split"):
-                raise TypeError(f"datasets[{name!r}] is a {type(dataset).__name__}, not a Dataset: pass other data in train_loop_config")
+                raise TypeError(
+                    f"datasets[{name!r}] is a {type(dataset).__name__}, not a Dataset: "
+                    "pass other data in train_loop_config"
+                )
         return self.configure(made, world_size, worker_handles, worker_node_ids)
 
     @ray_keywords(refuse_others=True)
     def configure(
-        self, datasets: Mapping[str, Dataset], world_size: int, worker_handles: Sequence[object] | None, worker_node_ids: Sequence[str] | None
+        self,
+        datasets: Mapping[str, Dataset],
+        world_size: int,
+        worker_handles: Sequence[object] | None,
+        worker_node_ids: Sequence[str] | None,
     ) -> list[dict[str, DataIterator]]:
-        """Returns for each rank an iterator over each dataset. A subclass overrides it to divide them in another way."""
+        """Returns for each rank an iterator over each dataset.
+
+        A subclass overrides it to divide them in another way.
+        """
         names = datasets if self.datasets_to_split == "all" else self.datasets_to_split
         if datasets and (unknown := [name for name in names if name not in datasets]):
             # A list may name a dataset that only some runs have, so it is refused only if it splits nothing.
             if world_size > 1 and len(unknown) == len(names):
                 advice = f"every worker would read all rows, so name some of {list(datasets)}"
                 raise unsupported(f"datasets_to_split={unknown}, which names none of the datasets", advice)
-            say(f"datasets_to_split names {unknown}, but the datasets are {list(datasets)}; every worker reads the whole of one that is not named")
-        if isinstance(self.execution_options, Mapping) and (unknown := [name for name in self.execution_options if name not in datasets]):
+            say(
+                f"datasets_to_split names {unknown}, but the datasets are {list(datasets)}; "
+                "every worker reads the whole of one that is not named"
+            )
+        if isinstance(self.execution_options, Mapping) and (
+            unknown := [name for name in self.execution_options if name not in datasets]
+        ):
             say(f"execution_options names {unknown}, but the datasets are {list(datasets)}")
         datasets = {name: self._with_options(name, dataset) for name, dataset in datasets.items()}
         parts = {
-            name: dataset.streaming_split(world_size, equal=True) if name in names else [dataset.iterator()] * world_size
+            name: dataset.streaming_split(world_size, equal=True)
+            if name in names
+            else [dataset.iterator()] * world_size
             for name, dataset in datasets.items()
         }
         return [{name: each[rank] for name, each in parts.items()} for rank in range(world_size)]

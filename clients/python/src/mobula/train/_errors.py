@@ -9,7 +9,12 @@ from collections.abc import Mapping
 from mobula.exceptions import ActorDiedError, RayTaskError
 
 _FRAME = re.compile(r'^ *File "(.*)", line (\d+)', re.MULTILINE)
-_NOT_THE_USERS = ("site-packages", "dist-packages", os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__file__)))
+_NOT_THE_USERS = (
+    "site-packages",
+    "dist-packages",
+    os.path.dirname(os.__file__),
+    os.path.dirname(os.path.dirname(__file__)),
+)
 
 
 class TrainingFailedError(RuntimeError):
@@ -31,8 +36,12 @@ def of_workers(failures: Mapping[int, BaseException]) -> WorkerGroupError:
     alike: dict[str, list[int]] = {}
     for rank in ranks:
         alike.setdefault(_summary(failures[rank]), []).append(rank)
-    lines = [f"rank{'s' * (len(same) > 1)} {', '.join(map(str, sorted(same)))} {summary}" for summary, same in alike.items()]
-    error = WorkerGroupError("\n".join(lines), {rank: e.cause if isinstance(e, RayTaskError) else e for rank, e in failures.items()})
+    lines = [
+        f"rank{'s' * (len(same) > 1)} {', '.join(map(str, sorted(same)))} {summary}" for summary, same in alike.items()
+    ]
+    error = WorkerGroupError(
+        "\n".join(lines), {rank: e.cause if isinstance(e, RayTaskError) else e for rank, e in failures.items()}
+    )
     error.__cause__ = failures[ranks[0]].with_traceback(None)  # its text has the frames of the worker
     return error
 
@@ -41,5 +50,9 @@ def _summary(error: BaseException) -> str:
     if not isinstance(error, RayTaskError):
         why = error._why.partition("\n")[0] if isinstance(error, ActorDiedError) else ""
         return f"died: {why or ' '.join(str(error).split())}"
-    places = [f" at {file}:{line}" for file, line in _FRAME.findall(error.traceback_str) if not any(part in file for part in _NOT_THE_USERS)]
+    places = [
+        f" at {file}:{line}"
+        for file, line in _FRAME.findall(error.traceback_str)
+        if not any(part in file for part in _NOT_THE_USERS)
+    ]
     return f"raised {type(error.cause).__name__}{places[-1] if places else ''}: {error.cause}"

@@ -45,7 +45,9 @@ class _Place(NamedTuple):
 
 
 def _place() -> _Place:
-    return _Place(mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()], visible_gpus())
+    return _Place(
+        mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()], visible_gpus()
+    )
 
 
 def _sharing_gpus(runtime_env: Any, group_id: str, first_bundle: int) -> dict[str, Any]:
@@ -55,7 +57,10 @@ def _sharing_gpus(runtime_env: Any, group_id: str, first_bundle: int) -> dict[st
 
 
 def _gpu_order(places: Sequence[_Place]) -> list[str]:
-    """Returns the GPUs of the workers of one node, in the order in which a worker that sees all of them numbers them."""
+    """Returns the GPUs of the workers of one node.
+
+    They are in the order in which a worker that sees all of them numbers them.
+    """
     gpus = {gpu for place in places for gpu in place.gpus}
     return places[0].visible if gpus == set(places[0].visible) else sorted(gpus, key=lambda gpu: (len(gpu), gpu))
 
@@ -66,7 +71,10 @@ def _free_port(host: str) -> int:
 
 
 def _rendezvous(group: WorkerGroup, ranks: Mapping[str, int]) -> dict[str, dict[str, str]]:
-    """Returns the variables by which ranks find each other, by node. ``ranks`` has the first rank of each node, in order."""
+    """Returns the variables by which ranks find each other, by node.
+
+    ``ranks`` has the first rank of each node, in order.
+    """
     known = {node["NodeID"]: node["NodeManagerAddress"] for node in mobula.nodes()}
     advertised = {node: known[node] for node in ranks}
     first = next(iter(ranks))
@@ -75,7 +83,10 @@ def _rendezvous(group: WorkerGroup, ranks: Mapping[str, int]) -> dict[str, dict[
     if other is None:
         own = dict.fromkeys(ranks, LOOPBACK)
     else:
-        asked = [group.execute_single_async(ranks[node], local_address, at, other if at == master else master) for node, at in advertised.items()]
+        asked = [
+            group.execute_single_async(ranks[node], local_address, at, other if at == master else master)
+            for node, at in advertised.items()
+        ]
         own = dict(zip(ranks, gather(asked, list(ranks.values())), strict=True))
     port = group.execute_single(0, _free_port, own[first])
     # Rank 0 listens at MASTER_ADDR, so on its machine the variable is the local address.
@@ -101,7 +112,9 @@ class TrainWorker:
         """Calls a function."""
         return function(*args, **kwargs)
 
-    def begin(self, function: Callable[[], object], checkpoint: Checkpoint | None, shards: Mapping[str, DataIterator]) -> Event:
+    def begin(
+        self, function: Callable[[], object], checkpoint: Checkpoint | None, shards: Mapping[str, DataIterator]
+    ) -> Event:
         """Runs the training function up to its first event."""
         self._session.checkpoint = checkpoint
         self._session.shards = shards
@@ -131,28 +144,46 @@ class WorkerGroup:
 
     @classmethod
     @contextlib.contextmanager
-    def start(cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None) -> Iterator[WorkerGroup]:
-        """Returns a context manager that starts a group and sets up the backend, and kills the group on exit. Raises WorkerGroupError."""
+    def start(
+        cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None
+    ) -> Iterator[WorkerGroup]:
+        """Returns a context manager that starts a group and sets up the backend, and kills the group on exit.
+
+        Raises WorkerGroupError.
+        """
         with cls._start("TrainWorker", reservation, config, context, runtime_env) as group:
             yield group
 
     @classmethod
     @contextlib.contextmanager
-    def _start(cls, name: str, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object) -> Iterator[WorkerGroup]:
+    def _start(
+        cls, name: str, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object
+    ) -> Iterator[WorkerGroup]:
         """Is `start` for workers that are shown under a name."""
         group = cls(config)
         bundles = reservation.group.bundle_specs
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
-        actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()))  # a subclass may change settings before the import
+        # a subclass may change settings before the import
+        actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()))
         actor = cast(Any, named_class(actor, name))
         try:
             for index in range(first, len(bundles)):
                 others = dict(bundles[index])
-                options = {"num_cpus": others.pop("CPU", 0), "num_gpus": others.pop("GPU", None), "memory": others.pop("memory", None)}
-                strategy = PlacementGroupSchedulingStrategy(reservation.group, index, placement_group_capture_child_tasks=False)
-                group.workers.append(actor.options(**options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env).remote())
+                options = {
+                    "num_cpus": others.pop("CPU", 0),
+                    "num_gpus": others.pop("GPU", None),
+                    "memory": others.pop("memory", None),
+                }
+                strategy = PlacementGroupSchedulingStrategy(
+                    reservation.group, index, placement_group_capture_child_tasks=False
+                )
+                group.workers.append(
+                    actor.options(
+                        **options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env
+                    ).remote()
+                )
             group._assign_ranks(context, name)
             group._backend.on_start(group, config)
             group._backend.on_training_start(group, config)
@@ -169,20 +200,37 @@ class WorkerGroup:
             nodes.setdefault(place.node, []).append((worker, place))
         gpus = {node: _gpu_order([place for _, place in local]) for node, local in nodes.items()}
         for local in nodes.values():
-            local.sort(key=lambda entry: [gpus[entry[1].node].index(gpu) for gpu in entry[1].gpus])  # frameworks take LOCAL_RANK for the device
+            # frameworks take LOCAL_RANK for the device
+            local.sort(key=lambda entry: [gpus[entry[1].node].index(gpu) for gpu in entry[1].gpus])
         self.workers = [worker for local in nodes.values() for worker, _ in local]
         self.node_ids = [node for node, local in nodes.items() for _ in local]
         addresses = _rendezvous(self, {node: self.workers.index(local[0][0]) for node, local in nodes.items()})
         joined: list[ObjectRef[None]] = []
         for node_rank, (node, local) in enumerate(nodes.items()):
             of_node = addresses[node]
-            if self._backend.share_cuda_visible_devices and gpus[node] and any(place.visible != gpus[node] for _, place in local):
-                of_node["CUDA_VISIBLE_DEVICES"] = ",".join(gpus[node])  # a node of an earlier version ignores MOBULA_SHARED_GPUS
+            if (
+                self._backend.share_cuda_visible_devices
+                and gpus[node]
+                and any(place.visible != gpus[node] for _, place in local)
+            ):
+                # a node of an earlier version ignores MOBULA_SHARED_GPUS
+                of_node["CUDA_VISIBLE_DEVICES"] = ",".join(gpus[node])
             for local_rank, (worker, _) in enumerate(local):
-                ranks: dict[str, Any] = {"world_size": len(self), "local_world_size": len(local), "local_rank": local_rank, "node_rank": node_rank}
-                environment = {**of_node, "RANK": str(len(joined)), **{name.upper(): str(number) for name, number in ranks.items()}}
+                ranks: dict[str, Any] = {
+                    "world_size": len(self),
+                    "local_world_size": len(local),
+                    "local_rank": local_rank,
+                    "node_rank": node_rank,
+                }
+                environment = {
+                    **of_node,
+                    "RANK": str(len(joined)),
+                    **{name.upper(): str(number) for name, number in ranks.items()},
+                }
                 name_calls(worker, f"{label} rank={len(joined)}")
-                joined.append(worker.join.remote(dataclasses.replace(context, world_rank=len(joined), **ranks), environment))
+                joined.append(
+                    worker.join.remote(dataclasses.replace(context, world_rank=len(joined), **ranks), environment)
+                )
         gather(joined)
 
     def finish(self) -> None:
@@ -204,7 +252,9 @@ class WorkerGroup:
         """Calls a function on one worker. Raises WorkerGroupError."""
         return gather([self.execute_single_async(rank, function, *args, **kwargs)], [rank])[0]
 
-    def execute_single_async(self, rank: int, function: Callable[..., T], /, *args: object, **kwargs: object) -> ObjectRef[T]:
+    def execute_single_async(
+        self, rank: int, function: Callable[..., T], /, *args: object, **kwargs: object
+    ) -> ObjectRef[T]:
         """Starts a function on one worker."""
         ref: ObjectRef[T] = self.workers[rank].execute.remote(function, *args, **kwargs)
         return ref
@@ -213,8 +263,8 @@ class WorkerGroup:
 def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
     """Returns the results of one call on each worker, or on those of some ranks.
 
-    Raises WorkerGroupError soon after one has failed, because the others may wait for it for ever. Raises TrainingFailedError if some
-    ranks wait at a meeting to which others do not come.
+    Raises WorkerGroupError soon after one has failed, because the others may wait for it for ever. Raises
+    TrainingFailedError if some ranks wait at a meeting to which others do not come.
     """
     pending = dict(zip(refs, ranks or range(len(refs)), strict=True))
     values: dict[int, T] = {}
@@ -225,7 +275,10 @@ def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
         while pending and time.monotonic() < grace_end:
             ready, _ = mobula.wait(list(pending), timeout=_GRACE_S)
             if not ready and meeting and not failures:
-                meeting[1].check(f"ranks {list(pending.values())} to call {meeting[0]}, as every rank must; ranks {sorted(values)} have")
+                meeting[1].check(
+                    f"ranks {list(pending.values())} to call {meeting[0]}, as every rank must; "
+                    f"ranks {sorted(values)} have"
+                )
             for ref in ready:
                 rank = pending.pop(ref)
                 try:

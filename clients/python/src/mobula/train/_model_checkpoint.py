@@ -27,8 +27,13 @@ class ModelCheckpoint(Checkpoint):
     MODEL_FILENAME: ClassVar[str]
 
     @classmethod
-    def _create(cls, save: Callable[[str], object], preprocessor: Preprocessor | None, path: StrPath | None = None) -> Self:
-        """Returns a checkpoint whose file ``save`` writes. Without a path, the directory lasts as long as the returned object."""
+    def _create(
+        cls, save: Callable[[str], object], preprocessor: Preprocessor | None, path: StrPath | None = None
+    ) -> Self:
+        """Returns a checkpoint whose file ``save`` writes.
+
+        Without a path, the directory lasts as long as the returned object.
+        """
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_") if path is None else local_path(path))
         if path is None:
             weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)

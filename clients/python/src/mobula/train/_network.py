@@ -14,7 +14,9 @@ __all__: list[str] = []
 
 def listen(host: str) -> socket.socket:
     """Returns a socket that listens on a free port of one address of this machine."""
-    return socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=socket.SOMAXCONN)
+    return socket.create_server(
+        (host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=socket.SOMAXCONN
+    )
 
 
 def local_address(advertised: str, peer: str) -> str:
@@ -30,14 +32,20 @@ def local_address(advertised: str, peer: str) -> str:
     if source := route_source(peer):
         return source
     raise OSError(
-        f"this node advertises {advertised}, which is not an address of its machine, and has no route to the node at {peer}: check --advertise"
+        f"this node advertises {advertised}, which is not an address of its machine, "
+        f"and has no route to the node at {peer}: check --advertise"
     )
 
 
 class _InterfaceAddress(ctypes.Structure):
     """The first fields of C's ``struct ifaddrs``."""
 
-    _fields_ = (("next", ctypes.c_void_p), ("name", ctypes.c_char_p), ("flags", ctypes.c_uint), ("address", ctypes.c_void_p))
+    _fields_ = (
+        ("next", ctypes.c_void_p),
+        ("name", ctypes.c_char_p),
+        ("flags", ctypes.c_uint),
+        ("address", ctypes.c_void_p),
+    )
 
 
 def interface_of(address: str) -> str | None:
@@ -54,7 +62,11 @@ def interface_of(address: str) -> str | None:
         pointer = first.value
         while pointer:
             entry = _InterfaceAddress.from_address(pointer)
-            if entry.address and _family(entry.address) == family and ctypes.string_at(entry.address + start, len(wanted.packed)) == wanted.packed:
+            if (
+                entry.address
+                and _family(entry.address) == family
+                and ctypes.string_at(entry.address + start, len(wanted.packed)) == wanted.packed
+            ):
                 return str(entry.name.decode())
             pointer = entry.next
     finally:
@@ -64,4 +76,6 @@ def interface_of(address: str) -> str | None:
 
 def _family(sockaddr: int) -> int:
     """Returns the family of C's ``struct sockaddr``."""
-    return (ctypes.c_ushort.from_address(sockaddr) if sys.platform == "linux" else ctypes.c_ubyte.from_address(sockaddr + 1)).value
+    return (
+        ctypes.c_ushort.from_address(sockaddr) if sys.platform == "linux" else ctypes.c_ubyte.from_address(sockaddr + 1)
+    ).value

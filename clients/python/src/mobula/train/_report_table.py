@@ -25,9 +25,14 @@ class ReportTable:
 
     def add(self, number: int, metrics: Metrics) -> None:
         """Adds a report."""
-        self._rows.append((number, time.monotonic() - self._began, dict(itertools.islice(numbers_of(metrics).items(), _COLUMNS_MAX))))
+        self._rows.append(
+            (number, time.monotonic() - self._began, dict(itertools.islice(numbers_of(metrics).items(), _COLUMNS_MAX)))
+        )
         names = list({name: None for _, _, values in self._rows for name in values})
-        rows = [[str(n), f"{seconds:.1f}", *(_text(values.get(name, "")) for name in names)] for n, seconds, values in self._rows]
+        rows = [
+            [str(n), f"{seconds:.1f}", *(_text(values.get(name, "")) for name in names)]
+            for n, seconds, values in self._rows
+        ]
         self._table.show([["report", "seconds", *names], *rows], f"The latest reports of {self._name}")
 
     def close(self) -> None:

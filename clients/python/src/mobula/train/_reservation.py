@@ -46,12 +46,16 @@ class Demand:
         """Checks the settings. Raises ValueError."""
         sizes = scaling.num_workers if isinstance(scaling.num_workers, tuple | list) else (scaling.num_workers,) * 2
         if len(sizes) != 2 or not all(hasattr(size, "__index__") for size in sizes) or not 1 <= sizes[0] <= sizes[1]:
-            raise ValueError(f"num_workers must be a count of at least 1, or a pair (min, max), not {scaling.num_workers!r}")
+            raise ValueError(
+                f"num_workers must be a count of at least 1, or a pair (min, max), not {scaling.num_workers!r}"
+            )
         each = scaling.worker_resources
         if not all(amount > 0 for amount in each.values()):
             raise ValueError(f"resources_per_worker cannot be negative: {scaling.resources_per_worker}")
         if scaling.use_gpu != ("GPU" in each):
-            raise ValueError(f"use_gpu={scaling.use_gpu} contradicts resources_per_worker={scaling.resources_per_worker}")
+            raise ValueError(
+                f"use_gpu={scaling.use_gpu} contradicts resources_per_worker={scaling.resources_per_worker}"
+            )
         selectors = tuple(scaling._selectors()) if scaling.label_selector else ()
         return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy, selectors)
 
@@ -62,7 +66,10 @@ class Demand:
         return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
 
     def _room(self, nodes: Sequence[Machine], running: int = 0) -> int:
-        """Returns how many workers after the running ones fit into the resources of the nodes. It may be too high if different selectors overlap."""
+        """Returns how many workers after the running ones fit into the resources of the nodes.
+
+        It may be too high if different selectors overlap.
+        """
         most = self._fit(node.resources for node in nodes)
         left: dict[frozenset[tuple[str, str]], int] = {}
         for count, selector in enumerate(self.selectors[running : running + most]):
@@ -84,11 +91,16 @@ class Demand:
         return max(self.least, min(self.most, self.capacity(), running + self._room(free, running)))
 
     def check(self) -> None:
-        """Raises TrainingFailedError if the nodes could never hold the workers, even with those that the autoscaler can add."""
+        """Raises TrainingFailedError if the nodes could never hold the workers.
+
+        The nodes that the autoscaler can add count too.
+        """
         capacity = Capacity.read()
         if (room := self._room(capacity.possible)) < self.least:
             there = self._amounts(total(capacity.possible))
-            raise TrainingFailedError(f"the training needs {self._workers()}; the cluster has {there}, with room for {room}{capacity.at_most}")
+            raise TrainingFailedError(
+                f"the training needs {self._workers()}; the cluster has {there}, with room for {room}{capacity.at_most}"
+            )
 
     def further(self, node_ids: Sequence[str]) -> list[Need]:
         """Returns what a group needs to reach its greatest size, given the node of each of its workers."""
@@ -96,7 +108,10 @@ class Demand:
             return []
         apart = other_nodes(node_ids) if self.strategy == "STRICT_SPREAD" else {}
         if self.selectors:
-            return [Need([self.each], len(list(same)), [apart | selector]) for selector, same in itertools.groupby(self.selectors[len(node_ids) :])]
+            return [
+                Need([self.each], len(list(same)), [apart | selector])
+                for selector, same in itertools.groupby(self.selectors[len(node_ids) :])
+            ]
         return [Need([self.each], self.most - len(node_ids), [apart])]
 
     def _await_nodes(self, deadline: _deadline.Deadline) -> None:
@@ -105,7 +120,9 @@ class Demand:
                 deadline.check(f"nodes with {self._workers()}")
             return lacking
 
-        NodeDemand("train").wait([Need([self.each] * self.least, 1, self.selectors[: self.least], self.strategy)], must_wait)
+        NodeDemand("train").wait(
+            [Need([self.each] * self.least, 1, self.selectors[: self.least], self.strategy)], must_wait
+        )
 
     def _amounts(self, resources: Mapping[str, float]) -> str:
         return " and ".join(f"{resources.get(name, 0):g} {name}" for name in self.each)
@@ -118,11 +135,16 @@ class Demand:
 
     @contextlib.contextmanager
     def reserve(self, size: int) -> Iterator[Reservation]:
-        """Holds resources for so many workers; if they are not free, for as many as there is room for within the bounds."""
+        """Holds resources for so many workers.
+
+        If they are not free, it holds them for as many as there is room for within the bounds.
+        """
         deadline = _deadline.Deadline(_deadline.START, quiet_s=5)
         self._await_nodes(deadline)
         while True:
-            group = placement_group([dict(self.each)] * size, self.strategy, bundle_label_selector=list(self.selectors[:size]))
+            group = placement_group(
+                [dict(self.each)] * size, self.strategy, bundle_label_selector=list(self.selectors[:size])
+            )
             try:
                 while size == group.bundle_count:
                     if _is_placed(group):
@@ -136,7 +158,10 @@ class Demand:
 
 
 def _is_placed(group: PlacementGroup) -> bool:
-    """Waits a while for a group. ``ready`` would start a worker for that, and leave an error behind if the group is given up."""
+    """Waits a while for a group.
+
+    ``ready`` would start a worker for that, and leave an error behind if the group is given up.
+    """
     deadline = time.monotonic() + _LOOK_S
     while placement_group_table(group)["state"] != "CREATED":
         if time.monotonic() > deadline:

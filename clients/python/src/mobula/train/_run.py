@@ -43,7 +43,10 @@ class Record(Protocol):
         ...
 
     def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Takes a report, and has the files of all ranks gathered. Returns the metrics as recorded, and the checkpoint as stored."""
+        """Takes a report, and has the files of all ranks gathered.
+
+        Returns the metrics as recorded, and the checkpoint as stored.
+        """
         ...
 
 
@@ -55,7 +58,14 @@ def _call(function: Callable[..., object], config: Metrics | None, backend: Back
 class Run:
     """One call of ``fit``. In a trial of Tune, held has the resources that the trial holds for the workers."""
 
-    def __init__(self, trainer: DataParallelTrainer, demand: Demand, record: Record, context: Context, held: Reservation | None = None) -> None:
+    def __init__(
+        self,
+        trainer: DataParallelTrainer,
+        demand: Demand,
+        record: Record,
+        context: Context,
+        held: Reservation | None = None,
+    ) -> None:
         self._trainer = trainer
         self._config = trainer.run_config
         self._demand = demand
@@ -64,13 +74,19 @@ class Run:
         self._held = held
         self._callbacks = [callback for callback in self._config.callbacks or () if isinstance(callback, UserCallback)]
         self._told = RunContext(self._config, trainer.scaling_config, trainer.train_loop_config)
-        self._function = mobula.put(WritableCopy(partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)))
+        self._function = mobula.put(
+            WritableCopy(
+                partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)
+            )
+        )
         self._size = demand.size_beside(0)
         self._looked = 0.0  # when the group last looked for room
         self._nodes = NodeDemand("train")
         self._returned: object = None
         self._name = training_name(trainer)
-        self._status = TrainingStatus(context.trial_name, context._storage.path if context._storage else context.trial_dir, self._size)
+        self._status = TrainingStatus(
+            context.trial_name, context._storage.path if context._storage else context.trial_dir, self._size
+        )
         self._table = ReportTable(self._name) if in_notebook() and self._config.verbose != 0 else None
 
     def complete(self) -> object:
@@ -99,7 +115,10 @@ class Run:
             say(text)
 
     def _attempt(self) -> bool:
-        """Runs one group. Reports whether the training is over, which it is not if the group makes way for a larger one."""
+        """Runs one group.
+
+        Reports whether the training is over, which it is not if the group makes way for a larger one.
+        """
         self._status.publisher.changed()
         trainer = self._trainer
         checkpoint = self._record.resume() or trainer.resume_from_checkpoint
@@ -109,11 +128,18 @@ class Run:
             reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
             self._size = reservation.size
             self._looked = time.monotonic()
-            starting = WorkerGroup._start(self._name, reservation, trainer.backend_config, self._context, self._config.worker_runtime_env)
+            starting = WorkerGroup._start(
+                self._name, reservation, trainer.backend_config, self._context, self._config.worker_runtime_env
+            )
             group = stack.enter_context(starting)
             self._status.note_workers(group.workers)
             shards = trainer.dataset_config.shards(trainer.datasets, self._size, group.workers, group.node_ids)
-            events = gather([worker.begin.remote(self._function, checkpoint, own) for worker, own in zip(group.workers, shards, strict=True)])
+            events = gather(
+                [
+                    worker.begin.remote(self._function, checkpoint, own)
+                    for worker, own in zip(group.workers, shards, strict=True)
+                ]
+            )
             further = self._demand.further(group.node_ids) if self._size < self._demand.most else []
             answer: object
             while (kind := _common_kind(events)) != "the end":
@@ -121,7 +147,8 @@ class Run:
                     row, answer = self._report(group, [event.value for event in events])
                     if self._should_stop(row):
                         return True
-                    if answer and further:  # A training without checkpoints never grows, so it asks for no further nodes.
+                    # A training without checkpoints never grows, so it asks for no further nodes.
+                    if answer and further:
                         stack.enter_context(self._nodes.renewed())
                         self._nodes.state(further, Capacity.read())
                         further = []
@@ -129,7 +156,12 @@ class Run:
                         return False
                 else:
                     answer = [event.value for event in events] if kind == "all_gather" else events[0].value
-                events = gather([worker.advance.remote(None if answer is None else WritableCopy(answer)) for worker in group.workers])
+                events = gather(
+                    [
+                        worker.advance.remote(None if answer is None else WritableCopy(answer))
+                        for worker in group.workers
+                    ]
+                )
             self._returned = events[0].value
             group.finish()
             return True
@@ -137,7 +169,9 @@ class Run:
     def _report(self, group: WorkerGroup, reports: list[Report]) -> tuple[Metrics, Checkpoint | None]:
         sources = {rank: report.directory for rank, report in enumerate(reports) if report.directory}
         name = next((report.name for report in reports if report.name), None)
-        row, checkpoint = self._record.add(reports[0].metrics, partial(_gather_files, group, sources) if sources else None, name)
+        row, checkpoint = self._record.add(
+            reports[0].metrics, partial(_gather_files, group, sources) if sources else None, name
+        )
         self._status.note_report(reports[0].metrics, checkpoint.path if checkpoint else None)
         if self._table is not None:
             self._table.add(self._status.reports, reports[0].metrics)
@@ -148,12 +182,20 @@ class Run:
     def _should_stop(self, row: Metrics) -> bool:
         stop: Any = self._config.stop
         if isinstance(stop, Mapping):
-            return any((value := number(row, name)) is not None and value >= bound for name, bound in flatten(stop).items())
+            return any(
+                (value := number(row, name)) is not None and value >= bound for name, bound in flatten(stop).items()
+            )
         return bool(stop and (stop(self._context.experiment_name, row) or getattr(stop, "stop_all", bool)()))
 
     def _grow(self) -> bool:
-        """Chooses a larger size if there is room. It is asked just after a checkpoint, when a new start loses nothing."""
-        if self._size >= self._demand.most or time.monotonic() - self._looked < self._trainer.scaling_config.elastic_resize_monitor_interval_s:
+        """Chooses a larger size if there is room.
+
+        It is asked just after a checkpoint, when a new start loses nothing.
+        """
+        if (
+            self._size >= self._demand.most
+            or time.monotonic() - self._looked < self._trainer.scaling_config.elastic_resize_monitor_interval_s
+        ):
             return False
         before = self._size
         self._looked = time.monotonic()
@@ -162,11 +204,22 @@ class Run:
 
 
 def _gather_files(group: WorkerGroup, sources: dict[int, Location], target: Location) -> None:
-    """Has each rank copy its checkpoint into the target. Of files with the same name, only that of the lowest rank is copied."""
+    """Has each rank copy its checkpoint into the target.
+
+    Of files with the same name, only that of the lowest rank is copied.
+    """
     ranks = list(sources)
-    listed = gather([group.execute_single_async(rank, _store.files_of, sources[rank], target) for rank in ranks[:-1]], ranks[:-1])
+    listed = gather(
+        [group.execute_single_async(rank, _store.files_of, sources[rank], target) for rank in ranks[:-1]], ranks[:-1]
+    )
     taken = itertools.accumulate(listed, frozenset.union, initial=frozenset[str]())
-    gather([group.execute_single_async(rank, _store.contribute, sources[rank], target, skip) for rank, skip in zip(ranks, taken, strict=True)], ranks)
+    gather(
+        [
+            group.execute_single_async(rank, _store.contribute, sources[rank], target, skip)
+            for rank, skip in zip(ranks, taken, strict=True)
+        ],
+        ranks,
+    )
 
 
 def _common_kind(events: list[Event]) -> str:
@@ -175,5 +228,7 @@ def _common_kind(events: list[Event]) -> str:
         ranks.setdefault(event.kind, []).append(rank)
     if len(ranks) > 1:
         where = ", ".join(f"ranks {these} came to {kind}" for kind, these in ranks.items())
-        raise TrainingFailedError(f"{where}: every rank must call report and the collectives equally often, and in the same order")
+        raise TrainingFailedError(
+            f"{where}: every rank must call report and the collectives equally often, and in the same order"
+        )
     return events[0].kind

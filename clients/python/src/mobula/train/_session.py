@@ -1,8 +1,8 @@
 """The worker's side of a training.
 
-The training function runs on a thread of its own. Whenever it must meet the other ranks it stops with an Event, which the driver's
-pending call of ``advance`` returns. The driver handles the events of all ranks together, and its next call brings the answer. So the
-driver and the workers move in lockstep, and nothing is ever queued.
+The training function runs on a thread of its own. Whenever it must meet the other ranks it stops with an Event, which
+the driver's pending call of ``advance`` returns. The driver handles the events of all ranks together, and its next call
+brings the answer. So the driver and the workers move in lockstep, and nothing is ever queued.
 """
 
 from __future__ import annotations
@@ -76,7 +76,10 @@ class ReportedCheckpoint:
 
 
 class CheckpointUploadMode(enum.Enum):
-    """With ASYNC the reported directory is deleted once it is stored. In either mode it is stored when ``report`` returns."""
+    """With ASYNC the reported directory is deleted once it is stored.
+
+    In either mode it is stored when ``report`` returns.
+    """
 
     SYNC = "SYNC"
     ASYNC = "ASYNC"
@@ -120,7 +123,9 @@ class Session:
         except Exception as error:  # the user's
             self._events.put(error)
         except BaseException as error:  # such as SystemExit, which the main thread would take for its own
-            self._events.put(RuntimeError(f"the training function ended with {error!r}").with_traceback(error.__traceback__))
+            self._events.put(
+                RuntimeError(f"the training function ended with {error!r}").with_traceback(error.__traceback__)
+            )
 
     def meet(self, event: Event) -> Any:
         """Waits until all ranks have come with such an event, and returns the driver's answer."""
@@ -133,9 +138,13 @@ class Session:
     def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
         """Waits for the reports of all ranks, and until their checkpoint is stored."""
         if checkpoint_dir_name and ("/" in checkpoint_dir_name or checkpoint_dir_name.startswith(".")):
-            raise ValueError(f"checkpoint_dir_name must be a name without a slash or a leading dot, not {checkpoint_dir_name!r}")
+            raise ValueError(
+                f"checkpoint_dir_name must be a name without a slash or a leading dot, not {checkpoint_dir_name!r}"
+            )
         directory = checkpoint._directory() if checkpoint else None
-        self.checkpoint = self.meet(Event("report", Report(_plain(metrics), directory, checkpoint_dir_name))) or self.checkpoint
+        self.checkpoint = (
+            self.meet(Event("report", Report(_plain(metrics), directory, checkpoint_dir_name))) or self.checkpoint
+        )
 
 
 def _plain(value: Any) -> Any:
@@ -162,24 +171,34 @@ def report(
 ) -> None:
     """Reports metrics, as a dict or as keywords, and optionally a checkpoint.
 
-    Every rank must call it the same number of times, and each call waits for the other ranks. The metrics of the run are those of rank 0. The
-    directories of all ranks are merged into one checkpoint. If several ranks have a file with the same name, the lowest rank's file is kept. In a
-    Tune trial, the function reports to Tune. Elsewhere it does nothing.
+    Every rank must call it the same number of times, and each call waits for the other ranks. The metrics of the run
+    are those of rank 0. The directories of all ranks are merged into one checkpoint. If several ranks have a file with
+    the same name, the lowest rank's file is kept. In a Tune trial, the function reports to Tune. Elsewhere it does
+    nothing.
     """
     if checkpoint and checkpoint_upload_mode is CheckpointUploadMode.NO_UPLOAD:
         raise unsupported("CheckpointUploadMode.NO_UPLOAD", "a checkpoint is always copied to the storage of the run")
-    if metrics is not None and (given := [name for name, value in named.items() if name not in ("validation", "checkpoint_upload_fn") or value]):
+    if metrics is not None and (
+        given := [name for name, value in named.items() if name not in ("validation", "checkpoint_upload_fn") or value]
+    ):
         name = given[0]
         raise unsupported(name, f"report() has no option {name!r}, and metrics belong in the dict", error=TypeError)
     resumed = air.get_checkpoint()
     air.report(named if metrics is None else metrics, checkpoint, checkpoint_dir_name)
     if delete_local_checkpoint_after_upload is None:
         delete_local_checkpoint_after_upload = checkpoint_upload_mode is CheckpointUploadMode.ASYNC
-    if checkpoint and delete_local_checkpoint_after_upload and air.get_checkpoint() is not None and checkpoint != resumed:
+    if (
+        checkpoint
+        and delete_local_checkpoint_after_upload
+        and air.get_checkpoint() is not None
+        and checkpoint != resumed
+    ):
         # A remote directory, a stored checkpoint and the directory of the run itself are not local copies.
         source = checkpoint.location
         storage = air.get_context()._storage
-        is_stored = storage is not None and (source.contains(storage) or (source.parent == storage and _is_checkpoint_of_run(checkpoint)))
+        is_stored = storage is not None and (
+            source.contains(storage) or (source.parent == storage and _is_checkpoint_of_run(checkpoint))
+        )
         if not (source.remote or is_stored):
             source.delete()  # ranks may share it
 
@@ -199,7 +218,11 @@ def barrier() -> None:
 def broadcast_from_rank_zero(data: T) -> T:
     """Returns on every rank what rank 0 passes. Every rank calls it."""
     session = _current()
-    return cast(T, session.meet(Event("broadcast_from_rank_zero", None if session.context.world_rank else data))) if session else data
+    return (
+        cast(T, session.meet(Event("broadcast_from_rank_zero", None if session.context.world_rank else data)))
+        if session
+        else data
+    )
 
 
 def all_gather(data: T) -> list[T]:
@@ -211,14 +234,24 @@ def all_gather(data: T) -> list[T]:
 def get_all_reported_checkpoints(
     consistency_mode: CheckpointConsistencyMode = CheckpointConsistencyMode.VALIDATED, timeout_s: float | None = None
 ) -> list[ReportedCheckpoint]:
-    """Returns the checkpoints of this run that are kept, from the oldest to the latest. It never waits, so the arguments have no effect."""
+    """Returns the checkpoints of this run that are kept, from the oldest to the latest.
+
+    It never waits, so the arguments have no effect.
+    """
     session = _current()
-    return [ReportedCheckpoint(*entry) for entry in stored(session.context._storage)] if session and session.context._storage else []
+    return (
+        [ReportedCheckpoint(*entry) for entry in stored(session.context._storage)]
+        if session and session.context._storage
+        else []
+    )
 
 
 @ray_keywords(refused={"state_dict": None})
 def get_dataset_shard(dataset_name: str | None = None) -> DataIterator:
-    """Returns this worker's shard of one of the trainer's ``datasets``. The name is optional if there is only one. Raises KeyError."""
+    """Returns this worker's shard of one of the trainer's ``datasets``.
+
+    The name is optional if there is only one. Raises KeyError.
+    """
     shards = session.shards if (session := _current()) else {}
     if dataset_name is None and len(shards) == 1:
         (dataset_name,) = shards

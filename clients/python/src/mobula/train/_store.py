@@ -1,7 +1,7 @@
 """The directory of a training: its reports, its checkpoints, and the snapshot from which a later run goes on.
 
-A checkpoint is entered in the snapshot once it is complete, and older ones are deleted only after that. Whenever a process is killed, the
-snapshot therefore names a checkpoint that is whole.
+A checkpoint is entered in the snapshot once it is complete, and older ones are deleted only after that. Whenever a
+process is killed, the snapshot therefore names a checkpoint that is whole.
 """
 
 from __future__ import annotations
@@ -42,7 +42,9 @@ def stored(directory: Location) -> list[tuple[Checkpoint, Metrics]]:
         if latest := snapshot["latest_checkpoint_result"]:  # Ray lists by score
             metrics[latest["checkpoint_dir_name"]] = metrics.pop(latest["checkpoint_dir_name"], latest["metrics"])
     except (ValueError, KeyError, TypeError) as error:
-        raise TrainingFailedError(f"{file} is damaged ({error!r}): remove it, or give the run another name, to start over") from error
+        raise TrainingFailedError(
+            f"{file} is damaged ({error!r}): remove it, or give the run another name, to start over"
+        ) from error
     present = directory.entries()
     return [(checkpoint_at(directory / name), reported) for name, reported in metrics.items() if name in present]
 
@@ -54,16 +56,24 @@ def files_of(source: Location, target: Location) -> list[str]:
 
 
 def contribute(source: Location, target: Location, skip: Collection[str]) -> None:
-    """Copies the files of one rank into the target, except for those in skip, which lower ranks have. It runs in that rank's worker."""
+    """Copies the files of one rank into the target, except for those in skip, which lower ranks have.
+
+    It runs in that rank's worker.
+    """
     _check_places(source, target)
     source.copy_to(target, skip)
 
 
 def _check_places(source: Location, target: Location) -> None:
     if not (target.remote or target.is_dir()):
-        raise OSError(f"{socket.gethostname()} does not share {target.parent} with the driver: all nodes must mount the storage_path")
+        raise OSError(
+            f"{socket.gethostname()} does not share {target.parent} with the driver: "
+            "all nodes must mount the storage_path"
+        )
     if source.contains(target):
-        raise ValueError(f"the checkpoint {source} contains the directory of the run: write it to a directory of its own")
+        raise ValueError(
+            f"the checkpoint {source} contains the directory of the run: write it to a directory of its own"
+        )
 
 
 def _jsonable(value: Any) -> object:
@@ -99,7 +109,9 @@ class Store:
         try:
             fcntl.flock(self._rows, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise TrainingFailedError(f"another training is running in {self.location}: give this one another name") from None
+            raise TrainingFailedError(
+                f"another training is running in {self.location}: give this one another name"
+            ) from None
         except OSError:
             pass  # a network file system without locks
 
@@ -126,14 +138,21 @@ class Store:
         return latest
 
     def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Records a report, with a checkpoint if there is something to gather. Returns the row that was written, and the checkpoint."""
+        """Records a report, with a checkpoint if there is something to gather.
+
+        Returns the row that was written, and the checkpoint.
+        """
         name = name or f"checkpoint_{datetime.now():%Y-%m-%d_%H-%M-%S.%f}"
         if gather is not None:
             self._workspace.checkpoint_names.add(name)
             replace(self.location / name, gather)
         self._metrics = metrics
         self._iteration += 1
-        counts = {"training_iteration": self._iteration, "timestamp": int(time.time()), "time_total_s": time.monotonic() - self._began}
+        counts = {
+            "training_iteration": self._iteration,
+            "timestamp": int(time.time()),
+            "time_total_s": time.monotonic() - self._began,
+        }
         row = {**counts, **metrics, "checkpoint_dir_name": name if gather else None}
         self._rows.write(_json(row) + b"\n")
         if self.location.remote and (gather or self._workspace.due(important=False)):
@@ -143,8 +162,12 @@ class Store:
     def _keep(self, name: str, metrics: Metrics) -> Checkpoint:
         checkpoint = checkpoint_at(self.location / name)
         surplus = self._keeper.add(checkpoint, metrics)
-        entries = [{"checkpoint_dir_name": kept.location.name, "metrics": reported} for kept, reported in self._keeper.kept]
-        (self.location / SNAPSHOT_FILE).write(_json({"checkpoint_results": entries, "latest_checkpoint_result": entries[-1]}))
+        entries = [
+            {"checkpoint_dir_name": kept.location.name, "metrics": reported} for kept, reported in self._keeper.kept
+        ]
+        (self.location / SNAPSHOT_FILE).write(
+            _json({"checkpoint_results": entries, "latest_checkpoint_result": entries[-1]})
+        )
         for worse in surplus:
             worse.location.delete()
         if not self._warned and (problem := self._keeper.score_problem):
@@ -159,4 +182,12 @@ class Store:
 
     def result(self, return_value: object) -> Result:
         """Returns the result of the run."""
-        return Result(self._metrics, self._keeper.latest, None, self.location.path, self._keeper.best, return_value, self.location.filesystem)
+        return Result(
+            self._metrics,
+            self._keeper.latest,
+            None,
+            self.location.path,
+            self._keeper.best,
+            return_value,
+            self.location.filesystem,
+        )

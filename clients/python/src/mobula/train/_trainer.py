@@ -22,7 +22,10 @@ from mobula.train._reservation import Demand
 from mobula.train._run import Run
 from mobula.train._store import Store
 
-_HOW_TO_RESUME = "create the trainer again with the same name and storage_path in its RunConfig, and fit() resumes from the latest checkpoint"
+_HOW_TO_RESUME = (
+    "create the trainer again with the same name and storage_path in its RunConfig, "
+    "and fit() resumes from the latest checkpoint"
+)
 
 
 class DataParallelTrainer:
@@ -60,8 +63,13 @@ class DataParallelTrainer:
         try:
             signature.bind(*[{}][: len(signature.parameters)])
         except TypeError:
-            raise ValueError(f"the training function must take one argument, its config, or none; this one takes {signature}") from None
-        for name, value, kind in (("scaling_config", scaling_config, ScalingConfig), ("run_config", run_config, RunConfig)):
+            raise ValueError(
+                f"the training function must take one argument, its config, or none; this one takes {signature}"
+            ) from None
+        for name, value, kind in (
+            ("scaling_config", scaling_config, ScalingConfig),
+            ("run_config", run_config, RunConfig),
+        ):
             if value is not None and not isinstance(value, kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not a {type(value).__name__}")
         self.train_loop_per_worker = train_loop_per_worker
@@ -79,18 +87,26 @@ class DataParallelTrainer:
 
         Raises:
             WorkerGroupError: workers failed more often than max_failures allows.
-            TrainingFailedError: the cluster lacks the resources for the workers, or the ranks do not report equally often.
+            TrainingFailedError: the cluster lacks the resources for the workers, or the ranks do not report equally
+                often.
         """
         _check(self.run_config)
         demand = self._demand()
-        location = run_location(self.run_config, f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}")
+        location = run_location(
+            self.run_config, f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}"
+        )
         name = self.run_config.name or location.name
         with (
             contextlib.closing(Workspace(location, self.run_config.sync_config)) as workspace,
             contextlib.closing(Store(workspace, self.run_config.checkpoint_config)) as store,
         ):
             context = Context(
-                experiment_name=name, trial_name=name, trial_id=name, trial_dir=workspace.directory, metadata=self.metadata, _storage=location
+                experiment_name=name,
+                trial_name=name,
+                trial_id=name,
+                trial_dir=workspace.directory,
+                metadata=self.metadata,
+                _storage=location,
             )
             try:
                 returned = Run(self, demand, store, context).complete()
@@ -119,7 +135,10 @@ class DataParallelTrainer:
         return demand
 
     def as_trainable(self) -> Callable[[Metrics], object]:
-        """Returns this training for Tune. A trial's config may have ``train_loop_config``, ``scaling_config`` and ``datasets``."""
+        """Returns this training for Tune.
+
+        A trial's config may have ``train_loop_config``, ``scaling_config`` and ``datasets``.
+        """
         from mobula.train import _trial
 
         return _trial.trainable(self)
@@ -128,11 +147,15 @@ class DataParallelTrainer:
 def _check(config: RunConfig) -> None:
     """Refuses the settings that only Tune acts on."""
     given = {
-        "a callback that is not a UserCallback": not all(isinstance(callback, UserCallback) for callback in config.callbacks or ()),
+        "a callback that is not a UserCallback": not all(
+            isinstance(callback, UserCallback) for callback in config.callbacks or ()
+        ),
         "progress_reporter": config.progress_reporter,
         "log_to_file": config.log_to_file,
     }
     for name in filter(given.get, given):
         raise ValueError(f"{name} is a setting of Tune: use Tuner(trainer, run_config=...).fit()")
     if config.checkpoint_config.checkpoint_frequency or config.checkpoint_config.checkpoint_at_end:
-        raise ValueError("checkpoint_frequency and checkpoint_at_end do not apply to a function: it passes its checkpoints to report")
+        raise ValueError(
+            "checkpoint_frequency and checkpoint_at_end do not apply to a function: it passes its checkpoints to report"
+        )

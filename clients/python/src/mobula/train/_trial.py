@@ -1,4 +1,7 @@
-"""A training as a trial of Tune, which then holds the resources, stores the checkpoints, and decides when to stop or to try again."""
+"""A training as a trial of Tune.
+
+Tune then holds the resources, stores the checkpoints, and decides when to stop or to try again.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,11 @@ class _Trial:
 
 
 def _merged(base: Metrics, changes: Metrics) -> Metrics:
-    inner = {name: _merged(base[name], value) for name, value in changes.items() if isinstance(value, dict) and isinstance(base.get(name), dict)}
+    inner = {
+        name: _merged(base[name], value)
+        for name, value in changes.items()
+        if isinstance(value, dict) and isinstance(base.get(name), dict)
+    }
     return {**base, **changes, **inner}
 
 
@@ -51,10 +58,14 @@ def _variant(trainer: DataParallelTrainer, config: Metrics) -> DataParallelTrain
     own = {name: value for name, value in config.items() if name in trainer._tunable_loop_keys}
     config = {name: value for name, value in config.items() if name not in own}
     if unknown := [name for name in config if name not in _TUNABLE]:
-        raise ValueError(f"the param_space of a trainer can only have {', '.join(_TUNABLE)}: move {unknown} into train_loop_config")
+        raise ValueError(
+            f"the param_space of a trainer can only have {', '.join(_TUNABLE)}: move {unknown} into train_loop_config"
+        )
     variant = copy.copy(trainer)
     scaling = config.get("scaling_config", {})
-    variant.scaling_config = dataclasses.replace(trainer.scaling_config, **scaling) if isinstance(scaling, Mapping) else scaling
+    variant.scaling_config = (
+        dataclasses.replace(trainer.scaling_config, **scaling) if isinstance(scaling, Mapping) else scaling
+    )
     variant.train_loop_config = _merged(trainer.train_loop_config or {}, {**own, **config.get("train_loop_config", {})})
     variant.datasets = {**trainer.datasets, **config.get("datasets", {})}
     variant.run_config = dataclasses.replace(trainer.run_config, failure_config=FailureConfig(), stop=None, verbose=0)
@@ -68,17 +79,28 @@ def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
         variant = _variant(trainer, config)
         demand = variant._demand()
         if demand.least != demand.most:
-            raise ValueError("the resources of a trial are fixed, so num_workers cannot be a range: call fit() in a function that Tune runs")
+            raise ValueError(
+                "the resources of a trial are fixed, so num_workers cannot be a range: "
+                "call fit() in a function that Tune runs"
+            )
         own = dict(variant.scaling_config.trainer_resources or {})
         selectors = [{}, *demand.selectors] if demand.selectors else None
-        return PlacementGroupFactory([own, *[demand.each] * demand.most], demand.strategy, bundle_label_selector=selectors)
+        return PlacementGroupFactory(
+            [own, *[demand.each] * demand.most], demand.strategy, bundle_label_selector=selectors
+        )
 
     def train(config: Metrics) -> None:
         variant = _variant(trainer, config)
         group = get_current_placement_group()
         demand = Demand.of(variant.scaling_config)
         context = dataclasses.replace(air.get_context(), metadata=trainer.metadata)
-        Run(variant, demand, _Trial(context._storage or locate(".")), context, Reservation(group, demand.most) if group else None).complete()
+        Run(
+            variant,
+            demand,
+            _Trial(context._storage or locate(".")),
+            context,
+            Reservation(group, demand.most) if group else None,
+        ).complete()
 
     train.__name__ = type(trainer).__name__
     return tune.with_resources(train, resources)

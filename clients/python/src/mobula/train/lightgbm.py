@@ -1,4 +1,7 @@
-"""Distributed training with LightGBM. The training function passes ``get_network_params()`` among the parameters of ``lightgbm.train``."""
+"""Distributed training with LightGBM.
+
+The training function passes ``get_network_params()`` among the parameters of ``lightgbm.train``.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,8 @@ _network_params: Metrics = {}  # of this process, if it is a worker
 def get_network_params() -> Metrics:
     """Returns the parameters with which LightGBM finds the other workers. Outside a LightGBMTrainer there are none.
 
-    The function must also set ``tree_learner="data"`` and ``pre_partition=True``. Without them each worker trains a model of its own.
+    The function must also set ``tree_learner="data"`` and ``pre_partition=True``. Without them each worker trains a
+    model of its own.
     """
     if _reserved is not None:
         _reserved.close()
@@ -61,7 +65,9 @@ def _reserve_port() -> tuple[str, int]:
 
 def _join(addresses: list[tuple[str, int]]) -> None:
     machines = ",".join(f"{host}:{port}" for host, port in addresses)
-    _network_params.update(machines=machines, num_machines=len(addresses), local_listen_port=addresses[get_context().world_rank][1])
+    _network_params.update(
+        machines=machines, num_machines=len(addresses), local_listen_port=addresses[get_context().world_rank][1]
+    )
 
 
 def _boost(config: Metrics) -> None:
@@ -73,7 +79,12 @@ def _boost(config: Metrics) -> None:
         callbacks.append(RayTrainReportCallback(**config["_checkpoints"]))
     rounds = config["num_boost_round"] - (model.current_iteration() if model else 0)
     if rounds > 0:
-        options.update({"init_model": model} if model else {}, valid_sets=list(sets.values()), valid_names=list(sets), callbacks=callbacks)
+        options.update(
+            {"init_model": model} if model else {},
+            valid_sets=list(sets.values()),
+            valid_names=list(sets),
+            callbacks=callbacks,
+        )
         params = {"tree_learner": "data", "pre_partition": True, **config["params"], **get_network_params()}
         model = lightgbm.train(params, sets[TRAIN_DATASET], rounds, **options)
         for callback in callbacks:
@@ -84,9 +95,9 @@ def _boost(config: Metrics) -> None:
 class LightGBMTrainer(BoostingTrainer):
     """A DataParallelTrainer whose workers boost one model together, each on its own rows.
 
-    Without train_loop_per_worker, it calls ``lightgbm.train`` with params and the further keywords. It trains on ``datasets["train"]`` until
-    the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints as the CheckpointConfig says.
-    The keyword ``lightgbm_config`` takes a `LightGBMConfig`.
+    Without train_loop_per_worker, it calls ``lightgbm.train`` with params and the further keywords. It trains on
+    ``datasets["train"]`` until the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints
+    as the CheckpointConfig says. The keyword ``lightgbm_config`` takes a `LightGBMConfig`.
     """
 
     _backend_keyword = "lightgbm_config"
@@ -105,7 +116,9 @@ class LightGBMCheckpoint(ModelCheckpoint):
     MODEL_FILENAME = "model.txt"
 
     @classmethod
-    def from_model(cls, booster: lightgbm.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None) -> Self:
+    def from_model(
+        cls, booster: lightgbm.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None
+    ) -> Self:
         """Saves a model in a directory. Without a path, the directory lasts only as long as the returned object."""
         return cls._create(booster.save_model, preprocessor, path)
 

@@ -1,4 +1,7 @@
-"""Runs Lightning in the training function of a TorchTrainer. Pass this module's strategy, environment and callback to Lightning's Trainer."""
+"""Runs Lightning in the training function of a TorchTrainer.
+
+Pass this module's strategy, environment and callback to Lightning's Trainer.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,14 @@ else:
     import pytorch_lightning as pl
     from pytorch_lightning.plugins.environments import LightningEnvironment
 
-__all__ = ["RayDDPStrategy", "RayDeepSpeedStrategy", "RayFSDPStrategy", "RayLightningEnvironment", "RayTrainReportCallback", "prepare_trainer"]
+__all__ = [
+    "RayDDPStrategy",
+    "RayDeepSpeedStrategy",
+    "RayFSDPStrategy",
+    "RayLightningEnvironment",
+    "RayTrainReportCallback",
+    "prepare_trainer",
+]
 
 
 class _OnWorker:
@@ -99,7 +109,10 @@ class RayTrainReportCallback(pl.Callback):
 def prepare_trainer(trainer: pl.Trainer) -> pl.Trainer:
     """Returns the trainer. Raises RuntimeError unless it has a strategy and the environment of this module."""
     if not isinstance(trainer.strategy, _OnWorker):
-        raise RuntimeError(f"with {type(trainer.strategy).__name__} the workers would not train together: pass strategy=RayDDPStrategy()")
+        raise RuntimeError(
+            f"with {type(trainer.strategy).__name__} the workers would not train together: "
+            "pass strategy=RayDDPStrategy()"
+        )
     if not isinstance(getattr(trainer.strategy, "cluster_environment", None), RayLightningEnvironment):
         raise RuntimeError("Lightning does not know the ranks of the workers: pass plugins=[RayLightningEnvironment()]")
     return trainer

@@ -26,7 +26,9 @@ class RayTrainReportCallback(transformers.TrainerCallback):
     def __init__(self) -> None:
         super().__init__()
 
-    def on_save(self, args: transformers.TrainingArguments, state: transformers.TrainerState, control: object, **kwargs: object) -> None:
+    def on_save(
+        self, args: transformers.TrainingArguments, state: transformers.TrainerState, control: object, **kwargs: object
+    ) -> None:
         """Reports the checkpoint."""
         metrics = {name: value for logged in state.log_history for name, value in logged.items()}
         saved = os.path.abspath(os.path.join(args.output_dir or "", f"checkpoint-{state.global_step}"))
@@ -48,12 +50,20 @@ class _Batches(IterableDataset):
 
 
 def _loader(dataset: Any) -> DataLoader[Any] | None:
-    """Returns a loader of what ``iter_torch_batches`` returned, which is batched and divided already; None for any other dataset."""
-    return DataLoader(_Batches(dataset), batch_size=None) if type(dataset).__module__.startswith("mobula.data") else None
+    """Returns a loader of what ``iter_torch_batches`` returned, which is batched and divided already.
+
+    It returns None for any other dataset.
+    """
+    return (
+        DataLoader(_Batches(dataset), batch_size=None) if type(dataset).__module__.startswith("mobula.data") else None
+    )
 
 
 def prepare_trainer(trainer: transformers.Trainer) -> transformers.Trainer:
-    """Lets the trainer take ``get_dataset_shard(name).iter_torch_batches()`` as its train_dataset and eval_dataset, and returns it."""
+    """Lets the trainer take Mobula's datasets, and returns the trainer.
+
+    Its train_dataset and eval_dataset may then be ``get_dataset_shard(name).iter_torch_batches()``.
+    """
     usual_train = trainer.get_train_dataloader
     usual_eval = trainer.get_eval_dataloader
 
@@ -63,7 +73,9 @@ def prepare_trainer(trainer: transformers.Trainer) -> transformers.Trainer:
 
     def get_eval_dataloader(eval_dataset: Any = None) -> DataLoader[Any]:
         own: Any = trainer.eval_dataset
-        loader = _loader(own if eval_dataset is None else own[eval_dataset] if isinstance(eval_dataset, str) else eval_dataset)
+        loader = _loader(
+            own if eval_dataset is None else own[eval_dataset] if isinstance(eval_dataset, str) else eval_dataset
+        )
         return usual_eval(eval_dataset) if loader is None else loader
 
     vars(trainer).update(get_train_dataloader=get_train_dataloader, get_eval_dataloader=get_eval_dataloader)

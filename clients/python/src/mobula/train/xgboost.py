@@ -1,4 +1,7 @@
-"""Distributed training with XGBoost 2.1 or newer. Within the training function, ``xgboost.train`` uses the rows of all workers."""
+"""Distributed training with XGBoost 2.1 or newer.
+
+Within the training function, ``xgboost.train`` uses the rows of all workers.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +66,8 @@ def _start_tracker() -> Metrics:
 
 
 def _join(tracker_args: Metrics) -> None:
-    _communicator_args.update(tracker_args, dmlc_task_id=f"{get_context().world_rank:08d}")  # the tracker ranks workers by this text
+    # the tracker ranks workers by this text
+    _communicator_args.update(tracker_args, dmlc_task_id=f"{get_context().world_rank:08d}")
 
 
 def _boost(config: Metrics) -> None:
@@ -82,9 +86,9 @@ def _boost(config: Metrics) -> None:
 class XGBoostTrainer(BoostingTrainer):
     """A DataParallelTrainer whose workers boost one model together, each on its own rows.
 
-    Without train_loop_per_worker, it calls ``xgboost.train`` with params and the further keywords. It trains on ``datasets["train"]`` until
-    the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints as the CheckpointConfig says.
-    The keyword ``xgboost_config`` takes an `XGBoostConfig`.
+    Without train_loop_per_worker, it calls ``xgboost.train`` with params and the further keywords. It trains on
+    ``datasets["train"]`` until the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints
+    as the CheckpointConfig says. The keyword ``xgboost_config`` takes an `XGBoostConfig`.
     """
 
     _backend_keyword = "xgboost_config"
@@ -103,7 +107,9 @@ class XGBoostCheckpoint(ModelCheckpoint):
     MODEL_FILENAME = "model.json"
 
     @classmethod
-    def from_model(cls, booster: xgboost.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None) -> Self:
+    def from_model(
+        cls, booster: xgboost.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None
+    ) -> Self:
         """Saves a model in a directory. Without a path, the directory lasts only as long as the returned object."""
         return cls._create(booster.save_model, preprocessor, path)
 

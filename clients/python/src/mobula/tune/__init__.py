@@ -10,9 +10,11 @@ results.get_best_result("loss", "min").config
 | Step | Where |
 |---|---|
 | the arguments become a plan | `_tuner`, `_run`, `_registry`, `_plan` |
-| the driver's loop | `_experiment`, `_runner`; trials come from `_generator` and `search`, processes from `_pool`, decisions from `schedulers` |
+| the driver's loop | `_experiment`, `_runner` |
+| its inputs | trials come from `_generator` and `search`, processes from `_pool`, decisions from `schedulers` |
 | a trial's process | `_host`, `_function`, `_trainable` |
-| what is written | `_files`, `_tensorboard`; for restoring, `_journal` and `_snapshot`, in the order that `_commit` gives |
+| what is written | `_files`, `_tensorboard` |
+| what is restored | `_journal` and `_snapshot`, in the order that `_commit` gives |
 | what is shown and returned | `_display`, `_reporter`, `_errors`, `_analysis` |
 """
 
@@ -60,10 +62,11 @@ from mobula.tune.search.sample import (
 from mobula.tune.stopper import Stopper
 
 __all__ = [
-    "CLIReporter", "Callback", "Checkpoint", "CheckpointConfig", "Experiment", "ExperimentAnalysis", "FailureConfig", "JupyterNotebookReporter",
-    "PlacementGroupFactory", "ProgressReporter", "Result", "ResultGrid", "RunConfig", "Stopper", "SyncConfig", "Trainable", "Trial", "TuneConfig",
-    "TuneError", "Tuner", "checkpoint_dir", "choice", "create_scheduler", "create_searcher", "get_checkpoint", "get_context", "grid_search",
-    "logger", "lograndint", "loguniform", "qlograndint", "qloguniform", "qrandint", "qrandn", "quniform", "randint", "randn", "register_env",
-    "register_trainable", "report", "run", "run_experiments", "sample_from", "schedulers", "search", "stopper", "uniform", "with_parameters",
-    "with_resources",
+    "CLIReporter", "Callback", "Checkpoint", "CheckpointConfig", "Experiment", "ExperimentAnalysis", "FailureConfig",
+    "JupyterNotebookReporter", "PlacementGroupFactory", "ProgressReporter", "Result", "ResultGrid", "RunConfig",
+    "Stopper", "SyncConfig", "Trainable", "Trial", "TuneConfig", "TuneError", "Tuner", "checkpoint_dir", "choice",
+    "create_scheduler", "create_searcher", "get_checkpoint", "get_context", "grid_search", "logger", "lograndint",
+    "loguniform", "qlograndint", "qloguniform", "qrandint", "qrandn", "quniform", "randint", "randn", "register_env",
+    "register_trainable", "report", "run", "run_experiments", "sample_from", "schedulers", "search", "stopper",
+    "uniform", "with_parameters", "with_resources",
 ]  # fmt: skip

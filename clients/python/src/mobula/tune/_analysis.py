@@ -33,7 +33,9 @@ def _frame(rows: Sequence[Metrics]) -> pandas.DataFrame:
 
 def _result(trial: Trial) -> Result:
     metrics = trial.last_result or {"trial_id": trial.trial_id, "config": trial.config}
-    return Result(metrics, trial.checkpoint, trial.error, trial.path, trial.checkpoints.best, None, trial.location.filesystem)
+    return Result(
+        metrics, trial.checkpoint, trial.error, trial.path, trial.checkpoints.best, None, trial.location.filesystem
+    )
 
 
 def _value(trial: Trial, metric: str, statistic: str) -> float:
@@ -89,7 +91,8 @@ class ExperimentAnalysis:
     ) -> Trial | None:
         """Returns the best trial, or None if none has a value.
 
-        scope says which value of a trial counts: the "last", the best of "all", or a mean: "avg", "last-5-avg", "last-10-avg".
+        scope says which value of a trial counts: the "last", the best of "all", or a mean: "avg", "last-5-avg",
+        "last-10-avg".
         """
         if len(self.trials) == 1 and not (metric or self.default_metric):
             return self.trials[0]
@@ -97,10 +100,16 @@ class ExperimentAnalysis:
         if scope not in _SCOPES:
             raise ValueError(f"scope must be one of {', '.join(_SCOPES)}, not {scope!r}")
         scores = {trial: sign(mode) * _value(trial, metric, mode if scope == "all" else scope) for trial in self.trials}
-        ranked = (trial for trial, score in scores.items() if math.isfinite(score) or not (filter_nan_and_inf or math.isnan(score)))
+        ranked = (
+            trial
+            for trial, score in scores.items()
+            if math.isfinite(score) or not (filter_nan_and_inf or math.isnan(score))
+        )
         return max(ranked, key=scores.__getitem__, default=None)
 
-    def get_best_config(self, metric: str | None = None, mode: str | None = None, scope: str = "last") -> Metrics | None:
+    def get_best_config(
+        self, metric: str | None = None, mode: str | None = None, scope: str = "last"
+    ) -> Metrics | None:
         """Returns the configuration of the best trial."""
         trial = self.get_best_trial(metric, mode, scope)
         return trial.config if trial else None
@@ -110,14 +119,20 @@ class ExperimentAnalysis:
         trial = self.get_best_trial(metric, mode, scope)
         return trial.path if trial else None
 
-    def get_best_checkpoint(self, trial: Trial, metric: str | None = None, mode: str | None = None) -> Checkpoint | None:
+    def get_best_checkpoint(
+        self, trial: Trial, metric: str | None = None, mode: str | None = None
+    ) -> Checkpoint | None:
         """Returns the best checkpoint of a trial, or None if no checkpoint was reported with the metric."""
         try:
-            return _result(trial).get_best_checkpoint(*self._goal(metric or self.default_metric or "training_iteration", mode))
+            return _result(trial).get_best_checkpoint(
+                *self._goal(metric or self.default_metric or "training_iteration", mode)
+            )
         except RuntimeError:
             return None
 
-    def get_last_checkpoint(self, trial: Trial | None = None, metric: str = "training_iteration", mode: str = "max") -> Checkpoint | None:
+    def get_last_checkpoint(
+        self, trial: Trial | None = None, metric: str = "training_iteration", mode: str = "max"
+    ) -> Checkpoint | None:
         """Returns the latest checkpoint of a trial, by default of the one that is best by metric and mode."""
         trial = trial or self.get_best_trial(metric, mode)
         return trial.checkpoint if trial else None
@@ -135,7 +150,11 @@ class ExperimentAnalysis:
         """Returns a row for each trial that has reported: its last result, or with a mode its best."""
         rows = []
         for trial in self.trials:
-            row = self._best_row(trial, *self._goal(metric, mode)) if mode or (metric and self.default_mode) else trial.last_result
+            row = (
+                self._best_row(trial, *self._goal(metric, mode))
+                if mode or (metric and self.default_mode)
+                else trial.last_result
+            )
             if row:
                 rows.append({**row, "config": trial.config, "logdir": trial.trial_id})
                 rows[-1].pop("experiment_tag", None)
@@ -147,8 +166,13 @@ class ExperimentAnalysis:
 
     def why_no_best(self, metric: str | None = None) -> str:
         """Returns the reason why no trial is the best."""
-        reported = ", ".join({name: None for trial in self.trials for name in own_metrics(trial.last_result)}) or "nothing"
-        reason = f"none of {len(self.trials)} trials has a finite value of {metric or self.default_metric!r}; they reported {shown(reported, 1000)}"
+        reported = (
+            ", ".join({name: None for trial in self.trials for name in own_metrics(trial.last_result)}) or "nothing"
+        )
+        reason = (
+            f"none of {len(self.trials)} trials has a finite value of {metric or self.default_metric!r}; "
+            f"they reported {shown(reported, 1000)}"
+        )
         return f"{reason}\n{summary(self.trials)}".rstrip()
 
     @property
@@ -213,8 +237,13 @@ class ResultGrid:
         self._results = [_result(trial) for trial in experiment_analysis.trials]
         self.experiment_path = experiment_analysis.experiment_path
 
-    def get_best_result(self, metric: str | None = None, mode: str | None = None, scope: str = "last", filter_nan_and_inf: bool = True) -> Result:
-        """Returns the result of the only trial, or of ``ExperimentAnalysis.get_best_trial``. Raises RuntimeError if no trial has a value."""
+    def get_best_result(
+        self, metric: str | None = None, mode: str | None = None, scope: str = "last", filter_nan_and_inf: bool = True
+    ) -> Result:
+        """Returns the result of the only trial, or of ``ExperimentAnalysis.get_best_trial``.
+
+        Raises RuntimeError if no trial has a value.
+        """
         analysis = self._experiment_analysis
         if len(self) == 1:
             return self[0]

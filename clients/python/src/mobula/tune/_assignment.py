@@ -24,7 +24,10 @@ class Assignment:
     config: Metrics
     checkpoint: Checkpoint | None
     checkpoint_names: set[str]
-    """The names of the trial's checkpoints, to which the trial adds. An artifact with such a name must not replace the stored checkpoint."""
+    """The names of the trial's checkpoints, to which the trial adds.
+
+    An artifact with such a name must not replace the stored checkpoint.
+    """
     counts: Metrics
     """The result that came with the checkpoint, from which iterations and seconds are counted on."""
     limits: Mapping[str, float]
@@ -42,7 +45,10 @@ class Assignment:
         return locate(self.directory, self.filesystem)
 
     def upload_files(self, *, at_checkpoint: bool) -> None:
-        """With remote storage, uploads the trial's output, and the other files of its working directory if SyncConfig asks for them."""
+        """With remote storage, uploads the trial's output.
+
+        It also uploads the other files of its working directory if SyncConfig asks for them.
+        """
         if self.filesystem is None:
             return
         source = LocalLocation(str(self.context.trial_dir))
@@ -51,12 +57,17 @@ class Assignment:
         outputs = self.output_files or ()
         if artifacts or outputs:
             skip = [
-                name for name in source.entries() if name not in outputs and (not artifacts or is_numbered(name) or name in self.checkpoint_names)
+                name
+                for name in source.entries()
+                if name not in outputs and (not artifacts or is_numbered(name) or name in self.checkpoint_names)
             ]
             source.copy_to(self.location, skip)
 
     def finished(self, result: Metrics) -> Metrics:
-        """Returns a result as the driver gets it: "done" if it reaches a limit, and without the configuration, which the driver has."""
+        """Returns a result as the driver gets it.
+
+        It has "done" if it reaches a limit, and lacks the configuration, which the driver has.
+        """
         result.pop("config", None)
         for name, limit in self.limits.items():
             value = lookup(result, name)
@@ -66,7 +77,10 @@ class Assignment:
 
 
 def plain(value: Any) -> Any:
-    """Returns metrics as they are at this moment, with Python's numbers for those of NumPy and PyTorch, which the driver then need not load."""
+    """Returns metrics as they are at this moment, with Python's numbers for those of NumPy and PyTorch.
+
+    The driver then need not load those packages.
+    """
     if type(value) in (float, int, str):
         return value
     if isinstance(value, dict):
@@ -82,12 +96,17 @@ def is_numbered(name: str) -> bool:
 
 
 def next_checkpoint(directory: Location) -> Location:
-    """Returns the place for a new checkpoint of a trial. A checkpoint counts once the journal has it, so one that was left half-made does no harm."""
+    """Returns the place for a new checkpoint of a trial.
+
+    A checkpoint counts once the journal has it, so one that was left half-made does no harm.
+    """
     try:
         names = directory.entries() if directory.remote else os.listdir(directory.path)
     except FileNotFoundError:
         if not directory.remote:
-            raise FileNotFoundError(f"this node does not see {directory}: checkpoints need a storage_path that all nodes share") from None
+            raise FileNotFoundError(
+                f"this node does not see {directory}: checkpoints need a storage_path that all nodes share"
+            ) from None
         names = []  # the driver has not uploaded the trial's files yet
     number = max((int(name.removeprefix("checkpoint_")) for name in names if is_numbered(name)), default=-1)
     return directory / f"checkpoint_{number + 1:06d}"

@@ -13,7 +13,9 @@ class Callback:
     ``iteration`` counts the steps of the experiment's loop. An exception in a callback stops the experiment.
     """
 
-    def setup(self, stop: object = None, num_samples: int | None = None, total_num_samples: int | None = None, **info: object) -> None:
+    def setup(
+        self, stop: object = None, num_samples: int | None = None, total_num_samples: int | None = None, **info: object
+    ) -> None:
         """Is called before the first trial."""
 
     def on_step_begin(self, iteration: int, trials: list[Trial], **info: object) -> None:
@@ -28,13 +30,17 @@ class Callback:
     def on_trial_restore(self, iteration: int, trials: list[Trial], trial: Trial, **info: object) -> None:
         """Is called when a trial has started from a checkpoint."""
 
-    def on_trial_result(self, iteration: int, trials: list[Trial], trial: Trial, result: Metrics, **info: object) -> None:
+    def on_trial_result(
+        self, iteration: int, trials: list[Trial], trial: Trial, result: Metrics, **info: object
+    ) -> None:
         """Is called with each result, before it is written. The trial waits meanwhile."""
 
     def on_trial_save(self, iteration: int, trials: list[Trial], trial: Trial, **info: object) -> None:
         """Is called when a trial has a new checkpoint."""
 
-    def on_checkpoint(self, iteration: int, trials: list[Trial], trial: Trial, checkpoint: Checkpoint, **info: object) -> None:
+    def on_checkpoint(
+        self, iteration: int, trials: list[Trial], trial: Trial, checkpoint: Checkpoint, **info: object
+    ) -> None:
         """Is called with each new checkpoint."""
 
     def on_trial_complete(self, iteration: int, trials: list[Trial], trial: Trial, **info: object) -> None:

@@ -1,11 +1,13 @@
 """Stores the progress of an experiment in an order that lets the driver be killed at any moment.
 
-A commit writes the snapshot, then the pending lines of the journal, then uploads both if the storage is remote. Only then does it delete the
-checkpoints that num_to_keep has no room for, so the stored journal always names a checkpoint that exists.
+A commit writes the snapshot, then the pending lines of the journal, then uploads both if the storage is remote. Only
+then does it delete the checkpoints that num_to_keep has no room for, so the stored journal always names a checkpoint
+that exists.
 
-While an adaptive experiment runs one trial at a time, it takes a snapshot with every change of the journal and at no other time. Searcher and
-scheduler are then restored to the very point from which the trial goes on, and the search continues as if it had not been interrupted. When
-trials run side by side their order is a matter of timing anyway. Snapshots are then periodic, and one is added for each suggestion of a searcher.
+While an adaptive experiment runs one trial at a time, it takes a snapshot with every change of the journal and at no
+other time. Searcher and scheduler are then restored to the very point from which the trial goes on, and the search
+continues as if it had not been interrupted. When trials run side by side their order is a matter of timing anyway.
+Snapshots are then periodic, and one is added for each suggestion of a searcher.
 """
 
 from __future__ import annotations
@@ -41,7 +43,8 @@ class Committer:
         if not self._workspace.location.remote:
             self._mark_stored()
             return
-        # A trial may use a name of its own choice again, so a checkpoint with such a name must be deleted before the trial goes on.
+        # A trial may use a name of its own choice again, so a checkpoint with such a name must be deleted before the
+        # trial goes on.
         urgent = not all(is_numbered(checkpoint.location.name) for checkpoint in self.surplus)
         if urgent or self._workspace.due(important=journal.size > self._stored):
             self.try_upload()

@@ -1,4 +1,7 @@
-"""What an experiment prints: one live table on a terminal or in a notebook, and elsewhere a line for each trial that ends."""
+"""What an experiment prints.
+
+That is one live table on a terminal or in a notebook, and elsewhere a line for each trial that ends.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ _WORDS = {Trial.RUNNING: "running", Trial.PAUSED: "paused", Trial.ERROR: "failed
 
 
 class _Screen:
-    """Lines at the foot of a terminal. The cursor rests at their beginning, so what else is printed takes their place and is never erased."""
+    """Lines at the foot of a terminal.
+
+    The cursor rests at their beginning, so what else is printed takes their place and is never erased.
+    """
 
     def __init__(self, terminal: TextIO) -> None:
         self._terminal = terminal
@@ -74,7 +80,9 @@ class Display:
     def __init__(self, plan: Plan, directory: str, total: int | None) -> None:
         reporter = plan.run.progress_reporter or CLIReporter()
         if not isinstance(reporter, ProgressReporter):
-            raise TypeError(f"progress_reporter must be an instance of CLIReporter or ProgressReporter, not {reporter!r}")
+            raise TypeError(
+                f"progress_reporter must be an instance of CLIReporter or ProgressReporter, not {reporter!r}"
+            )
         reporter.setup(start_time=time.time(), total_samples=total, metric=plan.metric, mode=plan.tune.mode)
         self._reporter = reporter
         self._layout = reporter if isinstance(reporter, CLIReporter) else CLIReporter()
@@ -99,7 +107,12 @@ class Display:
                 self._table.flush()
             return
         on_terminal = getattr(sys.stdout, "isatty", bool)() and os.environ.get("TERM") != "dumb"
-        if self._quiet or self._by_reporter or not on_terminal or threading.current_thread() is not threading.main_thread():
+        if (
+            self._quiet
+            or self._by_reporter
+            or not on_terminal
+            or threading.current_thread() is not threading.main_thread()
+        ):
             yield
             return
         screen = self._screen = _Screen(sys.stdout)
@@ -125,7 +138,9 @@ class Display:
             self._screen.draw([*self._layout.table(self._trials, rows), self._counts()])
             self._shown = time.monotonic()
         elif silent_s > _HEARTBEAT_S:
-            running = [trial for trial in self._trials if trial.status == Trial.RUNNING][: self._layout.max_progress_rows]
+            running = [trial for trial in self._trials if trial.status == Trial.RUNNING][
+                : self._layout.max_progress_rows
+            ]
             self._say("\n".join([*(self._line(trial, "runs") for trial in running), self._counts()]))
 
     def retried(self, trial: Trial, error: BaseException) -> None:
@@ -162,7 +177,10 @@ class Display:
 
     def _line(self, trial: Trial, verb: str) -> str:
         parameters = pairs(self._layout.parameters(trial))
-        return f"{shown(trial)}{f' ({parameters})' if parameters else ''} {verb}: {pairs(self._layout.metrics(trial)) or 'no results'}"
+        return (
+            f"{shown(trial)}{f' ({parameters})' if parameters else ''} {verb}: "
+            f"{pairs(self._layout.metrics(trial)) or 'no results'}"
+        )
 
     def _counts(self) -> str:
         counts = Counter(trial.status for trial in self._trials)

@@ -25,7 +25,11 @@ class TuneError(Exception):
 def _place(error: BaseException) -> str:
     """Returns the innermost line of the user's own code that a remote traceback has, or else its innermost line."""
     frames = _FRAME.findall(getattr(error, "traceback_str", ""))
-    own = [frame for frame in frames if "-packages" not in frame[0] and not frame[0].startswith((os.path.dirname(os.__file__), "<frozen"))]
+    own = [
+        frame
+        for frame in frames
+        if "-packages" not in frame[0] and not frame[0].startswith((os.path.dirname(os.__file__), "<frozen"))
+    ]
     return " ({}, line {}, in {})".format(*(own or frames)[-1]) if frames else ""
 
 
@@ -44,8 +48,14 @@ def summary(trials: Iterable[Trial], kinds_max: int = _KINDS_MAX) -> str:
     for failed in list(kinds.values())[:kinds_max]:
         assert failed[0].error is not None
         lines.append(headline(failed[0].error))
-        lines += [f"  {shown(trial)}: {pairs(trial.evaluated_params or flatten(trial.config))}" for trial in failed[:_EXAMPLES_MAX]]
-        lines.append(f"  {len(failed)} {'trial' if len(failed) == 1 else 'trials'} failed there; traceback in {failed[0].error_file}")
+        lines += [
+            f"  {shown(trial)}: {pairs(trial.evaluated_params or flatten(trial.config))}"
+            for trial in failed[:_EXAMPLES_MAX]
+        ]
+        lines.append(
+            f"  {len(failed)} {'trial' if len(failed) == 1 else 'trials'} failed there; "
+            f"traceback in {failed[0].error_file}"
+        )
     if len(kinds) > kinds_max:
         lines.append(f"and {len(kinds) - kinds_max} more kinds of failure")
     return "\n".join(lines)

@@ -38,21 +38,28 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
     location = _directory(plan)
     with contextlib.ExitStack() as stack:
         workspace = stack.enter_context(contextlib.closing(Workspace(location, plan.run.sync_config)))
-        workspace.download("", lambda name: name == _journal.FILE or (resume is not None and name.startswith((_snapshot.FILE, "pbt_"))))
+        workspace.download(
+            "", lambda name: name == _journal.FILE or (resume is not None and name.startswith((_snapshot.FILE, "pbt_")))
+        )
         journal = stack.enter_context(contextlib.closing(_journal.Journal(workspace.directory)))
         # A restored experiment draws a seed too, which leaves the global random generator as it was in the first run.
-        state = _journal.JournalState(plan.metric, plan.tune.mode, seed_from(getattr(plan.search, "random_state", None)))
+        state = _journal.JournalState(
+            plan.metric, plan.tune.mode, seed_from(getattr(plan.search, "random_state", None))
+        )
         current = resume is not None and _snapshot.complete_journal(workspace.directory, journal)
         if resume:
             workspace.finish()
             _journal.recover_checkpoints(location)
             state = _journal.read(location)
-        settings = None if resume else _settings.encode(plan)  # before the searcher is told the space, which some take only once
+        # before the searcher is told the space, which some take only once
+        settings = None if resume else _settings.encode(plan)
         generator = TrialGenerator(plan, workspace, state)
         snapshots = _snapshot.Snapshots(workspace.directory, plan, generator)
         committer = Committer(workspace, journal, snapshots)
         display = Display(plan, str(location), generator.total)
-        runner = stack.enter_context(contextlib.closing(Runner(plan, location.name, generator, journal, committer, display)))
+        runner = stack.enter_context(
+            contextlib.closing(Runner(plan, location.name, generator, journal, committer, display))
+        )
         if resume:
             unfinished = snapshots.load(state.trials, current)
             Reviver(plan, resume, workspace, journal, generator.objects).revive(list(state.trials.values()), unfinished)
@@ -80,11 +87,18 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
     for trial in runner.trials:
         trial._staging = None
     analysis = ExperimentAnalysis(
-        location.path, storage_filesystem=location.filesystem, trials=runner.trials, default_metric=plan.metric, default_mode=plan.tune.mode
+        location.path,
+        storage_filesystem=location.filesystem,
+        trials=runner.trials,
+        default_metric=plan.metric,
+        default_mode=plan.tune.mode,
     )
     display.conclude(analysis)
     if interrupted:
-        warn(f"interrupted; resume with Tuner.restore({location.path!r}, {plan.name}{', storage_filesystem=...' * location.remote}).fit()")
+        warn(
+            f"interrupted; resume with Tuner.restore({location.path!r}, "
+            f"{plan.name}{', storage_filesystem=...' * location.remote}).fit()"
+        )
     return analysis
 
 
@@ -130,7 +144,10 @@ def _begin(workspace: Workspace, settings: bytes | None) -> None:
 def _catching_interrupt() -> Iterator[list[int]]:
     """Notes the first Ctrl-C in a list, unless the program handles it itself. The second is a KeyboardInterrupt."""
     caught: list[int] = []
-    usual = threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    usual = (
+        threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    )
     if not usual or os.environ.get("TUNE_DISABLE_SIGINT_HANDLER") == "1":
         yield caught
         return
@@ -154,8 +171,15 @@ def _write_overview(directory: str, trials: list[Trial], seed: int | None) -> No
     with open(os.path.join(directory, f"experiment_state-{now}.json"), "w") as file:
         file.write('{"trial_data": [')
         for index, trial in enumerate(trials):
-            facts = {name: getattr(trial, name) for name in ("trainable_name", "trial_id", "config", "evaluated_params", "experiment_tag", "status")}
+            facts = {
+                name: getattr(trial, name)
+                for name in ("trainable_name", "trial_id", "config", "evaluated_params", "experiment_tag", "status")
+            }
             facts["relative_logdir"] = os.path.basename(trial.path)
-            outcome = {"last_result": trial.last_result, "metric_analysis": trial.metric_analysis, "num_failures": trial.num_failures}
+            outcome = {
+                "last_result": trial.last_result,
+                "metric_analysis": trial.metric_analysis,
+                "num_failures": trial.num_failures,
+            }
             file.write(",\n" * bool(index) + to_json([to_json(facts), to_json(outcome)]))
         file.write(f'], "runner_data": {{}}, "stats": {to_json({"timestamp": time.time()})}}}\n')

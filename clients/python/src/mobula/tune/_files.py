@@ -54,7 +54,9 @@ def read_origins(trial: Trial) -> dict[str, str] | None:
 def write_failure(trial: Trial, error: BaseException) -> None:
     """Adds a failure to the trial's list of them."""
     with _open(os.path.join(trial.local_path, ERROR_FILE), "a") as file:
-        file.write(f"Failure {trial.num_failures} at {time.strftime('%Y-%m-%d %H:%M:%S')}, with {to_json(trial.config)}\n")
+        file.write(
+            f"Failure {trial.num_failures} at {time.strftime('%Y-%m-%d %H:%M:%S')}, with {to_json(trial.config)}\n"
+        )
         file.write(f"{getattr(error, 'traceback_str', None) or error}\n")
 
 
@@ -64,11 +66,16 @@ def write_error(trial: Trial, error: BaseException) -> None:
 
 
 def reopen(trial: Trial, workspace: Workspace, *, from_beginning: bool) -> None:
-    """Prepares the files of a trial that runs again in a restored experiment. It loses its error, and from_beginning also its results."""
+    """Prepares the files of a trial that runs again in a restored experiment.
+
+    It loses its error, and from_beginning also its results.
+    """
     name = trial.location.name
     trial._staging = os.path.join(workspace.directory, name) if workspace.location.remote else None
     for file in trial.location.entries():
-        if file == ERROR_PICKLE or (from_beginning and (file in (RESULT_FILE, _TABLE_FILE) or file.startswith("events.out.tfevents."))):
+        if file == ERROR_PICKLE or (
+            from_beginning and (file in (RESULT_FILE, _TABLE_FILE) or file.startswith("events.out.tfevents."))
+        ):
             workspace.remove(os.path.join(name, file))
     workspace.download(name, lambda file: file in (RESULT_FILE, _TABLE_FILE, ERROR_FILE))
 
@@ -104,7 +111,9 @@ class Logs:
         with contextlib.ExitStack() as opened:
             self._lines = opened.enter_context(_open(self._lines_path, "a"))
             self._table = opened.enter_context(_open(self._table_path, "a+"))
-            self._events = opened.enter_context(Path(trial.local_path, f"events.out.tfevents.{int(time.time())}.{socket.gethostname()}").open("ab"))
+            self._events = opened.enter_context(
+                Path(trial.local_path, f"events.out.tfevents.{int(time.time())}.{socket.gethostname()}").open("ab")
+            )
             self._opened = opened.pop_all()
         if not self._events.tell():
             self._events.write(_tensorboard.opening(time.time()))
@@ -140,7 +149,9 @@ class Logs:
         self._opened.close()
         if not self._too_narrow:
             return
-        columns = {name: None for row in read_lines(locate(self._lines_path)) for name in flatten({**row, "config": {}})}
+        columns = {
+            name: None for row in read_lines(locate(self._lines_path)) for name in flatten({**row, "config": {}})
+        }
         with _open(self._table_path + ".partial", "w") as file:
             rows = csv.writer(file)
             rows.writerow(_cells(columns))

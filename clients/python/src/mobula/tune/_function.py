@@ -1,7 +1,8 @@
 """Runs the function of a trial in a thread, so that its process can answer the driver between two reports.
 
-The driver asks for results again and again, and each request says "go on" to the report that waits. A report that the driver cannot object to, and
-that follows another closely, does not wait: it goes with the next batch. That keeps a loop of fast iterations from paying a round trip for each.
+The driver asks for results again and again, and each request says "go on" to the report that waits. A report that the
+driver cannot object to, and that follows another closely, does not wait: it goes with the next batch. That keeps a loop
+of fast iterations from paying a round trip for each.
 """
 
 from __future__ import annotations
@@ -40,9 +41,15 @@ class _Stopped(SystemExit):
 
 
 def second_argument(function: Callable[..., object]) -> str | None:
-    """Returns what a function of an older form takes after its configuration: "reporter" or "checkpoint_dir". Raises ValueError for other forms."""
+    """Returns what a function of an older form takes after its configuration: "reporter" or "checkpoint_dir".
+
+    Raises ValueError for other forms.
+    """
     signature = read_signature(function)
-    if "checkpoint_dir" in list(signature.parameters)[1:] and signature.parameters["checkpoint_dir"].default in (None, signature.empty):
+    if "checkpoint_dir" in list(signature.parameters)[1:] and signature.parameters["checkpoint_dir"].default in (
+        None,
+        signature.empty,
+    ):
         return "checkpoint_dir"
     if any("report" in p.name and p.default is p.empty for p in list(signature.parameters.values())[1:2]):
         return "reporter"
@@ -50,7 +57,8 @@ def second_argument(function: Callable[..., object]) -> str | None:
         signature.bind({})
     except TypeError:
         raise ValueError(
-            f"a function to tune takes one argument, its configuration, not {signature}: pass other arguments with with_parameters"
+            f"a function to tune takes one argument, its configuration, not {signature}: "
+            "pass other arguments with with_parameters"
         ) from None
     return None
 
@@ -65,7 +73,9 @@ class FunctionRun:
         """A checkpoint that ``checkpoint_dir`` has made for the next report."""
         self._assignment = assignment
         self._progress = Progress.after(assignment.counts)
-        self._thread = threading.Thread(target=contextvars.copy_context().run, args=(self._run, function), name="trial", daemon=True)
+        self._thread = threading.Thread(
+            target=contextvars.copy_context().run, args=(self._run, function), name="trial", daemon=True
+        )
         self._downloads = contextlib.ExitStack()
         self._pid = os.getpid()
         self._reporting = threading.Lock()  # one report at a time, of the function's threads; guards the two times
@@ -76,7 +86,10 @@ class FunctionRun:
         self._error: BaseException | None = None
 
     def advance(self) -> tuple[list[Metrics], bool]:
-        """Lets the function go on. Returns its next results, and whether it has returned; raises its exception after its last results."""
+        """Lets the function go on.
+
+        Returns its next results, and whether it has returned; raises its exception after its last results.
+        """
         if self._thread.ident is None:
             self._thread.start()
         with self._changed:
@@ -101,14 +114,22 @@ class FunctionRun:
     def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
         """Hands a result to the driver."""
         if os.getpid() != self._pid:
-            raise RuntimeError("report was called in a process that the trial has forked: return the metrics to the trial, and report them there")
+            raise RuntimeError(
+                "report was called in a process that the trial has forked: return the metrics to the trial, "
+                "and report them there"
+            )
         with self._reporting:
             if self._stopped:
                 raise _Stopped
             now = time.perf_counter()
             metrics = plain(metrics)
-            result = self._assignment.finished(self._progress.stamp(metrics, now - self._resumed, str(self.context.trial_id)))
-            saved, self.written = self.written if checkpoint is None else self._store(checkpoint, checkpoint_dir_name), None
+            result = self._assignment.finished(
+                self._progress.stamp(metrics, now - self._resumed, str(self.context.trial_id))
+            )
+            saved, self.written = (
+                self.written if checkpoint is None else self._store(checkpoint, checkpoint_dir_name),
+                None,
+            )
             if saved:
                 self.checkpoint = checkpoint_at(saved)
                 result["checkpoint_dir_name"] = saved.name
@@ -166,7 +187,9 @@ class FunctionRun:
         second = second_argument(function)
         self._resumed = time.perf_counter()
         if second == "checkpoint_dir":
-            returned = function(config, checkpoint_dir=self.checkpoint and self._downloads.enter_context(self.checkpoint.as_directory()))
+            returned = function(
+                config, checkpoint_dir=self.checkpoint and self._downloads.enter_context(self.checkpoint.as_directory())
+            )
         else:
             returned = function(config, report) if second else function(config)
         if inspect.iscoroutine(returned):
@@ -182,7 +205,9 @@ def _copy(source: Location, place: Location, name: str) -> None:
     """Copies a checkpoint to a place in the trial's directory, where it will have a name."""
     directory = place.parent
     skip = list[str]()
-    if not (source.remote or directory.remote) and Path(directory.path).resolve().is_relative_to(real := Path(source.path).resolve()):
+    if not (source.remote or directory.remote) and Path(directory.path).resolve().is_relative_to(
+        real := Path(source.path).resolve()
+    ):
         # The working directory may be given as the checkpoint, and the trial's checkpoints lie in it.
         own = [n for n, size in directory.entries().items() if size is None and n.startswith("checkpoint_")]
         skip = [str(Path(directory.path).resolve().relative_to(real) / n) for n in (*own, name, place.name)]
@@ -191,7 +216,10 @@ def _copy(source: Location, place: Location, name: str) -> None:
 
 @contextlib.contextmanager
 def checkpoint_dir(step: int) -> Iterator[str]:
-    """Provides a directory for a checkpoint, which is sent with the next report. It is the older form of ``report(checkpoint=…)``."""
+    """Provides a directory for a checkpoint, which is sent with the next report.
+
+    It is the older form of ``report(checkpoint=…)``.
+    """
     run = _session.current()
     if not isinstance(run, FunctionRun):
         with tempfile.TemporaryDirectory() as directory:

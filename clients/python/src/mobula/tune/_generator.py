@@ -47,9 +47,15 @@ class TrialGenerator:
                 next(self._variants, None)
             return
         self.searcher = plan.search
-        if introduce(plan.search, plan.metric, plan.tune.mode, _space.copied(plan.space), num_samples=samples) is False and self._variables:
+        if (
+            introduce(plan.search, plan.metric, plan.tune.mode, _space.copied(plan.space), num_samples=samples) is False
+            and self._variables
+        ):
             names = ", ".join(map(_space.name_of, self._variables))
-            raise ValueError(f"{type(plan.search).__name__} has a search space of its own, so it would not search {names}: give the space only once")
+            raise ValueError(
+                f"{type(plan.search).__name__} has a search space of its own, so it would not search {names}: "
+                "give the space only once"
+            )
 
     @property
     def exhausted(self) -> bool:
@@ -79,12 +85,16 @@ class TrialGenerator:
         values = self.searcher.suggest(trial_id)
         if isinstance(values, dict):
             self.awaited.add(trial_id)
-            rng = random.Random(self._seed + self._made)  # each trial has its own, so a restored experiment draws the same values
+            # each trial has its own, so a restored experiment draws the same values
+            rng = random.Random(self._seed + self._made)
             return self._trial(trial_id, _space.drawn(_space.merged(self._plan.space, values), rng), flatten(values))
         if values == Searcher.FINISHED:
             self.close()
         elif values is not None:
-            raise TypeError(f"{type(self.searcher).__name__}.suggest() must return a dict, None or Searcher.FINISHED, not {values!r}")
+            raise TypeError(
+                f"{type(self.searcher).__name__}.suggest() must return a dict, None or Searcher.FINISHED, "
+                f"not {values!r}"
+            )
         return None
 
     def on_result(self, trial: Trial, result: Metrics) -> None:
@@ -105,7 +115,9 @@ class TrialGenerator:
         for path in self._variables:
             with contextlib.suppress(LookupError, TypeError):  # a given point has another shape
                 searched[_space.name_of(path)] = _space.at(config, path)
-        values = ",".join(f"{file_name(name.rpartition('/')[2])}={file_name(searched[name])}" for name in sorted(searched))
+        values = ",".join(
+            f"{file_name(name.rpartition('/')[2])}={file_name(searched[name])}" for name in sorted(searched)
+        )
         trial = Trial(self._plan.name, trial_id, config, searched, f"{self._made}_{values}".rstrip("_"))
         if self._plan.tune.trial_name_creator:
             trial.custom_trial_name = str(self._plan.tune.trial_name_creator(trial))
@@ -123,7 +135,11 @@ class TrialGenerator:
 
     def _directory_name(self, trial: Trial) -> str:
         creator = self._plan.tune.trial_dirname_creator
-        name = str(creator(trial)) if creator else f"{file_name(trial)}_{trial.experiment_tag}"[:_NAME_MAX] + time.strftime("_%Y-%m-%d_%H-%M-%S")
+        name = (
+            str(creator(trial))
+            if creator
+            else f"{file_name(trial)}_{trial.experiment_tag}"[:_NAME_MAX] + time.strftime("_%Y-%m-%d_%H-%M-%S")
+        )
         if name != os.path.basename(name) or name in ("", ".", ".."):
             raise ValueError(f"trial_dirname_creator must return a name, not the path {name!r}")
         place = self._workspace.location / name

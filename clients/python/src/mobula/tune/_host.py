@@ -49,7 +49,10 @@ class _ClassSession:
 
 
 class TrialHost:
-    """Runs one trial; with ``reuse_actors`` one after another. The driver calls ``start``, then ``advance`` and ``save``, then ``finish``."""
+    """Runs one trial; with ``reuse_actors`` one after another.
+
+    The driver calls ``start``, then ``advance`` and ``save``, then ``finish``.
+    """
 
     _assignment: Assignment
 
@@ -116,12 +119,21 @@ class TrialHost:
             instance.stop()
 
     def _move_in(self, assignment: Assignment) -> Assignment:
-        """Sets up the working directory and the output of a trial. Returns the assignment with the directory that the user's code sees."""
+        """Sets up the working directory and the output of a trial.
+
+        Returns the assignment with the directory that the user's code sees.
+        """
         enter = self._surroundings.enter_context
         location = assignment.location
-        directory = location.path if not location.remote and location.is_dir() else enter(tempfile.TemporaryDirectory(prefix="trial_"))
+        directory = (
+            location.path
+            if not location.remote and location.is_dir()
+            else enter(tempfile.TemporaryDirectory(prefix="trial_"))
+        )
         if location.remote:
-            assignment = dataclasses.replace(assignment, context=dataclasses.replace(assignment.context, trial_dir=directory))
+            assignment = dataclasses.replace(
+                assignment, context=dataclasses.replace(assignment.context, trial_dir=directory)
+            )
             self._surroundings.callback(assignment.upload_files, at_checkpoint=False)
             for name in assignment.output_files or ():
                 if (location / name).is_file():  # the output of an earlier run of this trial is continued
@@ -129,7 +141,10 @@ class TrialHost:
         if assignment.change_directory:
             enter(contextlib.chdir(directory))
         if assignment.output_files:
-            out, err = (enter(open(os.path.join(directory, name), "a", buffering=1, errors="replace")) for name in assignment.output_files)
+            out, err = (
+                enter(open(os.path.join(directory, name), "a", buffering=1, errors="replace"))
+                for name in assignment.output_files
+            )
             tees: list[Any] = [_Tee(sys.stdout, out), _Tee(sys.stderr, err)]
             enter(contextlib.redirect_stdout(tees[0]))
             enter(contextlib.redirect_stderr(tees[1]))

@@ -7,7 +7,8 @@
 | checkpoint | a checkpoint is complete: its name, its size in bytes and the result that came with it |
 | status | a trial has changed its status |
 
-A line is written after the files that it speaks of, so the driver may be killed at any moment. Results are in each trial's result.json.
+A line is written after the files that it speaks of, so the driver may be killed at any moment. Results are in each
+trial's result.json.
 """
 
 from __future__ import annotations
@@ -38,7 +39,10 @@ def _size(directory: Location) -> int:
 
 
 class Journal:
-    """The journal of a running experiment. Only one program at a time has it open. Events are pending until ``flush`` writes them."""
+    """The journal of a running experiment.
+
+    Only one program at a time has it open. Events are pending until ``flush`` writes them.
+    """
 
     def __init__(self, directory: str) -> None:
         self.pending = bytearray()
@@ -72,7 +76,13 @@ class Journal:
 
     def checkpoint(self, trial: Trial, checkpoint: Checkpoint, result: Metrics) -> None:
         """Notes a checkpoint in a trial's directory."""
-        self._write(event="checkpoint", id=trial.trial_id, name=os.path.basename(checkpoint.path), size=_size(checkpoint.location), result=result)
+        self._write(
+            event="checkpoint",
+            id=trial.trial_id,
+            name=os.path.basename(checkpoint.path),
+            size=_size(checkpoint.location),
+            result=result,
+        )
 
     def status(self, trial: Trial) -> None:
         """Notes a trial's status."""
@@ -93,7 +103,10 @@ class Journal:
             return file.read() + self.pending
 
     def complete(self, offset: int, lines: bytes) -> bool:
-        """Appends what the journal lacks of lines that belong at an offset. Reports whether the journal then ends with them."""
+        """Appends what the journal lacks of lines that belong at an offset.
+
+        Reports whether the journal then ends with them.
+        """
         if not offset <= self.size <= offset + len(lines):
             return False
         self.pending += lines[self.size - offset :]
@@ -130,23 +143,37 @@ def events(directory: Location) -> list[Metrics]:
 
 
 def recover_checkpoints(directory: Location) -> None:
-    """Finishes replacing the named checkpoints that trials were writing when they were killed. The caller must have the journal open."""
+    """Finishes replacing the named checkpoints that trials were writing when they were killed.
+
+    The caller must have the journal open.
+    """
     found = events(directory)
-    named = {event.get("id") for event in found if event.get("event") == "checkpoint" and not is_numbered(str(event.get("name")))}
+    named = {
+        event.get("id")
+        for event in found
+        if event.get("event") == "checkpoint" and not is_numbered(str(event.get("name")))
+    }
     for name in {event["directory"] for event in found if "directory" in event and event.get("id") in named}:
         recover(directory / name)
 
 
 def read(directory: Location) -> JournalState:
-    """Returns the latest experiment of a directory, which may have been moved. Raises ValueError if there is none that can be read."""
+    """Returns the latest experiment of a directory, which may have been moved.
+
+    Raises ValueError if there is none that can be read.
+    """
     found = events(directory)
     if not found:
         raise ValueError(f"{directory} is not the directory of a Mobula experiment: {FILE} is missing or empty")
     if found[0].get("format") != _FORMAT:
-        raise ValueError(f"the experiment in {directory} has format {found[0].get('format')}, and this version of Mobula reads format {_FORMAT}")
+        raise ValueError(
+            f"the experiment in {directory} has format {found[0].get('format')}, "
+            f"and this version of Mobula reads format {_FORMAT}"
+        )
     try:
         state = JournalState(found[0]["metric"], found[0]["mode"], found[0]["seed"])
-        latest = {(event["id"], event["name"]): event for event in found if event["event"] == "checkpoint"}  # a name may be used again
+        # a name may be used again
+        latest = {(event["id"], event["name"]): event for event in found if event["event"] == "checkpoint"}
         for event in found[1:]:
             if event["event"] != "checkpoint" or latest[event["id"], event["name"]] is event:
                 _apply(directory, state.trials, event)
@@ -162,7 +189,14 @@ def _apply(directory: Location, trials: dict[str, Trial], event: Metrics) -> Non
     if event["event"] == "trial":
         path = (directory / event["directory"]).path
         trials[event["id"]] = Trial(
-            event["trainable"], event["id"], {}, event["searched"], event["tag"], event["name"], path, _filesystem=directory.filesystem
+            event["trainable"],
+            event["id"],
+            {},
+            event["searched"],
+            event["tag"],
+            event["name"],
+            path,
+            _filesystem=directory.filesystem,
         )
         return
     trial = trials[event["id"]]

@@ -21,7 +21,10 @@ def own_metrics(result: Metrics) -> Metrics:
 
 
 def check_first(plan: Plan, trial: Trial, result: Metrics) -> None:
-    """Raises TuneError if the first result of an experiment lacks what is optimized. Warns of other metrics that the plan names in vain."""
+    """Raises TuneError if the first result of an experiment lacks what is optimized.
+
+    Warns of other metrics that the plan names in vain.
+    """
     reported = shown(", ".join(own_metrics(result)), 1000) or "nothing"
     searched = getattr(plan.search, "metric", None)
     goals = [plan.tune.metric, plan.scheduler.metric, *(searched if isinstance(searched, list) else [searched])]
@@ -30,9 +33,14 @@ def check_first(plan: Plan, trial: Trial, result: Metrics) -> None:
             continue
         value = lookup(result, name, _MISSING)
         if value is _MISSING:
-            raise TuneError(f"{shown(trial)} did not report the metric {name!r}, only {reported}. If it comes in later results, set {_LENIENT}=1")
+            raise TuneError(
+                f"{shown(trial)} did not report the metric {name!r}, only {reported}. If it comes in later results, "
+                f"set {_LENIENT}=1"
+            )
         if value is not None and not hasattr(value, "__float__"):
-            raise TuneError(f"{shown(trial)} reported the metric {name!r} as {shown(repr(value))}, which is not a number")
+            raise TuneError(
+                f"{shown(trial)} reported the metric {name!r} as {shown(repr(value))}, which is not a number"
+            )
     others = [("stop", name) for name in plan.limits]
     others.append(("time_attr", getattr(plan.scheduler, "time_attr", "")))
     others.append(("checkpoint_score_attribute", plan.run.checkpoint_config.checkpoint_score_attribute or ""))

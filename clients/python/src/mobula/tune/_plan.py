@@ -42,7 +42,8 @@ class TuneConfig:
         metric: the metric to optimize. Write "a/b" for a nested metric.
         search_alg: a searcher or its name; by default grid and random search.
         scheduler: a scheduler or its name; by default every trial runs to its end.
-        num_samples: how often the space is sampled. Each sample runs the whole grid. With -1, sampling continues until the experiment is stopped.
+        num_samples: how often the space is sampled. Each sample runs the whole grid. With -1, sampling continues until
+            the experiment is stopped.
         max_concurrent_trials: how many trials run at a time; by default as many as fit.
         time_budget_s: all trials are stopped after this time.
         reuse_actors: whether a process is reused for further trials.
@@ -92,21 +93,40 @@ def space_of(space: Space | None) -> Metrics:
 
 
 class Plan:
-    """The arguments of an experiment, checked and with their defaults. ``options`` may have "restore" and "resources_per_trial" of ``run``."""
+    """The arguments of an experiment, checked and with their defaults.
 
-    def __init__(self, trainable: _registry.Tunable, space: Space | None, tune: TuneConfig, run: RunConfig, options: Metrics | None = None) -> None:
+    ``options`` may have "restore" and "resources_per_trial" of ``run``.
+    """
+
+    def __init__(
+        self,
+        trainable: _registry.Tunable,
+        space: Space | None,
+        tune: TuneConfig,
+        run: RunConfig,
+        options: Metrics | None = None,
+    ) -> None:
         self.tune = tune
         self.run = run
         self.options = options or {}
-        self.origin = Checkpoint(self.options["restore"]) if "restore" in self.options else None  # every new trial starts from it
+        # every new trial starts from it
+        self.origin = Checkpoint(self.options["restore"]) if "restore" in self.options else None
         self.name = file_name(_registry.name_of(trainable)) or "trial"
         self.trainable = _registry.resolve(trainable)
         self.space = space_of(space)
         self.metric = tune.metric or ("_metric" if tune.mode else None)
-        self.search = create_searcher(tune.search_alg) if isinstance(tune.search_alg, str) else tune.search_alg or BasicVariantGenerator()
-        if isinstance(self.search, type) or not (isinstance(self.search, BasicVariantGenerator) or hasattr(self.search, "suggest")):
+        self.search = (
+            create_searcher(tune.search_alg)
+            if isinstance(tune.search_alg, str)
+            else tune.search_alg or BasicVariantGenerator()
+        )
+        if isinstance(self.search, type) or not (
+            isinstance(self.search, BasicVariantGenerator) or hasattr(self.search, "suggest")
+        ):
             raise TypeError(f"search_alg must be an instance of a Searcher or a name, not {self.search!r}")
-        self.scheduler = create_scheduler(tune.scheduler) if isinstance(tune.scheduler, str) else tune.scheduler or FIFOScheduler()
+        self.scheduler = (
+            create_scheduler(tune.scheduler) if isinstance(tune.scheduler, str) else tune.scheduler or FIFOScheduler()
+        )
         if not isinstance(self.scheduler, TrialScheduler):
             raise TypeError(f"scheduler must be an instance of a TrialScheduler or a name, not {self.scheduler!r}")
         self.scheduler.set_search_properties(self.metric, tune.mode)
@@ -115,10 +135,15 @@ class Plan:
             raise TypeError(f"callbacks must be instances of tune.Callback, not {run.callbacks!r}")
         self.limits, self.stopper = self._stops()
         self.is_class = isinstance(self.trainable, type)
-        self.can_save = self.is_class and any(getattr(self.trainable, name) is not getattr(Trainable, name) for name in ("save", "save_checkpoint"))
+        self.can_save = self.is_class and any(
+            getattr(self.trainable, name) is not getattr(Trainable, name) for name in ("save", "save_checkpoint")
+        )
         keeping = run.checkpoint_config
         if (keeping.checkpoint_frequency or keeping.checkpoint_at_end) and not self.can_save:
-            raise ValueError("checkpoint_frequency and checkpoint_at_end need a class with save_checkpoint(); a function reports its checkpoints")
+            raise ValueError(
+                "checkpoint_frequency and checkpoint_at_end need a class with save_checkpoint(); "
+                "a function reports its checkpoints"
+            )
         self.save_at_end = self.can_save and keeping.checkpoint_at_end is not False
         self._output_files = self._outputs()
         if "resources_per_trial" in self.options:
@@ -127,12 +152,21 @@ class Plan:
     @property
     def concurrency(self) -> int | None:
         """How many trials may run at a time."""
-        return min(filter(None, (self.tune.max_concurrent_trials, getattr(self.search, "max_concurrent", None))), default=None)
+        return min(
+            filter(None, (self.tune.max_concurrent_trials, getattr(self.search, "max_concurrent", None))), default=None
+        )
 
     @property
     def adaptive(self) -> bool:
-        """Whether results decide which trials run, or for how long: there is a searcher, a scheduler or a stopper that may remember them."""
-        return not isinstance(self.search, BasicVariantGenerator) or type(self.scheduler) is not FIFOScheduler or callable(self.run.stop)
+        """Whether results decide which trials run, or for how long.
+
+        They do if there is a searcher, a scheduler or a stopper that may remember them.
+        """
+        return (
+            not isinstance(self.search, BasicVariantGenerator)
+            or type(self.scheduler) is not FIFOScheduler
+            or callable(self.run.stop)
+        )
 
     def assignment(self, trial: Trial, experiment_name: str) -> Assignment:
         """Returns what a process needs to run a trial from its latest checkpoint."""
@@ -164,12 +198,21 @@ class Plan:
     def _stops(self) -> tuple[dict[str, float], Stopper]:
         stop = self.run.stop or {}
         limits = flatten(stop) if isinstance(stop, Mapping) else {}
-        if isinstance(stop, type) or not (isinstance(stop, Mapping) or callable(stop)) or not all(hasattr(x, "__float__") for x in limits.values()):
+        if (
+            isinstance(stop, type)
+            or not (isinstance(stop, Mapping) or callable(stop))
+            or not all(hasattr(x, "__float__") for x in limits.values())
+        ):
             raise TypeError(
-                f"stop must be a dict of metrics and numbers, a function of trial id and result, or an instance of a Stopper, not {stop!r}"
+                "stop must be a dict of metrics and numbers, a function of trial id and result, "
+                f"or an instance of a Stopper, not {stop!r}"
             )
-        stopper = Stopper() if isinstance(stop, Mapping) else stop if isinstance(stop, Stopper) else FunctionStopper(stop)
-        return limits, CombinedStopper(stopper, TimeoutStopper(self.tune.time_budget_s)) if self.tune.time_budget_s else stopper
+        stopper = (
+            Stopper() if isinstance(stop, Mapping) else stop if isinstance(stop, Stopper) else FunctionStopper(stop)
+        )
+        return limits, CombinedStopper(
+            stopper, TimeoutStopper(self.tune.time_budget_s)
+        ) if self.tune.time_budget_s else stopper
 
     def _outputs(self) -> tuple[str, str] | None:
         match self.run.log_to_file or False:

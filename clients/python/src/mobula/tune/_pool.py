@@ -1,6 +1,7 @@
 """The processes of an experiment: whether there is room for another, and what each is being waited for.
 
-The work with one process is a generator that yields calls and is sent their results, so that it reads from top to bottom while many go on at once.
+The work with one process is a generator that yields calls and is sent their results, so that it reads from top to
+bottom while many go on at once.
 """
 
 from __future__ import annotations
@@ -32,11 +33,16 @@ _NODES_S = 1.0
 """How long the list of nodes is believed."""
 _SLACK = 1e-6
 _WEIGHTLESS_PER_CPU = 4
-"""Trials that ask for nothing would all start at once: so many do for each CPU, unless max_concurrent_trials says how many."""
+"""Trials that ask for nothing would all start at once: so many do for each CPU, unless max_concurrent_trials says how
+many.
+"""
 
 
 class CallError(Exception):
-    """Is thrown into a generator whose call has failed. It sets the failures of trials apart from those of code in the driver."""
+    """Is thrown into a generator whose call has failed.
+
+    It sets the failures of trials apart from those of code in the driver.
+    """
 
     def __init__(self, error: BaseException) -> None:
         self.error = error
@@ -73,8 +79,12 @@ def _host_class(imports: tuple[str, ...]) -> Any:
 
 
 def imports_for(trainable: object) -> tuple[str, ...]:
-    """Returns the packages for which the processes of trials wait. They wait only if they cannot use the packages that are preloaded anyway."""
-    while (inner := getattr(trainable, "__dict__", {}).get("_unwrapped")) is not None:  # set by with_parameters and with_resources
+    """Returns the packages for which the processes of trials wait.
+
+    They wait only if they cannot use the packages that are preloaded anyway.
+    """
+    # set by with_parameters and with_resources
+    while (inner := getattr(trainable, "__dict__", {}).get("_unwrapped")) is not None:
         trainable = inner
     imports = slow_imports.predict(trainable)
     return imports if slow_imports.NO_OTHERS in imports else ()
@@ -92,12 +102,19 @@ def _obstacle(resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> str
     """Says why a trial would not fit on some nodes alone, or returns an empty string."""
     needed = resources.required_resources
     if not _fits(needed, there := total(nodes)):
-        return f"a trial needs {_amounts(needed, needed)}, but {'this node' if len(nodes) == 1 else 'the cluster'} has {_amounts(needed, there)}"
+        return (
+            f"a trial needs {_amounts(needed, needed)}, but {'this node' if len(nodes) == 1 else 'the cluster'} has "
+            f"{_amounts(needed, there)}"
+        )
     for bundle in [needed] if resources.strategy == "STRICT_PACK" else resources.bundles:
         if not any(_fits(bundle, node.resources) for node in nodes):
             return f"a trial needs {_amounts(bundle, bundle)} on one node, but no node has that much"
     for shape, count in Counter(tuple(sorted(bundle.items())) for bundle in resources.bundles).items():
-        if count > 1 and any((each := dict(shape)).values()) and (room := sum(node.room(each) for node in nodes)) < count:
+        if (
+            count > 1
+            and any((each := dict(shape)).values())
+            and (room := sum(node.room(each) for node in nodes)) < count
+        ):
             return f"a trial needs {count} bundles of {_amounts(each, each)}, but the nodes have room for {room}"
     if resources.strategy == "STRICT_SPREAD" and len(resources.bundles) > len(nodes):
         return f"a trial needs {len(resources.bundles)} nodes, but the cluster has {len(nodes)}"
@@ -107,7 +124,9 @@ def _obstacle(resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> str
 class Pool:
     """Starts processes while the cluster has room for them, and runs the generators that work with them."""
 
-    def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None, imports: tuple[str, ...]) -> None:
+    def __init__(
+        self, name: str, most: int | None, runtime_env: Mapping[str, object] | None, imports: tuple[str, ...]
+    ) -> None:
         self._name = name
         self._most = most
         self._runtime_env = runtime_env
@@ -127,19 +146,27 @@ class Pool:
         return bool(self._calls)
 
     def ask_for_nodes(self, waiting: float) -> None:
-        """Reads the nodes, and tells the autoscaler how many of the waiting trials they cannot hold. It precedes each search for room."""
+        """Reads the nodes, and tells the autoscaler how many of the waiting trials they cannot hold.
+
+        It precedes each search for room.
+        """
         if time.monotonic() - self._listed > _NODES_S:
             self._capacity = Capacity.read()
             self._listed = time.monotonic()
             needs = []
             if (trial := self.refused) is not None:
-                count = int(min(waiting, self._room(trial, self._capacity.possible))) - self._room(trial, self._capacity.present)
+                count = int(min(waiting, self._room(trial, self._capacity.possible))) - self._room(
+                    trial, self._capacity.present
+                )
                 needs.append(Need(trial.bundles, count, trial.bundle_label_selector or (), trial.strategy))
             self._demand.state(needs, self._capacity)
         self.refused = None
 
     def has_room(self, resources: PlacementGroupFactory) -> bool:
-        """Reports whether a trial fits beside those that run. Raises TuneError if it would not fit alone, even on nodes that can be added."""
+        """Reports whether a trial fits beside those that run.
+
+        Raises TuneError if it would not fit alone, even on nodes that can be added.
+        """
         capacity = self._capacity
         if self._room(resources, capacity.present) > 0:
             return True
@@ -155,18 +182,29 @@ class Pool:
         needed = resources.required_resources
         there = total(nodes)
         most = self._most or (COUNT_MAX if needed else math.ceil(max(1, there.get("CPU", 0)) * _WEIGHTLESS_PER_CPU))
-        fitting = (int((there.get(name, 0) + _SLACK - self._held.get(name, 0)) / amount) for name, amount in needed.items())
+        fitting = (
+            int((there.get(name, 0) + _SLACK - self._held.get(name, 0)) / amount) for name, amount in needed.items()
+        )
         return max(0, min([most - len(self._processes), *fitting]))
 
     def open(self, resources: PlacementGroupFactory) -> Process:
-        """Starts a process. One that has bundles beside its own gets a placement group, in which its tasks and actors run too."""
+        """Starts a process.
+
+        One that has bundles beside its own gets a placement group, in which its tasks and actors run too.
+        """
         own = {} if resources.head_bundle_is_empty else dict(resources.bundles[0])
         options: dict[str, object] = {"num_cpus": own.pop("CPU", 0)}
-        options.update({option: own.pop(name) for name, option in (("GPU", "num_gpus"), ("memory", "memory")) if name in own})
+        options.update(
+            {option: own.pop(name) for name, option in (("GPU", "num_gpus"), ("memory", "memory")) if name in own}
+        )
         group = None
         if len(resources.bundles) + resources.head_bundle_is_empty > 1:
-            group = placement_group(resources.bundles, resources.strategy, bundle_label_selector=resources.bundle_label_selector)
-            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(group, 0, placement_group_capture_child_tasks=True)
+            group = placement_group(
+                resources.bundles, resources.strategy, bundle_label_selector=resources.bundle_label_selector
+            )
+            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(
+                group, 0, placement_group_capture_child_tasks=True
+            )
         elif resources.bundle_label_selector:
             options["label_selector"] = resources.bundle_label_selector[0]
         try:
@@ -197,7 +235,10 @@ class Pool:
         self._calls[next(steps)] = process, steps
 
     def turn(self, timeout: float) -> None:
-        """Waits for one call, and runs its generator to the next. Of those that are done the oldest is taken, so no trial is passed over."""
+        """Waits for one call, and runs its generator to the next.
+
+        Of those that are done the oldest is taken, so no trial is passed over.
+        """
         now = time.monotonic()
         for call, (process, _) in self._calls.items():
             if now > process.deadline and not mobula.wait([call], timeout=0)[0]:
@@ -222,4 +263,5 @@ class Pool:
             call, (_, steps) = self._calls.popitem()
             steps.close()
             with contextlib.suppress(RayError):
-                mobula.get(call, timeout=1)  # so that it writes no more, and its error is not shown as one that nobody handled
+                # so that it writes no more, and its error is not shown as one that nobody handled
+                mobula.get(call, timeout=1)

@@ -12,8 +12,9 @@ from mobula._session.address import get_node_ip_address
 from mobula.air._metrics import Metrics
 
 AUTO_RESULT_KEYS = (
-    "timestamp", "checkpoint_dir_name", "done", "training_iteration", "trial_id", "date", "time_this_iter_s", "time_total_s", "pid", "hostname",
-    "node_ip", "time_since_restore", "iterations_since_restore", "config", "experiment_tag", "should_checkpoint",
+    "timestamp", "checkpoint_dir_name", "done", "training_iteration", "trial_id", "date", "time_this_iter_s",
+    "time_total_s", "pid", "hostname", "node_ip", "time_since_restore", "iterations_since_restore", "config",
+    "experiment_tag", "should_checkpoint",
 )  # fmt: skip
 """The columns that are not the user's own."""
 

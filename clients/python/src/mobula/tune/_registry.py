@@ -53,7 +53,10 @@ def get_trainable_cls(trainable_name: str) -> Runnable:
     if trainable_name in _registered:
         return _registered[trainable_name]
     if trainable_name not in _ALGORITHMS:
-        raise TuneError(f"no trainable is registered as {trainable_name!r}, only {', '.join([*_registered, *_ALGORITHMS])}; {BRIDGE_ADVICE}")
+        raise TuneError(
+            f"no trainable is registered as {trainable_name!r}, only {', '.join([*_registered, *_ALGORITHMS])}; "
+            f"{BRIDGE_ADVICE}"
+        )
     algorithm: Runnable = importlib.import_module("mobula.rl").algorithm_class(trainable_name)
     return algorithm
 
@@ -64,9 +67,15 @@ def _runnable(trainable: Any) -> Any:
     if hasattr(trainable, "as_trainable") and not isinstance(trainable, type):
         return trainable.as_trainable()
     if isinstance(trainable, mobula.RemoteFunction | mobula.ActorClass):
-        raise TypeError("a trainable must not be decorated with @remote: Tune starts the processes, and with_resources sets their resources")
+        raise TypeError(
+            "a trainable must not be decorated with @remote: Tune starts the processes, "
+            "and with_resources sets their resources"
+        )
     if not (issubclass(trainable, Trainable) if isinstance(trainable, type) else callable(trainable)):
-        raise TypeError(f"a trainable must be a function, a subclass of Trainable, a trainer or a registered name, not {trainable!r}")
+        raise TypeError(
+            "a trainable must be a function, a subclass of Trainable, a trainer or a registered name, "
+            f"not {trainable!r}"
+        )
     return trainable
 
 
@@ -109,19 +118,29 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
         raise TypeError(f"{name_of(trainable)}{signature} cannot take a configuration and {list(refs)}: {e}") from None
     left = [p.replace(annotation=p.empty) for p in signature.parameters.values() if p.name not in refs]
     call.__name__ = name_of(trainable)
-    vars(call).update(__signature__=inspect.Signature(left), _resources=getattr(trainable, "_resources", None), _unwrapped=trainable)
+    vars(call).update(
+        __signature__=inspect.Signature(left), _resources=getattr(trainable, "_resources", None), _unwrapped=trainable
+    )
     return call
 
 
 def with_parameters(trainable: T | None = None, /, **parameters: object) -> T:
-    """Returns a trainable whose function, or ``setup``, also gets these arguments. They are stored once, and arrays are shared read-only."""
-    given: Any = parameters.pop("trainable", None) if trainable is None else trainable  # Otherwise that keyword is one of the arguments.
-    wrapped: T = _wrapped(_runnable(given), {name: mobula.put([value]) for name, value in parameters.items()})  # in a list, a ref stays one
+    """Returns a trainable whose function, or ``setup``, also gets these arguments.
+
+    They are stored once, and arrays are shared read-only.
+    """
+    # Otherwise that keyword is one of the arguments.
+    given: Any = parameters.pop("trainable", None) if trainable is None else trainable
+    # in a list, a ref stays one
+    wrapped: T = _wrapped(_runnable(given), {name: mobula.put([value]) for name, value in parameters.items()})
     return wrapped
 
 
 def with_resources(trainable: Tunable, resources: Resources) -> Runnable:
-    """Returns a trainable whose trials hold these resources: ``{"cpu": 2, "gpu": 0.5}``, bundles, or a function of the configuration."""
+    """Returns a trainable whose trials hold these resources.
+
+    They are given as ``{"cpu": 2, "gpu": 0.5}``, bundles, or a function of the configuration.
+    """
     wrapped: Any = _wrapped(_runnable(trainable), {})
     wrapped._resources = resources if callable(resources) else _bundles(resources)
     runnable: Runnable = wrapped
@@ -142,8 +161,14 @@ def _bundles(amounts: Any) -> PlacementGroupFactory:
     if isinstance(amounts, PlacementGroupFactory):
         return amounts
     if not isinstance(amounts, Mapping):
-        raise TypeError(f'resources must be a dict such as {{"cpu": 2, "gpu": 1}} or a PlacementGroupFactory, not {amounts!r}')
-    own = {name.upper() if name in ("cpu", "gpu") else name: amount for name, amount in amounts.items() if amount is not None}
+        raise TypeError(
+            f'resources must be a dict such as {{"cpu": 2, "gpu": 1}} or a PlacementGroupFactory, not {amounts!r}'
+        )
+    own = {
+        name.upper() if name in ("cpu", "gpu") else name: amount
+        for name, amount in amounts.items()
+        if amount is not None
+    }
     own.update(own.pop("custom_resources", {}))
     extra = {"CPU": own.pop("extra_cpu", 0), "GPU": own.pop("extra_gpu", 0)}
     return PlacementGroupFactory([own, extra])

@@ -27,7 +27,13 @@ class ProgressReporter:
     """The base class of custom progress displays."""
 
     @ray_keywords(refuse_others=True)
-    def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
+    def setup(
+        self,
+        start_time: float | None = None,
+        total_samples: int | None = None,
+        metric: str | None = None,
+        mode: str | None = None,
+    ) -> None:
         """Is called before the first trial."""
 
     def should_report(self, trials: list[Trial], done: bool = False) -> bool:
@@ -45,11 +51,13 @@ class CLIReporter(ProgressReporter):
     """Chooses what the table of trials shows.
 
     Attributes:
-        metric_columns: names, or a dict of names and titles; by default iterations, seconds and the first infer_limit metrics.
+        metric_columns: names, or a dict of names and titles; by default iterations, seconds and the first infer_limit
+            metrics.
         parameter_columns: names, or a dict of names and titles; by default the hyperparameters that are searched.
         total_samples: the number of trials to expect; by default it is counted.
         max_error_rows: how many kinds of failure are listed at the end.
-        print_intermediate_tables: whether the table is printed every max_report_frequency seconds even without a terminal.
+        print_intermediate_tables: whether the table is printed every max_report_frequency seconds even without a
+            terminal.
         sort_by_metric: the best trials come first.
     """
 
@@ -69,7 +77,13 @@ class CLIReporter(ProgressReporter):
     _reported: float = field(default=-math.inf, init=False, repr=False)
 
     @ray_keywords(refuse_others=True)
-    def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
+    def setup(
+        self,
+        start_time: float | None = None,
+        total_samples: int | None = None,
+        metric: str | None = None,
+        mode: str | None = None,
+    ) -> None:
         """Adopts the experiment's metric and mode, unless the reporter has its own."""
         self.metric, self.mode, self._reported = self.metric or metric, self.mode or mode, -math.inf
 
@@ -103,14 +117,21 @@ class CLIReporter(ProgressReporter):
         columns = _titled(self.metric_columns or ())
         if not columns:
             numbers = [name for name, value in own_metrics(trial.last_result).items() if isinstance(value, int | float)]
-            columns = {**_titled(filter(None, [self.metric, *numbers[: self.infer_limit]])), "training_iteration": "iter", "time_total_s": "seconds"}
+            columns = {
+                **_titled(filter(None, [self.metric, *numbers[: self.infer_limit]])),
+                "training_iteration": "iter",
+                "time_total_s": "seconds",
+            }
         values = {name: lookup(trial.last_result, name) for name in (*columns, *self._added)}
         if values.get("time_total_s"):
             values["time_total_s"] = round(values["time_total_s"], 2)
         return {title: values[name] for name, title in {**columns, **self._added}.items() if values[name] is not None}
 
     def table(self, trials: list[Trial], rows_max: int) -> list[str]:
-        """Returns the lines of the table. If there are too many trials, it shows the running, the failed and the best ones."""
+        """Returns the lines of the table.
+
+        If there are too many trials, it shows the running, the failed and the best ones.
+        """
         rows = self._rows(trials, rows_max)
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         hidden = len(trials) + 1 - len(rows)
@@ -125,7 +146,12 @@ class CLIReporter(ProgressReporter):
         for part in (self.parameters, self.metrics):
             rows = [part(trial) for trial in listed]
             for title in {title: None for row in rows for title in row}:
-                columns.append([shown(title, 2 * self.max_column_length), *(shown(row.get(title, ""), self.max_column_length) for row in rows)])
+                columns.append(
+                    [
+                        shown(title, 2 * self.max_column_length),
+                        *(shown(row.get(title, ""), self.max_column_length) for row in rows),
+                    ]
+                )
         return list(zip(*columns, strict=True))
 
     def _rank(self, trial: Trial) -> float:

@@ -18,7 +18,9 @@ from mobula.tune.search._objects import SpaceObjects
 class Reviver:
     """Gives the trials that go on their new status, their files, and the new objects of the search space."""
 
-    def __init__(self, plan: Plan, resume: Resume, workspace: Workspace, journal: Journal, objects: SpaceObjects) -> None:
+    def __init__(
+        self, plan: Plan, resume: Resume, workspace: Workspace, journal: Journal, objects: SpaceObjects
+    ) -> None:
         self._plan = plan
         self._resume = resume
         self._workspace = workspace
@@ -55,14 +57,18 @@ class Reviver:
         if from_beginning:
             trial.forget()
             self._journal.trial(trial)
-        elif saved.get("training_iteration", 0) > trial.last_result.get("training_iteration", 0):  # the logs have lost their last line
+        elif saved.get("training_iteration", 0) > trial.last_result.get("training_iteration", 0):
+            # the logs have lost their last line
             with contextlib.closing(_files.Logs(trial)) as logs:
                 logs.add({**saved, "config": trial.config})
 
     def _decide(self, trial: Trial, unfinished: Unfinished) -> None:
         outcome = unfinished.outcomes.get(trial.trial_id)
-        # With an exact snapshot, searcher and scheduler have not seen a last result that has no outcome, so the trial must give it again.
-        done = not unfinished.exact and trial.last_result.get("done") and (trial.checkpoint or not self._plan.save_at_end)
+        # With an exact snapshot, searcher and scheduler have not seen a last result that has no outcome, so the trial
+        # must give it again.
+        done = (
+            not unfinished.exact and trial.last_result.get("done") and (trial.checkpoint or not self._plan.save_at_end)
+        )
         if not self._resume.unfinished or outcome == TrialScheduler.STOP or done:
             trial.status = Trial.TERMINATED
             if trial.last_result and (outcome or done):

@@ -44,7 +44,8 @@ class Options(TypedDict, total=False):
     config: Space | None  # the search space
     resources_per_trial: Resources | None  # as with_resources
     restore: StrPath | None  # a checkpoint from which trials start
-    resume: bool | str | None  # True, or "AUTO" if there may be nothing to resume; "AUTO+ERRORED" and the like for failed trials
+    # True, or "AUTO" if there may be nothing to resume; "AUTO+ERRORED" and the like for failed trials
+    resume: bool | str | None
     raise_on_failed_trial: bool  # by default True
     checkpoint_freq: int  # this and the next three are fields of CheckpointConfig by older names
     checkpoint_at_end: bool
@@ -76,7 +77,8 @@ class Options(TypedDict, total=False):
 
 
 @refuse_attributes(
-    "PUBLIC_KEYS checkpoint_config checkpoint_dir get_trainable_name local_dir local_path path public_spec register_if_needed remote_path stopper"
+    "PUBLIC_KEYS checkpoint_config checkpoint_dir get_trainable_name local_dir local_path path public_spec "
+    "register_if_needed remote_path stopper"
 )
 class Experiment:
     """A named experiment: a trainable, and options of ``run``."""
@@ -89,30 +91,48 @@ class Experiment:
 
     @classmethod
     def from_json(cls, name: str, spec: Metrics) -> Experiment:
-        """Returns the experiment of a dict with "run" and options. In its "config", a ``lambda spec:`` stands for ``sample_from``."""
+        """Returns the experiment of a dict with "run" and options.
+
+        In its "config", a ``lambda spec:`` stands for ``sample_from``.
+        """
         if "run" not in spec:
             raise TuneError(f'the experiment {name!r} does not say what to "run"')
         spec, space = dict(spec), space_of(spec.get("config"))
         if "env" in spec:
             space["env"] = spec.pop("env")
-        drawn = {path: sample_from(f) for path, f in _space.leaves(space) if inspect.isfunction(f) and _positional_names(f) == ["spec"]}
+        drawn = {
+            path: sample_from(f)
+            for path, f in _space.leaves(space)
+            if inspect.isfunction(f) and _positional_names(f) == ["spec"]
+        }
         spec["config"] = _space.replaced(space, drawn)
         return cls(name, **spec)
 
 
 @ray_keywords(refused={"resume_config": None})
-def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]) -> ExperimentAnalysis:
-    """Runs an experiment, as ``Tuner.fit``. Raises TuneError if a trial has failed, unless raise_on_failed_trial is False."""
+def run(
+    run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]
+) -> ExperimentAnalysis:
+    """Runs an experiment, as ``Tuner.fit``.
+
+    Raises TuneError if a trial has failed, unless raise_on_failed_trial is False.
+    """
     analysis = _conduct(run_or_experiment, name, dict(options))
     _raise_failures(analysis.trials, analysis.trials if _raises(run_or_experiment, options) else [])
     return analysis
 
 
-@ray_keywords(hints="concurrent", refused={"resume_config": None})  # Experiments are independent, so their order changes no result.
+# Experiments are independent, so their order changes no result.
+@ray_keywords(hints="concurrent", refused={"resume_config": None})
 def run_experiments(
-    experiments: Experiment | Sequence[Experiment] | Mapping[str, Metrics], *scheduler_first: TrialScheduler, **options: Unpack[Options]
+    experiments: Experiment | Sequence[Experiment] | Mapping[str, Metrics],
+    *scheduler_first: TrialScheduler,
+    **options: Unpack[Options],
 ) -> list[Trial]:
-    """Runs experiments one after another, and returns all their trials. The options are defaults for all experiments."""
+    """Runs experiments one after another, and returns all their trials.
+
+    The options are defaults for all experiments.
+    """
     if scheduler_first:
         (options["scheduler"],) = scheduler_first
     if isinstance(experiments, Mapping):
@@ -131,19 +151,27 @@ def _raises(experiment: Tunable | Experiment, options: Options) -> bool:
 
 def _raise_failures(trials: list[Trial], required: list[Trial]) -> None:
     if failed := [trial for trial in required if trial.error is not None]:
-        raise TuneError(f"{summary(failed)}\nTrials did not complete: {len(failed)} of {len(trials)}") from failed[0].error
+        raise TuneError(f"{summary(failed)}\nTrials did not complete: {len(failed)} of {len(trials)}") from failed[
+            0
+        ].error
 
 
 def _conduct(trainable: Tunable | Experiment, name: str | None, options: Metrics) -> ExperimentAnalysis:
     if isinstance(trainable, Experiment):
         return _conduct(trainable.run_identifier, name or trainable.name, {**options, **trainable.spec})
-    if unknown := [option for option, value in options.items() if option not in Options.__annotations__ and value is not None]:
-        advice = f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}"
+    if unknown := [
+        option for option, value in options.items() if option not in Options.__annotations__ and value is not None
+    ]:
+        advice = (
+            f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}"
+        )
         raise unsupported(", ".join(unknown), advice, error=TypeError)
     options = {option: value for option, value in {**options, "name": name}.items() if value is not None}
     place = _filled(RunConfig, {}, {option: options[option] for option in _PLACE if option in options})
     resume = _resume(options.get("resume"), place)
-    base = _settings.Settings(options.get("config"), TuneConfig(), RunConfig(checkpoint_config=CheckpointConfig(checkpoint_at_end=False)), {})
+    base = _settings.Settings(
+        options.get("config"), TuneConfig(), RunConfig(checkpoint_config=CheckpointConfig(checkpoint_at_end=False)), {}
+    )
     if resume is not None:
         try:
             base = _settings.read(place.storage / str(name), trainable, base.space)
@@ -152,14 +180,18 @@ def _conduct(trainable: Tunable | Experiment, name: str | None, options: Metrics
     options["checkpoint_config"] = _checkpoint_config(base.run.checkpoint_config, options)
     options["failure_config"] = _filled(FailureConfig, vars(base.run.failure_config), options)
     run_config = _filled(RunConfig, {**vars(base.run), **dict.fromkeys(_PLACE)}, options)
-    own = base.options | {option: options[option] for option in ("restore", "resources_per_trial") if options.get(option)}
+    own = base.options | {
+        option: options[option] for option in ("restore", "resources_per_trial") if options.get(option)
+    }
     return conduct(Plan(trainable, base.space, _filled(TuneConfig, vars(base.tune), options), run_config, own), resume)
 
 
 def _filled(settings: Any, defaults: Metrics, options: Metrics) -> Any:
     """Returns an instance of a dataclass with those options and defaults that are its fields."""
     values = {**defaults, **options}
-    return settings(**{field.name: values[field.name] for field in dataclasses.fields(settings) if field.name in values})
+    return settings(
+        **{field.name: values[field.name] for field in dataclasses.fields(settings) if field.name in values}
+    )
 
 
 def _checkpoint_config(default: CheckpointConfig, options: Metrics) -> CheckpointConfig:
@@ -169,7 +201,10 @@ def _checkpoint_config(default: CheckpointConfig, options: Metrics) -> Checkpoin
         if options.get(old) or (old in options and given is default and old == "checkpoint_freq"):
             fields[new] = options[old]
     if score := options.get("checkpoint_score_attr"):
-        fields.update(checkpoint_score_attribute=score.removeprefix("min-"), checkpoint_score_order="min" if score.startswith("min-") else "max")
+        fields.update(
+            checkpoint_score_attribute=score.removeprefix("min-"),
+            checkpoint_score_order="min" if score.startswith("min-") else "max",
+        )
     if given is default:
         fields["checkpoint_at_end"] = options.get("checkpoint_at_end", default.checkpoint_at_end)
     else:
@@ -183,11 +218,15 @@ def _resume(resume: bool | str | None, config: RunConfig) -> Resume | None:
     text = "" if resume is True else resume
     which = text.removeprefix("AUTO").removeprefix("LOCAL").removeprefix("+")
     if which not in _RESUMES:
-        raise ValueError(f'resume must be True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}')
+        raise ValueError(
+            f'resume must be True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}'
+        )
     if config.name and _journal.events(config.storage / config.name):
         return _RESUMES[which]
     if not text.startswith("AUTO"):
-        raise ValueError(f'{config.storage} has no experiment named {config.name!r} to resume; resume="AUTO" would begin one')
+        raise ValueError(
+            f'{config.storage} has no experiment named {config.name!r} to resume; resume="AUTO" would begin one'
+        )
     return None
 
 

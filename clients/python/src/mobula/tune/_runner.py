@@ -1,4 +1,7 @@
-"""The loop of an experiment, in the driver: it starts trials where there is room, and takes each result to those who decide and those who log."""
+"""The loop of an experiment, in the driver.
+
+It starts trials where there is room, and takes each result to those who decide and those who log.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,9 @@ class _Run:
 class Runner:
     """Runs the trials of a plan. It is the Controller that schedulers see. One thread uses it."""
 
-    def __init__(self, plan: Plan, name: str, generator: TrialGenerator, journal: Journal, committer: Committer, display: Display) -> None:
+    def __init__(
+        self, plan: Plan, name: str, generator: TrialGenerator, journal: Journal, committer: Committer, display: Display
+    ) -> None:
         self._plan = plan
         self._name = name
         self._generator = generator
@@ -75,7 +80,10 @@ class Runner:
         self._usual: PlacementGroupFactory | None = None  # what the latest trial needed
         self._interrupted: list[Trial] = []  # they go on before any other trial is made or started
         self.exact = plan.adaptive
-        """Whether the experiment is adaptive and has run one trial at a time so far. ``_commit`` says what follows from that."""
+        """Whether the experiment is adaptive and has run one trial at a time so far.
+
+        ``_commit`` says what follows from that.
+        """
         self._snapshot_wanted = False
         self._warned: set[str] = set()
         self._raised: BaseException | None = None  # with fail_fast="raise"
@@ -110,7 +118,10 @@ class Runner:
         return trial.checkpoint is not None
 
     def clone(self, trial: Trial, donor: Trial, config: Metrics) -> None:
-        """Gives a trial a new configuration and a copy of another's latest checkpoint, which that one may soon delete."""
+        """Gives a trial a new configuration and a copy of another's latest checkpoint.
+
+        The other trial may soon delete the original.
+        """
         checkpoint, result = donor.checkpoints.kept[-1]
         target = next_checkpoint(trial.location)
         checkpoint.location.copy_to(target, copy_local=_link)
@@ -121,7 +132,10 @@ class Runner:
         self._keep(trial, {**result, "trial_id": trial.trial_id, "checkpoint_dir_name": target.name})
 
     def adopt(self, trials: list[Trial], unfinished: Unfinished) -> None:
-        """Takes the trials of an earlier run, and tells scheduler and searcher what has happened since their snapshot."""
+        """Takes the trials of an earlier run.
+
+        It tells the scheduler and the searcher what has happened since their snapshot.
+        """
         self._fresh = unfinished.fresh
         self.trials += [*trials, *filter(None, [self._fresh])]
         self._live = {trial: None for trial in self.trials if not trial.is_finished()}
@@ -189,7 +203,11 @@ class Runner:
         self._committer.commit(self._unfinished, exact=self.exact, snapshot=snapshot)
 
     def _unfinished(self) -> Unfinished:
-        outcomes = {trial.trial_id: str(run.verdict) for trial, run in self._runs.items() if run.reported_all and not run.interrupted}
+        outcomes = {
+            trial.trial_id: str(run.verdict)
+            for trial, run in self._runs.items()
+            if run.reported_all and not run.interrupted
+        }
         live = list(dict.fromkeys([*self._live, *filter(None, [self._fresh])]))
         return Unfinished(live, self._fresh, outcomes, [trial.trial_id for trial in self._interrupted], self.exact)
 
@@ -202,7 +220,11 @@ class Runner:
             self._active_at = time.monotonic()
             time.sleep(_TURN_S)
         if time.monotonic() - self._active_at > _STALL_S:
-            who = f"the scheduler starts none of {len(self._live)} waiting trials" if self._live else "the searcher suggests nothing"
+            who = (
+                f"the scheduler starts none of {len(self._live)} waiting trials"
+                if self._live
+                else "the searcher suggests nothing"
+            )
             raise TuneError(f"no trial has run for {_STALL_S:.0f} s: {who}")
         time.sleep(_TURN_S / 10)
         self._fill_at = 0.0
@@ -215,8 +237,18 @@ class Runner:
             del self._interrupted[0]
         while not self._interrupted:
             # A searcher is asked as late as possible, when it knows the most.
-            wanted = self._generator.searcher is None or self._usual is None or self._spare or self._pool.has_room(self._usual)
-            if wanted and self._fresh is None and not self._generator.exhausted and (trial := self._generator.next()) is not None:
+            wanted = (
+                self._generator.searcher is None
+                or self._usual is None
+                or self._spare
+                or self._pool.has_room(self._usual)
+            )
+            if (
+                wanted
+                and self._fresh is None
+                and not self._generator.exhausted
+                and (trial := self._generator.next()) is not None
+            ):
                 self._fresh = trial
                 self._live[trial] = None
                 self.trials.append(trial)
@@ -256,7 +288,9 @@ class Runner:
         except CallError as e:
             error = None if run.process.killed else e.error
         run.verdict = run.verdict or _STOP
-        yield from self._finish(run.process, reuse=self._plan.tune.reuse_actors and error is None, failed=error is not None)
+        yield from self._finish(
+            run.process, reuse=self._plan.tune.reuse_actors and error is None, failed=error is not None
+        )
         del self._runs[trial]
         if error is not None:
             self._fail(trial, error)
@@ -330,14 +364,19 @@ class Runner:
         if result.get("should_checkpoint") and not run.saved:
             run.wants_checkpoint = True
             if not plan.can_save:
-                self._warn_once("should_checkpoint", "should_checkpoint needs a class with save_checkpoint(); a function reports its checkpoints")
+                self._warn_once(
+                    "should_checkpoint",
+                    "should_checkpoint needs a class with save_checkpoint(); a function reports its checkpoints",
+                )
 
     def _ask_scheduler(self, trial: Trial, run: _Run, result: Metrics) -> None:
         scheduler = self._plan.scheduler
         flat = {**result, **flatten(result)}
         decision = scheduler.on_trial_result(self, trial, flat)
         if decision not in (_CONTINUE, _PAUSE, _STOP):
-            raise TypeError(f"{type(scheduler).__name__}.on_trial_result() must return CONTINUE, PAUSE or STOP, not {decision!r}")
+            raise TypeError(
+                f"{type(scheduler).__name__}.on_trial_result() must return CONTINUE, PAUSE or STOP, not {decision!r}"
+            )
         if flat.get("should_checkpoint"):
             result["should_checkpoint"] = True
         if decision != _CONTINUE and run.verdict != _STOP:
@@ -364,7 +403,9 @@ class Runner:
             reuse = False
             if not gone:
                 warn(
-                    f"a trial was killed {seconds:.0f} s after it was stopped" if process.killed else f"a trial's cleanup failed: {headline(e.error)}"
+                    f"a trial was killed {seconds:.0f} s after it was stopped"
+                    if process.killed
+                    else f"a trial's cleanup failed: {headline(e.error)}"
                 )
         process.deadline = math.inf
         self._fill_at = 0.0

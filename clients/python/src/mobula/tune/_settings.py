@@ -1,7 +1,7 @@
 """The settings with which an experiment was started, for a later program that resumes it.
 
-In format 1, the file is one pickle of the space, the TuneConfig and the RunConfig. Format 2 appends a second pickle with its number and the options
-that only ``tune.run`` has. Earlier versions ignore the second pickle.
+In format 1, the file is one pickle of the space, the TuneConfig and the RunConfig. Format 2 appends a second pickle
+with its number and the options that only ``tune.run`` has. Earlier versions ignore the second pickle.
 """
 
 from __future__ import annotations
@@ -40,8 +40,11 @@ def encode(plan: Plan) -> bytes | None:
     except Exception as e:
         raise TypeError(f"the search space cannot be sent to trials: {e}") from e
     run = copy.copy(plan.run)
-    run.storage_path = run.local_dir = run.storage_filesystem = None  # they may hold credentials, and a restore is told where the storage is
-    options = {name: value for name, value in plan.options.items() if not isinstance(value, str) or redact(value) == value}
+    # they may hold credentials, and a restore is told where the storage is
+    run.storage_path = run.local_dir = run.storage_filesystem = None
+    options = {
+        name: value for name, value in plan.options.items() if not isinstance(value, str) or redact(value) == value
+    }
     try:
         return _cloudpickle.dumps((space, plan.tune, run)) + _cloudpickle.dumps({"format": _FORMAT, "options": options})
     except Exception as e:  # of a callback or a searcher, which stay in this process
@@ -50,13 +53,18 @@ def encode(plan: Plan) -> bytes | None:
 
 
 def read(directory: Location, trainable: object, space: Space | None) -> Settings:
-    """Returns the settings of an experiment. A given space and a trainable's own resources replace the stored ones. Raises TuneError."""
+    """Returns the settings of an experiment.
+
+    A given space and a trainable's own resources replace the stored ones. Raises TuneError.
+    """
     try:
         stream = io.BytesIO((directory / FILE).read())
         stored_space, tune, run = pickle.load(stream)
         more: Metrics = pickle.loads(rest) if (rest := stream.read()) else {"format": 1, "options": {}}
         if more["format"] not in (1, _FORMAT):
-            raise ValueError(f"they have format {more['format']}, and this version of Mobula reads formats 1 and {_FORMAT}")
+            raise ValueError(
+                f"they have format {more['format']}, and this version of Mobula reads formats 1 and {_FORMAT}"
+            )
         if getattr(trainable, "_resources", None):
             more["options"].pop("resources_per_trial", None)
         return Settings(pickle.loads(stored_space) if space is None else space, tune, run, more["options"])

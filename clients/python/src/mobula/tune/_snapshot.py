@@ -1,9 +1,11 @@
 """What scheduler, searcher, stopper and callbacks have learned, saved for an experiment that is restored.
 
-The file has a line of JSON and then a pickle. The JSON has the format, and the lines of the journal that were not yet stored when the snapshot
-was taken. A restore appends those that the journal lacks, so the journal is never behind the snapshot. Format 1 was only a pickle of a tuple.
+The file has a line of JSON and then a pickle. The JSON has the format, and the lines of the journal that were not yet
+stored when the snapshot was taken. A restore appends those that the journal lacks, so the journal is never behind the
+snapshot. Format 1 was only a pickle of a tuple.
 
-A snapshot may be older than the journal. It names the trials that were unfinished, so that they can be told afterwards what has become of those.
+A snapshot may be older than the journal. It names the trials that were unfinished, so that they can be told afterwards
+what has become of those.
 """
 
 from __future__ import annotations
@@ -67,11 +69,16 @@ def complete_journal(directory: str, journal: Journal) -> bool:
             header = json.loads(file.readline()) if file.peek(1).startswith(b"{") else {}
     except (OSError, ValueError):
         return False
-    return header.get("format") == _FORMAT and journal.complete(header["journal_offset"], header["journal_lines"].encode())
+    return header.get("format") == _FORMAT and journal.complete(
+        header["journal_offset"], header["journal_lines"].encode()
+    )
 
 
 def _global_generators() -> tuple[Any, Any]:
-    """Returns the states of Python's and NumPy's global random generators, from which users' searchers and functions often draw."""
+    """Returns the states of Python's and NumPy's global random generators.
+
+    Users' searchers and functions often draw from them.
+    """
     numpy = sys.modules.get("numpy.random")
     return random.getstate(), numpy and numpy.get_state()
 
@@ -82,11 +89,18 @@ def _generator_of(module: object) -> object:
 
 
 class _Writer(_cloudpickle.Pickler):  # type: ignore[misc]
-    """Writes trials as their ids, since the journal has the rest. A function such as ``random.random`` stays bound to its global generator."""
+    """Writes trials as their ids, since the journal has the rest.
+
+    A function such as ``random.random`` stays bound to its global generator.
+    """
 
     def __init__(self, file: io.BytesIO) -> None:
         super().__init__(file)
-        self._generators = {id(owner): (name,) for name in _RANDOM_MODULES if (owner := _generator_of(sys.modules.get(name))) is not None}
+        self._generators = {
+            id(owner): (name,)
+            for name in _RANDOM_MODULES
+            if (owner := _generator_of(sys.modules.get(name))) is not None
+        }
 
     def persistent_id(self, obj: object) -> str | tuple[str] | None:
         return obj.trial_id if isinstance(obj, Trial) else self._generators.get(id(obj))
@@ -100,7 +114,8 @@ class _Reader(pickle.Unpickler):
     def persistent_load(self, pid: str | tuple[str]) -> object:
         if isinstance(pid, tuple):
             return _generator_of(importlib.import_module(pid[0]))
-        return self._trials.setdefault(pid, Trial("", pid, status=Trial.ERROR))  # one that never started is not in the journal
+        # one that never started is not in the journal
+        return self._trials.setdefault(pid, Trial("", pid, status=Trial.ERROR))
 
 
 class Snapshots:
@@ -123,13 +138,21 @@ class Snapshots:
         """Writes a snapshot. If the user's objects cannot be pickled, it says so once and the experiment goes on."""
         began = time.monotonic()
         data = io.BytesIO()
-        data.write(json.dumps({"format": _FORMAT, "journal_offset": journal_offset, "journal_lines": journal_lines.decode()}).encode() + b"\n")
+        data.write(
+            json.dumps(
+                {"format": _FORMAT, "journal_offset": journal_offset, "journal_lines": journal_lines.decode()}
+            ).encode()
+            + b"\n"
+        )
         try:
             _Writer(data).dump(self._state(unfinished))
             write_whole(str(self._file), data.getvalue())
         except Exception as e:
             if not self._warned:
-                warn(f"the state of the search cannot be saved, so a restored experiment would have only its trials: {e!r}")
+                warn(
+                    "the state of the search cannot be saved, so a restored experiment would have only its trials: "
+                    f"{e!r}"
+                )
             self._warned = True
         self._due = began + max(_EVERY_S, (time.monotonic() - began) / _SHARE)
 
@@ -152,16 +175,22 @@ class Snapshots:
             state.update(made=generator.made, generators=_global_generators())
         if plan.adaptive and fresh is not None:  # otherwise the restored experiment makes the same trial again
             state["fresh"] = fresh, self._described([fresh])
-        if unfinished.exact and type(plan.scheduler) is not FIFOScheduler:  # it may change a configuration, and its file, before the next commit
+        # it may change a configuration, and its file, before the next commit
+        if unfinished.exact and type(plan.scheduler) is not FIFOScheduler:
             state["configs"] = self._described(unfinished.live)
         if isinstance(generator.searcher, ConcurrencyLimiter):
             state["limiter"] = generator.searcher.live_trials, generator.searcher._in_batch
         return state
 
     def _described(self, trials: list[Trial]) -> bytes:
-        """Returns the names and configurations of trials. They are pickled apart, since they may hold objects that a later program cannot load."""
+        """Returns the names and configurations of trials.
+
+        They are pickled apart, since they may hold objects that a later program cannot load.
+        """
         origins = self._generator.objects.origins
-        return _cloudpickle.dumps([({name: getattr(trial, name) for name in _DESCRIPTION}, origins(trial.config)) for trial in trials])
+        return _cloudpickle.dumps(
+            [({name: getattr(trial, name) for name in _DESCRIPTION}, origins(trial.config)) for trial in trials]
+        )
 
     def _describe(self, trials: list[Trial], described: bytes) -> bool:
         """Gives trials what ``_described`` returned for them, and reports whether it could."""
@@ -182,7 +211,10 @@ class Snapshots:
         return None
 
     def load(self, trials: Mapping[str, Trial], current: bool) -> Unfinished:
-        """Puts the saved state into the plan, and returns the trials that were unfinished. current is what ``complete_journal`` returned."""
+        """Puts the saved state into the plan, and returns the trials that were unfinished.
+
+        The argument current is what ``complete_journal`` returned.
+        """
         plan = self._plan
         try:
             state = self._read(trials)
@@ -218,7 +250,13 @@ class Snapshots:
     def _read(self, trials: Mapping[str, Trial]) -> dict[str, Any]:
         data = self._file.read_bytes()
         if not data.startswith(b"{"):
-            return dict(zip(("live", "scheduler", "stopper", "callbacks", "searcher", "awaited"), _Reader(data, trials).load(), strict=True))
+            return dict(
+                zip(
+                    ("live", "scheduler", "stopper", "callbacks", "searcher", "awaited"),
+                    _Reader(data, trials).load(),
+                    strict=True,
+                )
+            )
         header, _, data = data.partition(b"\n")
         if (found := json.loads(header)["format"]) != _FORMAT:
             raise ValueError(f"it has format {found}, and this version of Mobula reads formats 1 and {_FORMAT}")
@@ -232,7 +270,10 @@ class Snapshots:
         if searcher is None:
             return
         if state["searcher"] is None:
-            warn(f"{type(searcher).__name__} saves no state, so it restarts and may repeat configurations: define save() and restore()")
+            warn(
+                f"{type(searcher).__name__} saves no state, so it restarts and may repeat configurations: "
+                "define save() and restore()"
+            )
             return
         write_whole(str(self._searcher_file), state["searcher"])
         searcher.restore(str(self._searcher_file))

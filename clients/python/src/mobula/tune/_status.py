@@ -16,7 +16,9 @@ def status_publisher(plan: Plan, location: Location, trials: list[Trial], genera
     """Returns the publisher of an experiment whose list of trials is updated in place."""
 
     def document() -> Document:
-        listed = describe(trials, plan.metric, plan.tune.mode, lambda trial: number(trial.last_result, plan.metric or ""), _row)
+        listed = describe(
+            trials, plan.metric, plan.tune.mode, lambda trial: number(trial.last_result, plan.metric or ""), _row
+        )
         return {"name": location.name, "path": location.path, "total": generator.total, **listed}
 
     return StatusPublisher("tune", document, rows="trials")

@@ -23,7 +23,9 @@ def _with_text_keys(value: object, within: tuple[int, ...] = ()) -> object:
         return "..."
     if isinstance(value, dict):
         return {str(key): _with_text_keys(inner, (*within, id(value))) for key, inner in value.items()}
-    return [_with_text_keys(inner, (*within, id(value))) for inner in value] if isinstance(value, list | tuple) else value
+    return (
+        [_with_text_keys(inner, (*within, id(value))) for inner in value] if isinstance(value, list | tuple) else value
+    )
 
 
 _encode = json.JSONEncoder(default=_plain).encode
@@ -39,7 +41,11 @@ def to_json(value: object) -> str:
 
 def shown(value: object, width: int = 60) -> str:
     """Returns a value as at most width characters of one line, without anything that a terminal would obey."""
-    text = f"{value:.6g}" if isinstance(value, float) else str(getattr(value, "__name__", value) if callable(value) else value)
+    text = (
+        f"{value:.6g}"
+        if isinstance(value, float)
+        else str(getattr(value, "__name__", value) if callable(value) else value)
+    )
     text = "".join(c if c.isprintable() else repr(c)[1:-1] for c in text[: width + 1])
     return text if len(text) <= width else text[: max(0, width - 3)] + "..."
 

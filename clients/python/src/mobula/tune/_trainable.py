@@ -22,7 +22,13 @@ from mobula.air._storage import StrPath, write_whole
 from mobula.tune._progress import Progress
 
 _STATE_FILE = ".trainable.json"
-_OLD_NAMES = {"_setup": "setup", "_train": "step", "_save": "save_checkpoint", "_restore": "load_checkpoint", "_stop": "cleanup"}
+_OLD_NAMES = {
+    "_setup": "setup",
+    "_train": "step",
+    "_save": "save_checkpoint",
+    "_restore": "load_checkpoint",
+    "_stop": "cleanup",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,12 +47,15 @@ class Saved:
         return os.fspath(self.checkpoint)
 
 
-@refuse_attributes("export_model get_auto_filled_metrics get_current_ip_pid get_state is_actor resource_help train_buffered")
+@refuse_attributes(
+    "export_model get_auto_filled_metrics get_current_ip_pid get_state is_actor resource_help train_buffered"
+)
 class Trainable:
     """The base class for training that runs in steps, and can be saved between steps.
 
-    A subclass defines ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune or your own code calls ``train``,
-    ``save``, ``restore`` and ``stop``.
+    A subclass defines
+    ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune or your own code calls
+    ``train``, ``save``, ``restore`` and ``stop``.
     """
 
     def __init_subclass__(cls, **options: object) -> None:
@@ -81,11 +90,17 @@ class Trainable:
         raise NotImplementedError(f"{type(self).__name__} must define save_checkpoint() to be saved or paused")
 
     def load_checkpoint(self, checkpoint: Any) -> None:
-        """Restores the state from the dict or the path that ``save_checkpoint`` returned, or else from its directory."""
+        """Restores the state from the dict or the path that ``save_checkpoint`` returned.
+
+        Without either, it uses the checkpoint's directory.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define load_checkpoint() to be restored")
 
     def reset_config(self, new_config: Metrics) -> bool:
-        """Prepares this object for another trial, and reports whether it succeeded. With ``reuse_actors``, that avoids a call of ``setup``."""
+        """Prepares this object for another trial, and reports whether it succeeded.
+
+        With ``reuse_actors``, that avoids a call of ``setup``.
+        """
         return False
 
     def log_result(self, result: Metrics) -> None:
@@ -138,7 +153,9 @@ class Trainable:
                 raise ValueError(f"the checkpoint {directory} is truncated or corrupt: {e}") from e
             self._trial_progress = Progress.after(state)
             self.load_checkpoint(
-                Checkpoint(directory).to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", "")))
+                Checkpoint(directory).to_dict()
+                if Path(directory, DICT_FILE).exists()
+                else str(Path(directory, state.get("file", "")))
             )
 
     @ray_keywords(refused={"logger_creator": None, "storage": None})

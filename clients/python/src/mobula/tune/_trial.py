@@ -48,21 +48,34 @@ class _Series:
         del self.recent[:-10]
 
     def add_diverged(self, value: float) -> None:
-        """Takes a value that is not finite. It is never the least or the greatest, but no mean that includes it is finite."""
+        """Takes a value that is not finite.
+
+        It is never the least or the greatest, but no mean that includes it is finite.
+        """
         self.count += 1
         self.total += value
         self.recent = [*self.recent[-9:], value]
 
     def analysis(self) -> dict[str, float]:
         means = {f"last-{n}-avg": sum(self.recent[-n:]) / len(self.recent[-n:]) for n in (5, 10)}
-        return {"min": self.least, "max": self.greatest, "avg": self.total / self.count, "last": self.recent[-1], **means}
+        return {
+            "min": self.least,
+            "max": self.greatest,
+            "avg": self.total / self.count,
+            "last": self.recent[-1],
+            **means,
+        }
 
 
 @refuse_attributes(
-    "checkpoint_at_end checkpoint_freq create_placement_group_factory from_directory from_json_state generate_id get_json_state "
-    "get_ray_actor_ip get_trainable_cls handle_error init_local_path init_logdir invalidate_json_state is_restoring is_saving "
-    "latest_checkpoint_result local_dir metric_n_steps node_ip num_failures_after_restore on_checkpoint on_restore pickled_error_file reset "
-    "resolve_config_placeholders restore_run_metadata set_config set_experiment_tag set_location set_ray_actor set_status set_storage "
+    "checkpoint_at_end checkpoint_freq create_placement_group_factory from_directory from_json_state generate_id "
+    "get_json_state "
+    "get_ray_actor_ip get_trainable_cls handle_error init_local_path init_logdir invalidate_json_state "
+    "is_restoring is_saving "
+    "latest_checkpoint_result local_dir metric_n_steps node_ip num_failures_after_restore on_checkpoint on_restore "
+    "pickled_error_file reset "
+    "resolve_config_placeholders restore_run_metadata set_config set_experiment_tag set_location set_ray_actor "
+    "set_status set_storage "
     "should_checkpoint should_recover should_stop update_last_result update_resources"
 )
 @dataclass(eq=False, repr=False)
@@ -121,7 +134,10 @@ class Trial:
 
     @property
     def metric_analysis(self) -> dict[str, dict[str, float]]:
-        """For each metric the "min" and "max" of its finite values, and the "avg", "last", "last-5-avg" and "last-10-avg" of all."""
+        """Summaries of each metric.
+
+        They are the "min" and "max" of its finite values, and the "avg", "last", "last-5-avg" and "last-10-avg" of all.
+        """
         return {name: series.analysis() for name, series in self._series.items()}
 
     @property
@@ -141,7 +157,10 @@ class Trial:
 
     @property
     def local_path(self) -> str:
-        """The same as ``path``, unless the storage is remote. Then it is a local directory whose files are uploaded while the experiment runs."""
+        """The same as ``path``, unless the storage is remote.
+
+        Then it is a local directory whose files are uploaded while the experiment runs.
+        """
         return self._staging or self.path
 
     logdir = local_path

@@ -16,27 +16,45 @@ from mobula.tune._registry import Tunable
 
 
 def _completed(run: RunConfig, of_trainer: RunConfig) -> RunConfig:
-    """Returns a RunConfig with the trainer's settings where it has none. Train's own callbacks stay with the trainer, which calls them."""
+    """Returns a RunConfig with the trainer's settings where it has none.
+
+    Train's own callbacks stay with the trainer, which calls them.
+    """
     callbacks = [callback for callback in of_trainer.callbacks or () if not hasattr(callback, "after_report")]
     default = RunConfig()
-    given = {field.name: getattr(run, field.name) for field in dataclasses.fields(run) if getattr(run, field.name) != getattr(default, field.name)}
+    given = {
+        field.name: getattr(run, field.name)
+        for field in dataclasses.fields(run)
+        if getattr(run, field.name) != getattr(default, field.name)
+    }
     if "storage_path" in given:  # a path belongs to the file system that was given with it
         given["storage_filesystem"] = run.storage_filesystem
     return dataclasses.replace(dataclasses.replace(of_trainer, callbacks=callbacks), **given)
 
 
 class Tuner:
-    """An experiment: a function, a Trainable class, a trainer or a registered name, run with configurations from a search space."""
+    """An experiment, which runs a trainable with configurations from a search space.
+
+    The trainable is a function, a Trainable class, a trainer or a registered name.
+    """
 
     def __init__(
-        self, trainable: Tunable, *, param_space: Space | None = None, tune_config: TuneConfig | None = None, run_config: RunConfig | None = None
+        self,
+        trainable: Tunable,
+        *,
+        param_space: Space | None = None,
+        tune_config: TuneConfig | None = None,
+        run_config: RunConfig | None = None,
     ) -> None:
         self._trainable = trainable
         self._space = param_space
         self._tune = tune_config or TuneConfig()
         self._run = run_config or RunConfig()
         if not isinstance(self._tune, TuneConfig) or not isinstance(self._run, RunConfig):
-            raise TypeError(f"tune_config and run_config must be a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
+            raise TypeError(
+                "tune_config and run_config must be a TuneConfig and a RunConfig, "
+                f"not {tune_config!r} and {run_config!r}"
+            )
         if isinstance(own := getattr(trainable, "run_config", None), RunConfig):
             self._run = _completed(self._run, own)
         self._options: dict[str, object] = {}  # those of a restored experiment that `tune.run` has started
@@ -50,7 +68,9 @@ class Tuner:
             TuneError: a trial needs resources that the cluster does not have, or does not report the metric.
             OSError: the results cannot be written.
         """
-        self._results = ResultGrid(conduct(Plan(self._trainable, self._space, self._tune, self._run, self._options), self._resume))
+        self._results = ResultGrid(
+            conduct(Plan(self._trainable, self._space, self._tune, self._run, self._options), self._resume)
+        )
         return self._results
 
     def get_results(self) -> ResultGrid:
@@ -79,23 +99,32 @@ class Tuner:
         param_space: Space | None = None,
         storage_filesystem: object = None,
     ) -> Tuner:
-        """Restores an experiment from its directory, so that ``fit`` continues it. It reads pickles, so the directory must be trusted.
+        """Restores an experiment from its directory, so that ``fit`` continues it.
+
+        It reads pickles, so the directory must be trusted.
 
         Args:
             path: the directory or URI of the experiment, which may have been moved.
             trainable: the trainable that the experiment ran.
-            resume_unfinished: whether unfinished trials resume from their latest checkpoints, and the remaining trials are created.
+            resume_unfinished: whether unfinished trials resume from their latest checkpoints, and the remaining trials
+                are created.
             resume_errored: whether failed trials resume from their latest checkpoints.
             restart_errored: whether failed trials restart from the beginning.
-            param_space: the same search space again. It is needed if the space has refs or other objects that did not outlive the earlier program.
+            param_space: the same search space again. It is needed if the space has refs or other objects that did not
+                outlive the earlier program.
             storage_filesystem: the pyarrow file system that contains ``path``.
         """
         directory = locate(path, storage_filesystem)
         if not cls.can_restore(directory.path, directory.filesystem):
-            raise TuneError(f"{directory} has no experiment to restore: give the directory that has {_settings.FILE} and {_journal.FILE}")
+            raise TuneError(
+                f"{directory} has no experiment to restore: give the directory that has {_settings.FILE} and "
+                f"{_journal.FILE}"
+            )
         space, tune, run, options = _settings.read(directory, trainable, param_space)
         tuner = cls(trainable, param_space=space, tune_config=tune, run_config=run)
         tuner._options = options
-        tuner._run = dataclasses.replace(run, storage_path=directory.parent.path, storage_filesystem=directory.filesystem, name=directory.name)
+        tuner._run = dataclasses.replace(
+            run, storage_path=directory.parent.path, storage_filesystem=directory.filesystem, name=directory.name
+        )
         tuner._resume = Resume(resume_unfinished, resume_errored, restart_errored)
         return tuner

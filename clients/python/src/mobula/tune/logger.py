@@ -42,7 +42,9 @@ class LoggerCallback(Callback):
         """Calls ``log_trial_save``."""
         self.log_trial_save(trial)
 
-    def on_trial_result(self, iteration: int, trials: list[Trial], trial: Trial, result: Metrics, **info: object) -> None:
+    def on_trial_result(
+        self, iteration: int, trials: list[Trial], trial: Trial, result: Metrics, **info: object
+    ) -> None:
         """Calls ``log_trial_result``."""
         self.log_trial_result(iteration, trial, result)
 
@@ -72,7 +74,9 @@ class TBXLoggerCallback(LoggerCallback):
 def pretty_print(result: Metrics, exclude: Collection[str] | None = None) -> str:
     """Returns a result as indented lines, without its configuration."""
     left_out = {"config", "hist_stats", *(exclude or ())}
-    return "".join(_lines({name: value for name, value in result.items() if name not in left_out and value is not None}, ""))
+    return "".join(
+        _lines({name: value for name, value in result.items() if name not in left_out and value is not None}, "")
+    )
 
 
 def _lines(values: Metrics, indent: str) -> Iterator[str]:

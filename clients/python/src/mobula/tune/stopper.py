@@ -12,7 +12,8 @@ from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics, number, sign
 
 __all__ = [
-    "CombinedStopper", "ExperimentPlateauStopper", "FunctionStopper", "MaximumIterationStopper", "Stopper", "TimeoutStopper", "TrialPlateauStopper",
+    "CombinedStopper", "ExperimentPlateauStopper", "FunctionStopper", "MaximumIterationStopper", "Stopper",
+    "TimeoutStopper", "TrialPlateauStopper",
 ]  # fmt: skip
 
 
@@ -22,7 +23,10 @@ def _deviation(values: Collection[float]) -> float:
 
 
 class Stopper:
-    """The base class of stoppers, which stops nothing. A subclass overrides one or both methods. The driver calls them."""
+    """The base class of stoppers, which stops nothing.
+
+    A subclass overrides one or both methods. The driver calls them.
+    """
 
     def __call__(self, trial_id: str, result: Metrics) -> bool:
         """Reports whether to stop the trial after this result."""
@@ -121,11 +125,18 @@ class TrialPlateauStopper(Stopper):
         recent = self._recent.setdefault(trial_id, deque(maxlen=self._window))
         recent.append(value)
         self._counts[trial_id] += 1
-        return self._counts[trial_id] >= self._results_min and self._sign * (value - self._threshold) >= 0 and _deviation(recent) < self._std
+        return (
+            self._counts[trial_id] >= self._results_min
+            and self._sign * (value - self._threshold) >= 0
+            and _deviation(recent) < self._std
+        )
 
 
 class ExperimentPlateauStopper(Stopper):
-    """Stops the experiment when the standard deviation of its ``top`` best values has been at most ``std`` for ``patience`` results."""
+    """Stops the experiment when its best values no longer differ.
+
+    That is when the standard deviation of its ``top`` best values has been at most ``std`` for ``patience`` results.
+    """
 
     def __init__(self, metric: str, std: float = 0.001, top: int = 10, mode: str = "min", patience: int = 0) -> None:
         if top < 2:
@@ -142,7 +153,9 @@ class ExperimentPlateauStopper(Stopper):
         """Notes the value."""
         if (value := number(result, self._metric)) is not None:
             self._best = sorted([*self._best, self._sign * value])[-self._top :]
-            self._flat_for = self._flat_for + 1 if len(self._best) == self._top and _deviation(self._best) <= self._std else 0
+            self._flat_for = (
+                self._flat_for + 1 if len(self._best) == self._top and _deviation(self._best) <= self._std else 0
+            )
         return self.stop_all()
 
     def stop_all(self) -> bool:

@@ -27,7 +27,8 @@ def flatten_dict(
 ) -> Metrics:
     """Returns the values of nested dicts by their paths. ``nested`` is the former name of ``dt``.
 
-    With ``flatten_list``, the indexes of lists count as keys. With ``prevent_delimiter``, a key that contains the delimiter is a ValueError.
+    With ``flatten_list``, the indexes of lists count as keys. With ``prevent_delimiter``, a key that contains the
+    delimiter is a ValueError.
     """
     if (dt := nested if dt is None else dt) is None:
         raise TypeError("flatten_dict needs a dict")
@@ -38,7 +39,12 @@ def flatten_dict(
         if flatten_list and isinstance(value, list):
             value = {str(index): item for index, item in enumerate(value)}
         if isinstance(value, dict):
-            flat.update({f"{key}{delimiter}{path}": leaf for path, leaf in flatten_dict(value, delimiter, prevent_delimiter, flatten_list).items()})
+            flat.update(
+                {
+                    f"{key}{delimiter}{path}": leaf
+                    for path, leaf in flatten_dict(value, delimiter, prevent_delimiter, flatten_list).items()
+                }
+            )
         else:
             flat[str(key)] = value
     return flat
@@ -46,7 +52,11 @@ def flatten_dict(
 
 def merge_dicts(d1: Metrics, d2: Metrics) -> Metrics:
     """Returns a deep copy of the first dict, updated with the second dict. Nested dicts are merged in the same way."""
-    inner = {key: merge_dicts(d1[key], value) for key, value in d2.items() if isinstance(value, dict) and isinstance(d1.get(key), dict)}
+    inner = {
+        key: merge_dicts(d1[key], value)
+        for key, value in d2.items()
+        if isinstance(value, dict) and isinstance(d1.get(key), dict)
+    }
     return {**copy.deepcopy(d1), **d2, **inner}
 
 

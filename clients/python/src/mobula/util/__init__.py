@@ -5,7 +5,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-# The function, not the module of that name: it is imported here, so that whatever imports the module later does not hide it.
+# The function, not the module of that name: it is imported here, so that whatever imports the module later does not
+# hide it.
 from mobula.util.placement_group import (
     get_current_placement_group,
     get_placement_group,
@@ -23,9 +24,9 @@ if TYPE_CHECKING:
     from mobula.util.serialization import deregister_serializer, register_serializer
 
 __all__ = [
-    "ActorPool", "as_completed", "deregister_serializer", "get_current_placement_group", "get_node_ip_address", "get_placement_group",
-    "inspect_serializability", "list_named_actors", "map_unordered", "placement_group", "placement_group_table", "register_serializer",
-    "remove_placement_group",
+    "ActorPool", "as_completed", "deregister_serializer", "get_current_placement_group", "get_node_ip_address",
+    "get_placement_group", "inspect_serializability", "list_named_actors", "map_unordered", "placement_group",
+    "placement_group_table", "register_serializer", "remove_placement_group",
 ]  # fmt: skip
 
 # Where the other names live: they are imported when they are first used, so that a program pays for what it uses.
@@ -40,8 +41,8 @@ _HOME = {
     "register_serializer": "mobula.util.serialization",
 }
 _MODULES = frozenset({
-    "actor_pool", "collective", "helpers", "joblib", "metrics", "multiprocessing", "pdb", "queue", "scheduling_strategies", "serialization",
-    "state",
+    "actor_pool", "collective", "helpers", "joblib", "metrics", "multiprocessing", "pdb", "queue",
+    "scheduling_strategies", "serialization", "state",
 })  # fmt: skip
 
 

@@ -17,12 +17,13 @@ __all__ = ["ActorPool"]
 class ActorPool:
     """Distributes calls over a set of actors.
 
-    ``fn(actor, value)`` makes one call and returns its ref. The pool gives each value to an idle actor, and queues the value while all actors are
-    busy. ``get_next`` and ``map`` return results in the order of submission, and ``get_next_unordered`` and ``map_unordered`` in the order of
-    completion. Do not mix the two orders in one series of submissions. A pool is not thread-safe.
+    ``fn(actor, value)`` makes one call and returns its ref. The pool gives each value to an idle actor, and queues the
+    value while all actors are busy.
+    ``get_next`` and ``map`` return results in the order of submission, and ``get_next_unordered`` and ``map_unordered``
+    in the order of completion. Do not mix the two orders in one series of submissions. A pool is not thread-safe.
 
-    If an actor dies, its current call raises ``ActorDiedError``, and the actor leaves the pool. If all actors have died, every remaining value
-    raises that error, until ``push`` adds another actor.
+    If an actor dies, its current call raises ``ActorDiedError``, and the actor leaves the pool. If all actors have
+    died, every remaining value raises that error, until ``push`` adds another actor.
     """
 
     def __init__(self, actors: Iterable[Any]) -> None:
@@ -38,7 +39,8 @@ class ActorPool:
     def map(self, fn: Callable[[Any, V], Any], values: Iterable[V]) -> Iterator[Any]:
         """Submits ``fn(actor, value)`` for all values, and yields the results in the same order.
 
-        It first waits for earlier submissions, and discards their results. If a call has failed, its exception is raised in place of its result.
+        It first waits for earlier submissions, and discards their results. If a call has failed, its exception is
+        raised in place of its result.
         """
         self._drop_results()
         for value in values:
@@ -88,8 +90,8 @@ class ActorPool:
     def get_next(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Returns the next result in the order of submission, or raises the exception of that call.
 
-        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if it is not ready within ``timeout`` seconds. After a timeout, you can
-        wait for the same result again, unless ``ignore_if_timedout`` has skipped it.
+        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if it is not ready within ``timeout``
+        seconds. After a timeout, you can wait for the same result again, unless ``ignore_if_timedout`` has skipped it.
         """
         if not self.has_next():
             raise StopIteration("No more results to get")
@@ -112,7 +114,8 @@ class ActorPool:
     def get_next_unordered(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Returns the pending result that is ready first, or raises the exception of that call.
 
-        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if none is ready within ``timeout`` seconds.
+        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if none is ready within ``timeout``
+        seconds.
         """
         if not self.has_next():
             raise StopIteration("No more results to get")

@@ -11,11 +11,14 @@ from mobula._session.address import get_node_ip_address
 __all__ = ["as_completed", "get_node_ip_address", "map_unordered"]
 
 
-def as_completed(refs: Sequence[Any], *, chunk_size: int = 10, yield_obj_refs: bool = False, **kwargs: Any) -> Iterator[Any]:
+def as_completed(
+    refs: Sequence[Any], *, chunk_size: int = 10, yield_obj_refs: bool = False, **kwargs: Any
+) -> Iterator[Any]:
     """Yields the values of refs as they become ready. With ``yield_obj_refs``, it yields the refs themselves.
 
-    It waits for ``chunk_size`` refs at a time, so 1 yields each value as early as possible. If a task has failed, its exception is raised in place of
-    its value. ``kwargs`` are passed to ``wait``. With a ``timeout`` in seconds, a chunk may be smaller.
+    It waits for ``chunk_size`` refs at a time, so 1 yields each value as early as possible. If a task has failed, its
+    exception is raised in place of its value. ``kwargs`` are passed to ``wait``. With a ``timeout`` in seconds, a chunk
+    may be smaller.
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")
@@ -35,10 +38,13 @@ def map_unordered(
     yield_obj_refs: bool = False,
     **kwargs: Any,
 ) -> Iterator[Any]:
-    """Calls a remote function for every item, and yields the values as they become ready. With ``yield_obj_refs``, it yields their refs.
+    """Calls a remote function for every item, and yields the values as they become ready.
 
-    At most ``backpressure_size`` calls are pending, so ``items`` may be infinite. None means no limit. ``chunk_size`` and ``kwargs`` are passed to
-    ``as_completed``.
+    With ``yield_obj_refs``, it yields their refs.
+
+    At most
+    ``backpressure_size`` calls are pending, so ``items`` may be infinite. None means no limit. ``chunk_size`` and
+    ``kwargs`` are passed to ``as_completed``.
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")

@@ -1,8 +1,8 @@
 """Application metrics: counters, gauges and histograms.
 
-Each process keeps the values that it records, and ``snapshot`` reads them. A node with a metrics port serves the values of all its processes, under
-Ray's names. If ``opentelemetry`` is installed, the values also go to OpenTelemetry's metrics API. With an SDK and the ``OTEL_*`` variables, every
-worker and driver exports them.
+Each process keeps the values that it records, and ``snapshot`` reads them. A node with a metrics port serves the values
+of all its processes, under Ray's names. If ``opentelemetry`` is installed, the values also go to OpenTelemetry's
+metrics API. With an SDK and the ``OTEL_*`` variables, every worker and driver exports them.
 """
 
 from __future__ import annotations
@@ -64,11 +64,17 @@ class Metric:
     def info(self) -> dict[str, Any]:
         """Name, description, tag keys and default tags."""
         return {
-            "name": self._name, "description": self._description, "tag_keys": self._tag_keys, "default_tags": dict(self._default_tags),
-        }  # fmt: skip
+            "name": self._name,
+            "description": self._description,
+            "tag_keys": self._tag_keys,
+            "default_tags": dict(self._default_tags),
+        }
 
     def set_default_tags(self, default_tags: Mapping[str, str]) -> Metric:
-        """Sets the tag values to use when a record omits them. Raises ``ValueError`` for a tag that the metric does not have."""
+        """Sets the tag values to use when a record omits them.
+
+        Raises ``ValueError`` for a tag that the metric does not have.
+        """
         for key in default_tags:
             if key not in self._tag_keys:
                 raise ValueError(f"Unrecognized tag key {key}.")
@@ -157,12 +163,22 @@ class Histogram(Metric):
 
     _kind = "histogram"
 
-    def __init__(self, name: str, description: str = "", boundaries: Sequence[float] | None = None, tag_keys: Sequence[str] | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        description: str = "",
+        boundaries: Sequence[float] | None = None,
+        tag_keys: Sequence[str] | None = None,
+    ) -> None:
         if not boundaries:
-            raise ValueError("boundaries argument should be provided when using the Histogram class: boundaries=[1.0, 2.0]")
+            raise ValueError(
+                "boundaries argument should be provided when using the Histogram class: boundaries=[1.0, 2.0]"
+            )
         for i, boundary in enumerate(boundaries):
             if boundary <= 0:
-                raise ValueError(f"Invalid `boundaries` argument at index {i}, {boundaries}. Use positive values for the arguments.")
+                raise ValueError(
+                    f"Invalid `boundaries` argument at index {i}, {boundaries}. Use positive values for the arguments."
+                )
         if list(boundaries) != sorted(boundaries):
             raise ValueError(f"Invalid `boundaries` argument, {boundaries}. Each must be greater than the one before.")
         self.boundaries = [float(b) for b in boundaries]
@@ -173,7 +189,9 @@ class Histogram(Metric):
         if meter is None:
             return None
         try:
-            return meter.create_histogram(self._name, description=self._description, explicit_bucket_boundaries_advisory=self.boundaries)
+            return meter.create_histogram(
+                self._name, description=self._description, explicit_bucket_boundaries_advisory=self.boundaries
+            )
         except TypeError:  # Older versions of OpenTelemetry accept boundaries only in views.
             return meter.create_histogram(self._name, description=self._description)
 
@@ -192,7 +210,8 @@ class Histogram(Metric):
         full = self._tags(tags)
         with _lock:
             key = self._key(full)
-            bucket = -1 if math.isnan(value) else bisect.bisect_left(self.boundaries, value)  # NaN is below no boundary.
+            # NaN is below no boundary.
+            bucket = -1 if math.isnan(value) else bisect.bisect_left(self.boundaries, value)
             self._series.setdefault(key, [0] * (len(self.boundaries) + 1))[bucket] += 1
             self._sums[key] = self._sums.get(key, 0.0) + value
         report.changed(_reported)
@@ -201,9 +220,15 @@ class Histogram(Metric):
 
 
 def snapshot() -> dict[str, dict[tuple[str, ...], Any]]:
-    """Returns this process's metrics by name. Each maps tag values to a number or, for a histogram, to its bucket counts."""
+    """Returns this process's metrics by name.
+
+    Each maps tag values to a number or, for a histogram, to its bucket counts.
+    """
     with _lock:
-        return {name: {k: list(v) if isinstance(v, list) else v for k, v in m._series.items()} for (name, _), m in _metrics.items()}
+        return {
+            name: {k: list(v) if isinstance(v, list) else v for k, v in m._series.items()}
+            for (name, _), m in _metrics.items()
+        }
 
 
 def _reported() -> list[dict[str, Any]]:
@@ -211,13 +236,19 @@ def _reported() -> list[dict[str, Any]]:
     with _lock:
         return [
             {
-                "name": m._name, "kind": m._kind, "help": str(m._description or ""), "tags": m._tag_keys,
+                "name": m._name,
+                "kind": m._kind,
+                "help": str(m._description or ""),
+                "tags": m._tag_keys,
                 "bounds": _numbers(getattr(m, "boundaries", [])),
-                "series": [{"tags": key, "values": _numbers([*v, m._sums[key]] if isinstance(v, list) else [v])} for key, v in m._series.items()],
+                "series": [
+                    {"tags": key, "values": _numbers([*v, m._sums[key]] if isinstance(v, list) else [v])}
+                    for key, v in m._series.items()
+                ],
             }
             for m in _metrics.values()
             if m._series
-        ]  # fmt: skip
+        ]
 
 
 def _numbers(values: Sequence[float]) -> list[float | str]:

@@ -19,7 +19,9 @@ def error_of(ref: ObjectRef[Any]) -> BaseException | None:
     stored = ref._session.get_one(ref._id)
     if stored.format != _values.ERROR:
         return None
-    error: BaseException = refs.unpack_in(ref._session, _values.unpack, stored.format, stored.meta, stored.buffers, stored.refs)  # type: ignore[assignment]
+    error: BaseException = refs.unpack_in(
+        ref._session, _values.unpack, stored.format, stored.meta, stored.buffers, stored.refs
+    )  # type: ignore[assignment]
     return error
 
 

@@ -1,8 +1,8 @@
 """A first-in, first-out queue that tasks, actors and drivers share.
 
-No item is lost if a waiting reader is interrupted or dies. The queue's actor never sends an item to a waiting reader. It notifies the reader,
-which then fetches the item, and it skips a reader that has not done so within a second. If a reader is interrupted while an item is on its way,
-the item returns to its place.
+No item is lost if a waiting reader is interrupted or dies. The queue's actor never sends an item to a waiting reader.
+It notifies the reader, which then fetches the item, and it skips a reader that has not done so within a second. If a
+reader is interrupted while an item is on its way, the item returns to its place.
 """
 
 from __future__ import annotations
@@ -42,10 +42,11 @@ class Full(_Full):
 class Queue:
     """A queue with the interfaces of ``asyncio.Queue`` and ``queue.Queue``. An actor stores its items.
 
-    You can pass it to tasks and actors, and all copies refer to the same queue. Its actor stops when no copy is left, or at ``shutdown``.
+    You can pass it to tasks and actors, and all copies refer to the same queue. Its actor stops when no copy is left,
+    or at ``shutdown``.
 
-    A ``get`` takes no item if it is abandoned by a timeout, a cancellation, Ctrl-C or the death of its process. An abandoned ``put`` adds no item,
-    unless a reader has already taken that item.
+    A ``get`` takes no item if it is abandoned by a timeout, a cancellation, Ctrl-C or the death of its process. An
+    abandoned ``put`` adds no item, unless a reader has already taken that item.
 
     Args:
         maxsize: the maximum number of items. 0 or less means no limit.
@@ -119,7 +120,10 @@ class Queue:
         self.put(item, block=False)
 
     def put_nowait_batch(self, items: Iterable[Any]) -> None:
-        """Adds all items or none, without waiting. Raises ``Full`` if they do not fit, and ``TypeError`` if ``items`` is not iterable."""
+        """Adds all items or none, without waiting.
+
+        Raises ``Full`` if they do not fit, and ``TypeError`` if ``items`` is not iterable.
+        """
         if not isinstance(items, Iterable):
             raise TypeError("Argument 'items' must be an Iterable")
         mobula.get(self._open.put_nowait_batch.remote(list(items)))
@@ -139,7 +143,10 @@ class Queue:
             return [item for _, item in call.wait()]
 
     def shutdown(self, force: bool = False, grace_period_s: int = 5) -> None:
-        """Stops the queue's actor. Pending calls get up to ``grace_period_s`` seconds to finish. With ``force``, the actor is killed immediately."""
+        """Stops the queue's actor.
+
+        Pending calls get up to ``grace_period_s`` seconds to finish. With ``force``, the actor is killed immediately.
+        """
         if self.actor is None:
             return
         if not force:
@@ -178,7 +185,12 @@ class _Call:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
-        if self._ref is None or error is None or (isinstance(error, Exception) and not self._waits) or self._ref._session.closed:
+        if (
+            self._ref is None
+            or error is None
+            or (isinstance(error, Exception) and not self._waits)
+            or self._ref._session.closed
+        ):
             return
         try:
             self._actor.give_up.remote(self._name, [self._ref])
@@ -191,7 +203,10 @@ class _Call:
         return self._ref
 
     def take(self, limit: float | None) -> Any:
-        """Requests an item, and returns a ref to its number and its value. If the ref resolves to None, the caller must ask again."""
+        """Requests an item, and returns a ref to its number and its value.
+
+        If the ref resolves to None, the caller must ask again.
+        """
         left = None if limit is None else max(0.0, limit - (time.monotonic() - self._begun))
         self._ref = self._actor.take.remote(self._name, left)
         return self._ref
@@ -221,8 +236,10 @@ class _QueueActor:
         self._last = 0
         self._takers: OrderedDict[bytes, asyncio.Future[None]] = OrderedDict()  # readers that wait for an item
         self._called: dict[bytes, asyncio.TimerHandle] = {}  # readers that have been notified of an item
-        self._returning: set[asyncio.Task[Any] | None] = set()  # Readers wait for these calls, which put items back in order.
-        self._putters: OrderedDict[bytes, tuple[asyncio.Future[int], Any]] = OrderedDict()  # writers that wait for room, with their items
+        # Readers wait for these calls, which put items back in order.
+        self._returning: set[asyncio.Task[Any] | None] = set()
+        # writers that wait for room, with their items
+        self._putters: OrderedDict[bytes, tuple[asyncio.Future[int], Any]] = OrderedDict()
 
     async def qsize(self) -> int:
         return len(self._items)
@@ -326,7 +343,10 @@ class _QueueActor:
         self._settle()
 
     async def _all_back(self) -> None:
-        """Waits for the items that are being put back. It ignores calls that are abandoned later, which may include this call."""
+        """Waits for the items that are being put back.
+
+        It ignores calls that are abandoned later, which may include this call.
+        """
         returning = [task for task in self._returning if task is not None]
         if returning:
             await asyncio.wait(returning)
@@ -365,8 +385,13 @@ class _QueueActor:
         return [item for _, item in await self.take_many(num_items)]
 
 
-async def _outcome(future: asyncio.Future[T], line: dict[bytes, Any], name: bytes, timeout: float | None, late: type[Exception]) -> T:
-    """Waits for a future's result, and then removes the caller from ``line``. Raises ``late`` after ``timeout`` seconds."""
+async def _outcome(
+    future: asyncio.Future[T], line: dict[bytes, Any], name: bytes, timeout: float | None, late: type[Exception]
+) -> T:
+    """Waits for a future's result, and then removes the caller from ``line``.
+
+    Raises ``late`` after ``timeout`` seconds.
+    """
     try:
         await asyncio.wait((future,), timeout=timeout)
     finally:

@@ -1,4 +1,7 @@
-"""Sends a value so that the receiver gets a writable copy, as with plain pickle. Arrays in shared memory are otherwise read-only."""
+"""Sends a value so that the receiver gets a writable copy, as with plain pickle.
+
+Arrays in shared memory are otherwise read-only.
+"""
 
 from __future__ import annotations
 

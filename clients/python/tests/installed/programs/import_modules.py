@@ -6,7 +6,15 @@ from pathlib import Path
 
 import mobula
 
-OWNERS = {"data": "data", "rl": "rl", "serve": "serve", "train": "train", "tune": "tune", "util.joblib": "joblib", "_calls.otlp_http": "otel"}
+OWNERS = {
+    "data": "data",
+    "rl": "rl",
+    "serve": "serve",
+    "train": "train",
+    "tune": "tune",
+    "util.joblib": "joblib",
+    "_calls.otlp_http": "otel",
+}
 # These modules adapt a package that the program itself uses, so no extra has that package.
 ADAPTERS = (
     "_values.arrow", "_values.tensor_storage", "_values.tensors",

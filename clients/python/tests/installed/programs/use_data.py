@@ -14,7 +14,10 @@ table = data.range(100, override_num_blocks=2).map(lambda row: {"id": row["id"],
 table = table.map_batches(lambda frame: frame.assign(twice=frame["id"] * 2), batch_format="pandas").materialize()
 assert table.groupby("kind").sum("twice").sort("kind").to_pandas()["sum(twice)"].tolist() == [4900, 5000]
 assert table.filter(expr=col("id") < 10).random_shuffle().count() == 10
-assert table.join(data.from_items([{"kind": "a", "price": 3}]), "inner", num_partitions=2, on=("kind",)).sum("price") == 150
+assert (
+    table.join(data.from_items([{"kind": "a", "price": 3}]), "inner", num_partitions=2, on=("kind",)).sum("price")
+    == 150
+)
 assert abs(StandardScaler(["twice"]).fit_transform(table).mean("twice")) < 1e-9
 for form in ("parquet", "csv", "json"):
     path = os.path.abspath(f"as-{form}")

@@ -37,14 +37,23 @@ http_server = ThreadingHTTPServer(("127.0.0.1", 0), Collector)
 threading.Thread(target=http_server.serve_forever, daemon=True).start()
 methods = {"Export": grpc.unary_unary_rpc_method_handler(export)}
 grpc_server = grpc.server(
-    ThreadPoolExecutor(), [grpc.method_handlers_generic_handler("opentelemetry.proto.collector.trace.v1.TraceService", methods)]
+    ThreadPoolExecutor(),
+    [grpc.method_handlers_generic_handler("opentelemetry.proto.collector.trace.v1.TraceService", methods)],
 )
 grpc_port = grpc_server.add_insecure_port("127.0.0.1:0")
 grpc_server.start()
 
-for protocol, port in (("grpc", grpc_port), ("http/protobuf", http_server.server_port), ("http/json", http_server.server_port)):
+for protocol, port in (
+    ("grpc", grpc_port),
+    ("http/protobuf", http_server.server_port),
+    ("http/json", http_server.server_port),
+):
     bodies = queue.Queue()
-    os.environ.update(OTEL_EXPORTER_OTLP_PROTOCOL=protocol, OTEL_EXPORTER_OTLP_ENDPOINT=f"http://127.0.0.1:{port}", OTEL_BSP_SCHEDULE_DELAY="100")
+    os.environ.update(
+        OTEL_EXPORTER_OTLP_PROTOCOL=protocol,
+        OTEL_EXPORTER_OTLP_ENDPOINT=f"http://127.0.0.1:{port}",
+        OTEL_BSP_SCHEDULE_DELAY="100",
+    )
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdin=subprocess.PIPE) as driver:
         missing = {b"submit", b"run"}
         while missing:

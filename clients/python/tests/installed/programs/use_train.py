@@ -21,7 +21,9 @@ def fit() -> None:
         slope -= gradient
         with tempfile.TemporaryDirectory() as directory:
             np.save(f"{directory}/slope.npy", slope)
-            train.report({"slope": float(slope[0])}, checkpoint=train.Checkpoint.from_directory(directory) if rank == 0 else None)
+            train.report(
+                {"slope": float(slope[0])}, checkpoint=train.Checkpoint.from_directory(directory) if rank == 0 else None
+            )
 
 
 mobula.init(num_cpus=2)

@@ -17,7 +17,9 @@ mobula.init(num_cpus=2)
 results = tune.Tuner(
     objective,
     param_space={"x": tune.loguniform(0.1, 10), "n": tune.randint(1, 5), "offset": tune.choice([1, 2])},
-    tune_config=tune.TuneConfig(metric="loss", mode="min", search_alg=OptunaSearch(seed=1), scheduler=ASHAScheduler(max_t=3), num_samples=4),
+    tune_config=tune.TuneConfig(
+        metric="loss", mode="min", search_alg=OptunaSearch(seed=1), scheduler=ASHAScheduler(max_t=3), num_samples=4
+    ),
     run_config=tune.RunConfig(storage_path=os.path.abspath("results")),
 ).fit()
 assert len(results) == 4 and not results.errors

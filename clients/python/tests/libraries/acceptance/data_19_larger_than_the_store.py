@@ -1,4 +1,6 @@
-"""CSV of ten times the object store, through a class in two actors and a groupby, into Parquet: the sums are right and memory stays bounded."""
+"""CSV of ten times the object store, through a class in two actors and a groupby, into Parquet: the sums are right and
+memory stays bounded.
+"""
 
 import contextlib
 import tempfile

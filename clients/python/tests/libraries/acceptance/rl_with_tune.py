@@ -17,13 +17,22 @@ small = {"env": "short", "env_config": {"steps": 5}, "train_batch_size": 100, "m
 
 # The first generation. A trial with two runners fits on two CPUs.
 settings = {**ppo.DEFAULT_CONFIG, **small, "num_sgd_iter": 1, "env_config": {"steps": tune.grid_search([4, 5])}}
-analysis = tune.run("PPO", config=settings, stop={"timesteps_total": 200}, checkpoint_at_end=True, metric="episode_reward_mean", mode="max")
+analysis = tune.run(
+    "PPO",
+    config=settings,
+    stop={"timesteps_total": 200},
+    checkpoint_at_end=True,
+    metric="episode_reward_mean",
+    mode="max",
+)
 trainer = ppo.PPOTrainer(config={**analysis.best_config, "num_workers": 0}, env="short")
 trainer.restore(analysis.best_checkpoint)
 printed = pretty_print(trainer.train())
 assert "timesteps_total: 300" in printed and "episode_reward_mean: 5" in printed, printed
 
-(trial,) = tune.run_experiments({"dqn": {"run": "DQN", "env": "CartPole-v1", "stop": {"training_iteration": 1}, "config": {"hiddens": []}}})
+(trial,) = tune.run_experiments(
+    {"dqn": {"run": "DQN", "env": "CartPole-v1", "stop": {"training_iteration": 1}, "config": {"hiddens": []}}}
+)
 assert trial.last_result["timesteps_total"] == 1000
 
 # Today's, with several agents and a population.
@@ -37,7 +46,9 @@ config = (
     .multi_agent(policies={"p0", "p1"}, policy_mapping_fn=lambda agent_id, episode, **kwargs: f"p{agent_id}")
     .debugging(seed=0)
 )
-population = PopulationBasedTraining(time_attr="training_iteration", perturbation_interval=2, hyperparam_mutations={"lr": [1e-2, 1e-5]}, synch=True)
+population = PopulationBasedTraining(
+    time_attr="training_iteration", perturbation_interval=2, hyperparam_mutations={"lr": [1e-2, 1e-5]}, synch=True
+)
 results = tune.Tuner(
     config.algo_class,
     param_space=config,
@@ -54,5 +65,7 @@ def in_a_function(settings):
     algo.stop()
 
 
-results = tune.Tuner(tune.with_resources(in_a_function, tune.PlacementGroupFactory([{"CPU": 1}] * 2)), param_space=small).fit()
+results = tune.Tuner(
+    tune.with_resources(in_a_function, tune.PlacementGroupFactory([{"CPU": 1}] * 2)), param_space=small
+).fit()
 assert results[0].metrics["env_runners"]["episode_return_mean"] == 5

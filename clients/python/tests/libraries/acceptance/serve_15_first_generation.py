@@ -8,7 +8,8 @@ import ray
 import requests
 from ray import serve
 
-# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use the port.
+# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use
+# the port.
 reserved = socket.socket()
 reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 reserved.bind(("127.0.0.1", 0))

@@ -1,4 +1,6 @@
-"""Two workers learn a line together, and the checkpoint has its weights: those that one process finds with all the data."""
+"""Two workers learn a line together, and the checkpoint has its weights: those that one process finds with all the
+data.
+"""
 
 import os
 import tempfile
@@ -35,8 +37,12 @@ def train_func(config):
 
 
 ray.init(num_cpus=2)
-result = train.torch.TorchTrainer(train_func, train_loop_config={"epochs": 55}, scaling_config=train.ScalingConfig(num_workers=2)).fit()
+result = train.torch.TorchTrainer(
+    train_func, train_loop_config={"epochs": 55}, scaling_config=train.ScalingConfig(num_workers=2)
+).fit()
 print("loss", result.metrics["loss"])
 assert result.metrics["loss"] < 1e-6 and result.metrics["rows"] == 32
 with result.checkpoint.as_directory() as directory:
-    torch.testing.assert_close(torch.load(os.path.join(directory, "model.pt")), learn(lambda model: model, lambda loader: loader, 55)[0])
+    torch.testing.assert_close(
+        torch.load(os.path.join(directory, "model.pt")), learn(lambda model: model, lambda loader: loader, 55)[0]
+    )

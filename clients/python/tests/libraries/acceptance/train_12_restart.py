@@ -25,7 +25,10 @@ def train_func():
         torch.distributed.all_reduce(workers)
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, "epoch").write_text(str(epoch))
-            train.report({"epoch": epoch, "start": start, "workers": workers.item()}, checkpoint=train.Checkpoint.from_directory(directory))
+            train.report(
+                {"epoch": epoch, "start": start, "workers": workers.item()},
+                checkpoint=train.Checkpoint.from_directory(directory),
+            )
 
 
 ray.init(num_cpus=2)

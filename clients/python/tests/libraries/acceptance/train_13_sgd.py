@@ -19,7 +19,9 @@ def optimizer_creator(model, config):
 
 
 def data_creator(config):
-    return DataLoader(LinearDataset(2, 5), config["batch_size"], shuffle=True), DataLoader(LinearDataset(2, 5, size=400), config["batch_size"])
+    return DataLoader(LinearDataset(2, 5), config["batch_size"], shuffle=True), DataLoader(
+        LinearDataset(2, 5, size=400), config["batch_size"]
+    )
 
 
 def scheduler_creator(optimizer, config):
@@ -27,9 +29,18 @@ def scheduler_creator(optimizer, config):
 
 
 ray.init(num_cpus=2)
-Operator = TrainingOperator.from_creators(model_creator, optimizer_creator, data_creator, torch.nn.MSELoss, scheduler_creator)
+Operator = TrainingOperator.from_creators(
+    model_creator, optimizer_creator, data_creator, torch.nn.MSELoss, scheduler_creator
+)
 config = {"lr": 0.02, "batch_size": 10}
-trainer = TorchTrainer(training_operator_cls=Operator, num_workers=2, use_gpu=False, use_tqdm=True, config=config, scheduler_step_freq="epoch")
+trainer = TorchTrainer(
+    training_operator_cls=Operator,
+    num_workers=2,
+    use_gpu=False,
+    use_tqdm=True,
+    config=config,
+    scheduler_step_freq="epoch",
+)
 epochs = [trainer.train() for _ in range(5)]
 losses = [epoch["train_loss"] for epoch in epochs]
 assert losses == sorted(set(losses), reverse=True), losses

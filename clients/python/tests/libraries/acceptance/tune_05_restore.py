@@ -1,4 +1,7 @@
-"""The driver is killed half-way. Restored, the experiment repeats no finished trial, and the others go on from their checkpoints."""
+"""The driver is killed half-way.
+
+Restored, the experiment repeats no finished trial, and the others go on from their checkpoints.
+"""
 
 import os
 import signal
@@ -45,7 +48,11 @@ class Killer(tune.Callback):
 if len(sys.argv) > 1:
     ray.init(num_cpus=1)
     space = {"n": tune.grid_search([0, 1, 2]), "storage": sys.argv[1]}
-    tune.Tuner(objective, param_space=space, run_config=tune.RunConfig(name="run", storage_path=sys.argv[1], callbacks=[Killer()])).fit()
+    tune.Tuner(
+        objective,
+        param_space=space,
+        run_config=tune.RunConfig(name="run", storage_path=sys.argv[1], callbacks=[Killer()]),
+    ).fit()
     sys.exit("the first driver was not killed")
 
 with tempfile.TemporaryDirectory() as storage:

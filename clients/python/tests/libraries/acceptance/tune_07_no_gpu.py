@@ -10,7 +10,9 @@ from ray import tune
 ray.init(num_cpus=2, num_gpus=0)
 with tempfile.TemporaryDirectory() as storage:
     try:
-        tune.Tuner(tune.with_resources(lambda config: 1, {"gpu": 1}), run_config=tune.RunConfig(storage_path=storage)).fit()
+        tune.Tuner(
+            tune.with_resources(lambda config: 1, {"gpu": 1}), run_config=tune.RunConfig(storage_path=storage)
+        ).fit()
     except tune.TuneError as error:
         assert str(error) == "a trial needs 1 GPU, but this node has 0 GPU"
     else:

@@ -16,7 +16,9 @@ with tempfile.TemporaryDirectory() as storage:
     results = tune.Tuner(
         objective,
         param_space={"x": tune.uniform(-10, 10)},
-        tune_config=tune.TuneConfig(metric="loss", mode="min", search_alg=OptunaSearch(seed=1), num_samples=100, max_concurrent_trials=1),
+        tune_config=tune.TuneConfig(
+            metric="loss", mode="min", search_alg=OptunaSearch(seed=1), num_samples=100, max_concurrent_trials=1
+        ),
         run_config=tune.RunConfig(storage_path=storage),
     ).fit()
 best = results.get_best_result()

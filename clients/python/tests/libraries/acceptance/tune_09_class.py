@@ -24,7 +24,13 @@ class Climber(tune.Trainable):
 
 ray.init(num_cpus=2)
 with tempfile.TemporaryDirectory() as storage:
-    analysis = tune.run(Climber, config={"stride": tune.grid_search([1, 2])}, stop={"training_iteration": 6}, checkpoint_freq=2, storage_path=storage)
+    analysis = tune.run(
+        Climber,
+        config={"stride": tune.grid_search([1, 2])},
+        stop={"training_iteration": 6},
+        checkpoint_freq=2,
+        storage_path=storage,
+    )
     trial = analysis.get_best_trial("height", "max", scope="all")
     assert trial.config == {"stride": 2}
     assert len(list(Path(trial.path).glob("checkpoint_*"))) == 3

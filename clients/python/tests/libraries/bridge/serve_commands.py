@@ -1,4 +1,6 @@
-"""Both forms of the commands ``serve status`` and ``serve shutdown`` act on Ray's own Serve, whichever namespace has started it."""
+"""Both forms of the commands ``serve status`` and ``serve shutdown`` act on Ray's own Serve, whichever namespace has
+started it.
+"""
 
 import os
 import subprocess
@@ -18,8 +20,12 @@ serve.run(serve.deployment(name="hello")(lambda: "hello").bind(), name="greeter"
 
 
 def mobula(*words):
-    env = {name: value for name, value in os.environ.items() if not name.startswith("MOBULA_RAY") and name != "PYTHONPATH"}
-    return subprocess.check_output([sys.executable, "-m", "mobula", *words], env={**env, "MOBULA_PYTHON": sys.executable}, text=True)
+    env = {
+        name: value for name, value in os.environ.items() if not name.startswith("MOBULA_RAY") and name != "PYTHONPATH"
+    }
+    return subprocess.check_output(
+        [sys.executable, "-m", "mobula", *words], env={**env, "MOBULA_PYTHON": sys.executable}, text=True
+    )
 
 
 with tempfile.TemporaryDirectory() as folder:

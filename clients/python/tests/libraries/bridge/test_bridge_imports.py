@@ -1,4 +1,6 @@
-"""The bridge with a small wheel that is made here: which module comes from where, and what stands for Ray's private names."""
+"""The bridge with a small wheel that is made here: which module comes from where, and what stands for Ray's private
+names.
+"""
 
 import os
 import subprocess
@@ -38,7 +40,9 @@ def bridged(binary, tmp_path):
 
     def run(program, libraries="ray"):
         path = os.pathsep.join(filter(None, [str(tmp_path), os.environ.get("PYTHONPATH")]))
-        done = runner("-m", "mobula.ray", "--libraries", libraries, "-c", program, env={**os.environ, "PYTHONPATH": path})
+        done = runner(
+            "-m", "mobula.ray", "--libraries", libraries, "-c", program, env={**os.environ, "PYTHONPATH": path}
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout.splitlines()
 
@@ -76,13 +80,22 @@ for line in {lines}:
 
 
 def test_a_missing_private_name_is_told_with_the_version(bridged):
-    lines = ("import ray.train", "ray._raylet.novelty()", "ray.worker.global_worker.core_worker.novelty", "import ray.tune.novelty", "ray.novelty")
+    lines = (
+        "import ray.train",
+        "ray._raylet.novelty()",
+        "ray.worker.global_worker.core_worker.novelty",
+        "import ray.tune.novelty",
+        "ray.novelty",
+    )
     for said in failures(bridged, *lines):
         assert "novelty" in said and "Ray 9.1.0" in said and "tested with Ray 2." in said
 
 
 def test_the_two_implementations_never_mix(bridged):
-    assert all("either Mobula's libraries or Ray's" in said for said in failures(bridged, "import mobula.tune", "import ray.util.sgd"))
+    assert all(
+        "either Mobula's libraries or Ray's" in said
+        for said in failures(bridged, "import mobula.tune", "import ray.util.sgd")
+    )
     assert all("Ray 9.1.0" in said for said in failures(bridged, "import ray.air", "import ray.tune.schedulers"))
 
 
@@ -101,8 +114,10 @@ worker._post_init_hooks.append(lambda: store.internal_kv_put(b"key", b"value"))
 assert ray.get(list(ray.remote(ray.data.blocks).remote())) == [1, True]
 assert ray.get(list(ray.remote(lambda: (yield from [1, 2])).remote())) == [1, 2]
 assert store.internal_kv_get(b"key") == b"value"
-ray.autoscaler.sdk.request_resources(bundles=[{"CPU": 1, "GPU": 0, "object_store_memory": 1e9}], bundle_label_selectors=[{}])
-assert ray.get(ray.remote(lambda: worker._global_node.get_logs_dir_path()).remote()) == worker._global_node.get_logs_dir_path()
+ray.autoscaler.sdk.request_resources(bundles=[{"CPU": 1, "GPU": 0, "object_store_memory": 1e9}],
+    bundle_label_selectors=[{}])
+in_task = ray.get(ray.remote(lambda: worker._global_node.get_logs_dir_path()).remote())
+assert in_task == worker._global_node.get_logs_dir_path()
 freed, ref = queue.Queue(), ray.put(1)
 worker.global_worker.core_worker.add_object_out_of_scope_callback(ref, freed.put)
 assert freed.empty()
@@ -188,6 +203,8 @@ def test_series_are_step_functions():
     assert series.average(steps((1, 2)), 3, 3, 1) is None
 
 
-@pytest.mark.parametrize(("condition", "met"), [("a", True), ("b", False), ("!a", False), ("in(b, a)", True), ("!in(b,c)", True)])
+@pytest.mark.parametrize(
+    ("condition", "met"), [("a", True), ("b", False), ("!a", False), ("in(b, a)", True), ("!in(b,c)", True)]
+)
 def test_labels_are_matched(condition, met):
     assert cluster.matches({"zone": "a"}, {"zone": condition}) is met

@@ -18,10 +18,17 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.usefixtur
 
 
 def run(release, program, home):
-    # Ray's core never starts here. If it did, this file and these variables would keep it from asking clouds where it runs.
+    # Ray's core never starts here. If it did, this file and these variables would keep it from asking clouds where it
+    # runs.
     (home / "ray_bootstrap_config.yaml").write_text("{}")
     env = {**os.environ, "HOME": str(home), "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
-    subprocess.run([python_with_ray(release), "-m", "mobula.ray", "--libraries=ray", program], cwd=home, env=env, timeout=1200, check=True)
+    subprocess.run(
+        [python_with_ray(release), "-m", "mobula.ray", "--libraries=ray", program],
+        cwd=home,
+        env=env,
+        timeout=1200,
+        check=True,
+    )
 
 
 # Data and Serve use most of the private names, so they run on every release.
@@ -38,7 +45,9 @@ def test_library_works(release, program, tmp_path):
     run(release, program, tmp_path)
 
 
-@pytest.mark.parametrize("program", sorted((HERE.parent / "acceptance").glob("*_[0-9][0-9]*.py")), ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "program", sorted((HERE.parent / "acceptance").glob("*_[0-9][0-9]*.py")), ids=lambda path: path.stem
+)
 def test_acceptance_program_works(program, tmp_path):
     if reason := re.search(r"^# (not on Ray: .*)", program.read_text(), re.MULTILINE):
         pytest.skip(reason[1])

@@ -30,7 +30,9 @@ def check_tune(head, other):
             tune.report({"x": config["x"], "node": node_id()}, checkpoint=tune.Checkpoint.from_directory(directory))
 
     trainable = tune.with_resources(objective, {"CPU": 1, **REMOTE})
-    grid = tune.Tuner(trainable, param_space={"x": tune.grid_search([1, 2])}, run_config=tune.RunConfig(verbose=0)).fit()
+    grid = tune.Tuner(
+        trainable, param_space={"x": tune.grid_search([1, 2])}, run_config=tune.RunConfig(verbose=0)
+    ).fit()
     assert [result.metrics["node"] for result in grid] == [other, other]
     assert "x2" in os.listdir(grid.get_best_result("x", "max").checkpoint.path)
 
@@ -53,7 +55,9 @@ def check_train(head, other):
 def check_rllib(head, other):
     from ray.rllib.algorithms.ppo import PPOConfig
 
-    config = PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=1, custom_resources_per_env_runner=REMOTE)
+    config = (
+        PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=1, custom_resources_per_env_runner=REMOTE)
+    )
     algorithm = config.training(train_batch_size_per_learner=128, num_epochs=1).build_algo()
     assert algorithm.train()["env_runners"]["episode_return_mean"] > 8
     assert algorithm.env_runner_group.foreach_env_runner(lambda _: node_id(), local_env_runner=False) == [other]

@@ -20,8 +20,29 @@ TIMES = [
     *(pa.date32(), pa.date64(), pa.time32("s"), pa.time32("ms"), pa.time64("us"), pa.time64("ns")),
 ]
 DECIMALS = [pa.decimal32(7, 2), pa.decimal64(15, 0), pa.decimal128(30, 4), pa.decimal256(50, 10)]
-FLAT = [pa.null(), pa.bool_(), *INTEGERS, pa.float16(), pa.float32(), pa.float64(), *TEXTS, *BYTES, pa.binary(3), *TIMES, *DECIMALS]
-ELEMENTS = [pa.int64(), pa.int8(), pa.float32(), pa.float64(), pa.bool_(), pa.string(), pa.timestamp("ns", "Asia/Tokyo"), pa.decimal128(30, 4)]
+FLAT = [
+    pa.null(),
+    pa.bool_(),
+    *INTEGERS,
+    pa.float16(),
+    pa.float32(),
+    pa.float64(),
+    *TEXTS,
+    *BYTES,
+    pa.binary(3),
+    *TIMES,
+    *DECIMALS,
+]
+ELEMENTS = [
+    pa.int64(),
+    pa.int8(),
+    pa.float32(),
+    pa.float64(),
+    pa.bool_(),
+    pa.string(),
+    pa.timestamp("ns", "Asia/Tokyo"),
+    pa.decimal128(30, 4),
+]
 RECORD = pa.struct({"id": pa.int64(), "x": pa.float64(), "tags": pa.list_(pa.large_string())})
 TYPES = [
     *FLAT,
@@ -59,7 +80,11 @@ def _value(kind, rng, nulls):
         return rng.random() < 0.5
     if is_a.is_integer(kind):
         ends = np.iinfo(kind.to_pandas_dtype())
-        return rng.choice([ends.min, ends.max, rng.randint(ends.min, ends.max)]) if rng.random() < 0.2 else rng.randrange(100)
+        return (
+            rng.choice([ends.min, ends.max, rng.randint(ends.min, ends.max)])
+            if rng.random() < 0.2
+            else rng.randrange(100)
+        )
     if is_a.is_floating(kind):
         return rng.choice([float("nan"), float("inf"), -0.0, 0.0, 1.0, rng.gauss(), rng.gauss()])
     if kind in TEXTS:
@@ -99,7 +124,9 @@ def random_column(kind, seed, rows, nulls):
         return columns.pickled(or_null(lambda at: rng.choice([(at, at), {at}, at, {"n": at}, range(at)])))
     if pa.types.is_dictionary(kind):
         categories = of(kind.value_type, 0).unique()
-        return pa.DictionaryArray.from_arrays(or_null(lambda at: rng.randrange(len(categories))), categories, ordered=kind.ordered).cast(kind)
+        return pa.DictionaryArray.from_arrays(
+            or_null(lambda at: rng.randrange(len(categories))), categories, ordered=kind.ordered
+        ).cast(kind)
     if pa.types.is_run_end_encoded(kind):
         return pc.run_end_encode(of(kind.value_type))
     if pa.types.is_union(kind):
@@ -121,7 +148,11 @@ def random_column(kind, seed, rows, nulls):
 
 
 def exactly(column):
-    """Returns the type and the values of a column in a form in which NaN equals NaN, and null, NaN, 0.0 and -0.0 all differ."""
+    """Returns the type and the values of a column in a form in which NaN equals NaN, and null, NaN, 0.0 and -0.0 all
+    differ.
+    """
     if column.type == pa.time64("ns"):
         return column.type, column.cast(pa.int64()).to_pylist()
-    return column.type, [repr(value) for value in (columns.to_list(column) if columns.special(column.type) else column.to_pylist())]
+    return column.type, [
+        repr(value) for value in (columns.to_list(column) if columns.special(column.type) else column.to_pylist())
+    ]

@@ -33,7 +33,18 @@ def plain(number):
 
 
 def scikit_learn(number):
-    from sklearn import cluster, compose, decomposition, ensemble, linear_model, model_selection, neighbors, pipeline, preprocessing, svm
+    from sklearn import (
+        cluster,
+        compose,
+        decomposition,
+        ensemble,
+        linear_model,
+        model_selection,
+        neighbors,
+        pipeline,
+        preprocessing,
+        svm,
+    )
     from sklearn.feature_extraction import text
 
     x = np.random.default_rng(number).random((60, 3))
@@ -69,7 +80,13 @@ def torch_modules(number):
     trained(torch.rand(4, 2)).sum().backward()
     optimizer.step()
     hooked.register_forward_hook(lambda module, given, result: result)
-    return {"trained": trained, "optimizer": optimizer, "hooked": hooked, "lstm": nn.LSTM(2, 2), "attention": nn.TransformerEncoderLayer(2, 1, 2)}
+    return {
+        "trained": trained,
+        "optimizer": optimizer,
+        "hooked": hooked,
+        "lstm": nn.LSTM(2, 2),
+        "attention": nn.TransformerEncoderLayer(2, 1, 2),
+    }
 
 
 def tokenizers(number):
@@ -84,7 +101,9 @@ def tokenizers(number):
     bert.add_special_tokens({"additional_special_tokens": ["<a>", "<b>", "<c>"]})
     bert(texts(number), padding=True)
     torch.manual_seed(number)
-    config = transformers.BertConfig(vocab_size=9, hidden_size=2, num_hidden_layers=1, num_attention_heads=1, intermediate_size=2)
+    config = transformers.BertConfig(
+        vocab_size=9, hidden_size=2, num_hidden_layers=1, num_attention_heads=1, intermediate_size=2
+    )
     return {
         "bare": bare,
         "bert": bert,
@@ -96,5 +115,8 @@ def tokenizers(number):
 
 
 if __name__ == "__main__":
-    builds = [{name: model for kind in sys.argv[1:] for name, model in globals()[kind](number).items()} for number in (1, 1, 2)]
+    builds = [
+        {name: model for kind in sys.argv[1:] for name, model in globals()[kind](number).items()}
+        for number in (1, 1, 2)
+    ]
     print(json.dumps({name: [Hasher([]).digest(build[name]) for build in builds] for name in builds[0]}))

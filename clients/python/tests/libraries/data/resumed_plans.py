@@ -1,6 +1,7 @@
 """Random writes with a checkpoint, their results according to DuckDB, and file systems that crash.
 
-As a program it runs one write: ``resumed_plans.py FOLDER SEED``. The variable CRASH has the number of a file operation and the processes to kill.
+As a program it runs one write: ``resumed_plans.py FOLDER SEED``. The variable CRASH has the number of a file operation
+and the processes to kill.
 """
 
 import json
@@ -33,7 +34,9 @@ def raise_crash():
 
 
 def crashing(is_local, number, crash=raise_crash):
-    """Returns a file system that calls a function after the driver's operation with this number. Tasks get the plain file system.
+    """Returns a file system that calls a function after the driver's operation with this number.
+
+    Tasks get the plain file system.
 
     A file system that is not local is written to as an object store is.
     """
@@ -50,7 +53,11 @@ def crashing(is_local, number, crash=raise_crash):
 
         return operation
 
-    cls = type("Crashing", (base,), {name: counted(name) for name in ("create_dir", "delete_dir", "delete_file", "move", "open_output_stream")})
+    cls = type(
+        "Crashing",
+        (base,),
+        {name: counted(name) for name in ("create_dir", "delete_dir", "delete_file", "move", "open_output_stream")},
+    )
     return cls() if is_local else cls("/", fs.LocalFileSystem())
 
 
@@ -70,10 +77,19 @@ OPERATORS = {
     "filter": (lambda ds: ds.filter(lambda row: row["x"] % 4 != 1), "FROM ({}) WHERE x % 4 <> 1"),
     "condition": (lambda ds: ds.filter(col("g") != "b"), "FROM ({}) WHERE g <> 'b'"),
     "expression": (lambda ds: ds.with_column("x", col("x") + 2), "SELECT id, g, x + 2 AS x FROM ({})"),
-    "batches": (lambda ds: ds.map_batches(lambda batch: {**batch, "x": batch["x"] * 2}, batch_size=3), "SELECT id, g, x * 2 AS x FROM ({})"),
+    "batches": (
+        lambda ds: ds.map_batches(lambda batch: {**batch, "x": batch["x"] * 2}, batch_size=3),
+        "SELECT id, g, x * 2 AS x FROM ({})",
+    ),
     "actors": (lambda ds: ds.map_batches(Shift, batch_size=1, concurrency=1), "SELECT id, g, x + 5 AS x FROM ({})"),
-    "repeated ids": (lambda ds: ds.flat_map(lambda row: [row] * int(row["x"] % 3)), "SELECT id, g, x FROM ({}), range(3) r(n) WHERE n < x % 3"),
-    "changed ids": (lambda ds: ds.map(lambda row: {**row, "id": row["g"]}, num_cpus=0.5), "SELECT g AS id, g, x FROM ({})"),
+    "repeated ids": (
+        lambda ds: ds.flat_map(lambda row: [row] * int(row["x"] % 3)),
+        "SELECT id, g, x FROM ({}), range(3) r(n) WHERE n < x % 3",
+    ),
+    "changed ids": (
+        lambda ds: ds.map(lambda row: {**row, "id": row["g"]}, num_cpus=0.5),
+        "SELECT g AS id, g, x FROM ({})",
+    ),
     "mixed types": (
         lambda ds: ds.map(lambda row: {**row, "x": float(row["x"]) if row["g"] == "a" else row["x"]}),
         "SELECT id, g, x::DOUBLE AS x FROM ({})",
@@ -94,13 +110,22 @@ class Plan:
         self.operators = draw.sample(sorted(OPERATORS), draw.randrange(4))
         self.mode = draw.choice(["append", "overwrite", "error", "ignore"])
         self.is_local = draw.random() < 0.6
-        options = [{}, {"max_rows_per_file": 2}, {"min_rows_per_file": 7}, {"filename_provider": data.datasource.FilenameProvider("n", self.writer)}]
-        self.options = draw.choice(options) | ({"partition_cols": ["g"]} if self.writer == "parquet" and draw.random() < 0.4 else {})
+        options = [
+            {},
+            {"max_rows_per_file": 2},
+            {"min_rows_per_file": 7},
+            {"filename_provider": data.datasource.FilenameProvider("n", self.writer)},
+        ]
+        self.options = draw.choice(options) | (
+            {"partition_cols": ["g"]} if self.writer == "parquet" and draw.random() < 0.4 else {}
+        )
         self.has_text_ids = draw.random() < 0.5
         vars(self).update(chosen)
         ids = draw.sample(range(-1000, 1000), self.rows)
         ids = [f"row {each}" for each in ids] if self.has_text_ids else ids
-        self.table = pa.table({"id": ids, "g": ["abc"[at % 3] for at in range(self.rows)], "x": [draw.randrange(100) for _ in ids]})
+        self.table = pa.table(
+            {"id": ids, "g": ["abc"[at % 3] for at in range(self.rows)], "x": [draw.randrange(100) for _ in ids]}
+        )
 
     def create(self):
         for name in "in", "out":
@@ -111,7 +136,9 @@ class Plan:
             if self.reader == "json":
                 path.write_text("\n".join(map(json.dumps, piece.to_pylist())))
             else:
-                (pyarrow.csv.write_csv if self.reader == "csv" else partial(pq.write_table, row_group_size=30))(piece, path)
+                (pyarrow.csv.write_csv if self.reader == "csv" else partial(pq.write_table, row_group_size=30))(
+                    piece, path
+                )
         if self.mode in ("append", "overwrite"):
             (self.folder / "out" / "earlier").touch()
         return self
@@ -133,7 +160,11 @@ class Plan:
         for name in self.operators:
             query = OPERATORS[name][1].format(query)
         out = self.folder / "out"
-        files = [str(path) for path in out.rglob("*") if path.is_file() and path.name != "earlier" and "/.writing-" not in str(path)]
+        files = [
+            str(path)
+            for path in out.rglob("*")
+            if path.is_file() and path.name != "earlier" and "/.writing-" not in str(path)
+        ]
         with duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False}) as database:
             database.register("source", self.table)
             expected = database.sql(f"SELECT id, g, x FROM ({query})").fetchall()

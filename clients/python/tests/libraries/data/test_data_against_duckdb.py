@@ -1,4 +1,6 @@
-"""Operators give what DuckDB gives on random tables with nulls, NaN, -0.0 and skewed keys, however the rows are cut into blocks."""
+"""Operators give what DuckDB gives on random tables with nulls, NaN, -0.0 and skewed keys, however the rows are cut
+into blocks.
+"""
 
 import math
 from itertools import pairwise
@@ -59,13 +61,18 @@ def assert_rows(dataset, expected):
     got = [tuple(row.values()) for row in dataset.take_all()]
     assert len(got) == len(expected)
     for ours, theirs in zip(got, expected, strict=True):
-        assert list(ours) == [pytest.approx(each, rel=1e-9, nan_ok=True) if isinstance(each, float) else each for each in theirs]
+        assert list(ours) == [
+            pytest.approx(each, rel=1e-9, nan_ok=True) if isinstance(each, float) else each for each in theirs
+        ]
 
 
 def ordered(keys, descending=()):
     """Returns the ORDER BY in which NaN and then null come last in either direction."""
     ways = descending or [False] * len(keys)
-    return ", ".join(f"{key} IS NULL, {key}::text LIKE '%nan', {key} {'DESC' if down else 'ASC'}" for key, down in zip(keys, ways, strict=True))
+    return ", ".join(
+        f"{key} IS NULL, {key}::text LIKE '%nan', {key} {'DESC' if down else 'ASC'}"
+        for key, down in zip(keys, ways, strict=True)
+    )
 
 
 # Min, Max and Quantile leave out NaN, as Ray's do. The deviation of one value is NaN, and in SQL null.
@@ -106,10 +113,19 @@ def test_aggregates(keys, seed):
 def test_sort(keys, descending, seed):
     table = random_table(seed)
     for dataset in cuts(table, seed):
-        assert_rows(dataset.sort(keys, descending), sql(f"SELECT * FROM t ORDER BY {ordered(keys, descending)}, row", t=table))
+        assert_rows(
+            dataset.sort(keys, descending), sql(f"SELECT * FROM t ORDER BY {ordered(keys, descending)}, row", t=table)
+        )
 
 
-JOINS = {"inner": "INNER", "left_outer": "LEFT", "right_outer": "RIGHT", "full_outer": "FULL", "left_semi": "SEMI", "left_anti": "ANTI"}
+JOINS = {
+    "inner": "INNER",
+    "left_outer": "LEFT",
+    "right_outer": "RIGHT",
+    "full_outer": "FULL",
+    "left_semi": "SEMI",
+    "left_anti": "ANTI",
+}
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -120,7 +136,12 @@ def test_join(how, seed):
     right = random_table(seed + 100, 15).select([*keys, "row"]).rename_columns([*keys, "other"])
     names = ["other"] if how not in JOINS else ["row"] if how.endswith(("semi", "anti")) else ["row", "other"]
     sides = f"l {JOINS[how]} JOIN r" if how in JOINS else f"r {JOINS[how.replace('right', 'left')]} JOIN l"
-    expected = sql(f"SELECT {', '.join([*keys, *names])} FROM {sides} USING ({', '.join(keys)}) ORDER BY {ordered([*keys, *names])}", l=left, r=right)
+    expected = sql(
+        f"SELECT {', '.join([*keys, *names])} FROM {sides} USING ({', '.join(keys)}) ORDER BY "
+        f"{ordered([*keys, *names])}",
+        l=left,
+        r=right,
+    )
     for partitions, ours, others in zip((1, 3), cuts(left, seed), cuts(right, seed), strict=True):
         assert_rows(ours.join(others, how, partitions, on=keys).select_columns([*keys, *names]), expected)
 
@@ -132,7 +153,9 @@ def test_unique_and_value_counts(seed):
     for dataset in cuts(table, seed):
         assert dataset.unique("f") == pytest.approx([value for value, _ in counts] + [None], nan_ok=True)
         counted = dataset.filter(col("f").is_not_null()).aggregate(agg.ValueCounter("f", "c"))["c"]
-        assert sorted(zip(map(repr, counted["values"]), counted["counts"], strict=True)) == sorted((repr(value + 0.0), n) for value, n in counts)
+        assert sorted(zip(map(repr, counted["values"]), counted["counts"], strict=True)) == sorted(
+            (repr(value + 0.0), n) for value, n in counts
+        )
 
 
 # A comparison with NaN is false, as in NumPy, and in DuckDB NaN is the greatest number.
@@ -157,17 +180,35 @@ EXPRESSIONS = [
 def test_expressions_and_filter(seed):
     table = random_table(seed)
     named = {f"e{at}": expression for at, (expression, _) in enumerate(EXPRESSIONS)}
-    expected = sql(f"SELECT {', '.join(text for _, text in EXPRESSIONS)} FROM t WHERE NOT n = 0 OR x > 0 ORDER BY row", t=table)
+    expected = sql(
+        f"SELECT {', '.join(text for _, text in EXPRESSIONS)} FROM t WHERE NOT n = 0 OR x > 0 ORDER BY row", t=table
+    )
     for dataset in cuts(table, seed):
-        assert_rows(dataset.with_columns(named).filter(expr="not n == 0 or x > 0").select_columns(list(named)), expected)
+        assert_rows(
+            dataset.with_columns(named).filter(expr="not n == 0 or x > 0").select_columns(list(named)), expected
+        )
 
 
 PIPELINES = {
-    "rows": lambda d: d.flat_map(lambda r: [r] * (r["row"] % 3)).filter(lambda r: r["k"] != "b").map(lambda r: {**r, "m": r["n"] and -r["n"]}),
+    "rows": lambda d: (
+        d.flat_map(lambda r: [r] * (r["row"] % 3))
+        .filter(lambda r: r["k"] != "b")
+        .map(lambda r: {**r, "m": r["n"] and -r["n"]})
+    ),
     "numpy": lambda d: d.map_batches(lambda b: {**b, "n": b["n"] * 2, "y": b["x"] + b["f"]}, batch_size=7).limit(100),
-    "pandas": lambda d: d.map_batches(lambda f: f.assign(big=f["big"] - 1)[f["row"] % 2 == 0], batch_format="pandas").add_column("y", lambda f: -f.f),
-    "groups": lambda d: d.groupby("f", 2).map_groups(lambda g: g.tail(2)).zip(d.groupby("f", 2).map_groups(lambda g: g.head(2))),
-    "seeds": lambda d: d.random_sample(0.7, seed=1).random_shuffle(seed=2).with_column("r", random(seed=3)).union(d.limit(0)).materialize(),
+    "pandas": lambda d: d.map_batches(
+        lambda f: f.assign(big=f["big"] - 1)[f["row"] % 2 == 0], batch_format="pandas"
+    ).add_column("y", lambda f: -f.f),
+    "groups": lambda d: (
+        d.groupby("f", 2).map_groups(lambda g: g.tail(2)).zip(d.groupby("f", 2).map_groups(lambda g: g.head(2)))
+    ),
+    "seeds": lambda d: (
+        d.random_sample(0.7, seed=1)
+        .random_shuffle(seed=2)
+        .with_column("r", random(seed=3))
+        .union(d.limit(0))
+        .materialize()
+    ),
 }
 
 
@@ -209,12 +250,15 @@ def test_a_sum_of_integers_is_exact_or_refused(blocks):
 
 
 def test_the_greatest_absolute_value_does_not_wrap_around():
-    assert data.from_arrow(pa.table({"v": pa.array([-128, 5], pa.int8())})).aggregate(agg.AbsMax("v")) == {"abs_max(v)": 128}
+    assert data.from_arrow(pa.table({"v": pa.array([-128, 5], pa.int8())})).aggregate(agg.AbsMax("v")) == {
+        "abs_max(v)": 128
+    }
 
 
 def test_unique_takes_lists_structs_and_tensors():
     rows = [
-        {"tags": tags, "point": {"x": x}, "vector": np.full(2, x)} for tags, x in [(["a", "b"], 0.0), (["c"], -0.0), (["a", "b"], 1.0), (None, 1.0)]
+        {"tags": tags, "point": {"x": x}, "vector": np.full(2, x)}
+        for tags, x in [(["a", "b"], 0.0), (["c"], -0.0), (["a", "b"], 1.0), (None, 1.0)]
     ]
     posts = data.from_items(rows)
     assert posts.unique("tags") == [["a", "b"], ["c"], None]
@@ -224,13 +268,20 @@ def test_unique_takes_lists_structs_and_tensors():
 
 
 def test_a_list_renames_columns_by_their_names_in_the_schema():
-    prices = data.from_items(range(2)).map(lambda row: {"high": 200, "low": 2} if row["item"] else {"low": 1, "high": 100})
-    assert prices.rename_columns([name.upper() for name in prices.columns()]).take_all() == [{"LOW": 1, "HIGH": 100}, {"LOW": 2, "HIGH": 200}]
+    prices = data.from_items(range(2)).map(
+        lambda row: {"high": 200, "low": 2} if row["item"] else {"low": 1, "high": 100}
+    )
+    assert prices.rename_columns([name.upper() for name in prices.columns()]).take_all() == [
+        {"LOW": 1, "HIGH": 100},
+        {"LOW": 2, "HIGH": 200},
+    ]
 
 
 def test_map_groups_gives_a_dataframe_by_default():
     sales = data.from_pandas(pd.DataFrame({"shop": ["a", "a", "b"], "units": [1, 5, 3]}))
-    assert [row["units"] for row in sales.groupby("shop").map_groups(lambda group: group.nlargest(1, "units")).take_all()] == [5, 3]
+    assert [
+        row["units"] for row in sales.groupby("shop").map_groups(lambda group: group.nlargest(1, "units")).take_all()
+    ] == [5, 3]
 
 
 def test_a_sort_by_two_values_keeps_its_partitions_small(monkeypatch):
@@ -259,10 +310,16 @@ def test_join_with_a_condition(how, words, seed):
     left = random_table(seed).select(["k", "row", "n", "f"])
     right = random_table(seed + 100, 40).select(["k", "row", "n", "f"]).rename_columns(["k", "other", "m", "g"])
     names = ["row"] if how == "left_anti" else ["row", "other", "n", "m"]
-    expected = sql(f"SELECT {', '.join(names)} FROM l {words} JOIN r ON l.k = r.k AND n = m AND f = g ORDER BY {ordered(names)}", l=left, r=right)
+    expected = sql(
+        f"SELECT {', '.join(names)} FROM l {words} JOIN r ON l.k = r.k AND n = m AND f = g ORDER BY {ordered(names)}",
+        l=left,
+        r=right,
+    )
     ours = data.from_arrow(left, override_num_blocks=3)
     condition = (col("n") == col("m")) & (col("g") == col("f"))
-    joined = ours.join(data.from_arrow(right), how, 3, "k", condition=condition, validate_schemas=True, partition_size_hint=1)
+    joined = ours.join(
+        data.from_arrow(right), how, 3, "k", condition=condition, validate_schemas=True, partition_size_hint=1
+    )
     assert_rows(joined.select_columns(names).sort(names), expected)
     with pytest.raises(ValueError, match="no column 'absent'"):
         ours.join(ours, on="absent", validate_schemas=True)

@@ -34,13 +34,17 @@ def random_frame(seed):
 
 
 def cuts(frame):
-    """Yields a frame as one block, as blocks that lack the categories which they do not use, and as chunks of one table."""
+    """Yields a frame as one block, as blocks that lack the categories which they do not use, and as chunks of one
+    table.
+    """
     yield data.from_pandas(frame)
     pieces = [frame[start:stop] for start, stop in pairwise([0, 1, 2, 4, 30, ROWS])]
     pieces = [piece.assign(size=piece["size"].cat.remove_unused_categories()) for piece in pieces]
     yield data.from_pandas(pieces)
     schema = pa.Schema.from_pandas(frame, preserve_index=False)
-    yield data.from_arrow(pa.concat_tables(pa.Table.from_pandas(piece, schema, preserve_index=False) for piece in pieces))
+    yield data.from_arrow(
+        pa.concat_tables(pa.Table.from_pandas(piece, schema, preserve_index=False) for piece in pieces)
+    )
 
 
 def rows(frame):
@@ -59,7 +63,9 @@ def test_sorts_groups_and_extremes_follow_the_order_of_categories(seed):
     for dataset in cuts(frame):
         expected = frame.sort_values(["size", "grade", "row"], ascending=[False, True, True])
         assert dataset.sort(["size", "grade"], [True, False]).take_all() == rows(expected)
-        assert dataset.groupby("size", 2).aggregate(Min("grade", alias_name="min"), Max("grade", alias_name="max")).take_all() == rows(groups)
+        assert dataset.groupby("size", 2).aggregate(
+            Min("grade", alias_name="min"), Max("grade", alias_name="max")
+        ).take_all() == rows(groups)
         assert list(dataset.aggregate(Min("size"), Max("size")).values()) == [frame["size"].min(), frame["size"].max()]
         assert dataset.unique("size", ignore_nulls=True) == list(frame["size"].dropna().sort_values().unique())
 
@@ -98,7 +104,10 @@ def test_categories_without_one_order_cannot_be_sorted_but_match_by_value(other)
     for use in lambda both: both.sort("size").take_all(), lambda both: both.max("size"):
         with pytest.raises(ValueError, match="do not determine one order"):
             use(left.union(right))
-    assert left.union(right).groupby("size", 2).count().take_all() == [{"size": "a", "count()": 2}, {"size": "b", "count()": 1}]
+    assert left.union(right).groupby("size", 2).count().take_all() == [
+        {"size": "a", "count()": 2},
+        {"size": "b", "count()": 1},
+    ]
     assert left.join(right, on="size").take_all() == [{"size": "a"}]
 
 
@@ -107,7 +116,9 @@ CHANGES = {
     "scaler": lambda rows: StandardScaler(["row"], ["n"]).fit_transform(rows),
     "expression": lambda rows: rows.with_column("town", col("town").str.len()),
     "dropped and added": lambda rows: rows.drop_columns("town").add_column("town", lambda frame: frame.row / 4),
-    "function of tables": lambda rows: rows.map_batches(lambda table: table.set_column(3, "town", table["row"]), batch_format="pyarrow"),
+    "function of tables": lambda rows: rows.map_batches(
+        lambda table: table.set_column(3, "town", table["row"]), batch_format="pyarrow"
+    ),
     "swapped names": lambda rows: rows.rename_columns({"town": "row", "row": "town"}),
     "zip": lambda rows: rows.drop_columns("town").zip(data.range(ROWS).rename_columns(["town"])),
 }
@@ -119,7 +130,11 @@ def test_pandas_reads_the_rows_that_were_written(change, seed, tmp_path):
     dataset = CHANGES[change](data.from_arrow(pa.Table.from_pandas(random_frame(seed)))).materialize()
     expected = [pytest.approx(row) for row in dataset.take_all()]
     assert rows(pd.concat(table.to_pandas() for table in mobula.get(dataset.to_arrow_refs()))) == expected
-    for name, read in {"parquet": pd.read_parquet, "csv": pd.read_csv, "json": lambda file: pd.read_json(file, lines=True)}.items():
+    for name, read in {
+        "parquet": pd.read_parquet,
+        "csv": pd.read_csv,
+        "json": lambda file: pd.read_json(file, lines=True),
+    }.items():
         getattr(dataset, f"write_{name}")(tmp_path / name)
         assert rows(pd.concat(map(read, sorted((tmp_path / name).iterdir())))) == expected, name
 
@@ -146,5 +161,7 @@ def test_intervals_have_a_summary():
 
 
 def test_a_block_of_missing_lists_has_no_elements():
-    dataset = data.from_arrow([pa.table({"tags": [[1]]}), pa.table({"tags": [None]})]).map(lambda row: {"copy": row["tags"]})
+    dataset = data.from_arrow([pa.table({"tags": [[1]]}), pa.table({"tags": [None]})]).map(
+        lambda row: {"copy": row["tags"]}
+    )
     assert list(dataset.aggregate(Unique("copy", encode_lists=True, alias_name="found"))["found"]) == [1]

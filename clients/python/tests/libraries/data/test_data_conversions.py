@@ -79,7 +79,11 @@ def test_an_empty_first_value_does_not_decide_the_type_of_a_nested_column(values
 
 @pytest.mark.parametrize(
     ("batch_format", "fn"),
-    [("pandas", lambda frame: {"v": frame["v"].to_numpy()}), ("pandas", lambda frame: {"v": frame["v"].tolist()}), ("numpy", pa.table)],
+    [
+        ("pandas", lambda frame: {"v": frame["v"].to_numpy()}),
+        ("pandas", lambda frame: {"v": frame["v"].tolist()}),
+        ("numpy", pa.table),
+    ],
 )
 def test_nulls_stay_null_when_a_function_returns_another_format(batch_format, fn):
     assert repr(through(batch_format, fn, [1.5, None, math.nan]).to_pylist()) == repr([1.5, None, math.nan])
@@ -108,11 +112,17 @@ def test_a_union_does_not_convert_values_whose_types_conflict(values):
 
 @pytest.mark.usefixtures("node")
 def test_a_limit_of_no_rows_keeps_the_columns():
-    for dataset in data.range(4), data.range(4).filter(col("id") > 1), data.range(4).map(lambda row: row).select_columns("id").filter(col("id") > 1):
+    for dataset in (
+        data.range(4),
+        data.range(4).filter(col("id") > 1),
+        data.range(4).map(lambda row: row).select_columns("id").filter(col("id") > 1),
+    ):
         assert list(dataset.limit(0).to_pandas().columns) == ["id"]
 
 
 @pytest.mark.usefixtures("node")
 def test_the_type_of_an_empty_batch_does_not_fail_an_expression():
-    texts = data.range(4, override_num_blocks=2).map_batches(lambda batch: {"v": np.array([str(n) for n in batch["id"] if n > 2])})
+    texts = data.range(4, override_num_blocks=2).map_batches(
+        lambda batch: {"v": np.array([str(n) for n in batch["id"] if n > 2])}
+    )
     assert texts.filter(col("v") == "3").take_all() == [{"v": "3"}]

@@ -11,7 +11,17 @@ from pyarrow import fs
 
 from mobula import data
 from mobula.data import expressions
-from mobula.data.expressions import DataType, col, download, monotonically_increasing_id, pyarrow_udf, random, star, udf, unnest
+from mobula.data.expressions import (
+    DataType,
+    col,
+    download,
+    monotonically_increasing_id,
+    pyarrow_udf,
+    random,
+    star,
+    udf,
+    unnest,
+)
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -24,7 +34,9 @@ def test_functions_of_nested_values_and_text():
     named = {
         "l": [[9], [3, None, 1], [], None],
         "ll": [[[9]], [[1], None, [2, 3]], [], None],
-        "m": pa.array([[("z", 9)], [("a", 1), ("b", None)], [], None], DataType.map(DataType.string(), DataType.int64())),
+        "m": pa.array(
+            [[("z", 9)], [("a", 1), ("b", None)], [], None], DataType.map(DataType.string(), DataType.int64())
+        ),
         "f": pa.array([[9, 9], [2, 1], [3, 4], None], DataType.fixed_size_list(DataType.from_numpy("int64"), 2)),
         "s": [{"x": 9, "y": "z"}, {"x": 1, "y": "a"}, {"x": 2, "y": None}, None],
         "t": ["z", "Ab", "1", None],
@@ -48,13 +60,23 @@ def test_functions_of_nested_values_and_text():
     ]:
         assert expression.evaluate(table).to_pylist() == expected, expression
         assert expression.evaluate(table.slice(0, 0)).to_pylist() == []
-    fields = data.from_arrow(table.select(["s"])).with_columns(unnest(col("s")), {"one": expressions.lit(1)}).drop_columns("s")
-    assert fields.take_all() == [{"x": 1, "y": "a", "one": 1}, {"x": 2, "y": None, "one": 1}, {"x": None, "y": None, "one": 1}]
+    fields = (
+        data.from_arrow(table.select(["s"]))
+        .with_columns(unnest(col("s")), {"one": expressions.lit(1)})
+        .drop_columns("s")
+    )
+    assert fields.take_all() == [
+        {"x": 1, "y": "a", "one": 1},
+        {"x": 2, "y": None, "one": 1},
+        {"x": None, "y": None, "one": 1},
+    ]
     with pytest.raises(TypeError, match=r"map_keys\(t\) cannot be computed for string"):
         col("t").map.keys().evaluate(table)
 
 
-@pytest.mark.parametrize("expression", [-col("least"), abs(col("least")), col("least") / -1, col("n") ** 64, col("least") - 1], ids=repr)
+@pytest.mark.parametrize(
+    "expression", [-col("least"), abs(col("least")), col("least") / -1, col("n") ** 64, col("least") - 1], ids=repr
+)
 def test_integers_do_not_wrap_around(expression):
     with pytest.raises(ValueError, match="overflow"):
         expression.evaluate(pa.table({"least": [-(2**63)], "n": [3]}))
@@ -94,10 +116,14 @@ def test_star_stands_for_all_columns_and_is_no_value():
 def test_download_reads_the_file_that_each_row_names(tmp_path):
     (tmp_path / "a").write_bytes(b"first")
     (tmp_path / "b.gz").write_bytes(b"as it is")
-    paths = data.from_items([str(tmp_path / "a"), (tmp_path / "b.gz").as_uri(), None, str(tmp_path / "missing")], override_num_blocks=1)
+    paths = data.from_items(
+        [str(tmp_path / "a"), (tmp_path / "b.gz").as_uri(), None, str(tmp_path / "missing")], override_num_blocks=1
+    )
     assert values(paths.with_column("bytes", download("item")), "bytes") == [b"first", b"as it is", None, None]
     folder = fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem())
-    assert values(data.from_items(["a"]).with_column("bytes", download("item", filesystem=folder)), "bytes") == [b"first"]
+    assert values(data.from_items(["a"]).with_column("bytes", download("item", filesystem=folder)), "bytes") == [
+        b"first"
+    ]
     with pytest.raises(OSError, match="directory"):
         data.from_items([str(tmp_path)]).with_column("bytes", download("item")).take_all()
 
@@ -106,7 +132,10 @@ def test_download_does_not_hold_the_files_of_a_whole_block(tmp_path):
     (tmp_path / "a").write_bytes(bytes(10_000))
     paths = data.from_items([str(tmp_path / "a")] * 500, override_num_blocks=1)
     paths.context.target_max_block_size = 300_000
-    sizes = [batch.nbytes for batch in paths.with_column("bytes", download("item")).iter_batches(batch_size=None, batch_format="pyarrow")]
+    sizes = [
+        batch.nbytes
+        for batch in paths.with_column("bytes", download("item")).iter_batches(batch_size=None, batch_format="pyarrow")
+    ]
     assert max(sizes) < 600_000 and sum(sizes) > 5_000_000
 
 
@@ -143,7 +172,9 @@ def test_a_random_column_is_independent_of_other_operators_with_the_same_seed():
 @pytest.mark.parametrize("operator", ["random_shuffle", "randomize_block_order", "random_sample"])
 def test_a_seed_config_gives_each_run_its_own_order(operator):
     numbers = data.range(60, override_num_blocks=1).materialize().split_at_indices(range(5, 60, 5))
-    numbers = numbers[0].union(*numbers[1:]) if operator == "randomize_block_order" else data.range(60, override_num_blocks=1)
+    numbers = (
+        numbers[0].union(*numbers[1:]) if operator == "randomize_block_order" else data.range(60, override_num_blocks=1)
+    )
 
     def runs(seed):
         plan = getattr(numbers, operator)(*([0.5] if operator == "random_sample" else []), seed=seed)
@@ -167,8 +198,12 @@ def test_a_streaming_split_is_a_partition_in_every_run():
 
 
 def test_a_split_by_hash_keeps_equal_values_together():
-    users = data.from_blocks([{"user": np.arange(500)}]).union(data.range(500, override_num_blocks=1).map(lambda row: {"user": float(row["id"])}))
-    train, test = (values(part, "user") for part in users.streaming_train_test_split(0.2, split_type="hash", hash_column="user"))
+    users = data.from_blocks([{"user": np.arange(500)}]).union(
+        data.range(500, override_num_blocks=1).map(lambda row: {"user": float(row["id"])})
+    )
+    train, test = (
+        values(part, "user") for part in users.streaming_train_test_split(0.2, split_type="hash", hash_column="user")
+    )
     assert len(train) + len(test) == 1000 and 150 < len(test) < 250
     assert not set(train) & set(test)
 

@@ -45,7 +45,9 @@ def test_read_parquet_skips_paths_and_decodes_tensors(tmp_path):
 
 
 def test_write_json_takes_keywords_from_a_function(tmp_path):
-    data.from_items(["ä"]).write_json(tmp_path, pandas_json_args_fn=lambda: {"force_ascii": False, "date_format": "iso"})
+    data.from_items(["ä"]).write_json(
+        tmp_path, pandas_json_args_fn=lambda: {"force_ascii": False, "date_format": "iso"}
+    )
     assert next(tmp_path.iterdir()).read_text("utf-8") == '{"item":"ä"}\n'
 
 
@@ -67,7 +69,13 @@ def test_custom_formats_take_the_arguments_of_streams(tmp_path):
 def test_a_datasource_gets_the_context_if_it_asks_for_it():
     class Source(data.Datasource):
         def get_read_tasks(self, parallelism, per_task_row_limit, data_context):
-            return [data.ReadTask(lambda: [{"n": [data_context.max_errored_blocks]}], BlockMetadata(), per_task_row_limit=per_task_row_limit)]
+            return [
+                data.ReadTask(
+                    lambda: [{"n": [data_context.max_errored_blocks]}],
+                    BlockMetadata(),
+                    per_task_row_limit=per_task_row_limit,
+                )
+            ]
 
     with data.DataContext.current(data.DataContext(max_errored_blocks=7, use_polars=True)):
         rows = data.read_datasource(Source())

@@ -97,7 +97,10 @@ def test_a_bad_file_is_named_with_the_cause(read, contents, words, save):
 
 
 def test_options_go_before_what_a_file_shows(save):
-    assert data.read_csv(save("a", CSV.replace(",", " ").encode("cp1252")), encoding="cp1252", delimiter=" ").take_all() == ROWS
+    assert (
+        data.read_csv(save("a", CSV.replace(",", " ").encode("cp1252")), encoding="cp1252", delimiter=" ").take_all()
+        == ROWS
+    )
     options = {
         "read_options": csv.ReadOptions(column_names=["zip", "n"]),
         "parse_options": csv.ParseOptions(delimiter=":", invalid_row_handler=lambda row: "skip"),
@@ -123,7 +126,9 @@ def test_which_files_are_read(save, tmp_path):
     assert data.read_text(tmp_path / "*" / "*.txt").input_files() == paths
     assert data.read_text([f"file://{paths[0]}", "missing"], ignore_missing_paths=True).take_all() == [{"text": "2020"}]
     chosen = PathPartitionFilter.of(lambda values: values["year"] == "2021")
-    typed = data.read_text(tmp_path, partitioning=data.Partitioning("hive", field_types={"year": int}), partition_filter=chosen)
+    typed = data.read_text(
+        tmp_path, partitioning=data.Partitioning("hive", field_types={"year": int}), partition_filter=chosen
+    )
     assert typed.take_all() == [{"text": "2021", "year": 2021}]
     shuffled = data.read_text(tmp_path, shuffle=data.FileShuffleConfig(seed=1), include_paths=True)
     first, second = ([row["path"] for row in shuffled.take_all()] for _ in range(2))
@@ -158,13 +163,20 @@ def test_images_of_any_size_with_their_folders_as_labels(tmp_path, save):
     images = data.read_images(tmp_path, partitioning=data.Partitioning("dir", tmp_path, ["label"]))
     for blocks in 1, 2:
         images.repartition(blocks).write_parquet(tmp_path / "out", mode="overwrite")
-        assert [(row["image"].shape, row["label"]) for row in data.read_parquet(tmp_path / "out").take_all()] == [((2, 4), "cat"), ((5, 3, 4), "dog")]
+        assert [(row["image"].shape, row["label"]) for row in data.read_parquet(tmp_path / "out").take_all()] == [
+            ((2, 4), "cat"),
+            ((5, 3, 4), "dog"),
+        ]
     assert data.read_images(tmp_path, size=(6, 8), mode="RGB").take_batch()["image"].shape == (2, 6, 8, 3)
 
 
 @pytest.mark.parametrize("local", [True, False])
 def test_modes_and_a_failed_write(local, tmp_path):
-    where = {"path": tmp_path / "out"} if local else {"path": "out", "filesystem": fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem())}
+    where = (
+        {"path": tmp_path / "out"}
+        if local
+        else {"path": "out", "filesystem": fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem())}
+    )
 
     def written():
         return [row["id"] for row in data.read_parquet(where["path"], filesystem=where.get("filesystem")).take_all()]
@@ -175,7 +187,9 @@ def test_modes_and_a_failed_write(local, tmp_path):
     with pytest.raises(ValueError, match="already has files"):
         data.range(9).write_parquet(**where, mode=data.SaveMode.ERROR)
     with pytest.raises(ZeroDivisionError):
-        data.from_items([1, 0]).map(lambda row: {"id": 1 // row["item"]}, concurrency=1).write_parquet(**where, mode="overwrite")
+        data.from_items([1, 0]).map(lambda row: {"id": 1 // row["item"]}, concurrency=1).write_parquet(
+            **where, mode="overwrite"
+        )
     assert written() == [0, 1, 2, 0, 1]
     data.read_parquet(tmp_path / "out").filter("id > 0").write_parquet(**where, mode="overwrite")
     assert written() == [1, 2, 1]
@@ -199,9 +213,13 @@ def test_any_text_names_a_partition(tmp_path):
 
 
 def test_what_a_format_cannot_hold(tmp_path):
-    rows = data.from_items([{"t": np.array([1, np.nan]), "day": datetime.date(2024, 1, 2), "x": float("inf"), "b": b"a"}])
+    rows = data.from_items(
+        [{"t": np.array([1, np.nan]), "day": datetime.date(2024, 1, 2), "x": float("inf"), "b": b"a"}]
+    )
     rows.write_json(tmp_path)
-    assert [path.read_text() for path in tmp_path.iterdir()] == ['{"t":[1.0,null],"day":"2024-01-02","x":null,"b":"YQ=="}\n']
+    assert [path.read_text() for path in tmp_path.iterdir()] == [
+        '{"t":[1.0,null],"day":"2024-01-02","x":null,"b":"YQ=="}\n'
+    ]
     with pytest.raises(ValueError, match=r"column 't' .* CSV cannot hold"):
         rows.write_csv(tmp_path)
     with pytest.raises(ValueError, match="column 'item' has Python objects"):
@@ -221,7 +239,10 @@ def test_a_database(tmp_path):
 def test_a_source_and_a_sink_of_ones_own():
     class Squares(data.Datasource):
         def get_read_tasks(self, parallelism):
-            return [data.ReadTask(lambda n=n: [pd.DataFrame({"x": [n * n]})], BlockMetadata(1, None)) for n in range(parallelism)]
+            return [
+                data.ReadTask(lambda n=n: [pd.DataFrame({"x": [n * n]})], BlockMetadata(1, None))
+                for n in range(parallelism)
+            ]
 
     class Collect(data.Datasink):
         def write(self, blocks, ctx):
@@ -268,7 +289,9 @@ def test_ids_that_are_too_long_for_an_integer_stay_apart(save):
 
 
 def test_a_header_that_is_a_guess_is_told(save):
-    with pytest.warns(UserWarning, match=r"takes \['name', 'count', 'price'\] for the header, and leaves out \['Sales'\]"):
+    with pytest.warns(
+        UserWarning, match=r"takes \['name', 'count', 'price'\] for the header, and leaves out \['Sales'\]"
+    ):
         assert data.read_csv(save("a.csv", f"Sales\n{CSV}")).take_all() == ROWS
 
 
@@ -276,7 +299,9 @@ def test_a_header_that_is_a_guess_is_told(save):
 def test_one_column_keeps_its_header_and_all_its_rows(mark, save):
     values = [f"red{mark}blue", f"green{mark}4", f"small{mark}12"]
     with pytest.warns(UserWarning, match="reads one column named 'tags'.*skip_rows"):
-        assert data.read_csv(save("a.csv", "\n".join(["", "tags", *values]))).take_all() == [{"tags": value} for value in values]
+        assert data.read_csv(save("a.csv", "\n".join(["", "tags", *values]))).take_all() == [
+            {"tags": value} for value in values
+        ]
 
 
 @pytest.mark.parametrize(
@@ -302,7 +327,12 @@ PEOPLE = "Name (last, first)\tPlace (town, country)\nBerg, Anna\tOslo, Norway\n"
     [
         ("a.csv", "1,5;20,25\n3,5;21,75\n", NO_HEADER, [[1.5, 20.25], [3.5, 21.75]]),
         ("a.csv", "1,5;20,25\n", {"read_options": csv.ReadOptions(column_names=["x", "y"])}, [[1.5, 20.25]]),
-        ("a.csv", "red;blue\ngreen;4\n", {"read_options": csv.ReadOptions(column_names=["tags"])}, [["red;blue"], ["green;4"]]),
+        (
+            "a.csv",
+            "red;blue\ngreen;4\n",
+            {"read_options": csv.ReadOptions(column_names=["tags"])},
+            [["red;blue"], ["green;4"]],
+        ),
         ("a.csv", "1,a|b\n2,c|d\n", NO_HEADER, [[1, "a|b"], [2, "c|d"]]),
         ("a.csv", "Sales,\n,\nname,price\nAl,2\n", {}, [["Al", 2]]),
         ("a.csv", "name,\nAl,x\n\nBo,y\n", {}, [["Al", "x"], ["Bo", "y"]]),
@@ -319,8 +349,18 @@ PEOPLE = "Name (last, first)\tPlace (town, country)\nBerg, Anna\tOslo, Norway\n"
         ("a.csv", 'size,n\n5" disk,1\n"Best" of all,2\n', {}, [['5" disk', 1], ["Best of all", 2]]),
         ("a.csv", 'a,b\n"open,1\n', {"parse_options": csv.ParseOptions(quote_char=False)}, [['"open', 1]]),
         ("a.csv", 'a,b\n"x\\"\ny",1\\,5\n', {"parse_options": csv.ParseOptions(escape_char="\\")}, [['x"\ny', "1,5"]]),
-        ("a.csv", 'junk"\na,b\n"m\nm",kg\n1,2', {"read_options": csv.ReadOptions(skip_rows=1, skip_rows_after_names=1, block_size=1)}, [[1, 2]]),
-        ("a.csv", "a,b\n1,2\n", {"convert_options": csv.ConvertOptions(include_columns=["c", "a"], include_missing_columns=True)}, [[None, 1]]),
+        (
+            "a.csv",
+            'junk"\na,b\n"m\nm",kg\n1,2',
+            {"read_options": csv.ReadOptions(skip_rows=1, skip_rows_after_names=1, block_size=1)},
+            [[1, 2]],
+        ),
+        (
+            "a.csv",
+            "a,b\n1,2\n",
+            {"convert_options": csv.ConvertOptions(include_columns=["c", "a"], include_missing_columns=True)},
+            [[None, 1]],
+        ),
     ],
 )
 def test_the_layout_of_a_csv_file(name, text, options, rows, save):
@@ -351,12 +391,16 @@ def test_quotes_are_checked_throughout_a_long_file(save):
     rows = data.read_csv(save("a.csv", "".join(["n,text\n", *lines])), **options).take_all()
     assert rows == [{"n": n, "text": f'say "{n}",\nplease'} for n in range(2000)]
     with pytest.raises(ValueError, match="line 3002 has a quote"):
-        data.read_csv(save("a.csv", "".join(["n,text\n", *lines[:1500], '0,"open\n', *lines[1500:]])), **options).count()
+        data.read_csv(
+            save("a.csv", "".join(["n,text\n", *lines[:1500], '0,"open\n', *lines[1500:]])), **options
+        ).count()
 
 
 def swapping(count):
     """Returns rows that have their columns in another order in every other block."""
-    return data.range(count, override_num_blocks=count).map(lambda row: {"high": 9, "low": 1} if row["id"] % 2 else {"low": 1, "high": 9})
+    return data.range(count, override_num_blocks=count).map(
+        lambda row: {"high": 9, "low": 1} if row["id"] % 2 else {"low": 1, "high": 9}
+    )
 
 
 @pytest.mark.parametrize("statement", ["t VALUES (?, ?)", "t (high, low) VALUES (:high, :low) -- :not_a_name"])
@@ -369,7 +413,9 @@ def test_write_sql_does_not_swap_columns(statement, tmp_path):
         swapping(4).union(data.from_items([{"high": 9}])).write_sql(f"INSERT INTO {statement}", connect, concurrency=1)
         assert connection.execute("SELECT low, high FROM t").fetchall() == [(1, 9)] * 4 + [(None, 9)]
         with pytest.raises(ValueError, match="column 'other' appears only after the first rows"):
-            swapping(1).union(data.from_items([{"low": 1, "other": 5}])).write_sql(f"INSERT INTO {statement}", connect, concurrency=1)
+            swapping(1).union(data.from_items([{"low": 1, "other": 5}])).write_sql(
+                f"INSERT INTO {statement}", connect, concurrency=1
+            )
 
 
 def test_write_csv_without_a_header_does_not_swap_columns(tmp_path):
@@ -379,21 +425,37 @@ def test_write_csv_without_a_header_does_not_swap_columns(tmp_path):
 
 def test_write_csv_can_escape_formulas(tmp_path):
     texts = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "a=1\n=2", ""]
-    table = pa.table({"=text": texts, "category": pa.array(texts).dictionary_encode(), "bytes": pa.array(texts, pa.binary()), "n": [-1] * 8})
+    table = pa.table(
+        {
+            "=text": texts,
+            "category": pa.array(texts).dictionary_encode(),
+            "bytes": pa.array(texts, pa.binary()),
+            "n": [-1] * 8,
+        }
+    )
     data.from_arrow(table).write_csv(tmp_path / "escaped", escape_formulas=True)
     escaped = ["'" + text for text in texts[:6]] + texts[6:]
-    assert data.read_csv(tmp_path / "escaped").take_all() == [{"'=text": text, "category": text, "bytes": text, "n": -1} for text in escaped]
+    assert data.read_csv(tmp_path / "escaped").take_all() == [
+        {"'=text": text, "category": text, "bytes": text, "n": -1} for text in escaped
+    ]
     data.from_arrow(table).write_csv(tmp_path / "plain")
     assert [row["=text"] for row in data.read_csv(tmp_path / "plain").take_all()] == texts
 
 
 def test_write_parquet_gives_all_files_the_schema(tmp_path):
-    rows = data.range(4, override_num_blocks=4).map(lambda row: {"error": "late" if row["id"] == 3 else None, "id": row["id"], "k": row["id"] % 2})
-    schema = pa.schema([pa.field("id", pa.int32(), nullable=False), ("error", pa.string()), ("spare", pa.bool_())], {"owner": "shop"})
+    rows = data.range(4, override_num_blocks=4).map(
+        lambda row: {"error": "late" if row["id"] == 3 else None, "id": row["id"], "k": row["id"] % 2}
+    )
+    schema = pa.schema(
+        [pa.field("id", pa.int32(), nullable=False), ("error", pa.string()), ("spare", pa.bool_())], {"owner": "shop"}
+    )
     rows.write_parquet(tmp_path, schema=schema, partition_cols=["k"], use_dictionary=False, write_statistics=False)
     files = [pq.ParquetFile(path) for path in tmp_path.glob("k=*/*.parquet")]
     assert [file.schema_arrow.equals(schema, check_metadata=True) for file in files] == [True] * 4
-    assert not any(chunk.has_dictionary_page or chunk.is_stats_set for chunk in (file.metadata.row_group(0).column(0) for file in files))
+    assert not any(
+        chunk.has_dictionary_page or chunk.is_stats_set
+        for chunk in (file.metadata.row_group(0).column(0) for file in files)
+    )
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,7 @@
-"""A function returns other columns or types for some rows. What the program gets does not depend on how the rows are cut into blocks."""
+"""A function returns other columns or types for some rows.
+
+What the program gets does not depend on how the rows are cut into blocks.
+"""
 
 from datetime import date, datetime
 
@@ -33,12 +36,15 @@ def test_an_iteration_keeps_the_columns_and_types_that_it_has_begun_with(blocks,
     dataset = returned([{"n": 0.5, "note": "a"}, {"n": 1}, {"note": None, "n": 2}, {"n": 3}], blocks)
     expected = [0.5, 1.0, 2.0, 3.0]
     assert repr(list(dataset.iter_rows())) == repr([{"n": n, "note": "a" if n < 1 else None} for n in expected])
-    assert [(list(batch), batch["n"].dtype) for batch in dataset.iter_batches(batch_size=1)] == [(["n", "note"], "float64")] * 4
+    assert [(list(batch), batch["n"].dtype) for batch in dataset.iter_batches(batch_size=1)] == [
+        (["n", "note"], "float64")
+    ] * 4
     assert "materialize()" not in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("later", "words"), [({"n": 0.5}, "'n' was int64 in the rows so far, and is double"), ({"n": 2, "note": "a"}, "had no column 'note'")]
+    ("later", "words"),
+    [({"n": 0.5}, "'n' was int64 in the rows so far, and is double"), ({"n": 2, "note": "a"}, "had no column 'note'")],
 )
 def test_an_iteration_warns_once_when_later_rows_need_a_wider_schema(later, words, caplog):
     rows = [{"n": None}, {"n": 1}, later, {**later, "more": 1}]
@@ -50,12 +56,15 @@ def test_an_iteration_warns_once_when_later_rows_need_a_wider_schema(later, word
 def test_all_parquet_files_of_a_write_have_one_schema(blocks, tmp_path):
     returned(ROWS, blocks).write_parquet(tmp_path / "flat")
     assert pa.concat_tables(map(pq.read_table, sorted((tmp_path / "flat").iterdir()))) == UNIFIED
-    returned([{**row, "half": at // 2} for at, row in enumerate(ROWS)], blocks).write_parquet(tmp_path / "cut", partition_cols=["half"])
+    returned([{**row, "half": at // 2} for at, row in enumerate(ROWS)], blocks).write_parquet(
+        tmp_path / "cut", partition_cols=["half"]
+    )
     assert pa.concat_tables(pq.ParquetFile(file).read() for file in sorted(tmp_path.glob("cut/*/*"))) == UNIFIED
 
 
 @pytest.mark.parametrize(
-    ("second", "partition_cols", "words"), [("a", None, "'v' has incompatible types"), (1.0, ["v"], "'v' of partition_cols has the types")]
+    ("second", "partition_cols", "words"),
+    [("a", None, "'v' has incompatible types"), (1.0, ["v"], "'v' of partition_cols has the types")],
 )
 def test_a_write_whose_blocks_cannot_have_one_schema_fails_and_adds_nothing(second, partition_cols, words, tmp_path):
     with pytest.raises(ValueError, match=words):
@@ -64,9 +73,10 @@ def test_a_write_whose_blocks_cannot_have_one_schema_fails_and_adds_nothing(seco
 
 
 def test_files_with_tensors_of_different_shapes_are_written(tmp_path):
-    returned([{"n": 1, "image": np.ones((1, 2))}, {"n": 0.5, "image": np.ones((2, 2))}, {"n": 1, "image": np.ones((3, 2))}], 3).write_parquet(
-        tmp_path
-    )
+    returned(
+        [{"n": 1, "image": np.ones((1, 2))}, {"n": 0.5, "image": np.ones((2, 2))}, {"n": 1, "image": np.ones((3, 2))}],
+        3,
+    ).write_parquet(tmp_path)
     assert [pq.read_schema(file).types for file in sorted(tmp_path.iterdir())] == [
         [pa.float64(), pa.fixed_shape_tensor(pa.float64(), (rows, 2))] for rows in (1, 2, 3)
     ]
@@ -79,7 +89,14 @@ def test_csv_files_with_different_headers_are_reported(tmp_path, caplog):
 
 
 @pytest.mark.parametrize(
-    ("odd", "usual"), [({"code": 404}, {"code": "late"}), (1, "a"), (2**60 + 1, 0.5), (b"a", "a"), (date(2020, 1, 1), datetime(2020, 1, 1, 5))]
+    ("odd", "usual"),
+    [
+        ({"code": 404}, {"code": "late"}),
+        (1, "a"),
+        (2**60 + 1, 0.5),
+        (b"a", "a"),
+        (date(2020, 1, 1), datetime(2020, 1, 1, 5)),
+    ],
 )
 def test_a_value_of_another_type_is_kept_wherever_its_row_is(odd, usual):
     for at in 0, 1, 17:
@@ -90,9 +107,14 @@ def test_a_value_of_another_type_is_kept_wherever_its_row_is(odd, usual):
 @each_cut
 def test_matrices_within_dicts_and_lists_are_written_as_nested_lists(blocks, tmp_path):
     boxes = [np.arange(4 * count, dtype="float32").reshape(count, 4) for count in (0, 2, 1)]
-    returned([*({"found": {"boxes": each}, "all": [each]} for each in boxes), {"found": None}], blocks).write_parquet(tmp_path)
+    returned([*({"found": {"boxes": each}, "all": [each]} for each in boxes), {"found": None}], blocks).write_parquet(
+        tmp_path
+    )
     written = pq.read_table(tmp_path)
-    assert written.to_pylist() == [*({"found": {"boxes": each.tolist()}, "all": [each.tolist()]} for each in boxes), {"found": None, "all": None}]
+    assert written.to_pylist() == [
+        *({"found": {"boxes": each.tolist()}, "all": [each.tolist()]} for each in boxes),
+        {"found": None, "all": None},
+    ]
     assert written["found"].type == pa.struct({"boxes": pa.list_(pa.list_(pa.float32()))})
 
 

@@ -1,4 +1,6 @@
-"""An option changes only what it names, the advice of a message works as it is written, and a common type keeps the values."""
+"""An option changes only what it names, the advice of a message works as it is written, and a common type keeps the
+values.
+"""
 
 import datetime
 import re
@@ -54,7 +56,11 @@ def test_the_advice_of_an_error_works_as_it_is_written(saved, text, rows):
 
 @pytest.mark.parametrize(
     ("text", "rows"),
-    [("a;b\nx;1.500\n", [["x", 1.5]]), ("Sales\na,b,c\n1,2,3\n4,5,6\n", [[1, 2, 3], [4, 5, 6]]), ("# Sales\na\n1\n", [[1]])],
+    [
+        ("a;b\nx;1.500\n", [["x", 1.5]]),
+        ("Sales\na,b,c\n1,2,3\n4,5,6\n", [[1, 2, 3], [4, 5, 6]]),
+        ("# Sales\na\n1\n", [[1]]),
+    ],
 )
 def test_the_advice_of_a_warning_works_as_it_is_written(saved, text, rows):
     path = saved(text)
@@ -65,7 +71,12 @@ def test_the_advice_of_a_warning_works_as_it_is_written(saved, text, rows):
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize(
-    "options", [{"read_options": csv.ReadOptions()}, {"parse_options": csv.ParseOptions()}, {"convert_options": csv.ConvertOptions()}]
+    "options",
+    [
+        {"read_options": csv.ReadOptions()},
+        {"parse_options": csv.ParseOptions()},
+        {"convert_options": csv.ConvertOptions()},
+    ],
 )
 def test_the_defaults_of_arrow_change_nothing(saved, options, encoding):
     path = saved("Sales\n\nshop;n;price\né;1;1,5\n", encoding=encoding)
@@ -100,7 +111,9 @@ def test_an_option_of_csv_sets_only_what_it_names(saved, text, options, rows):
 
 def test_the_comma_of_parse_options_decides_an_ambiguous_file_with_a_warning(saved):
     with pytest.warns(UserWarning, match="takes the comma.*ambiguous"):
-        assert values(data.read_csv(saved("a,b;c\nx,y;z\n"), parse_options=csv.ParseOptions(delimiter=","))) == [["x", "y;z"]]
+        assert values(data.read_csv(saved("a,b;c\nx,y;z\n"), parse_options=csv.ParseOptions(delimiter=","))) == [
+            ["x", "y;z"]
+        ]
 
 
 @pytest.mark.parametrize(
@@ -152,9 +165,19 @@ def test_the_schema_of_write_parquet_refuses_what_a_safe_cast_refuses(tmp_path, 
 
 
 def test_the_schema_of_write_parquet_rounds_floats_and_fills_missing_columns(tmp_path):
-    table = pa.table({"near": [2.0**24 + 1], "large": [1e300], "price": [1.004], "day": [datetime.datetime(2024, 1, 2, 3)], "s": [{"a": 1, "b": 2}]})
+    table = pa.table(
+        {
+            "near": [2.0**24 + 1],
+            "large": [1e300],
+            "price": [1.004],
+            "day": [datetime.datetime(2024, 1, 2, 3)],
+            "s": [{"a": 1, "b": 2}],
+        }
+    )
     kinds = [pa.float32(), pa.float32(), pa.decimal128(10, 2), pa.date32(), pa.struct({"a": pa.int64()}), pa.string()]
-    data.from_arrow(table).write_parquet(tmp_path, schema=pa.schema(zip([*table.column_names, "missing"], kinds, strict=True)))
+    data.from_arrow(table).write_parquet(
+        tmp_path, schema=pa.schema(zip([*table.column_names, "missing"], kinds, strict=True))
+    )
     (row,) = parquet.read_table(tmp_path).to_pylist()
     assert list(row.values()) == [2**24, float("inf"), Decimal("1.00"), datetime.date(2024, 1, 2), {"a": 1}, None]
 

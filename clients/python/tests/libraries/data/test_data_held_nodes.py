@@ -9,7 +9,11 @@ from mobula.cluster_utils import Cluster
 
 @pytest.fixture(scope="module", autouse=True)
 def _held_head(binary):
-    cluster = Cluster(initialize_head=True, connect=True, head_node_args={"num_cpus": 1, "resources": {"disk": 1}, "labels": {"zone": "a"}})
+    cluster = Cluster(
+        initialize_head=True,
+        connect=True,
+        head_node_args={"num_cpus": 1, "resources": {"disk": 1}, "labels": {"zone": "a"}},
+    )
     try:
         trainer = mobula.remote(num_cpus=1)(type("Trainer", (), {})).remote()
         mobula.get(trainer.__ray_ready__.remote())

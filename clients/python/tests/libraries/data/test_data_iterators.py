@@ -15,7 +15,9 @@ def ids(rows):
     return [row["id"] for row in rows.iter_rows()]
 
 
-@pytest.mark.parametrize(("rows", "blocks", "equal"), [(100, 7, True), (100, 1, False), (2, 2, True), (2, 2, False), (0, 1, True)])
+@pytest.mark.parametrize(
+    ("rows", "blocks", "equal"), [(100, 7, True), (100, 1, False), (2, 2, True), (2, 2, False), (0, 1, True)]
+)
 def test_readers_share_the_rows_even_when_they_read_in_turn(rows, blocks, equal):
     shares = [ids(share) for share in data.range(rows, override_num_blocks=blocks).streaming_split(3, equal=equal)]
     assert sorted(n for share in shares for n in share) == list(range(rows - rows % 3 if equal else rows))
@@ -61,7 +63,11 @@ def test_one_reader_may_read_alone_and_one_that_was_left_behind_is_told():
 
 def test_a_local_shuffle_keeps_all_rows_and_follows_its_seed():
     def order(seed):
-        batches = list(data.range(5000).iter_batches(batch_size=64, local_shuffle_buffer_size=500, local_shuffle_seed=seed, prefetch_batches=2))
+        batches = list(
+            data.range(5000).iter_batches(
+                batch_size=64, local_shuffle_buffer_size=500, local_shuffle_seed=seed, prefetch_batches=2
+            )
+        )
         assert {len(batch["id"]) for batch in batches[:-1]} == {64}
         return np.concatenate([batch["id"] for batch in batches]).tolist()
 
@@ -78,7 +84,12 @@ def test_batches_of_torch():
 
     rows = data.from_items([{"image": torch.ones(2, 3), "list": [n, n], "y": n, "name": "a"} for n in range(5)])
     first, last = rows.drop_columns("name").iter_torch_batches(batch_size=3, dtypes={"y": torch.float32}, device="meta")
-    assert (first["image"].shape, last["list"].shape, last["y"].dtype, last["y"].device.type) == ((3, 2, 3), (2, 2), torch.float32, "meta")
+    assert (first["image"].shape, last["list"].shape, last["y"].dtype, last["y"].device.type) == (
+        (3, 2, 3),
+        (2, 2),
+        torch.float32,
+        "meta",
+    )
     assert list(rows.iterator().iter_torch_batches(collate_fn=lambda batch: torch.as_tensor(batch["y"]).sum())) == [10]
     assert list(rows.iter_torch_batches(collate_fn=Names())) == [["image", "list", "y", "name"]]
     with pytest.raises(TypeError, match="column 'name' does not hold numbers"):

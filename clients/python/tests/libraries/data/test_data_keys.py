@@ -19,14 +19,43 @@ from mobula.data._engine.relational import Join
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))]
 NUMBERS = [f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)] + ["float32", "float64"]
-KINDS = [*NUMBERS, "small", "bool", "date32", "timestamp[ns]", "string", "large_string", "binary", "long text", "decimal", "null"]
-JOINS = {"inner": "INNER", "left_outer": "LEFT", "right_outer": "RIGHT", "full_outer": "FULL", "left_semi": "SEMI", "left_anti": "ANTI"}
+KINDS = [
+    *NUMBERS,
+    "small",
+    "bool",
+    "date32",
+    "timestamp[ns]",
+    "string",
+    "large_string",
+    "binary",
+    "long text",
+    "decimal",
+    "null",
+]
+JOINS = {
+    "inner": "INNER",
+    "left_outer": "LEFT",
+    "right_outer": "RIGHT",
+    "full_outer": "FULL",
+    "left_semi": "SEMI",
+    "left_anti": "ANTI",
+}
 
 
 def domain(rng, kind, count=30):
     """Returns values of a type: its extremes, values that differ in one bit, and random ones."""
     if kind.startswith("float"):
-        edges = [0.0, -0.0, math.nan, -math.nan, math.inf, -math.inf, np.finfo(kind).smallest_subnormal, -1, -1 - np.finfo(kind).eps]
+        edges = [
+            0.0,
+            -0.0,
+            math.nan,
+            -math.nan,
+            math.inf,
+            -math.inf,
+            np.finfo(kind).smallest_subnormal,
+            -1,
+            -1 - np.finfo(kind).eps,
+        ]
         return pa.array(np.array([*edges, *rng.normal(size=count)], kind))
     if kind in NUMBERS:
         limits = np.iinfo(kind)
@@ -34,7 +63,10 @@ def domain(rng, kind, count=30):
         return pa.array(np.concatenate([np.array([limits.min, limits.max, 0], kind), some, some ^ 1]))
     if kind in ("string", "large_string", "binary", "long text"):
         letters = ["\0", "a", "b", "ä", "\x7f"]
-        texts = ["".join(letters[at] for at in row[: rng.integers(13)]) for row in rng.integers(5, size=(count, rng.choice([0, 4, 8, 12])))]
+        texts = [
+            "".join(letters[at] for at in row[: rng.integers(13)])
+            for row in rng.integers(5, size=(count, rng.choice([0, 4, 8, 12])))
+        ]
         texts += [text[:-1] for text in texts]
         if kind == "binary":
             return pa.array([text.encode("latin-1") for text in texts])
@@ -50,7 +82,9 @@ def domain(rng, kind, count=30):
 def drawn(rng, values, rows):
     """Returns a column of sliced chunks, which may be skewed and may have nulls."""
     places = rng.permutation(len(values))[rng.zipf(rng.choice([1.05, 2]), rows + 3) % len(values)]
-    column = values.take(pa.array(places, mask=rng.random(rows + 3) < rng.choice([0, 0.2, 1], p=[0.5, 0.45, 0.05]))).slice(3)
+    column = values.take(
+        pa.array(places, mask=rng.random(rows + 3) < rng.choice([0, 0.2, 1], p=[0.5, 0.45, 0.05]))
+    ).slice(3)
     cut = rng.integers(rows + 1)
     return pa.chunked_array([column[:cut], column[cut:]] if cut % 2 else [column])
 
@@ -66,7 +100,11 @@ def comparable(values):
 @pytest.fixture(scope="module")
 def sql():
     # With these optimizers, DuckDB has Arrow filter the tables, and the two compare NaN differently.
-    config = {"threads": 1, "autoinstall_known_extensions": False, "disabled_optimizers": "filter_pushdown,join_filter_pushdown"}
+    config = {
+        "threads": 1,
+        "autoinstall_known_extensions": False,
+        "disabled_optimizers": "filter_pushdown,join_filter_pushdown",
+    }
     with duckdb.connect(config=config) as connection:
 
         def run(query, **tables):
@@ -84,7 +122,10 @@ def test_keys_are_sorted_as_arrow_sorts_them(kind, seed):
     for rows in [1, 2, 3, 63, 64, 65, 500] * 3:
         keys = pa.table({name: drawn(rng, values, rows) for name, values in key_domains(rng, kind).items()})
         descending = (rng.random(keys.num_columns) < 0.5).tolist()
-        ways = [(name, "descending" if down else "ascending") for name, down in zip(keys.column_names, descending, strict=True)]
+        ways = [
+            (name, "descending" if down else "ascending")
+            for name, down in zip(keys.column_names, descending, strict=True)
+        ]
         order = SortedKeys(keys, descending)
         expected = pc.sort_indices(keys.combine_chunks(), sort_keys=ways)
         assert order.rows.tolist() == expected.to_pylist()
@@ -151,7 +192,9 @@ def many_keys(rng, kind, rows):
     if kind == "float64":
         numbers = np.where(rng.random(rows) < 0.005, np.nan, numbers / 3)
     values = pa.array(rng.integers(-1000, 1000, rows), mask=rng.random(rows) < 0.2)
-    return pa.table({"k": pa.array(numbers, mask=rng.random(rows) < 0.005).cast(kind), "v": values, "row": np.arange(rows)})
+    return pa.table(
+        {"k": pa.array(numbers, mask=rng.random(rows) < 0.005).cast(kind), "v": values, "row": np.arange(rows)}
+    )
 
 
 def assert_table(dataset, expected):
@@ -172,7 +215,11 @@ def test_datasets_with_many_keys_give_what_duckdb_gives(sql, kind, seed):
     assert [Groups(block, ["k"]).is_sorted for block in blocks] == [False, False, True, True]
     rows = data.from_arrow(blocks)
     totals = rows.groupby("k", 2).aggregate(agg.Count(), agg.Sum("v"), agg.Mean("v"), agg.Min("v"), agg.Max("k"))
-    assert_table(totals, sql("SELECT k, count(*), sum(v), avg(v), min(v), max(k) FROM t GROUP BY k ORDER BY k", t=table))
+    assert_table(
+        totals, sql("SELECT k, count(*), sum(v), avg(v), min(v), max(k) FROM t GROUP BY k ORDER BY k", t=table)
+    )
     joined = rows.join(data.from_arrow(other), "full_outer", 3, on="k")
-    assert_table(joined, sql("SELECT k, v, row, w, other FROM t FULL JOIN o USING (k) ORDER BY k, row, other", t=table, o=other))
+    assert_table(
+        joined, sql("SELECT k, v, row, w, other FROM t FULL JOIN o USING (k) ORDER BY k, row, other", t=table, o=other)
+    )
     assert_table(rows.sort(["v", "k"], [True, False]), sql("SELECT * FROM t ORDER BY v DESC, k, row", t=table))

@@ -1,4 +1,7 @@
-"""A node is lost while a result is read, and a function gives other output when its blocks are computed again. No row is lost or repeated."""
+"""A node is lost while a result is read, and a function gives other output when its blocks are computed again.
+
+No row is lost or repeated.
+"""
 
 import traceback
 from types import SimpleNamespace
@@ -16,7 +19,10 @@ ROWS = 80_000
 
 
 def plans(draws):
-    """Returns datasets by name. ``draws`` returns a random generator, which gives other numbers once the node is lost."""
+    """Returns datasets by name.
+
+    ``draws`` returns a random generator, which gives other numbers once the node is lost.
+    """
     numbers = data.range(ROWS, override_num_blocks=1)
     numbers.context.target_max_block_size = 2 << 20
     numbers.context.execution_options.resource_limits = data.ExecutionResources(cpu=2)
@@ -43,14 +49,22 @@ def plans(draws):
 
 @pytest.fixture(scope="module")
 def after_loss(module_cluster, tmp_path_factory):
-    """Reads the first block of each dataset, removes the node that has all blocks, and reads on. Has the blocks or the error for each."""
+    """Reads the first block of each dataset, removes the node that has all blocks, and reads on.
+
+    Has the blocks or the error for each.
+    """
     lost = tmp_path_factory.mktemp("node") / "lost"
     module_cluster.add_node(num_cpus=0)
-    other = module_cluster.add_node(num_cpus=8)  # if a run found few free CPUs, its tasks would reserve none and could run on the head
+    # if a run found few free CPUs, its tasks would reserve none and could run on the head
+    other = module_cluster.add_node(num_cpus=8)
     with mobula.init(address=module_cluster.address):
-        kept = {name: plan.materialize() for name, plan in plans(lambda: np.random.default_rng(int(lost.exists()))).items()}
+        kept = {
+            name: plan.materialize() for name, plan in plans(lambda: np.random.default_rng(int(lost.exists()))).items()
+        }
         assert all(dataset.num_blocks() > 1 for dataset in kept.values())
-        readers = {name: iter(dataset.iter_batches(batch_size=None, batch_format="pandas")) for name, dataset in kept.items()}
+        readers = {
+            name: iter(dataset.iter_batches(batch_size=None, batch_format="pandas")) for name, dataset in kept.items()
+        }
         outcomes = {name: SimpleNamespace(blocks=[next(reader)], error=None) for name, reader in readers.items()}
         lost.touch()
         module_cluster.remove_node(other)
@@ -66,7 +80,9 @@ def after_loss(module_cluster, tmp_path_factory):
 @pytest.mark.parametrize("name", ["sort", "join in one partition", "aggregation", "random choice of rows"])
 def test_blocks_that_do_not_continue_those_that_were_read_are_an_error(after_loss, name):
     error = after_loss[name].error
-    assert error is not None and "other keys for a sort, a group or a join" in "".join(traceback.format_exception_only(error))
+    assert error is not None and "other keys for a sort, a group or a join" in "".join(
+        traceback.format_exception_only(error)
+    )
 
 
 def test_a_sort_by_a_fixed_key_goes_on_although_other_columns_change(after_loss):

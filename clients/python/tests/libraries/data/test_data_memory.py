@@ -80,7 +80,10 @@ def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cl
         numbers = data.range(300, override_num_blocks=1)
         there = NodeAffinitySchedulingStrategy(other.node_id, soft=True)
         numbers.context.target_max_block_size = 1 << 20
-        similar, smaller = (numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize() for size in (11_000, 5000))
+        similar, smaller = (
+            numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize()
+            for size in (11_000, 5000)
+        )
         (tmp_path / "lost").touch()
         cluster.remove_node(other)
         rows = similar.take_all()
@@ -92,5 +95,7 @@ def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cl
 @pytest.mark.extended
 def test_a_program_for_ray_runs_as_it_is(tmp_path):
     program = Path(__file__).parents[1] / "acceptance" / "data_19_larger_than_the_store.py"
-    done = subprocess.run([sys.executable, "-m", "mobula.ray", program], cwd=tmp_path, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [sys.executable, "-m", "mobula.ray", program], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr

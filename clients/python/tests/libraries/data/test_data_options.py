@@ -52,9 +52,26 @@ class Defined(Exception):
 @pytest.mark.parametrize(
     ("fn", "options"),
     [
-        (same, {"num_cpus": 0.5, "num_gpus": 0, "memory": 1024, "resources": {"token": 1}, "runtime_env": {"env_vars": {"A": "b"}}}),
+        (
+            same,
+            {
+                "num_cpus": 0.5,
+                "num_gpus": 0,
+                "memory": 1024,
+                "resources": {"token": 1},
+                "runtime_env": {"env_vars": {"A": "b"}},
+            },
+        ),
         (same, {"accelerator_type": "T4", "label_selector": {"zone": "a"}, "scheduling_strategy": "SPREAD"}),
-        (same, {"fallback_strategy": [{"label_selector": {"zone": "b"}}], "max_calls": 1, "max_retries": 7, "retry_exceptions": [OSError]}),
+        (
+            same,
+            {
+                "fallback_strategy": [{"label_selector": {"zone": "b"}}],
+                "max_calls": 1,
+                "max_retries": 7,
+                "retry_exceptions": [OSError],
+            },
+        ),
         (Same, {"max_restarts": 7, "max_task_retries": 8, "max_concurrency": 9, "resources": {"token": 1}}),
     ],
 )
@@ -76,13 +93,25 @@ def test_every_operator_hands_on_its_options(node, tmp_path):
     file = tmp_path / "a.parquet"
     folder = tmp_path / "out"
     operators = [
-        *(lambda read=read, **options: read(file, **options) for read in (data.read_csv, data.read_json, data.read_parquet, data.read_text)),
-        *(lambda read=read, **options: read(file, **options) for read in (data.read_binary_files, data.read_images, data.read_numpy)),
+        *(
+            lambda read=read, **options: read(file, **options)
+            for read in (data.read_csv, data.read_json, data.read_parquet, data.read_text)
+        ),
+        *(
+            lambda read=read, **options: read(file, **options)
+            for read in (data.read_binary_files, data.read_images, data.read_numpy)
+        ),
         *(lambda read=read, **options: read(1, **options) for read in (data.range, data.range_tensor)),
         lambda **options: data.read_sql("SELECT 1", sqlite3.connect, **options),
         lambda **options: data.read_datasource(data.FileBasedDatasource(file), **options),
-        *(lambda apply=apply, **options: apply(same, **options) for apply in (rows.map, rows.flat_map, rows.map_batches, rows.filter)),
-        *(lambda apply=apply, **options: apply(["id"], **options) for apply in (rows.select_columns, rows.drop_columns, rows.rename_columns)),
+        *(
+            lambda apply=apply, **options: apply(same, **options)
+            for apply in (rows.map, rows.flat_map, rows.map_batches, rows.filter)
+        ),
+        *(
+            lambda apply=apply, **options: apply(["id"], **options)
+            for apply in (rows.select_columns, rows.drop_columns, rows.rename_columns)
+        ),
         lambda **options: rows.add_column("a", same, **options),
         lambda **options: rows.with_column("a", col("id"), **options),
         lambda **options: rows.with_columns({"a": col("id")}, **options),
@@ -91,8 +120,14 @@ def test_every_operator_hands_on_its_options(node, tmp_path):
         rows.shuffle_batches,
         lambda **options: rows.streaming_train_test_split(0.5, **options)[0],
         lambda **options: preprocessors.Normalizer(["id"]).transform(rows, **options),
-        *(lambda write=write, **options: write(folder, **options) for write in (rows.write_csv, rows.write_json, rows.write_parquet)),
-        *(lambda write=write, **options: write(folder, column="id", **options) for write in (rows.write_numpy, rows.write_images)),
+        *(
+            lambda write=write, **options: write(folder, **options)
+            for write in (rows.write_csv, rows.write_json, rows.write_parquet)
+        ),
+        *(
+            lambda write=write, **options: write(folder, column="id", **options)
+            for write in (rows.write_numpy, rows.write_images)
+        ),
         lambda **options: rows.write_sql("SELECT ?", sqlite3.connect, **options),
         lambda **options: rows.write_datasink(data.Datasink(), **options),
     ]
@@ -115,14 +150,20 @@ def test_strategies_and_limits_set_the_number_of_workers(node):
         return workers(*args, **options)[0]
 
     assert [width(same), width(same, concurrency=2), width(same, compute=data.TaskPoolStrategy(size=3))] == [4, 2, 3]
-    assert [width(Same, compute=data.ActorPoolStrategy(size=2)), width(Same, compute=data.ActorPoolStrategy(min_size=1, max_size=3))] == [2, 3]
+    assert [
+        width(Same, compute=data.ActorPoolStrategy(size=2)),
+        width(Same, compute=data.ActorPoolStrategy(min_size=1, max_size=3)),
+    ] == [2, 3]
     limits = data.ExecutionResources.for_limits(cpu=3, gpu=1, object_store_memory=1 << 22)
-    assert limits.copy(cpu=1, gpu=2, object_store_memory=3) == data.ExecutionResources(cpu=1, gpu=2, object_store_memory=3)
+    assert limits.copy(cpu=1, gpu=2, object_store_memory=3) == data.ExecutionResources(
+        cpu=1, gpu=2, object_store_memory=3
+    )
     assert [width(same, limits), width(same, None, data.ExecutionResources(cpu=2))] == [3, 2]
     assert width(same, data.ExecutionResources.inf().copy(memory=2048), memory=1024) == 2
     run = workers(same, limits)[1]
     assert run.stats.budget_bytes == 1 << 22
-    assert run.width(data.range(1).map_batches(same, num_gpus=0.25, concurrency=9)._plan.compute) == 1  # The node has no GPU.
+    # The node has no GPU.
+    assert run.width(data.range(1).map_batches(same, num_gpus=0.25, concurrency=9)._plan.compute) == 1
     strategy = data.ActorPoolStrategy(min_size=1, max_size=2, initial_size=2, max_tasks_in_flight_per_actor=5)
     compute = data.range(1).map_batches(Same, compute=strategy)._plan.compute
     pool = run.workers("", [], compute, run.cpu_policy(compute))
@@ -147,17 +188,28 @@ def test_options_of_functions(node):
             return {"id": self.start + c + d}
 
     rows = table(id=[1, 2, 3])
-    arguments = {"fn_constructor_args": [1], "fn_constructor_kwargs": {"b": 10}, "fn_args": [100], "fn_kwargs": {"d": 1000}}
+    arguments = {
+        "fn_constructor_args": [1],
+        "fn_constructor_kwargs": {"b": 10},
+        "fn_args": [100],
+        "fn_kwargs": {"d": 1000},
+    }
     assert values(rows.map(Add, concurrency=1, **arguments)) == [1111] * 3
     assert values(rows.map_batches(lambda batch: {"id": [len(batch)]}, batch_size=2, batch_format="pyarrow")) == [2, 1]
     for apply in rows.map_batches, rows.limit(1).groupby("id").map_groups:
         for zero_copy in False, True:
-            writable = apply(lambda batch: {"id": [batch["id"].flags.writeable]}, batch_format="numpy", zero_copy_batch=zero_copy)
+            writable = apply(
+                lambda batch: {"id": [batch["id"].flags.writeable]}, batch_format="numpy", zero_copy_batch=zero_copy
+            )
             assert values(writable) == [not zero_copy]
     for may_change, seen in (True, 3), (False, 1):
-        sized = rows.map_batches(lambda batch: {"id": [len(batch["id"])] * len(batch["id"])}, udf_modifying_row_count=may_change)
+        sized = rows.map_batches(
+            lambda batch: {"id": [len(batch["id"])] * len(batch["id"])}, udf_modifying_row_count=may_change
+        )
         assert values(sized.limit(1)) == [seen]
-    assert values(rows.add_column("id", lambda batch: [type(batch).__name__] * 3, batch_format="pyarrow")) == ["Table"] * 3
+    assert (
+        values(rows.add_column("id", lambda batch: [type(batch).__name__] * 3, batch_format="pyarrow")) == ["Table"] * 3
+    )
     assert [values(rows.filter(fn=lambda row: row["id"] > 2)), values(rows.filter(expr="id < 2"))] == [[3], [1]]
 
 
@@ -174,11 +226,18 @@ def test_options_that_rearrange_rows(node):
     assert blocks(rows.repartition(target_num_rows_per_block=15)) == [ids[:15], ids[15:]]
     assert blocks(rows.repartition(2, keys="k")) == [ids[::2], ids[1::2]]
     assert sorted(shuffled := values(rows.repartition(2, shuffle=True))) == ids != shuffled
-    assert len(blocks(rows.groupby("id", num_partitions=10).count())) > len(blocks(rows.groupby("id", num_partitions=1).count()))
+    assert len(blocks(rows.groupby("id", num_partitions=10).count())) > len(
+        blocks(rows.groupby("id", num_partitions=1).count())
+    )
     other = table(key=[1, 2, 99], k=[7, 8, 9])
-    joined = rows.join(other, join_type="left_outer", on="id", right_on="key", left_suffix="_l", right_suffix="_r", num_partitions=10).materialize()
+    joined = rows.join(
+        other, join_type="left_outer", on="id", right_on="key", left_suffix="_l", right_suffix="_r", num_partitions=10
+    ).materialize()
     assert (joined.count(), joined.take(2)[1]) == (20, {"id": 1, "k_l": 1, "k_r": 7})
-    assert joined.num_blocks() > rows.join(other.drop_columns("k"), on="id", right_on="key", num_partitions=1).materialize().num_blocks()
+    assert (
+        joined.num_blocks()
+        > rows.join(other.drop_columns("k"), on="id", right_on="key", num_partitions=1).materialize().num_blocks()
+    )
     assert [[part.count() for part in rows.split(3, equal=equal)] for equal in (False, True)] == [[6, 7, 7], [6, 6, 6]]
     tests = [values(rows.train_test_split(4, shuffle=True, seed=seed)[1]) for seed in (1, 1, 2)]
     assert ids[16:] != tests[0] == tests[1] != tests[2]
@@ -196,7 +255,11 @@ def test_options_that_return_rows(node, capsys):
             fetch(limit=2)
     assert mobula.get(rows.to_numpy_refs(column="id")[0]).tolist() == [1, 2, 3]
     mapped = rows.map(same)
-    assert [mapped.schema(fetch_if_missing=False), mapped.columns(fetch_if_missing=False), mapped.columns()] == [None, None, ["id"]]
+    assert [mapped.schema(fetch_if_missing=False), mapped.columns(fetch_if_missing=False), mapped.columns()] == [
+        None,
+        None,
+        ["id"],
+    ]
     assert list(rows.iter_batches(batch_format="pyarrow", batch_size=2, drop_last=True)) == [pa.table({"id": [1, 2]})]
     with pytest.raises(NotImplementedError, match="materialize"):
         mapped.num_blocks()
@@ -221,7 +284,9 @@ def test_options_of_torch_batches(node, monkeypatch):
 
 def test_sources_of_values_are_cut_as_asked(node):
     arrow = pa.table({"id": range(6)})
-    hugging_face = types.SimpleNamespace(with_format=lambda name: types.SimpleNamespace(iter=lambda batch_size: [arrow]))
+    hugging_face = types.SimpleNamespace(
+        with_format=lambda name: types.SimpleNamespace(iter=lambda batch_size: [arrow])
+    )
     sources = {
         data.from_arrow: arrow,
         data.from_pandas: arrow.to_pandas(),
@@ -230,7 +295,10 @@ def test_sources_of_values_are_cut_as_asked(node):
         data.range: 6,
     }
     assert [make(given, override_num_blocks=3).materialize().num_blocks() for make, given in sources.items()] == [3] * 5
-    assert [data.from_items(range(6), parallelism=2).num_blocks(), data.range(6, parallelism=2).materialize().num_blocks()] == [2, 2]
+    assert [
+        data.from_items(range(6), parallelism=2).num_blocks(),
+        data.range(6, parallelism=2).materialize().num_blocks(),
+    ] == [2, 2]
     assert data.range_tensor(1, shape=(2, 3)).take_batch()["data"].shape == (1, 2, 3)
 
 
@@ -289,7 +357,9 @@ def test_options_and_hooks_of_aggregations(node):
         (Squares("o", int, on="v", ignore_nulls=True), -11),
     ]
     rows = data.from_arrow([pa.table({"v": [1, 1], "other": [0, 0]}), pa.table({"v": [None, -3], "other": [0, 0]})])
-    assert rows.aggregate(*(each for each, _ in cases)) == {"abcdefghijklmno"[at]: result for at, (_, result) in enumerate(cases)}
+    assert rows.aggregate(*(each for each, _ in cases)) == {
+        "abcdefghijklmno"[at]: result for at, (_, result) in enumerate(cases)
+    }
     assert rows.aggregate(Seen()) == {"columns": 2}
 
 
@@ -313,7 +383,12 @@ def test_a_task_context_keeps_the_choices_of_its_steps():
 
 def test_options_of_preprocessors(node):
     torch = pytest.importorskip("torch")
-    columns = {"x": [1.0, 2.0, 2.0, 5.0], "y": [3.0, 2.0, 6.0, 0.0], "gaps": [None, 1.0, 1.0, 4.0], "text": ["a-b", "c", "c", "c"]}
+    columns = {
+        "x": [1.0, 2.0, 2.0, 5.0],
+        "y": [3.0, 2.0, 6.0, 0.0],
+        "gaps": [None, 1.0, 1.0, 4.0],
+        "text": ["a-b", "c", "c", "c"],
+    }
     rows = table(**columns)
     out = {"output_columns": ["out"]}
     cases = [
@@ -326,12 +401,20 @@ def test_options_of_preprocessors(node):
         (preprocessors.PowerTransformer(["x"], 1, method="box-cox", **out), [0, 1, 1, 4]),
         (preprocessors.RobustScaler(["x"], quantile_range=(0, 1), **out), [-0.25, 0, 0, 0.75]),
         (preprocessors.SimpleImputer(["gaps"], strategy="constant", fill_value=9, **out), [9, 1, 1, 4]),
-        (preprocessors.Tokenizer(["text"], tokenization_fn=lambda text: text.split("-"), **out), [["a", "b"], ["c"], ["c"], ["c"]]),
-        (preprocessors.TorchVisionPreprocessor(["x"], lambda images: torch.flip(images, [0]), batched=True, **out), [5, 2, 2, 1]),
+        (
+            preprocessors.Tokenizer(["text"], tokenization_fn=lambda text: text.split("-"), **out),
+            [["a", "b"], ["c"], ["c"], ["c"]],
+        ),
+        (
+            preprocessors.TorchVisionPreprocessor(["x"], lambda images: torch.flip(images, [0]), batched=True, **out),
+            [5, 2, 2, 1],
+        ),
     ]
     for preprocessor, expected in cases:
         assert preprocessor.fit(rows).transform_batch(pa.table(columns))["out"].to_pylist() == expected, preprocessor
-    joined = preprocessors.Concatenator(["a", "b"], output_column_name="out", dtype=np.int8, flatten=True).transform_batch({"a": [[1, 2]], "b": [3]})
+    joined = preprocessors.Concatenator(
+        ["a", "b"], output_column_name="out", dtype=np.int8, flatten=True
+    ).transform_batch({"a": [[1, 2]], "b": [3]})
     assert (joined["out"].dtype, joined["out"].tolist()) == (np.int8, [[1, 2, 3]])
     with pytest.raises(ValueError, match="no column 'b'"):
         preprocessors.Concatenator(["a", "b"], raise_if_missing=True).transform_batch({"a": [1]})
@@ -371,7 +454,9 @@ def test_hooks_of_preprocessors(node):
     rows = table(id=[1, 2, 3])
     assert values(Sizes().fit(rows).transform(rows, batch_size=2)) == ["frame 2/3", "frame 1/3"]
     assert values(Arrays().fit_transform(rows)) == ["arrays 1"] * 3
-    assert preprocessors.Chain(Negated(["id"]), Halved(["id"])).fit(rows).transform_batch({"id": [3]})["id"].tolist() == [-1.5]
+    assert preprocessors.Chain(Negated(["id"]), Halved(["id"])).fit(rows).transform_batch({"id": [3]})[
+        "id"
+    ].tolist() == [-1.5]
 
 
 def test_options_of_all_file_readers(node, tmp_path):
@@ -380,14 +465,26 @@ def test_options_of_all_file_readers(node, tmp_path):
         (tmp_path / name).write_text(name)
     (tmp_path / "packed").write_bytes(gzip.compress(b"inside"))
     folders = [tmp_path / "a", tmp_path / "b"]
-    assert values(data.read_text(folders, file_extensions=["log"], include_paths=True), "path") == [str(tmp_path / "b/2/y.log")]
+    assert values(data.read_text(folders, file_extensions=["log"], include_paths=True), "path") == [
+        str(tmp_path / "b/2/y.log")
+    ]
     assert values(
-        data.read_text(["a", "absent"], filesystem=fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem()), ignore_missing_paths=True), "text"
+        data.read_text(
+            ["a", "absent"],
+            filesystem=fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem()),
+            ignore_missing_paths=True,
+        ),
+        "text",
     ) == ["a/1/x.txt"]
-    assert values(data.read_text(tmp_path / "packed", arrow_open_stream_args={"compression": "gzip"}), "text") == ["inside"]
+    assert values(data.read_text(tmp_path / "packed", arrow_open_stream_args={"compression": "gzip"}), "text") == [
+        "inside"
+    ]
     layout = {"style": "dir", "base_dir": tmp_path, "field_names": ["k", "n"], "field_types": {"n": int}}
     second = PathPartitionFilter.of(lambda found: found == {"k": "b", "n": 2}, **layout)
-    assert values(data.read_text(folders, partitioning=data.Partitioning(**layout), partition_filter=second), "n") == [2, 2]
+    assert values(data.read_text(folders, partitioning=data.Partitioning(**layout), partition_filter=second), "n") == [
+        2,
+        2,
+    ]
     assert data.Partitioning(base_dir="/root=1").parse("/root=1/k=a/x.txt") == {"k": "a"}
     with pytest.raises(ValueError, match=r"the field_names are \['year'\]"):
         data.Partitioning(field_names=["year"]).parse("/k=a/x.txt")
@@ -409,19 +506,28 @@ def test_options_of_each_reader(node, tmp_path):
         return tmp_path / "file"
 
     assert values(data.read_text(saved(b"\xe9\n\n"), encoding="cp1252", drop_empty_lines=False), "text") == ["é", ""]
-    only_text = pyarrow.json.ParseOptions(explicit_schema=pa.schema({"day": pa.string()}), unexpected_field_behavior="ignore")
+    only_text = pyarrow.json.ParseOptions(
+        explicit_schema=pa.schema({"day": pa.string()}), unexpected_field_behavior="ignore"
+    )
     text = b'{"day": "2024-01-02", "n": "\xe9"}\n{"n": 1}\n'
-    assert data.read_json(saved(text), encoding="cp1252", parse_options=only_text).take_all() == [{"day": "2024-01-02"}, {"day": None}]
+    assert data.read_json(saved(text), encoding="cp1252", parse_options=only_text).take_all() == [
+        {"day": "2024-01-02"},
+        {"day": None},
+    ]
     assert data.read_json(saved(text), encoding="cp1252").take(1) == [{"day": datetime.datetime(2024, 1, 2), "n": "é"}]
     with pytest.raises(ValueError, match="infer_bytes"):
-        data.read_json(saved(text), encoding="cp1252", read_options=pyarrow.json.ReadOptions(block_size=1), infer_bytes=1).count()
+        data.read_json(
+            saved(text), encoding="cp1252", read_options=pyarrow.json.ReadOptions(block_size=1), infer_bytes=1
+        ).count()
     np.save(tmp_path / "objects.npy", np.array([2**70], object))
     assert values(data.read_numpy(tmp_path / "objects.npy", allow_pickle=True), "data") == [2**70]
     with pytest.raises(ValueError, match="allow_pickle"):
         data.read_numpy(tmp_path / "objects.npy").count()
     pq.write_table(pa.table({"a": [1, 2], "b": [3, 4]}), tmp_path / "a.parquet")
     as_text = pa.schema({"a": pa.int64(), "b": pa.string()})
-    assert data.read_parquet(tmp_path, columns=["b"], filter=pc.field("a") > 1, schema=as_text).take_all() == [{"b": "4"}]
+    assert data.read_parquet(tmp_path, columns=["b"], filter=pc.field("a") > 1, schema=as_text).take_all() == [
+        {"b": "4"}
+    ]
 
 
 def test_options_of_each_writer(node, tmp_path):
@@ -431,12 +537,25 @@ def test_options_of_each_writer(node, tmp_path):
 
     rows = table(id=list(range(10_000)), text=["é"] * 10_000)
     (path,) = files(
-        rows.write_parquet, compression="zstd", compression_level=1, row_group_size=5000, arrow_parquet_args_fn=lambda: {"version": "1.0"}
+        rows.write_parquet,
+        compression="zstd",
+        compression_level=1,
+        row_group_size=5000,
+        arrow_parquet_args_fn=lambda: {"version": "1.0"},
     )
     footer = pq.read_metadata(path)
     size = path.stat().st_size
-    assert (footer.num_row_groups, footer.format_version, footer.row_group(0).column(0).compression) == (2, "1.0", "ZSTD")
-    assert files(rows.write_parquet, compression="zstd", compression_level=-50, row_group_size=5000, version="1.0")[0].stat().st_size > size
+    assert (footer.num_row_groups, footer.format_version, footer.row_group(0).column(0).compression) == (
+        2,
+        "1.0",
+        "ZSTD",
+    )
+    assert (
+        files(rows.write_parquet, compression="zstd", compression_level=-50, row_group_size=5000, version="1.0")[0]
+        .stat()
+        .st_size
+        > size
+    )
     two = rows.limit(2)
     tabs = {"write_options": csv.WriteOptions(delimiter="\t")}
     assert (
@@ -463,7 +582,10 @@ def test_hooks_of_sources_and_sinks(node, tmp_path):
             return "Mine"
 
         def get_read_tasks(self, parallelism):
-            return [data.ReadTask(lambda n=n: [{"id": [n]}], BlockMetadata(1, 8, input_files=[f"{n}.bin"])) for n in range(4)]
+            return [
+                data.ReadTask(lambda n=n: [{"id": [n]}], BlockMetadata(1, 8, input_files=[f"{n}.bin"]))
+                for n in range(4)
+            ]
 
     class Sink(data.Datasink):
         min_rows_per_write = 2

@@ -25,7 +25,9 @@ def test_local_paths_and_undistributed_hooks_use_the_node_of_the_program(cluster
             file.write(node_id().encode())
 
     cluster.add_node(num_cpus=1)
-    elsewhere = {"scheduling_strategy": NodeAffinitySchedulingStrategy(cluster.add_node(num_cpus=1).node_id, soft=False)}
+    elsewhere = {
+        "scheduling_strategy": NodeAffinitySchedulingStrategy(cluster.add_node(num_cpus=1).node_id, soft=False)
+    }
     with mobula.init(address=cluster.address):
         sink = Sink(f"local://{tmp_path}")
         data.range(1).write_datasink(sink, **elsewhere)

@@ -29,7 +29,9 @@ def status(binary):
 
         def of(ds):
             documents = [row["status"] for row in json.loads(subprocess.check_output(command))["libraries"]]
-            return next((each for each in documents if each["name"] == ds.name), {"state": "", "operators": [{"rows": 0}]})
+            return next(
+                (each for each in documents if each["name"] == ds.name), {"state": "", "operators": [{"rows": 0}]}
+            )
 
         yield of
 
@@ -84,7 +86,9 @@ def test_the_share_counts_the_rows_within_running_tasks(plan, status, running, h
     ds = PLANS[plan](hold)
     with running(ds):
         stage = last_stage(status, ds, 36)
-        assert (stage["share"], stage["estimated"], stage["done"]) == (0.36, False, False) and stage["rows_per_s"] > 0 < stage["remaining_s"]
+        assert (stage["share"], stage["estimated"], stage["done"]) == (0.36, False, False) and stage[
+            "rows_per_s"
+        ] > 0 < stage["remaining_s"]
         assert status(ds).get("share") == (None if plan == "after a sort" else 0.36)
     eventually(lambda: status(ds)["state"] == "FINISHED")
     assert {(each["rows"], each["share"], each["done"]) for each in status(ds)["operators"]} == {(100, 1, True)}
@@ -109,7 +113,11 @@ def test_an_unknown_total_has_no_share_and_no_report_stays_behind(status, runnin
         def get_read_tasks(self, parallelism):
             return [data.ReadTask(lambda: [{"id": list(range(100))}], BlockMetadata())]
 
-    ask(key_value=KeyValue(op=KeyValue.OP_PUT, namespace=reports.NAMESPACE, key="of a killed program", value=b"[0, 1, 1]"))
+    ask(
+        key_value=KeyValue(
+            op=KeyValue.OP_PUT, namespace=reports.NAMESPACE, key="of a killed program", value=b"[0, 1, 1]"
+        )
+    )
     ds = data.read_datasource(Source(), override_num_blocks=1).map(hold)
     with running(ds):
         assert not {"share", "total_rows", "remaining_s"} & last_stage(status, ds, 36).keys()
@@ -139,7 +147,11 @@ def test_a_terminal_shows_a_progress_bar(running, hold, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     hold.__name__ = "\x1bc"
     with contextlib.redirect_stderr(Terminal()) as terminal, running(hundred().map(hold)):
-        eventually(lambda: re.search(r"Map\(\?c\).* \|#+ +\| 36%, 36/100 rows, [\d.]+ rows/s, ~\d+ \w+ left", terminal.getvalue()))
+        eventually(
+            lambda: re.search(
+                r"Map\(\?c\).* \|#+ +\| 36%, 36/100 rows, [\d.]+ rows/s, ~\d+ \w+ left", terminal.getvalue()
+            )
+        )
     assert terminal.getvalue().endswith("\r\x1b[J")
     monkeypatch.setattr(monitor, "_DELAY_S", 0)
     ds = data.range(1).map(lambda row: threading.Event().wait(0.3) or row)
@@ -150,7 +162,10 @@ def test_a_terminal_shows_a_progress_bar(running, hold, monkeypatch):
 
 
 def test_a_log_gets_a_line_now_and_then(monkeypatch):
-    stages = [StageStatus("Read", 5), StageStatus("Map(f)", 3699, rows_per_s=20, total_rows=10_000, share=0.3699, estimated=True, remaining_s=315)]
+    stages = [
+        StageStatus("Read", 5),
+        StageStatus("Map(f)", 3699, rows_per_s=20, total_rows=10_000, share=0.3699, estimated=True, remaining_s=315),
+    ]
     output = io.StringIO()
     with contextlib.redirect_stderr(output):
         short = displays.choose()
@@ -161,7 +176,10 @@ def test_a_log_gets_a_line_now_and_then(monkeypatch):
         log.show(stages, False)
         log.show(stages, False)
         log.close([stages[0], StageStatus("Map(f)", 9000, share=1, done=True)])
-    assert output.getvalue() == "Read: 5 rows\nMap(f): ~36%, 3,699/~10,000 rows, 20 rows/s, ~5 min left\nMap(f): 100%, 9,000 rows\n"
+    assert (
+        output.getvalue()
+        == "Read: 5 rows\nMap(f): ~36%, 3,699/~10,000 rows, 20 rows/s, ~5 min left\nMap(f): 100%, 9,000 rows\n"
+    )
 
 
 def test_the_remaining_time_forgets_a_slow_start():

@@ -127,7 +127,12 @@ def test_a_slow_row_delays_no_commit_and_the_files_keep_the_order_of_the_rows(jo
 
 def test_a_checkpoint_that_is_kept_skips_the_whole_write(job):
     filesystem = fs.SubTreeFileSystem(str(job.folder), fs.LocalFileSystem())
-    config = {"id_column": "id", "checkpoint_path": "kept", "delete_checkpoint_on_success": False, "override_filesystem": filesystem}
+    config = {
+        "id_column": "id",
+        "checkpoint_path": "kept",
+        "delete_checkpoint_on_success": False,
+        "override_filesystem": filesystem,
+    }
     assert job.dataset(**config).context.checkpoint_config == CheckpointConfig(**config)
     job.run(**config)
     job.run(**config)
@@ -178,8 +183,12 @@ def test_a_write_in_a_task_is_not_repeated_and_a_second_one_is_refused(job, bina
     with nodes(binary) as group:
         head = group.start("head", "up")
         for attempt in "12":
-            env = environment(MOBULA_ADDRESS=str(head.directory), MOBULA_SUBMISSION_UID="uid", MOBULA_SUBMISSION_ATTEMPT=attempt)
-            ran = subprocess.run([sys.executable, "-c", IN_TASKS, job.folder], env=env, capture_output=True, text=True, timeout=120)
+            env = environment(
+                MOBULA_ADDRESS=str(head.directory), MOBULA_SUBMISSION_UID="uid", MOBULA_SUBMISSION_ATTEMPT=attempt
+            )
+            ran = subprocess.run(
+                [sys.executable, "-c", IN_TASKS, job.folder], env=env, capture_output=True, text=True, timeout=120
+            )
             assert "None" in ran.stdout and "has already written" in ran.stderr, ran.stderr
             assert job.column() == [0, 1]
 
@@ -330,7 +339,12 @@ def test_a_write_begins_while_another_deletes_its_checkpoint_in_the_same_path(jo
 
 @pytest.mark.parametrize(
     ("ids", "message"),
-    [([1, 2, 1], "have the id 1"), (["a", "b", "b"], "have the id 'b'"), ([1, None, 2], "has nulls"), ([0.5, 1.5, 2.5], "its type is double")],
+    [
+        ([1, 2, 1], "have the id 1"),
+        (["a", "b", "b"], "have the id 'b'"),
+        ([1, None, 2], "has nulls"),
+        ([0.5, 1.5, 2.5], "its type is double"),
+    ],
 )
 def test_bad_ids_are_an_error_before_any_function_runs(job, ids, message):
     job.add_input("a", ids[:2])
@@ -347,21 +361,38 @@ def test_a_set_of_keys_agrees_with_a_list_also_if_hashes_begin_alike(words):
         given, asked = (from_bytes(draw.integers(-4, 4, count * words).tobytes(), 8 * words) for count in (size, 100))
         keys = KeySet(np.array_split(given, 3))
         counts = np.array([given.tolist().count(key) for key in asked.tolist()])
-        assert np.array_equal(keys.contains(asked), counts > 0) and np.array_equal(keys.repeated().contains(asked), counts > 1)
+        assert np.array_equal(keys.contains(asked), counts > 0) and np.array_equal(
+            keys.repeated().contains(asked), counts > 1
+        )
 
 
 def test_what_cannot_resume_is_refused(job):
     ds = job.dataset()
     tolerant = job.dataset()
     tolerant.context.max_errored_blocks = 1
-    sources = [data.from_items([{"id": 1}]), data.read_sql("", dict), data.read_parquet(job.folder / "in", shuffle="files")]
-    plans = [ds.limit(2), ds.random_shuffle(), ds.sort("id"), ds.repartition(1), ds.union(ds), ds.with_column("r", random()), tolerant]
+    sources = [
+        data.from_items([{"id": 1}]),
+        data.read_sql("", dict),
+        data.read_parquet(job.folder / "in", shuffle="files"),
+    ]
+    plans = [
+        ds.limit(2),
+        ds.random_shuffle(),
+        ds.sort("id"),
+        ds.repartition(1),
+        ds.union(ds),
+        ds.with_column("r", random()),
+        tolerant,
+    ]
     for refused in [*plans, ds.groupby("id").map_groups(len), *map(job.checkpointed, sources)]:
         with pytest.raises(InvalidCheckpointingOperators):
             refused.write_parquet(job.out)
     with pytest.raises(InvalidCheckpointingOperators, match="SQL"):
         ds.write_sql("", dict)
-    for write in lambda: job.run(checkpoint_path=job.out / "_checkpoint"), lambda: ds.write_parquet(job.folder / "in", mode="overwrite"):
+    for write in (
+        lambda: job.run(checkpoint_path=job.out / "_checkpoint"),
+        lambda: ds.write_parquet(job.folder / "in", mode="overwrite"),
+    ):
         with pytest.raises(InvalidCheckpointingConfig, match="outside the destination"):
             write()
     with pytest.raises(InvalidCheckpointingConfig, match="no id column 'weight'"):
@@ -375,7 +406,9 @@ def test_what_cannot_resume_is_refused(job):
 
 def test_integer_division_in_one_run_and_floats_in_the_next_is_an_error(job):
     def write():
-        job.dataset().map(lambda row: {"x": 1 if row["id"] < 4 else 1.0}).with_column("half", col("x") / 2).write_parquet(job.out)
+        job.dataset().map(lambda row: {"x": 1 if row["id"] < 4 else 1.0}).with_column(
+            "half", col("x") / 2
+        ).write_parquet(job.out)
 
     job.interrupt(write)
     with pytest.raises(TypeError, match="fractions in some blocks and integers"):
@@ -427,16 +460,24 @@ def test_a_write_resumes_on_s3(job):
             data.range(ROWS).write_parquet(uri(folder))
 
         def write():
-            job.dataset(source=data.read_parquet(uri("in")), checkpoint_path=uri("checkpoint")).write_parquet(uri("out"), mode="overwrite")
+            job.dataset(source=data.read_parquet(uri("in")), checkpoint_path=uri("checkpoint")).write_parquet(
+                uri("out"), mode="overwrite"
+            )
 
         job.interrupt(write)
         write()
-        assert data.read_parquet(uri("out")).take_all() == [{"id": id, "weight": 1} for id in range(ROWS)] and len(job.calls()) == ROWS
+        assert (
+            data.read_parquet(uri("out")).take_all() == [{"id": id, "weight": 1} for id in range(ROWS)]
+            and len(job.calls()) == ROWS
+        )
         assert not s3.get_file_info(fs.FileSelector("bucket/checkpoint", allow_not_found=True))
 
 
 def write_sample(job, name, **config):
-    """Is the program that wrote the stored sample, as attempt 1 of the submission "sample". Only "complete" was not interrupted."""
+    """Is the program that wrote the stored sample, as attempt 1 of the submission "sample".
+
+    Only "complete" was not interrupted.
+    """
     filesystem = fs.SubTreeFileSystem(str(job.folder), fs.LocalFileSystem())
     job.add_input("a", list("abcdef"))
     source = None if name == "texts" else data.range(2 if name == "complete" else ROWS)

@@ -1,4 +1,6 @@
-"""The fingerprint of a write is the same in another directory and with another hash seed, and differs after any change of the program."""
+"""The fingerprint of a write is the same in another directory and with another hash seed, and differs after any change
+of the program.
+"""
 
 import abc
 import argparse
@@ -52,8 +54,10 @@ def task():
     return 1
 
 HERE = pathlib.Path(__file__).parent
-VALUES = [Colour.RED, Pair(1), Settings(), HERE / "model", os.getcwd(), re.compile("a"), logging.getLogger("a"), task, random]
-VALUES += [pd.DataFrame({"a": ["x", None], "b": [1, 2]}), pa.table({"a": ["x", None]}), np.arange(9)[::2], mobula.put({"e", "f", "g"}), VALUES]
+VALUES = [Colour.RED, Pair(1), Settings(), HERE / "model", os.getcwd(), re.compile("a"), logging.getLogger("a"), task,
+    random]
+VALUES += [pd.DataFrame({"a": ["x", None], "b": [1, 2]}), pa.table({"a": ["x", None]}), np.arange(9)[::2],
+    mobula.put({"e", "f", "g"}), VALUES]
 if "MODELS" in os.environ:
     import pydantic, sklearn.ensemble, torch
 
@@ -61,7 +65,8 @@ if "MODELS" in os.environ:
         text: str = "a"
 
     torch.manual_seed(0)
-    VALUES += [Answer(), torch.nn.Linear(2, 2).bfloat16(), sklearn.ensemble.RandomForestRegressor(2, random_state=0).fit([[0], [1]], [0, 1])]
+    VALUES += [Answer(), torch.nn.Linear(2, 2).bfloat16(),
+        sklearn.ensemble.RandomForestRegressor(2, random_state=0).fit([[0], [1]], [0, 1])]
 
 def work(row):
     import late
@@ -81,11 +86,19 @@ def scale(x):
     with LOCK:
         return x * FACTOR + GENERATOR.randrange(1)
 """
-FILES = {"job.py": PROGRAM, "helper.py": HELPER, "late.py": "OFFSET = 1", "in.csv": "id\n0\n1\n2\n", "tool-1.0.dist-info": ""}
+FILES = {
+    "job.py": PROGRAM,
+    "helper.py": HELPER,
+    "late.py": "OFFSET = 1",
+    "in.csv": "id\n0\n1\n2\n",
+    "tool-1.0.dist-info": "",
+}
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.slow)], ids=["values", "models"])
+@pytest.mark.parametrize(
+    "variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.slow)], ids=["values", "models"]
+)
 def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tmp_path, variables):
     def attempt(number, files, *arguments, **more):
         directory = tmp_path / f"host{number}/runtime/.submissions/{number}/work"
@@ -93,11 +106,21 @@ def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tm
         for name, text in files.items():
             (directory / name).write_text(text)
         env = environment(PYTHONHASHSEED=str(number), **variables, **more)
-        return subprocess.run([sys.executable, "job.py", tmp_path, *arguments], cwd=directory, env=env, capture_output=True, text=True, timeout=240)
+        return subprocess.run(
+            [sys.executable, "job.py", tmp_path, *arguments],
+            cwd=directory,
+            env=env,
+            capture_output=True,
+            text=True,
+            timeout=240,
+        )
 
     assert "AssertionError: not repaired" in attempt(1, FILES).stderr
     (tmp_path / "repaired").touch()
-    changed = {name.replace("1.0", "1.1"): text for name, text in FILES.items()} | {"late.py": "OFFSET = 2", "in.csv": "id\n0\n1\n3\n"}
+    changed = {name.replace("1.0", "1.1"): text for name, text in FILES.items()} | {
+        "late.py": "OFFSET = 2",
+        "in.csv": "id\n0\n1\n3\n",
+    }
     assert set(re.findall(r"(?m)^- (.*)", attempt(2, changed, "--fast", FACTOR="3").stderr)) == {
         "the source file late.py has changed",
         "argument 2 of the command is new",
@@ -109,7 +132,11 @@ def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tm
     }
     last = attempt(3, FILES)
     assert last.returncode == 0 and "2 of 3 input rows are done" in last.stderr, last.stderr
-    assert [path.read_text().split()[1:] for path in sorted((tmp_path / "out").iterdir())] == [["0,2"], ["1,2"], ["2,2"]]
+    assert [path.read_text().split()[1:] for path in sorted((tmp_path / "out").iterdir())] == [
+        ["0,2"],
+        ["1,2"],
+        ["2,2"],
+    ]
 
 
 def values_with(x):
@@ -143,18 +170,63 @@ def values_with(x):
     slots.value = x
     cycle.append(cycle)
     return [
-        *(array, array[::2], array.astype(object), array.astype("M8[s]"), array.view([("a", "f8")]), np.ma.masked_equal(array, 5), np.float32(x)),
-        *(pd.DataFrame({"a": array}), pa.array(array), pa.table({"a": array}), pa.scalar(x), col("a").is_in(array.tolist()), mobula.put(array)),
+        *(
+            array,
+            array[::2],
+            array.astype(object),
+            array.astype("M8[s]"),
+            array.view([("a", "f8")]),
+            np.ma.masked_equal(array, 5),
+            np.float32(x),
+        ),
+        *(
+            pd.DataFrame({"a": array}),
+            pa.array(array),
+            pa.table({"a": array}),
+            pa.scalar(x),
+            col("a").is_in(array.tolist()),
+            mobula.put(array),
+        ),
         *(Default, Limited, Private),
-        *(slots, cycle, Constant, Constant(), type("Derived", (Static,), {}), Cached, collections.deque([x]), collections.Counter(a=x)),
-        *(lambda: x, lambda y=x: y, lambda *, y=x: y, functools.partial(max, x), functools.cache(lambda: x), {x: 1}.get, np.vectorize(lambda: x)),
-        *(eval(f"lambda: {x}"), eval("lambda: [y for _ in 'a']", {"y": x}), {frozenset([x])}, bytes([x]), np.random.default_rng(x), 10**5000 + x),
+        *(
+            slots,
+            cycle,
+            Constant,
+            Constant(),
+            type("Derived", (Static,), {}),
+            Cached,
+            collections.deque([x]),
+            collections.Counter(a=x),
+        ),
+        *(
+            lambda: x,
+            lambda y=x: y,
+            lambda *, y=x: y,
+            functools.partial(max, x),
+            functools.cache(lambda: x),
+            {x: 1}.get,
+            np.vectorize(lambda: x),
+        ),
+        *(
+            eval(f"lambda: {x}"),
+            eval("lambda: [y for _ in 'a']", {"y": x}),
+            {frozenset([x])},
+            bytes([x]),
+            np.random.default_rng(x),
+            10**5000 + x,
+        ),
     ]
 
 
 @pytest.mark.parametrize(
     ("one", "other"),
-    [(np.sin, np.cos), (np.mean, np.median), (np.dtype("U1"), np.dtype("U2")), (http.HTTPMethod.GET, http.HTTPMethod.PUT), (col("a"), col("b"))],
+    [
+        (np.sin, np.cos),
+        (np.mean, np.median),
+        (np.dtype("U1"), np.dtype("U2")),
+        (http.HTTPMethod.GET, http.HTTPMethod.PUT),
+        (col("a"), col("b")),
+    ],
     ids=["ufunc", "function", "dtype", "enum", "expression"],
 )
 def test_a_setting_in_an_imported_module_is_compared(tmp_path, monkeypatch, one, other):
@@ -175,10 +247,15 @@ def test_equal_values_have_one_digest_and_different_values_have_two(node):
         assert first == same != other, number
 
 
-@pytest.mark.parametrize("kinds", ["plain scikit_learn", pytest.param("torch_modules tokenizers", marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "kinds", ["plain scikit_learn", pytest.param("torch_modules tokenizers", marks=pytest.mark.extended)]
+)
 def test_a_model_has_one_digest_in_every_process_until_it_changes(kinds):
     command = [sys.executable, Path(__file__).with_name("fitted_models.py"), *kinds.split()]
-    one, other = (json.loads(subprocess.check_output(command, env=environment(PYTHONHASHSEED=seed, OMP_NUM_THREADS="1"))) for seed in "12")
+    one, other = (
+        json.loads(subprocess.check_output(command, env=environment(PYTHONHASHSEED=seed, OMP_NUM_THREADS="1")))
+        for seed in "12"
+    )
     assert one == other
     assert [name for name, (first, same, changed) in one.items() if not first == same != changed] == []
 
@@ -200,7 +277,10 @@ def test_state_that_only_resembles_that_of_a_process_is_compared():
         ("<fault at 0x10000000>", "<fault at 0x20000000>"),
         ("<fault at 0xffffffff81000001>", "<fault at 0xffffffff81000002>"),
         ("starts at 0x10000000", "starts at 0x20000000"),
-        *((types.SimpleNamespace(**{name: 2**47}), types.SimpleNamespace(**{name: 2**47 + 16})) for name in ("pid", "_stop_words_id", "address")),
+        *(
+            (types.SimpleNamespace(**{name: 2**47}), types.SimpleNamespace(**{name: 2**47 + 16}))
+            for name in ("pid", "_stop_words_id", "address")
+        ),
     ]
     assert [one for one, other in pairs if Hasher([]).digest(one) == Hasher([]).digest(other)] == []
 
@@ -219,7 +299,9 @@ def test_generated_classes_and_modules_are_compared():
             "set": type("Words", (set,), {"factor": number})(),
         }
 
-    first, same, other = ({name: Hasher([]).digest(value) for name, value in definitions(number).items()} for number in (1, 1, 2))
+    first, same, other = (
+        {name: Hasher([]).digest(value) for name, value in definitions(number).items()} for number in (1, 1, 2)
+    )
     assert [name for name in first if not first[name] == same[name] != other[name]] == []
 
 

@@ -14,7 +14,9 @@ ROWS = 600
 OPERATORS = ["map", "flat_map", "map_batches", "generator", "whole blocks"]
 # Each death costs the start of a worker, so the quick cases have each operator once.
 CASES = [
-    pytest.param(operator, workers, seed, marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.slow)
+    pytest.param(
+        operator, workers, seed, marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.slow
+    )
     for at, operator in enumerate(OPERATORS)
     for workers in ("tasks", "actors")
     for seed in range(10)
@@ -23,7 +25,10 @@ CASES = [
 
 @pytest.fixture
 def killer(tmp_path):
-    """A class whose instances are called with row numbers. They kill the worker once at each of some rows, and return how many have died."""
+    """A class whose instances are called with row numbers.
+
+    They kill the worker once at each of some rows, and return how many have died.
+    """
 
     class Killer:
         def __init__(self, rows):
@@ -90,7 +95,11 @@ def test_each_row_counts_once_when_workers_die_at_random_rows(operator, workers,
 @pytest.mark.usefixtures("node")
 def test_a_limit_counts_the_rows_of_all_attempts(killer):
     kill = killer([300])
-    plan = numbers(20_000).flat_map(lambda row: [{**row, "text": "x" * [500, 200][kill(row["id"])]}], concurrency=1).limit(450)
+    plan = (
+        numbers(20_000)
+        .flat_map(lambda row: [{**row, "text": "x" * [500, 200][kill(row["id"])]}], concurrency=1)
+        .limit(450)
+    )
     assert [row["id"] for row in plan.take_all()] == list(range(450))
 
 

@@ -117,7 +117,11 @@ def test_tasks_of_two_stages_take_turns_with_a_resource():
     def many(batch):
         yield from ({"n": np.arange(100)} for _ in range(20))
 
-    plan = data.range(1).map_batches(many, resources={"token": 2}).map_batches(lambda batch: batch, batch_size=100, resources={"token": 2})
+    plan = (
+        data.range(1)
+        .map_batches(many, resources={"token": 2})
+        .map_batches(lambda batch: batch, batch_size=100, resources={"token": 2})
+    )
     plan.context.target_max_block_size = 800
     assert plan.count() == 2000
 
@@ -155,10 +159,14 @@ def test_tasks_end_when_their_reader_leaves():
 
 def test_ctrl_c_ends_a_write_and_leaves_no_files(tmp_path, tmp_path_factory):
     begun = tmp_path_factory.mktemp("marks") / "begun"
-    plan = data.from_items(range(2)).map(lambda row: (begun.touch(), threading.Event().wait()) if row["item"] else row, concurrency=1)
+    plan = data.from_items(range(2)).map(
+        lambda row: (begun.touch(), threading.Event().wait()) if row["item"] else row, concurrency=1
+    )
 
     def interrupt():
-        eventually(lambda: begun.exists() and re.search(r"Write\(json\) +2 ", plan.stats()), "the start of the second task")
+        eventually(
+            lambda: begun.exists() and re.search(r"Write\(json\) +2 ", plan.stats()), "the start of the second task"
+        )
         signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
     threading.Thread(target=interrupt).start()
@@ -200,7 +208,10 @@ def test_calls_of_an_async_class_overlap():
             await self.barrier.wait()
             yield batch
 
-    assert data.range(6, override_num_blocks=1).map_batches(Together, batch_size=1, concurrency=1).take_all() == data.range(6).take_all()
+    assert (
+        data.range(6, override_num_blocks=1).map_batches(Together, batch_size=1, concurrency=1).take_all()
+        == data.range(6).take_all()
+    )
 
 
 def test_a_function_may_change_its_batch_and_reuse_its_result():
@@ -212,7 +223,14 @@ def test_a_function_may_change_its_batch_and_reuse_its_result():
         result[:] = batch["id"]
         return {"id": result}
 
-    assert data.range(6, override_num_blocks=1).map_batches(double, batch_size=2).take_batch()["id"].tolist() == [0, 2, 4, 6, 8, 10]
+    assert data.range(6, override_num_blocks=1).map_batches(double, batch_size=2).take_batch()["id"].tolist() == [
+        0,
+        2,
+        4,
+        6,
+        8,
+        10,
+    ]
 
 
 def test_datasets_run_in_threads_and_in_tasks():
@@ -237,7 +255,10 @@ def test_datasets_run_in_threads_and_in_tasks():
         (lambda d: d.map(dict.copy, num_cpu=1), "no option 'num_cpu'"),
         (lambda d: d.map(dict.copy, concurrency=0), "at least 1"),
         (lambda d: d.map_batches(len, batch_format="polars"), "batch_format must be"),
-        (lambda d: d.union(data.from_items([{"id": "a"}])).to_pandas(), "'id' has incompatible types: int64 and string"),
+        (
+            lambda d: d.union(data.from_items([{"id": "a"}])).to_pandas(),
+            "'id' has incompatible types: int64 and string",
+        ),
         (len, r"call count\(\)"),
     ],
 )
@@ -259,7 +280,10 @@ def test_a_setting_that_is_a_hint_is_accepted_and_a_misspelt_one_is_refused():
 def test_blocks_are_listed_with_their_sizes(same):
     stored = data.from_numpy([np.arange(2), np.arange(1)])
     for plan in stored, stored.map_batches(same, concurrency=1, num_cpus=4):
-        found = [(each.metadata[0].num_rows, each.size_bytes(), len(mobula.get(each.block_refs[0]))) for each in plan.iter_internal_ref_bundles()]
+        found = [
+            (each.metadata[0].num_rows, each.size_bytes(), len(mobula.get(each.block_refs[0])))
+            for each in plan.iter_internal_ref_bundles()
+        ]
         assert found == [(2, 16, 2), (1, 8, 1)]
 
 
@@ -271,7 +295,10 @@ def test_listings_and_errors_name_the_operator():
         def __call__(self, batch):
             return 1 / 0
 
-    for fn, name in (functools.partial(divide, by=0), "MapBatches(divide)->Filter((item < 0.5))"), (Divide, "MapBatches(Divide).run"):
+    for fn, name in (
+        (functools.partial(divide, by=0), "MapBatches(divide)->Filter((item < 0.5))"),
+        (Divide, "MapBatches(Divide).run"),
+    ):
         with pytest.raises(ZeroDivisionError) as raised:
             data.from_items([1]).map_batches(fn).filter(col("item") < 0.5).take_all()
         assert f"{name}()" in str(raised.value) and "run_steps" not in str(raised.value)

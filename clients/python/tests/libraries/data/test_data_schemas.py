@@ -29,25 +29,64 @@ from mobula.data.expressions import col
 
 pytestmark = pytest.mark.usefixtures("node")
 
-SEEDS = [pytest.param(range(30), id="few"), *(pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.slow) for n in range(30, 1000, 200))]
+SEEDS = [
+    pytest.param(range(30), id="few"),
+    *(pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.slow) for n in range(30, 1000, 200)),
+]
 
 CELLS = [
-    ["0", "1"], ["7", "-12", "300"], ["2.5", "-0.125", "1e3"], ["true", "False"], ["", "NA"], ["2024-01-02", "1999-12-31"], ["9999-12-31"],
-    ["2024-01-02 03:04:05"], ["2024-01-02T03:04:05.678"], ["2024-01-02 03:04:05Z"], ["2024-01-02 03:04:05.5+01:00"], ["10:30:00"],
-    ["9007199254740993"], ["89014103211118510721"], ["1e300"], ["0x1F"], ["007"], ["1,5", "20,25"], ["1,500"], ["1.500"],
+    ["0", "1"],
+    ["7", "-12", "300"],
+    ["2.5", "-0.125", "1e3"],
+    ["true", "False"],
+    ["", "NA"],
+    ["2024-01-02", "1999-12-31"],
+    ["9999-12-31"],
+    ["2024-01-02 03:04:05"],
+    ["2024-01-02T03:04:05.678"],
+    ["2024-01-02 03:04:05Z"],
+    ["2024-01-02 03:04:05.5+01:00"],
+    ["10:30:00"],
+    ["9007199254740993"],
+    ["89014103211118510721"],
+    ["1e300"],
+    ["0x1F"],
+    ["007"],
+    ["1,5", "20,25"],
+    ["1,500"],
+    ["1.500"],
     ["plain", "Zoë", 'a "quoted" word', "two\nlines", "a,b;c", "\ufeffmark"],
-]  # fmt: skip
+]
 VALUES = [
-    [None], [1, -5], [2.5, 1e300], [True], [2**53 + 1], [2**64 + 1], ["text", "Zoë\n}\n{"], ["2024-01-02T03:04:05"], ["2024-01-02T03:04:05.005"],
-    [[], [None, None]], [[None, 1], [2]], [[0.5]], [["2024-01-02"]], [{"x": 1}, {"y": None}], [{"x": 0.5, "z": [None, None]}], [{"x": 2**60}],
+    [None],
+    [1, -5],
+    [2.5, 1e300],
+    [True],
+    [2**53 + 1],
+    [2**64 + 1],
+    ["text", "Zoë\n}\n{"],
+    ["2024-01-02T03:04:05"],
+    ["2024-01-02T03:04:05.005"],
+    [[], [None, None]],
+    [[None, 1], [2]],
+    [[0.5]],
+    [["2024-01-02"]],
+    [{"x": 1}, {"y": None}],
+    [{"x": 0.5, "z": [None, None]}],
+    [{"x": 2**60}],
     [[None, {"x": "a"}]],
-]  # fmt: skip
+]
 
 
 def random_columns(rng, kinds, rows):
-    """Returns columns that each have values of up to three kinds, in runs, so that a file or a block often sees only one kind."""
+    """Returns columns that each have values of up to three kinds, in runs, so that a file or a block often sees only
+    one kind.
+    """
     chosen = {name: rng.sample(kinds, rng.randint(1, 3)) for name in "abcd"}
-    return {name: [rng.choice(kind) for kind in sorted(rng.choices(some, k=rows), key=some.index)] for name, some in chosen.items()}
+    return {
+        name: [rng.choice(kind) for kind in sorted(rng.choices(some, k=rows), key=some.index)]
+        for name, some in chosen.items()
+    }
 
 
 def random_cuts(rng, rows):
@@ -93,7 +132,11 @@ def test_csv_does_not_depend_on_files_or_block_size(seeds):
         rng = random.Random(seed)
         cells = random_columns(rng, CELLS, 12)
         rows = list(zip(*cells.values(), strict=True))
-        dialect = {"delimiter": rng.choice(",;\t"), "lineterminator": rng.choice(["\n", "\r\n"]), "quoting": rng.choice([0, python_csv.QUOTE_ALL])}
+        dialect = {
+            "delimiter": rng.choice(",;\t"),
+            "lineterminator": rng.choice(["\n", "\r\n"]),
+            "quoting": rng.choice([0, python_csv.QUOTE_ALL]),
+        }
         schema, whole = read_directly(CsvFormat(), [csv_text(rows, **dialect)])
         for block_size, pieces in (1, [rows]), (100, [rows]), (1 << 20, random_cuts(rng, rows)):
             file_format = CsvFormat(csv.ReadOptions(block_size=block_size))
@@ -164,7 +207,13 @@ def test_the_type_of_a_csv_column(cells, kind):
 
 
 MIXED = [
-    {"id": 2**53 + 1 + n, "price": 3 if n < 39 else 2.5, "code": str(10 + n) if n % 7 else f"K{n}", "tip": 1 if n > 30 else None} for n in range(40)
+    {
+        "id": 2**53 + 1 + n,
+        "price": 3 if n < 39 else 2.5,
+        "code": str(10 + n) if n % 7 else f"K{n}",
+        "tip": 1 if n > 30 else None,
+    }
+    for n in range(40)
 ]
 
 
@@ -176,7 +225,9 @@ def test_a_dataset_reads_back_what_it_wrote_in_any_blocks(kind, tmp_path):
     for blocks in None, 1, 7:
         read = getattr(data, f"read_{kind}")(tmp_path, override_num_blocks=blocks)
         assert read.schema().types == [pa.int64(), pa.float64(), pa.string(), pa.int64()]
-        assert read.with_column("half", col("price") / 2).take_all() == [{**row, "half": row["price"] / 2} for row in MIXED]
+        assert read.with_column("half", col("price") / 2).take_all() == [
+            {**row, "half": row["price"] / 2} for row in MIXED
+        ]
 
 
 def test_parquet_keeps_the_values_of_every_type_in_any_files_and_blocks(tmp_path):
@@ -232,11 +283,18 @@ def test_columns_of_csv_files_and_of_their_folders_are_matched_by_name(tmp_path)
         (tmp_path / name).write_text(text)
     expected = [{"low": 1, "high": 100, "year": 2023, "shop": None}, {"low": 2, "high": 200, "year": 2024, "shop": "x"}]
     assert [list(row.items()) for row in data.read_csv(tmp_path).take_all()] == [list(row.items()) for row in expected]
-    assert [row["shop"] for row in data.read_text(tmp_path, partitioning=data.Partitioning()).take_all()] == [None, None, "x", "x"]
+    assert [row["shop"] for row in data.read_text(tmp_path, partitioning=data.Partitioning()).take_all()] == [
+        None,
+        None,
+        "x",
+        "x",
+    ]
 
 
 def test_the_last_row_of_a_large_csv_file_decides_the_types_of_all(tmp_path):
-    (tmp_path / "a.csv").write_text("price,card,note,filler\n" + f"3,1,,{'x' * 1000}\n" * 17_000 + "2.5,89014103211118510721,late,x\n")
+    (tmp_path / "a.csv").write_text(
+        "price,card,note,filler\n" + f"3,1,,{'x' * 1000}\n" * 17_000 + "2.5,89014103211118510721,late,x\n"
+    )
     prices = data.read_csv(tmp_path).drop_columns("filler")
     assert prices.take(1) == [{"price": 3.0, "card": "1", "note": ""}]
     assert "infer types" in prices.stats()
@@ -246,7 +304,11 @@ def test_the_last_row_of_a_large_csv_file_decides_the_types_of_all(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("read", "first", "later"), [(data.read_csv, "v\n0.5\n", "v\n89014103211118510721\n"), (data.read_json, '{"v": 0.5}', '{"v": 9007199254740993}')]
+    ("read", "first", "later"),
+    [
+        (data.read_csv, "v\n0.5\n", "v\n89014103211118510721\n"),
+        (data.read_json, '{"v": 0.5}', '{"v": 9007199254740993}'),
+    ],
 )
 def test_infer_bytes_limits_the_first_pass_and_a_later_misfit_is_an_error(read, first, later, tmp_path):
     (tmp_path / "a.json").write_text(first)
@@ -257,7 +319,10 @@ def test_infer_bytes_limits_the_first_pass_and_a_later_misfit_is_an_error(read, 
         limited.take_all()
 
 
-@pytest.mark.parametrize(("read", "first", "later"), [(data.read_csv, "a\n1\n", "a,b\n1,2\n"), (data.read_json, '{"a": 1}', '{"a": 1, "b": 2}')])
+@pytest.mark.parametrize(
+    ("read", "first", "later"),
+    [(data.read_csv, "a\n1\n", "a,b\n1,2\n"), (data.read_json, '{"a": 1}', '{"a": 1, "b": 2}')],
+)
 def test_a_column_that_is_added_after_the_first_run_is_not_dropped_silently(read, first, later, tmp_path):
     (tmp_path / "a.json").write_text(first)
     rows = read(tmp_path)
@@ -278,7 +343,10 @@ def test_a_bad_file_fails_only_the_task_that_reads_it(tmp_path):
 def test_a_parquet_column_without_values_takes_the_type_of_the_other_files(tmp_path):
     pq.write_table(pa.table({"v": pa.array([None], pa.float64()), "s": [{"a": 1}]}), tmp_path / "a.parquet")
     pq.write_table(pa.table({"v": ["x"], "s": [{"b": "y", "a": 0.5}]}), tmp_path / "b.parquet")
-    assert data.read_parquet(tmp_path).take_all() == [{"v": None, "s": {"a": 1.0, "b": None}}, {"v": "x", "s": {"a": 0.5, "b": "y"}}]
+    assert data.read_parquet(tmp_path).take_all() == [
+        {"v": None, "s": {"a": 1.0, "b": None}},
+        {"v": "x", "s": {"a": 0.5, "b": "y"}},
+    ]
 
 
 @pytest.mark.parametrize("fetch_rows", [1, 2, 100])
@@ -294,7 +362,10 @@ def test_a_query_does_not_depend_on_how_many_rows_are_fetched_at_once(fetch_rows
     monkeypatch.setattr(sql, "_FETCH_ROWS", fetch_rows)
     (task,) = sql.SQLDatasource("SELECT * FROM t", connect, None).get_read_tasks(1)
     blocks = list(task())
-    assert all(block.schema == blocks[0].schema for block in blocks) and blocks[0].schema.types[:2] == [pa.float64(), pa.string()]
+    assert all(block.schema == blocks[0].schema for block in blocks) and blocks[0].schema.types[:2] == [
+        pa.float64(),
+        pa.string(),
+    ]
     assert [tuple(row.values()) for block in blocks for row in formats.to_rows(block)] == rows
 
 
@@ -313,17 +384,26 @@ def test_a_query_streams_once_every_column_has_had_a_value():
         (pa.array([2**63 - 1]), pa.array([decimal.Decimal("0.25")]), pa.decimal128(22, 2)),
         (pa.array([None], pa.float64()), pa.array(["a"]), pa.string()),
         (pa.array(["a"]).dictionary_encode(), pa.array(["b"], pa.large_string()), pa.large_string()),
-        (pa.array([0], pa.timestamp("s", "+01:00")), pa.array([1], pa.timestamp("us", "+02:00")), pa.timestamp("us", "UTC")),
+        (
+            pa.array([0], pa.timestamp("s", "+01:00")),
+            pa.array([1], pa.timestamp("us", "+02:00")),
+            pa.timestamp("us", "UTC"),
+        ),
         (pa.array([[1]]), pa.array([[0.5]]), pa.list_(pa.float64())),
     ],
 )
 def test_blocks_are_unified_without_changing_a_value(first, second, kind):
     for pieces in (first, second), (second, first):
         joined = tables.concat([pa.table({"v": piece}) for piece in pieces])
-        assert (joined["v"].type, joined["v"].to_pylist()) == (kind, [value for piece in pieces for value in piece.to_pylist()])
+        assert (joined["v"].type, joined["v"].to_pylist()) == (
+            kind,
+            [value for piece in pieces for value in piece.to_pylist()],
+        )
 
 
-@pytest.mark.parametrize(("first", "second"), [([2**53 + 1], [0.5]), ([1], ["a"]), ([[2**53 + 1]], [[0.5]]), ([True], [2])])
+@pytest.mark.parametrize(
+    ("first", "second"), [([2**53 + 1], [0.5]), ([1], ["a"]), ([[2**53 + 1]], [[0.5]]), ([True], [2])]
+)
 def test_blocks_that_no_type_holds_are_refused(first, second):
     with pytest.raises(ValueError, match="column 'v'"):
         unify.unified([pa.table({"v": first}), pa.table({"v": second})])

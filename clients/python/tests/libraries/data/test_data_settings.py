@@ -11,7 +11,13 @@ from mobula.ray.data.context import DatasetContext, ShuffleStrategy
 
 def test_every_hint_can_be_read_and_written(caplog):
     context = DatasetContext()
-    for name in *_settings.LOGGING_HINTS, *_settings.ENGINE_HINTS, "verbose_progress", "max_parallelism", "target_shuffle_buffer_size":
+    for name in (
+        *_settings.LOGGING_HINTS,
+        *_settings.ENGINE_HINTS,
+        "verbose_progress",
+        "max_parallelism",
+        "target_shuffle_buffer_size",
+    ):
         setattr(context, name, getattr(context, name))
     context.shuffle_strategy = ShuffleStrategy.HASH_SHUFFLE
     assert pickle.loads(pickle.dumps(context)).shuffle_strategy == "hash_shuffle"
@@ -21,7 +27,9 @@ def test_every_hint_can_be_read_and_written(caplog):
 def test_a_nested_hint_belongs_to_one_context():
     context = data.DataContext()
     context.issue_detectors_config.high_memory_detector_config.detection_time_interval_s = -1
-    detectors = [each.issue_detectors_config.high_memory_detector_config for each in (context.copy(), data.DataContext())]
+    detectors = [
+        each.issue_detectors_config.high_memory_detector_config for each in (context.copy(), data.DataContext())
+    ]
     assert [each.detection_time_interval_s for each in detectors] == [-1, 30]
 
 

@@ -54,7 +54,10 @@ def submitted(name):
 def test_a_dataset_waits_for_the_cpus_of_another_job(hold, address):
     name = f"beside_{hold.__name__}"
     code = f"import mobula.data\nmobula.init({address!r}, priority=-5)\ndef {name}(b): return b\n"
-    code += "idle = mobula.remote(num_cpus=0)(type('WithoutCPU', (), {})).remote()\nmobula.get(idle.__ray_ready__.remote())\n"
+    code += (
+        "idle = mobula.remote(num_cpus=0)(type('WithoutCPU', (), {})).remote()\n"
+        "mobula.get(idle.__ray_ready__.remote())\n"
+    )
     code += f"mobula.data.range(1).map_batches({name}).count()"
     release = hold()
     with subprocess.Popen([sys.executable, "-c", code], env=environment()) as other:
@@ -124,7 +127,9 @@ def test_an_operator_pauses_before_a_retry(compute, tmp_path):
             raise ConnectionError
         return {"pause": np.array([time.time() - float((tmp_path / "failed").read_text())])}
 
-    ds = data.range(1).map_batches(flaky, compute=compute, priority=1, retry_exceptions=True, retry_delay=1.5, retry_delay_max=3)
+    ds = data.range(1).map_batches(
+        flaky, compute=compute, priority=1, retry_exceptions=True, retry_delay=1.5, retry_delay_max=3
+    )
     assert ds.take_all()[0]["pause"] >= 1.5
 
 

@@ -30,7 +30,11 @@ def applied(apply, fn, *args, block):
 def reordered(order, batch):
     if isinstance(batch, pd.DataFrame):
         return batch.iloc[order]
-    return tables.take(batch, order) if isinstance(batch, pa.Table) else {name: values[order] for name, values in batch.items()}
+    return (
+        tables.take(batch, order)
+        if isinstance(batch, pa.Table)
+        else {name: values[order] for name, values in batch.items()}
+    )
 
 
 def check_unchanged(kind, seed):
@@ -40,13 +44,22 @@ def check_unchanged(kind, seed):
         order = np.random.default_rng(seed).integers(ROWS, size=7)
         results = {
             "map": (applied(functions.map_rows, lambda row: row, False, block=block), every),
-            "flat_map": (applied(functions.map_rows, lambda row: [row] * (row["n"] % 3), True, block=block), every.repeat(every % 3)),
+            "flat_map": (
+                applied(functions.map_rows, lambda row: [row] * (row["n"] % 3), True, block=block),
+                every.repeat(every % 3),
+            ),
             "filter": (applied(functions.filter_rows, lambda row: row["n"] % 2, block=block), every[1::2]),
         }
         for name in FORMATS:
             for size in None, 1, 5:
-                results[f"{name} {size}"] = applied(functions.map_batches, lambda batch: batch, size, name, True, block=block), every
-            results[f"{name} reordered"] = applied(functions.map_batches, partial(reordered, order), None, name, False, block=block), order
+                results[f"{name} {size}"] = (
+                    applied(functions.map_batches, lambda batch: batch, size, name, True, block=block),
+                    every,
+                )
+            results[f"{name} reordered"] = (
+                applied(functions.map_batches, partial(reordered, order), None, name, False, block=block),
+                order,
+            )
         expected_type, values = exactly(block["v"])
         for name, (result, rows) in results.items():
             assert exactly(result["v"]) == (expected_type, [values[at] for at in rows]), (name, nulls, seed)
@@ -69,11 +82,22 @@ def test_a_function_that_changes_no_value_keeps_values_and_type_for_many_seeds(k
 def test_all_types_pass_through_every_operator_that_takes_a_function():
     table = pa.table({"n": range(ROWS), **{str(kind): random_column(kind, 0, ROWS, 0.3) for kind in TYPES}})
     table = table.append_column("key", pa.array(np.arange(ROWS) // 4))
-    plan = data.from_arrow(table, override_num_blocks=2).map(lambda row: row).flat_map(lambda row: [row]).filter(lambda row: True)
+    plan = (
+        data.from_arrow(table, override_num_blocks=2)
+        .map(lambda row: row)
+        .flat_map(lambda row: [row])
+        .filter(lambda row: True)
+    )
     for name in FORMATS:
-        plan = plan.map_batches(lambda batch: batch, batch_format=name).groupby("key", 1).map_groups(lambda group: group, batch_format=name)
+        plan = (
+            plan.map_batches(lambda batch: batch, batch_format=name)
+            .groupby("key", 1)
+            .map_groups(lambda group: group, batch_format=name)
+        )
     result = pa.concat_tables(mobula.get(plan.to_arrow_refs()))
-    assert {name: exactly(result[name]) for name in result.column_names} == {name: exactly(table[name]) for name in table.column_names}
+    assert {name: exactly(result[name]) for name in result.column_names} == {
+        name: exactly(table[name]) for name in table.column_names
+    }
 
 
 def through(batch_format, fn, **named):
@@ -86,7 +110,12 @@ def through(batch_format, fn, **named):
 def test_arithmetic_keeps_null_and_nan_apart(batch_format):
     x = [1.0, None, math.nan]
     n = [3, None, 5]
-    result = through(batch_format, lambda b: {"x": -b["x"], "y": (b["x"] * 2).astype("float32"), "n": b["n"] + 1, "half": b["n"] / 2}, x=x, n=n)
+    result = through(
+        batch_format,
+        lambda b: {"x": -b["x"], "y": (b["x"] * 2).astype("float32"), "n": b["n"] + 1, "half": b["n"] / 2},
+        x=x,
+        n=n,
+    )
     expected = {"x": [-1.0, None, math.nan], "y": [2.0, None, math.nan], "n": [4, None, 6], "half": [1.5, None, 2.5]}
     assert repr(result.to_pydict()) == repr(expected)
 
@@ -119,7 +148,9 @@ def test_changed_times_keep_zone_and_nanoseconds():
     later = str(at + pd.Timedelta(1, "s"))
     assert str(through("numpy", lambda b: {"at": b["at"] + np.timedelta64(1, "s")}, at=times)["at"][0].as_py()) == later
     assert str(through("numpy", lambda b: {"renamed": b["at"]}, at=times)["renamed"][0].as_py()) == str(at)
-    moved = through("rows", lambda row: {"new": row["at"] + pd.Timedelta(1, "s"), "nested": [{"at": row["at"]}]}, at=times).to_pylist()[0]
+    moved = through(
+        "rows", lambda row: {"new": row["at"] + pd.Timedelta(1, "s"), "nested": [{"at": row["at"]}]}, at=times
+    ).to_pylist()[0]
     assert (str(moved["new"]), moved["nested"]) == (later, [{"at": at}])
 
 
@@ -127,7 +158,9 @@ def test_changed_times_keep_zone_and_nanoseconds():
 def test_long_ids_with_gaps_are_exact_in_every_format():
     ids = [1234567890123456789, None, 1234567890123456790]
     replies = data.from_arrow(pa.table({"id": ids, "text": ["a", "b", "c"]}))
-    loud = replies.map_batches(lambda frame: frame.assign(text=frame["text"].str.upper(), id=frame["id"] + 1), batch_format="pandas")
+    loud = replies.map_batches(
+        lambda frame: frame.assign(text=frame["text"].str.upper(), id=frame["id"] + 1), batch_format="pandas"
+    )
     assert [row["id"] for row in loud.take_all()] == [ids[0] + 1, None, ids[2] + 1]
     assert replies.take_batch()["id"].tolist() == ids
     assert replies.to_pandas()["id"].dropna().tolist() == ids[::2]
@@ -136,7 +169,9 @@ def test_long_ids_with_gaps_are_exact_in_every_format():
 @pytest.mark.usefixtures("node")
 def test_a_mean_leaves_out_an_empty_cell_after_a_function_of_batches():
     people = data.from_arrow(pa.table({"height": [150, None, 170]}))
-    assert people.map_batches(lambda batch: {**batch, "seen": np.ones(len(batch["height"]), bool)}).mean("height") == 160
+    assert (
+        people.map_batches(lambda batch: {**batch, "seen": np.ones(len(batch["height"]), bool)}).mean("height") == 160
+    )
 
 
 @pytest.mark.usefixtures("node")
@@ -188,12 +223,25 @@ def test_a_function_may_fill_the_same_memory_in_each_call(block_bytes):
         return fn(argument)
 
     def results(apply, fn, *args):
-        blocks = [pa.table({"n": [n]}) for n in range(4)] if apply is not functions.map_rows else [pa.table({"n": range(4)})]
-        return pa.concat_tables(list(apply(functions.Function("test", fn, {}), *args, blocks, TaskContext(0, block_bytes))))
+        blocks = (
+            [pa.table({"n": [n]}) for n in range(4)] if apply is not functions.map_rows else [pa.table({"n": range(4)})]
+        )
+        return pa.concat_tables(
+            list(apply(functions.Function("test", fn, {}), *args, blocks, TaskContext(0, block_bytes)))
+        )
 
     for fn in of_row, partial(later, of_row):
         rows = results(functions.map_rows, fn, False)
-        assert columns.to_numpy(rows["v"]).tolist() == [each["items"] for each in rows["nested"].to_pylist()] == [[0], [1], [2], [3]]
+        assert (
+            columns.to_numpy(rows["v"]).tolist()
+            == [each["items"] for each in rows["nested"].to_pylist()]
+            == [[0], [1], [2], [3]]
+        )
     for fn in of_batch, partial(later, of_batch), lambda batch: pa.table(of_batch(batch)):
         assert results(functions.map_batches, fn, None, "numpy", True)["v"].to_pylist() == [0, 1, 2, 3]
-    assert results(functions.add_column, lambda batch: of_batch(batch)["v"], "v", "numpy")["v"].to_pylist() == [0, 1, 2, 3]
+    assert results(functions.add_column, lambda batch: of_batch(batch)["v"], "v", "numpy")["v"].to_pylist() == [
+        0,
+        1,
+        2,
+        3,
+    ]

@@ -1,4 +1,7 @@
-"""A library's work fails when the driver loses its node. It neither hangs nor starts again in the driver's next session."""
+"""A library's work fails when the driver loses its node.
+
+It neither hangs nor starts again in the driver's next session.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,9 @@ def test_a_batch_program_exits_when_its_node_is_lost(binary: str, tmp_path: Path
     with nodes(binary) as group:
         node = group.start("head", "up", "--cpus=2")
         env = environment(MOBULA_ADDRESS=str(node.directory))
-        with subprocess.Popen([sys.executable, "-c", START + PROGRAMS[library]], cwd=tmp_path, env=env, stderr=subprocess.PIPE, text=True) as program:
+        with subprocess.Popen(
+            [sys.executable, "-c", START + PROGRAMS[library]], cwd=tmp_path, env=env, stderr=subprocess.PIPE, text=True
+        ) as program:
             try:
                 eventually(lambda: (tmp_path / "begun").exists() or program.poll() is not None)
                 node.kill()

@@ -65,7 +65,11 @@ def data_tasks(directory, gpus):
 
 def tune_trials(directory, gpus):
     trial = tune.with_resources(lambda _: {"node": meet(directory, 120)}, {"gpu": gpus})
-    tuner = tune.Tuner(trial, tune_config=tune.TuneConfig(num_samples=3), run_config=tune.RunConfig(storage_path=str(directory), verbose=0))
+    tuner = tune.Tuner(
+        trial,
+        tune_config=tune.TuneConfig(num_samples=3),
+        run_config=tune.RunConfig(storage_path=str(directory), verbose=0),
+    )
     return {result.metrics["node"] for result in tuner.fit()}
 
 
@@ -79,7 +83,9 @@ def train_elastic(directory, gpus):
     (directory / "state").mkdir(exist_ok=True)
     (directory / "state" / "weights").touch()
     scaling = train.ScalingConfig((1, 8), True, {"GPU": gpus}, elastic_resize_monitor_interval_s=0)
-    train.DataParallelTrainer(loop, scaling_config=scaling, run_config=train.RunConfig(storage_path=str(directory))).fit()
+    train.DataParallelTrainer(
+        loop, scaling_config=scaling, run_config=train.RunConfig(storage_path=str(directory))
+    ).fit()
     return set(directory.glob("node-*"))
 
 
@@ -87,14 +93,22 @@ def serve_replicas(_, gpus):
     serve.start(proxy_location="EveryNode", http_options={"port": 0})
     handle = serve.run(serve.deployment(num_replicas=MOST, ray_actor_options={"num_gpus": gpus})(here).bind())
     used = set()
-    eventually(lambda: used.update(r.result() for r in [handle.remote() for _ in range(8)]) or len(used) == MOST, "each replica answers")
+    eventually(
+        lambda: used.update(r.result() for r in [handle.remote() for _ in range(8)]) or len(used) == MOST,
+        "each replica answers",
+    )
     eventually(lambda: list(serve.status().proxies.values()) == ["HEALTHY"] * (MOST + 1), "each node has a proxy")
     serve.delete("default")
     return used
 
 
 def rl_runners(_, cpus):
-    algorithm = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=MOST, num_cpus_per_env_runner=cpus).build_algo()
+    algorithm = (
+        rl.PPOConfig()
+        .environment("CartPole-v1")
+        .env_runners(num_env_runners=MOST, num_cpus_per_env_runner=cpus)
+        .build_algo()
+    )
     try:
         return set(algorithm.env_runner_group.foreach_env_runner(here, local_env_runner=False))
     finally:
@@ -103,7 +117,9 @@ def rl_runners(_, cpus):
 
 @pytest.mark.parametrize("program", [data_actors, data_tasks, tune_trials, train_elastic, serve_replicas, rl_runners])
 def test_a_library_goes_from_zero_nodes_to_the_maximum_and_back(scaled, program, tmp_path, capsys):
-    with pytest.raises((ValueError, tune.TuneError, train.TrainingFailedError, DeployError), match="autoscaler at its maximum"):
+    with pytest.raises(
+        (ValueError, tune.TuneError, train.TrainingFailedError, DeployError), match="autoscaler at its maximum"
+    ):
         program(tmp_path, 3)
     assert not scaled.instances()
     assert len(program(tmp_path, 1)) == MOST
@@ -129,7 +145,11 @@ def test_serve_that_was_started_on_an_added_node_does_not_keep_it(scaled):
     @mobula.remote(num_gpus=1)
     def deploy():
         serve.start(http_options={"port": 0})
-        serve.run(serve.deployment(ray_actor_options={"num_cpus": 0, "label_selector": {"mobula.dev/role": "head"}})(here).bind())
+        serve.run(
+            serve.deployment(ray_actor_options={"num_cpus": 0, "label_selector": {"mobula.dev/role": "head"}})(
+                here
+            ).bind()
+        )
 
     serve.shutdown()
     mobula.get(deploy.remote())
@@ -151,20 +171,28 @@ def test_helper_actors_that_were_created_on_an_added_node_do_not_keep_it(scaled)
     collective.init_collective_group(2, 1)
     mobula.kill(rank)
     eventually(lambda: not scaled.instances(), "the node is removed")
-    assert {"Hub", "_SplitCoordinator"} <= {actor.class_name.rpartition(".")[2] for actor in state.list_actors() if actor.state == "ALIVE"}
+    assert {"Hub", "_SplitCoordinator"} <= {
+        actor.class_name.rpartition(".")[2] for actor in state.list_actors() if actor.state == "ALIVE"
+    }
     assert sorted(row["id"] for row in share.iter_rows()) == list(range(8))
     collective.destroy_collective_group()
     eventually(lambda: not scaled.instances(), "the dataset's nodes are removed")
 
 
 def test_the_demand_of_a_killed_driver_expires_and_the_users_request_stays(scaled):
-    program = "import mobula; from mobula._program.node_demand import *; mobula.init(); NodeDemand().wait([Need([{'GPU': 1}], 2)], bool)"
+    program = (
+        "import mobula; from mobula._program.node_demand import *; mobula.init(); NodeDemand().wait([Need([{'GPU': "
+        "1}], 2)], bool)"
+    )
     request_resources(num_cpus=1)
     with subprocess.Popen([sys.executable, "-c", program], env={**os.environ, "MOBULA_ADDRESS": scaled.head}) as driver:
         try:
             eventually(lambda: len(members()) == MOST, "the nodes join")
         finally:
             driver.kill()
-    eventually(lambda: [d["requested"] for d in scaled.status()["demands"]] == [True] and len(members()) == 1, "only the request is left")
+    eventually(
+        lambda: [d["requested"] for d in scaled.status()["demands"]] == [True] and len(members()) == 1,
+        "only the request is left",
+    )
     request_resources()
     eventually(lambda: not scaled.instances(), "the last node is removed")

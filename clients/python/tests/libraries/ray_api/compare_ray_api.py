@@ -1,6 +1,8 @@
-"""Finds the names, keywords and settings of Ray that Mobula neither implements, accepts as hints nor refuses with advice.
+"""Finds the names, keywords and settings of Ray that Mobula neither implements, accepts as hints nor refuses with
+advice.
 
-`python compare_ray_api.py FILE LIBRARY` prints them, for a file from read_ray_api.py. With `--refused`, it also prints the refused names.
+`python compare_ray_api.py FILE LIBRARY` prints them, for a file from read_ray_api.py. With `--refused`, it also prints
+the refused names.
 """
 
 import ast
@@ -26,11 +28,22 @@ CREATED_BY_THE_LIBRARY = {
     "data": "Dataset MaterializedDataset DataIterator GroupedData Schema DatasetSummary Expr",
     "train": "ReportedCheckpoint Backend",
     "tune": "Trial",
-    "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator DeploymentStatusOverview ReplicaContext "
+    "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator "
+    "DeploymentStatusOverview "
+    "ReplicaContext "
     "BackPressureError DeploymentUnavailableError ReplicaUnavailableError RequestCancelledError",
 }
 # Released versions of Mobula have fixed another order for the fields of these classes. The manual states that limit.
-OWN_ORDER = {"JobConfig", "Result", "RunConfig", "ScalingConfig", "BlockMetadata", "DataContext", "ExecutionOptions", "ExecutionResources.copy"}
+OWN_ORDER = {
+    "JobConfig",
+    "Result",
+    "RunConfig",
+    "ScalingConfig",
+    "BlockMetadata",
+    "DataContext",
+    "ExecutionOptions",
+    "ExecutionResources.copy",
+}
 # Released versions have given one parameter of these another name, at the same position.
 OWN_ORDER |= {"Expr.power", "PathPartitionFilter", "ValueCounter.combine"}
 # Parameters that the core accepts and does not read.
@@ -46,7 +59,9 @@ def names_the_bridge(error):
 
 
 def listed_options(library):
-    """Returns the options in the library's table as (function or class, option). test_option_table.py checks each of them."""
+    """Returns the options in the library's table as (function or class, option). test_option_table.py checks each of
+    them.
+    """
     if library == "core":
         return {("init", name) for name in ray_options.APPLIED | ray_options.HINTS | ray_options.REFUSED} | CORE_HINTS
     listed = set()
@@ -65,7 +80,10 @@ def typed_keywords(function, parameter):
     name = match[1].rpartition(".")[2]
     package = ".".join(function.__module__.split(".")[:2])
     # A module may import the class only for type checkers.
-    scopes = [vars(sys.modules[function.__module__]), *(vars(module) for path, module in sys.modules.items() if path.startswith(package))]
+    scopes = [
+        vars(sys.modules[function.__module__]),
+        *(vars(module) for path, module in sys.modules.items() if path.startswith(package)),
+    ]
     return next(set(scope[name].__annotations__) for scope in scopes if name in scope)
 
 
@@ -76,7 +94,9 @@ def instance_attributes(cls):
     for base in cls.__mro__:
         found.update(getattr(base, "__annotations__", ()))
         for tree in filter(None, map(option_search._definition, filter(inspect.isfunction, vars(base).values()))):
-            stores = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)]
+            stores = [
+                node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
+            ]
             found.update(node.attr for node in stores if ast.unparse(node.value) == "self")
     return found
 
@@ -136,7 +156,9 @@ class Comparison:
             if name not in instance_attributes(cls):
                 self._failed(path, error)
         else:
-            self._keywords(path, member, description.get("parameters"), inspect.isfunction(inspect.getattr_static(cls, name, None)))
+            self._keywords(
+                path, member, description.get("parameters"), inspect.isfunction(inspect.getattr_static(cls, name, None))
+            )
 
     def _keywords(self, path, value, theirs, is_method=False):
         if not theirs or not callable(value):
@@ -151,7 +173,9 @@ class Comparison:
         covered |= {*declared.hints, *declared.refused} if declared else set()
         rest = next((each for each in ours if each.kind is each.VAR_KEYWORD), None)
         if rest:
-            covered |= typed_keywords(function, rest) | {option for owner, option in self._listed if owner == value.__qualname__}
+            covered |= typed_keywords(function, rest) | {
+                option for owner, option in self._listed if owner == value.__qualname__
+            }
         refuses_others = declared is not None and declared.own is not None
         positional = [each.name for each in ours if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)]
         unread = unread_parameters(function)
@@ -164,32 +188,60 @@ class Comparison:
                 self.problems.append(f"{path}({name}): accepted and never read")
             elif kind == "VAR_KEYWORD":
                 # Lightning defines its hooks, and knows which arguments it passes to them.
-                if not rest and not refuses_others and "lightning" not in getattr(function, "__module__", "").partition(".")[0]:
+                if (
+                    not rest
+                    and not refuses_others
+                    and "lightning" not in getattr(function, "__module__", "").partition(".")[0]
+                ):
                     self.problems.append(f"{path}(**{name}): raises a bare TypeError")
             elif name not in covered and not refuses_others:
-                self.problems.append(f"{path}({name}): " + (f"may be swallowed by **{rest.name}" if rest else "raises a bare TypeError"))
-            elif kind == "POSITIONAL_OR_KEYWORD" and positional[index : index + 1] not in ([], [name]) and value.__qualname__ not in OWN_ORDER:
+                self.problems.append(
+                    f"{path}({name}): " + (f"may be swallowed by **{rest.name}" if rest else "raises a bare TypeError")
+                )
+            elif (
+                kind == "POSITIONAL_OR_KEYWORD"
+                and positional[index : index + 1] not in ([], [name])
+                and value.__qualname__ not in OWN_ORDER
+            ):
                 self.problems.append(f"{path}({name}): a positional argument would become {positional[index]}")
 
 
 def unread_parameters(function):
-    """Returns the parameters that a function of Serve or of the core ignores. The other libraries have their tables for that."""
+    """Returns the parameters that a function of Serve or of the core ignores.
+
+    The other libraries have their tables for that.
+    """
     if not inspect.isfunction(function) or re.match(r"mobula\.(air|data|train|tune)\b", function.__module__):
         return set()
     if (tree := option_search._definition(function)) is None or option_search._is_hook(function):
         return set()
-    return set(inspect.signature(function).parameters) - {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
+    return set(inspect.signature(function).parameters) - {
+        node.id for node in ast.walk(tree) if isinstance(node, ast.Name)
+    }
 
 
 def unknown_core_options(theirs):
     """Yields the options that are in none of the tables by which the core applies or refuses them."""
     ours = {
-        "init": {*inspect.signature(init.init).parameters, *ray_options.APPLIED, *ray_options.HINTS, *ray_options.REFUSED},
+        "init": {
+            *inspect.signature(init.init).parameters,
+            *ray_options.APPLIED,
+            *ray_options.HINTS,
+            *ray_options.REFUSED,
+        },
         "task": options.TASK,
         "actor": options.ACTOR,
         "method": options.METHOD,
-        # The three private keys only choose the build of Ray that is installed, and preload_modules only lets workers start sooner.
-        "runtime_env": {*fields.FIELDS, *fields._REFUSED, "_inject_current_ray", "_ray_commit", "_ray_release", "preload_modules"},
+        # The three private keys only choose the build of Ray that is installed, and preload_modules only lets workers
+        # start sooner.
+        "runtime_env": {
+            *fields.FIELDS,
+            *fields._REFUSED,
+            "_inject_current_ray",
+            "_ray_commit",
+            "_ray_release",
+            "preload_modules",
+        },
         "runtime_env config": fields.RuntimeEnvConfig.known_fields,
     }
     for kind, names in theirs.items():

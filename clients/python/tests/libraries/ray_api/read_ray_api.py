@@ -1,4 +1,7 @@
-"""Writes the public names, keywords and settings of the installed Ray as JSON: `python read_ray_api.py FILE`. Ray's core is not started."""
+"""Writes the public names, keywords and settings of the installed Ray as JSON: `python read_ray_api.py FILE`.
+
+Ray's core is not started.
+"""
 
 import dataclasses
 import enum
@@ -10,16 +13,21 @@ import re
 import sys
 from pathlib import Path
 
-# The modules of Ray's API reference, below each library. A module that Mobula lacks altogether is refused when it is imported.
+# The modules of Ray's API reference, below each library. A module that Mobula lacks altogether is refused when it is
+# imported.
 MODULES = {
     "data": "aggregate block context datasource datatype expressions grouped_data preprocessor preprocessors",
     "train": "backend collective torch xgboost lightgbm v2.api.data_parallel_trainer",
-    "tune": "experiment logger schedulers search search.bayesopt search.hyperopt search.optuna search.sample stopper utils "
+    "tune": "experiment logger schedulers search search.bayesopt search.hyperopt search.optuna search.sample "
+    "stopper utils "
     "integration.lightgbm integration.ray_train integration.xgboost",
     "serve": "config context exceptions handle metrics schema",
 }
 # Importing these modules takes long, so they are read only with the flag --integrations.
-INTEGRATIONS = "train.lightning train.huggingface.transformers tune.integration.pytorch_lightning air.integrations.mlflow air.integrations.wandb"
+INTEGRATIONS = (
+    "train.lightning train.huggingface.transformers tune.integration.pytorch_lightning air.integrations.mlflow "
+    "air.integrations.wandb"
+)
 CORE = """
     init shutdown get put wait cancel kill get_actor timeline job_config.JobConfig
     util.placement_group util.get_placement_group util.remove_placement_group util.placement_group_table
@@ -47,22 +55,35 @@ def describe(value, package="ray"):
         return {"parameters": parameters(value)} if inspect.isfunction(value) else {}
     if issubclass(value, enum.Enum):
         return {"members": {name: {} for name in value.__members__}}
-    fields = [field.name for field in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else getattr(value, "model_fields", ())
+    fields = (
+        [field.name for field in dataclasses.fields(value)]
+        if dataclasses.is_dataclass(value)
+        else getattr(value, "model_fields", ())
+    )
     members = {name: {} for name in fields}
     validators = getattr(value, "__pydantic_decorators__", None)
     internal = (
-        {"model_config", "model_post_init"}.union(*(getattr(validators, kind.name) for kind in dataclasses.fields(validators))) if validators else ()
+        {"model_config", "model_post_init"}.union(
+            *(getattr(validators, kind.name) for kind in dataclasses.fields(validators))
+        )
+        if validators
+        else ()
     )
     for base in reversed(value.__mro__):
         for name, member in vars(base).items() if base.__module__.partition(".")[0] == package else ():
             function = getattr(member, "__func__", member)
             if name not in internal:
                 is_function = inspect.isfunction(function) and name not in fields
-                members[name] = {"parameters": parameters(function, not isinstance(member, staticmethod))} if is_function else {}
+                members[name] = (
+                    {"parameters": parameters(function, not isinstance(member, staticmethod))} if is_function else {}
+                )
     taken = parameters(value)
     if [each["kind"] for each in taken] == ["VAR_POSITIONAL", "VAR_KEYWORD"] and value.__name__.endswith("Checkpoint"):
         taken = parameters(value.__mro__[-2])  # The checkpoints of frameworks pass all arguments to their base class.
-    return {"parameters": taken, "members": {name: member for name, member in members.items() if not name.startswith("_")}}
+    return {
+        "parameters": taken,
+        "members": {name: member for name, member in members.items() if not name.startswith("_")},
+    }
 
 
 def public_names(module):
@@ -70,19 +91,32 @@ def public_names(module):
     marked = [
         name
         for name, value in vars(module).items()
-        if getattr(value, "_annotated", None) == name and (value.__module__ == module.__name__ or hasattr(module, "__path__"))
+        if getattr(value, "_annotated", None) == name
+        and (value.__module__ == module.__name__ or hasattr(module, "__path__"))
     ]
-    return sorted(name for name in {*getattr(module, "__all__", ()), *marked} if not name.startswith("_") and hasattr(module, name))
+    return sorted(
+        name
+        for name in {*getattr(module, "__all__", ()), *marked}
+        if not name.startswith("_") and hasattr(module, name)
+    )
 
 
 def read_modules(paths):
     modules = [importlib.import_module(f"ray.{path}") for path in paths]
-    return {f"{module.__name__}.{each}": describe(getattr(module, each)) for module in modules for each in public_names(module)}
+    return {
+        f"{module.__name__}.{each}": describe(getattr(module, each))
+        for module in modules
+        for each in public_names(module)
+    }
 
 
 def settings(instance):
     names = [name.lstrip("_") for name in vars(instance)]
-    return {name: literal(getattr(instance, name)) for name in names if hasattr(instance, name) and not callable(getattr(instance, name))}
+    return {
+        name: literal(getattr(instance, name))
+        for name in names
+        if hasattr(instance, name) and not callable(getattr(instance, name))
+    }
 
 
 def core_options(ray):

@@ -1,4 +1,6 @@
-"""Every public name, keyword and setting of an installed Ray is implemented, accepted as a hint, or refused with advice."""
+"""Every public name, keyword and setting of an installed Ray is implemented, accepted as a hint, or refused with
+advice.
+"""
 
 import json
 import subprocess

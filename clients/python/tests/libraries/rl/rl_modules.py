@@ -1,4 +1,6 @@
-"""Small networks in torch for four inputs and two actions, and a subclass of PPO. checkpoint_format_2 refers to some by name."""
+"""Small networks in torch for four inputs and two actions, and a subclass of PPO. checkpoint_format_2 refers to some by
+name.
+"""
 
 import torch
 from torch import nn
@@ -46,7 +48,10 @@ class Stateful(Linear):
 
     def _forward(self, batch):
         features = self.wide(batch["obs"] - self.centre)[:, self.picked]
-        return {"action_dist_inputs": self.pi(self.dropout(torch.where(self.signs, features, -features))) + self.calls % 3 * torch.arange(2) / 10}
+        return {
+            "action_dist_inputs": self.pi(self.dropout(torch.where(self.signs, features, -features)))
+            + self.calls % 3 * torch.arange(2) / 10
+        }
 
     def _forward_train(self, batch):
         self.centre = 0.5 * self.centre + 0.5 * batch["obs"].mean(0)

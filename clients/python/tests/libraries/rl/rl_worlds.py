@@ -11,7 +11,13 @@ from mobula import rl
 ALGORITHMS = ["PPO", "DQN", "A3C", "ES"]
 _SMALL = {
     "PPO": {"train_batch_size": 200, "num_epochs": 4, "minibatch_size": 50},
-    "DQN": {"hiddens": [], "learning_starts": 50, "timesteps_per_iteration": 200, "rollout_fragment_length": 4, "target_network_update_freq": 20},
+    "DQN": {
+        "hiddens": [],
+        "learning_starts": 50,
+        "timesteps_per_iteration": 200,
+        "rollout_fragment_length": 4,
+        "target_network_update_freq": 20,
+    },
     "A3C": {"train_batch_size": 200, "min_time_s_per_iteration": 0},
     "ES": {"train_batch_size": 100, "episodes_per_batch": 8, "noise_size": 100_000, "noise_stdev": 0.1},
 }
@@ -19,7 +25,9 @@ _SMALL = {
 
 def small(name="PPO", env="CartPole-v1", **settings):
     config = rl.algorithm_class(name).get_default_config().environment(env)
-    return config.training(seed=0, num_env_runners=0, lr=0.01, model={"fcnet_hiddens": [16]}, **_SMALL[name]).training(**settings)
+    return config.training(seed=0, num_env_runners=0, lr=0.01, model={"fcnet_hiddens": [16]}, **_SMALL[name]).training(
+        **settings
+    )
 
 
 def weights(algorithm, policy=None):
@@ -48,7 +56,13 @@ class Count(gymnasium.Env):
         self.config.get("at_step", lambda env: None)(self)
         self.state += 1
         count = int(self.state[0])
-        return self.state, count * self.config.get("pay", 1), count == self.config.get("length", 5), False, {"count": count}
+        return (
+            self.state,
+            count * self.config.get("pay", 1),
+            count == self.config.get("length", 5),
+            False,
+            {"count": count},
+        )
 
     def close(self):
         self.config.get("at_close", lambda env: None)(self)
@@ -87,7 +101,13 @@ class Noisy(gymnasium.Env):
         return self.np_random.normal(size=4), {}
 
     def step(self, action):
-        return self.np_random.normal(size=4), action + random.random() * np.random.random(), self.np_random.random() < 0.3, False, {}
+        return (
+            self.np_random.normal(size=4),
+            action + random.random() * np.random.random(),
+            self.np_random.random() < 0.3,
+            False,
+            {},
+        )
 
 
 def log_episode(episode, metrics_logger):
@@ -100,7 +120,10 @@ def log_iteration(metrics_logger):
 
 
 class Turns(rl.MultiAgentEnv):
-    """Two agents with different spaces act in turn. Both are paid at the end, without a last observation: "a" for 1, "b" for 2."""
+    """Two agents with different spaces act in turn.
+
+    Both are paid at the end, without a last observation: "a" for 1, "b" for 2.
+    """
 
     def __init__(self):
         self.observation_spaces = {"a": spaces.Discrete(1), "b": spaces.Discrete(2)}

@@ -14,4 +14,10 @@ PROGRAMS = sorted((Path(__file__).parents[1] / "acceptance").glob("rl_*.py"))
 @pytest.mark.timeout(360)
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda path: path.stem)
 def test_program(binary, program, tmp_path):
-    subprocess.run([sys.executable, "-m", "mobula.ray", program], cwd=tmp_path, env={**os.environ, "HOME": str(tmp_path)}, timeout=300, check=True)
+    subprocess.run(
+        [sys.executable, "-m", "mobula.ray", program],
+        cwd=tmp_path,
+        env={**os.environ, "HOME": str(tmp_path)},
+        timeout=300,
+        check=True,
+    )

@@ -15,7 +15,9 @@ OWN_POLICIES = {"policies": {"a", "b"}, "policy_mapping_fn": lambda agent: agent
 @pytest.mark.quick_cases("PPO-7", "A3C-7")
 @pytest.mark.parametrize(("name", "fragment"), [("PPO", 7), ("A3C", 7), ("DQN", 3)])
 def test_agents_in_turns_learn_from_rewards_that_come_later(name, fragment):
-    algorithm = small(name, Turns, rollout_fragment_length=fragment, evaluation_config={"explore": False}, **OWN_POLICIES).build()
+    algorithm = small(
+        name, Turns, rollout_fragment_length=fragment, evaluation_config={"explore": False}, **OWN_POLICIES
+    ).build()
     train_until(algorithm, lambda result: min(result["policy_reward_mean"].values()) > 0.8)
     assert algorithm.evaluate()["env_runners"]["agent_episode_returns_mean"] == {"a": 1, "b": 1}
 
@@ -25,7 +27,11 @@ def test_agents_in_turns_learn_from_rewards_that_come_later(name, fragment):
     [
         {"policies_to_train": ["a"]},
         {"algorithm_config_overrides_per_module": {"b": rl.PPOConfig.overrides(lr=0)}},
-        {"multiagent": {"policies": {"a": rl.PolicySpec(), "b": (None, spaces.Discrete(2), spaces.Discrete(3), {"lr": 0})}}},
+        {
+            "multiagent": {
+                "policies": {"a": rl.PolicySpec(), "b": (None, spaces.Discrete(2), spaces.Discrete(3), {"lr": 0})}
+            }
+        },
     ],
 )
 def test_a_policy_can_stay_as_it_is(settings):
@@ -65,19 +71,29 @@ class Zoo(pettingzoo.ParallelEnv):
         self.round += 1
         self.agents = self.agents if self.round < 3 else []
         rewards = {"a": 1 - actions["a"], "b": actions["b"]}
-        return {"a": 0, "b": 1}, rewards, dict.fromkeys("ab", not self.agents), dict.fromkeys("ab", False), {"a": {}, "b": {}}
+        return (
+            {"a": 0, "b": 1},
+            rewards,
+            dict.fromkeys("ab", not self.agents),
+            dict.fromkeys("ab", False),
+            {"a": {}, "b": {}},
+        )
 
 
 @pytest.mark.parametrize("name", ["PPO", "ES"])
 @pytest.mark.parametrize(
-    "env", [lambda: rl.ParallelPettingZooEnv(Zoo()), lambda: rl.PettingZooEnv(parallel_to_aec(Zoo()))], ids=["together", "in turns"]
+    "env",
+    [lambda: rl.ParallelPettingZooEnv(Zoo()), lambda: rl.PettingZooEnv(parallel_to_aec(Zoo()))],
+    ids=["together", "in turns"],
 )
 def test_pettingzoo_with_a_shared_policy(name, env):
     algorithm = small(name, env, evaluation_config={"explore": False}).build()
     train_until(algorithm, lambda _: algorithm.evaluate()["episode_reward_mean"] == 6)
 
 
-@pytest.mark.parametrize("wrap", [rl.ParallelPettingZooEnv, lambda env: rl.PettingZooEnv(parallel_to_aec(env))], ids=["together", "in turns"])
+@pytest.mark.parametrize(
+    "wrap", [rl.ParallelPettingZooEnv, lambda env: rl.PettingZooEnv(parallel_to_aec(env))], ids=["together", "in turns"]
+)
 def test_pettingzoo_gets_the_seed_and_the_options(wrap):
     given = []
 

@@ -33,14 +33,20 @@ def test_it_plays_and_counts_on_as_before(name, tmp_path):
         np.testing.assert_allclose(outputs(policy), outputs(algorithm.get_policy()), atol=1e-5)
     np.testing.assert_equal(restored.get_state()["learners"], algorithm.get_state()["learners"])
     second = restored.train()
-    assert (second["training_iteration"], second["timesteps_total"]) == (2, first["timesteps_total"] + second["timesteps_this_iter"])
+    assert (second["training_iteration"], second["timesteps_total"]) == (
+        2,
+        first["timesteps_total"] + second["timesteps_this_iter"],
+    )
 
 
 def test_a_checkpoint_may_be_in_a_file_system_of_pyarrow(tmp_path):
     checkpoint = Checkpoint("saved", filesystem=fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem()))
     algorithm = small().build()
     assert algorithm.save_to_path(checkpoint) == "saved" and (tmp_path / "saved" / "algorithm.pkl").exists()
-    for policy in (rl.Algorithm.from_checkpoint(checkpoint).get_policy(), rl.Policy.from_checkpoint(checkpoint)["default_policy"]):
+    for policy in (
+        rl.Algorithm.from_checkpoint(checkpoint).get_policy(),
+        rl.Policy.from_checkpoint(checkpoint)["default_policy"],
+    ):
         np.testing.assert_equal(policy.get_weights(), algorithm.get_policy().get_weights())
 
 
@@ -74,9 +80,14 @@ def test_a_checkpoint_of_the_first_format_with_a_users_module_restores_everythin
     assert type(algorithm) is rl.DQN
     assert state["counts"] == {"steps": 100, "agent_steps": 200, "episodes": 100}
     # The Q-values that the version that wrote the checkpoint computed.
-    for name, expected in {"a": [[0.97588, 0.05882], [-0.00312, 1.02133]], "b": [[1.00953, -0.00457], [0.03965, 1.01659]]}.items():
+    for name, expected in {
+        "a": [[0.97588, 0.05882], [-0.00312, 1.02133]],
+        "b": [[1.00953, -0.00457], [0.03965, 1.01659]],
+    }.items():
         for policy in (algorithm.get_policy(name), rl.Policy.from_checkpoint(directory)[name]):
-            np.testing.assert_allclose(policy.compute_actions([{"sign": 0}, {"sign": 1}])[2]["q_values"], expected, atol=1e-5)
+            np.testing.assert_allclose(
+                policy.compute_actions([{"sign": 0}, {"sign": 1}])[2]["q_values"], expected, atol=1e-5
+            )
         for part, value in stored["policies"][name]["weights"].items():
             np.testing.assert_equal(state["policies"][name]["weights"][part], value)
         learner = state["learners"][name]
@@ -86,7 +97,11 @@ def test_a_checkpoint_of_the_first_format_with_a_users_module_restores_everythin
             np.testing.assert_equal(learner[key], stored_learner[key][: -8 if name == "a" else None])
         np.testing.assert_equal(learner["replay"]["columns"], stored_learner["replay"]["columns"])
     result = algorithm.train()
-    assert (result["training_iteration"], result["timesteps_total"], result["learners"]["b"]["cur_lr"]) == (3, 150, pytest.approx(0.02))
+    assert (result["training_iteration"], result["timesteps_total"], result["learners"]["b"]["cur_lr"]) == (
+        3,
+        150,
+        pytest.approx(0.02),
+    )
     assert algorithm.get_state()["learners"]["a"]["updates"] == 81 + 50
     assert algorithm.evaluate()["episode_reward_mean"] == 2
 

@@ -19,13 +19,25 @@ BRIDGE = "--libraries=ray"
 TINY = {
     "PPO": {"train_batch_size": 60, "minibatch_size": 20, "num_epochs": 2},
     "A3C": {"train_batch_size": 40},
-    "DQN": {"timesteps_per_iteration": 60, "learning_starts": 20, "train_batch_size": 8, "target_network_update_freq": 8, "lr": 0.1},
+    "DQN": {
+        "timesteps_per_iteration": 60,
+        "learning_starts": 20,
+        "train_batch_size": 8,
+        "target_network_update_freq": 8,
+        "lr": 0.1,
+    },
     "ES": {"train_batch_size": 1, "episodes_per_batch": 6, "noise_size": 2000, "noise_stdev": 1.0, "horizon": 20},
 }
 PENDULUM = {"env": "Pendulum-v1"}
 
-IMAGES = {"env": Guess, "env_config": {"space": spaces.Box(-1, 1, (3, 3, 1)), "signs": [np.ones((3, 3, 1)), -np.ones((3, 3, 1))]}}
-MASKED = {"env": Guess, "env_config": {"space": spaces.Dict(legal=spaces.MultiBinary(2)), "signs": [{"legal": [1, 0]}, {"legal": [0, 1]}]}}
+IMAGES = {
+    "env": Guess,
+    "env_config": {"space": spaces.Box(-1, 1, (3, 3, 1)), "signs": [np.ones((3, 3, 1)), -np.ones((3, 3, 1))]},
+}
+MASKED = {
+    "env": Guess,
+    "env_config": {"space": spaces.Dict(legal=spaces.MultiBinary(2)), "signs": [{"legal": [1, 0]}, {"legal": [0, 1]}]},
+}
 
 # An algorithm, a change of its settings, and the other settings that the change needs to matter.
 EFFECTS = [
@@ -74,7 +86,15 @@ EFFECTS = [
     ("PPO", {"model": {"conv_filters": [[2, 2, 1]]}}, IMAGES),
     ("PPO", {"model": {"conv_activation": "tanh"}}, IMAGES | {"model": {"conv_filters": [[2, 2, 1]]}}),
     ("PPO", {"rl_module_spec": rl.RLModuleSpec(model_config=rl.DefaultModelConfig(fcnet_hiddens=[3]))}, {}),
-    ("PPO", {"rl_module_spec": rl.MultiRLModuleSpec(rl_module_specs={"default_policy": rl.RLModuleSpec(model_config={"fcnet_hiddens": [3]})})}, {}),
+    (
+        "PPO",
+        {
+            "rl_module_spec": rl.MultiRLModuleSpec(
+                rl_module_specs={"default_policy": rl.RLModuleSpec(model_config={"fcnet_hiddens": [3]})}
+            )
+        },
+        {},
+    ),
     ("PPO", {"algorithm_config_overrides_per_module": {"default_policy": {"lr": 0.5}}}, {}),
     ("PPO", {"policies": {"default_policy": rl.PolicySpec(config={"lr": 0.5})}}, {}),
     ("PPO", {"policies_to_train": []}, {}),
@@ -135,8 +155,12 @@ def learnt(algorithm):
     return weights(algorithm).tobytes()
 
 
-@pytest.mark.quick_cases("PPO lr", "PPO lr_schedule", "A3C lr", "A3C use_gae", "DQN lr", "DQN gamma", "ES lr", "ES episodes_per_batch")
-@pytest.mark.parametrize(("name", "change", "others"), EFFECTS, ids=[f"{name} {next(iter(change))}" for name, change, _ in EFFECTS])
+@pytest.mark.quick_cases(
+    "PPO lr", "PPO lr_schedule", "A3C lr", "A3C use_gae", "DQN lr", "DQN gamma", "ES lr", "ES episodes_per_batch"
+)
+@pytest.mark.parametrize(
+    ("name", "change", "others"), EFFECTS, ids=[f"{name} {next(iter(change))}" for name, change, _ in EFFECTS]
+)
 def test_a_setting_changes_what_is_learnt_also_when_it_is_set_later(name, change, others):
     expected = learnt(tiny(name, **others).training(**change).build())
     assert learnt(tiny(name, **others).build()) != expected
@@ -171,15 +195,21 @@ def test_an_environment_may_change_the_objects_in_its_config():
     def at_step(env):
         env.config["seen"]["steps"] += 1
 
-    algorithm = tiny(env=Count, env_config={"seen": {"steps": 0}, "table": np.zeros(3), "at_step": at_step}, evaluation_interval=1).build()
+    algorithm = tiny(
+        env=Count, env_config={"seen": {"steps": 0}, "table": np.zeros(3), "at_step": at_step}, evaluation_interval=1
+    ).build()
     assert [algorithm.train()["training_iteration"] for _ in range(2)] == [1, 2]
 
 
 @pytest.mark.parametrize("runners", [0, 1])
 @pytest.mark.parametrize("through", ["algorithm", "runners"])
 def test_a_new_policy_mapping_holds_for_later_episodes(node, runners, through):
-    config = tiny(env=rl.make_multi_agent(Count), env_config={"num_agents": 2}, num_env_runners=runners, report_length=1)
-    algorithm = config.multi_agent(policies={"main", "weak", "strong"}, policy_mapping_fn=lambda agent: ["main", "weak"][agent]).build()
+    config = tiny(
+        env=rl.make_multi_agent(Count), env_config={"num_agents": 2}, num_env_runners=runners, report_length=1
+    )
+    algorithm = config.multi_agent(
+        policies={"main", "weak", "strong"}, policy_mapping_fn=lambda agent: ["main", "weak"][agent]
+    ).build()
 
     def change(holder):
         holder.config.multi_agent(policy_mapping_fn=lambda agent: ["main", "strong"][agent])
@@ -187,7 +217,11 @@ def test_a_new_policy_mapping_holds_for_later_episodes(node, runners, through):
     try:
         assert set(algorithm.train()["policy_reward_mean"]) == {"main", "weak"}
         change(algorithm) if through == "algorithm" else algorithm.env_runner_group.foreach_env_runner(change)
-        assert set(algorithm.train()["policy_reward_mean"]) == set(algorithm.evaluate()["policy_reward_mean"]) == {"main", "strong"}
+        assert (
+            set(algorithm.train()["policy_reward_mean"])
+            == set(algorithm.evaluate()["policy_reward_mean"])
+            == {"main", "strong"}
+        )
         for actor in algorithm.env_runner_group._actors:
             mobula.kill(actor, no_restart=False)
         assert set(algorithm.train()["policy_reward_mean"]) == {"main", "strong"}
@@ -198,13 +232,31 @@ def test_a_new_policy_mapping_holds_for_later_episodes(node, runners, through):
 @pytest.mark.parametrize(
     ("settings", "said"),
     [
-        ({"policies": {"default_policy": rl.PolicySpec(config={"train_batch_size": 7})}}, "train_batch_size must be the same for all"),
-        ({"algorithm_config_overrides_per_module": {"default_policy": {"env_config": {"g": 1}}}}, "env_config must be the same for all"),
+        (
+            {"policies": {"default_policy": rl.PolicySpec(config={"train_batch_size": 7})}},
+            "train_batch_size must be the same for all",
+        ),
+        (
+            {"algorithm_config_overrides_per_module": {"default_policy": {"env_config": {"g": 1}}}},
+            "env_config must be the same for all",
+        ),
         ({"algorithm_config_overrides_per_module": {"misspelt": {"lr": 0}}}, "for 'misspelt', which is not a policy"),
-        ({"rl_module_spec": rl.MultiRLModuleSpec(rl_module_specs={"misspelt": rl.RLModuleSpec()})}, "for 'misspelt', which is not a policy"),
-        ({"evaluation_interval": 1, "evaluation_config": {"observation_filter": "MeanStdFilter"}}, "observation_filter in evaluation_config"),
-        ({"name": "DQN", "evaluation_interval": 1, "evaluation_config": {"epsilon": 0}}, "epsilon in evaluation_config"),
-        ({"name": "DQN", "hiddens": [3], "model": {"post_fcnet_hiddens": [4]}}, "hiddens together with other head_fcnet_hiddens"),
+        (
+            {"rl_module_spec": rl.MultiRLModuleSpec(rl_module_specs={"misspelt": rl.RLModuleSpec()})},
+            "for 'misspelt', which is not a policy",
+        ),
+        (
+            {"evaluation_interval": 1, "evaluation_config": {"observation_filter": "MeanStdFilter"}},
+            "observation_filter in evaluation_config",
+        ),
+        (
+            {"name": "DQN", "evaluation_interval": 1, "evaluation_config": {"epsilon": 0}},
+            "epsilon in evaluation_config",
+        ),
+        (
+            {"name": "DQN", "hiddens": [3], "model": {"post_fcnet_hiddens": [4]}},
+            "hiddens together with other head_fcnet_hiddens",
+        ),
         ({"name": "ES", "gamma": 0.9}, "gamma=0.9 with ES"),
         ({"name": "SAC"}, "the algorithm 'SAC'"),
         ({"num_gpus": 2}, "num_gpus=2"),
@@ -238,12 +290,20 @@ def test_what_only_rllib_has_leads_to_the_bridge(code):
         exec(code, {"algorithm": tiny().build()})
 
 
-@pytest.mark.parametrize("name", [*FIXED, "num_learner_workers", "vf_share_layers", "buffer_size", "prioritized_replay_alpha"])
+@pytest.mark.parametrize(
+    "name", [*FIXED, "num_learner_workers", "vf_share_layers", "buffer_size", "prioritized_replay_alpha"]
+)
 def test_an_accepted_setting_can_be_read(name):
     choices = FIXED.get(ALIASES.get(name, name), (rl.DQNConfig()[name], 0))
     assert getattr(rl.DQNConfig(), name) == choices[0]
     config = rl.DQNConfig().training(**{name: choices[-1]})
-    assert getattr(config, name) == config[name] == config.get(name) == rl.DQNConfig.from_dict(config.to_dict())[name] == choices[-1]
+    assert (
+        getattr(config, name)
+        == config[name]
+        == config.get(name)
+        == rl.DQNConfig.from_dict(config.to_dict())[name]
+        == choices[-1]
+    )
 
 
 OTHER_NAMES = {
@@ -285,18 +345,33 @@ def test_another_name_sets_the_same_setting():
 
 
 def test_evaluation_has_its_own_runners(node):
-    algorithm = tiny(env=Count, evaluation_num_env_runners=1, env_config={"at_step": lambda env: 1 / env.config.worker_index}).build()
+    algorithm = tiny(
+        env=Count, evaluation_num_env_runners=1, env_config={"at_step": lambda env: 1 / env.config.worker_index}
+    ).build()
     try:
         assert algorithm.evaluate()["episode_reward_mean"] == 15
         for local, expected in ((True, [0, 1]), (False, [1])):
-            assert algorithm.eval_env_runner_group.foreach_env_runner(lambda runner: runner.worker_index, local_env_runner=local) == expected
+            assert (
+                algorithm.eval_env_runner_group.foreach_env_runner(
+                    lambda runner: runner.worker_index, local_env_runner=local
+                )
+                == expected
+            )
     finally:
         algorithm.stop()
 
 
 def test_the_methods_of_a_configuration_set_their_arguments():
-    config = rl.PPOConfig().environment(env="Acrobot-v1", horizon=3).framework(framework="tf2", lr=0.5).training(gamma=0.1)
-    assert (config.env, config.horizon, config.framework_str, config.lr, config.get("absent", default=7)) == ("Acrobot-v1", 3, "tf2", 0.5, 7)
+    config = (
+        rl.PPOConfig().environment(env="Acrobot-v1", horizon=3).framework(framework="tf2", lr=0.5).training(gamma=0.1)
+    )
+    assert (config.env, config.horizon, config.framework_str, config.lr, config.get("absent", default=7)) == (
+        "Acrobot-v1",
+        3,
+        "tf2",
+        0.5,
+        7,
+    )
     assert config.gamma == 0.1
     for algorithm in (tiny().build_algo(env="Acrobot-v1"), rl.PPO(config=tiny(), env="Acrobot-v1")):
         assert (algorithm.get_policy().action_space, algorithm.config.lr) == (spaces.Discrete(3), 0.01)
@@ -316,8 +391,16 @@ def test_stated_spaces_replace_those_of_the_environment(state):
 
 
 def test_actions_are_clipped_on_request():
-    box = {"env": None, "observation_space": spaces.Discrete(1), "action_space": spaces.Box(-0.01, 0.01), "normalize_actions": False}
-    largest = [np.abs(tiny(**box, clip_actions=clip).build().get_policy().compute_actions([0] * 50)[0]).max() for clip in (False, True)]
+    box = {
+        "env": None,
+        "observation_space": spaces.Discrete(1),
+        "action_space": spaces.Box(-0.01, 0.01),
+        "normalize_actions": False,
+    }
+    largest = [
+        np.abs(tiny(**box, clip_actions=clip).build().get_policy().compute_actions([0] * 50)[0]).max()
+        for clip in (False, True)
+    ]
     assert largest[0] > 0.5 and largest[1] == pytest.approx(0.01)
 
 
@@ -331,14 +414,19 @@ def test_actions_are_computed_by_the_named_policy_with_or_without_exploration():
         algorithm.config.explore = not explore
         assert len({algorithm.compute_single_action(1, policy_id="b", explore=explore) for _ in range(60)}) == count
         assert len({algorithm.compute_single_action(1, policy_id="b") for _ in range(60)}) == 4 - count
-        assert len(set(algorithm.compute_actions(dict.fromkeys(range(60), 1), policy_id="b", explore=explore).values())) == count
+        assert (
+            len(set(algorithm.compute_actions(dict.fromkeys(range(60), 1), policy_id="b", explore=explore).values()))
+            == count
+        )
         assert len({policy.compute_single_action(1, explore=explore)[0] for _ in range(60)}) == count
         assert len(set(policy.compute_actions([1] * 60, explore=explore)[0])) == count
 
 
 def test_a_policy_draws_its_weights_from_its_generator():
     blueprint = tiny().build().get_policy().blueprint
-    first, again, other = (rl.Policy(blueprint, rng=np.random.default_rng(seed)).network.weights.tolist() for seed in (1, 1, 2))
+    first, again, other = (
+        rl.Policy(blueprint, rng=np.random.default_rng(seed)).network.weights.tolist() for seed in (1, 1, 2)
+    )
     assert first == again != other
 
 
@@ -350,14 +438,23 @@ def test_a_gpu_is_asked_of_torch(monkeypatch):
 
 
 def test_resources_and_placement_reach_the_trial():
-    settings = {"num_env_runners": 1, "num_cpus_per_env_runner": 2, "num_gpus_per_env_runner": 0.5, "custom_resources_per_env_runner": {"x": 3}}
-    request = rl.PPO.default_resource_request(settings | {"num_cpus_for_main_process": 4, "placement_strategy": "SPREAD"})
+    settings = {
+        "num_env_runners": 1,
+        "num_cpus_per_env_runner": 2,
+        "num_gpus_per_env_runner": 0.5,
+        "custom_resources_per_env_runner": {"x": 3},
+    }
+    request = rl.PPO.default_resource_request(
+        settings | {"num_cpus_for_main_process": 4, "placement_strategy": "SPREAD"}
+    )
     assert (request.bundles, request.strategy) == ([{"CPU": 4}, {"CPU": 2, "GPU": 0.5, "x": 3}], "SPREAD")
 
 
 def test_an_iteration_lasts_its_minimum_of_seconds(monkeypatch):
     algorithm = tiny(min_time_s_per_iteration=150).build()
-    monkeypatch.setattr("mobula.rl._algorithm.time", type("Clock", (), {"monotonic": lambda: algorithm._aggregator.steps}))
+    monkeypatch.setattr(
+        "mobula.rl._algorithm.time", type("Clock", (), {"monotonic": lambda: algorithm._aggregator.steps})
+    )
     assert algorithm.train()["timesteps_total"] == 180
 
 
@@ -379,7 +476,9 @@ def test_the_environment_is_rendered_and_the_log_level_is_set(request):
 def test_a_runner_stays_dead_if_restarts_are_off(node, settings):
     algorithm = tiny(num_env_runners=1, **settings).build()
     try:
-        assert algorithm.env_runner_group.foreach_env_runner(lambda runner: runner.worker_index, local_env_runner=False) == [1]
+        assert algorithm.env_runner_group.foreach_env_runner(
+            lambda runner: runner.worker_index, local_env_runner=False
+        ) == [1]
         mobula.kill(algorithm.env_runner_group._actors[0], no_restart=False)
         with pytest.raises(mobula.exceptions.RayActorError):
             for _ in range(1000):  # the kill is asynchronous
@@ -392,9 +491,15 @@ def test_a_runner_stays_dead_if_restarts_are_off(node, settings):
 def test_a_group_uses_the_environments_that_it_is_given():
     algorithm = tiny(env=Count).build()
     envs = algorithm.env_runner.env
-    group = rl.EnvRunnerGroup(algorithm.config, algorithm.env_creator, algorithm.env_runner.policies, np.random.default_rng(), envs=envs)
+    group = rl.EnvRunnerGroup(
+        algorithm.config, algorithm.env_creator, algorithm.env_runner.policies, np.random.default_rng(), envs=envs
+    )
     assert group.local_env_runner.env is envs
-    steps = [len(trajectory.rewards) for _ in range(2) for trajectory in group.local_env_runner.sample(2, overlap=1).trajectories]
+    steps = [
+        len(trajectory.rewards)
+        for _ in range(2)
+        for trajectory in group.local_env_runner.sample(2, overlap=1).trajectories
+    ]
     assert steps == [2, 3]
     context = rl.EnvContext({"a": 1}, worker_index=2, vector_index=3, num_workers=4)
     assert (context, context.worker_index, context.vector_index, context.num_workers) == ({"a": 1}, 2, 3, 4)
@@ -402,12 +507,19 @@ def test_a_group_uses_the_environments_that_it_is_given():
 
 def test_every_callback_is_called_in_order(tmp_path):
     events = []
-    hooks = "on_environment_created on_algorithm_init on_episode_start on_episode_step on_episode_end on_evaluate_start on_evaluate_end"
+    hooks = (
+        "on_environment_created on_algorithm_init on_episode_start on_episode_step on_episode_end on_evaluate_start "
+        "on_evaluate_end"
+    )
     hooks = [*hooks.split(), "on_train_result", "on_checkpoint_loaded"]
-    recorder = type("Recorder", (rl.RLlibCallback,), {hook: lambda self, hook=hook: events.append(hook) for hook in hooks})
+    recorder = type(
+        "Recorder", (rl.RLlibCallback,), {hook: lambda self, hook=hook: events.append(hook) for hook in hooks}
+    )
     modes = []
     config = tiny(env=Count, evaluation_interval=1, evaluation_duration=2, train_batch_size=5)
-    config.callbacks(callbacks_class=recorder, on_episode_end=lambda env_runner: modes.append(env_runner.config.in_evaluation))
+    config.callbacks(
+        callbacks_class=recorder, on_episode_end=lambda env_runner: modes.append(env_runner.config.in_evaluation)
+    )
     assert list(config.callback_functions) == ["on_episode_end"]
     algorithm = config.build()
     algorithm.train()
@@ -440,11 +552,25 @@ def test_an_episode_returns_the_steps_of_the_named_agent():
     episode = rl.Episode(0)
     episode.policies.update(a="first", b="second")
     for step in range(3):
-        episode.remember(**{column: {"a": f"{column} {step}", "b": step} for column in ("observations", "actions", "rewards", "infos")})
-    getters = {"observations": episode.get_observations, "actions": episode.get_actions, "rewards": episode.get_rewards, "infos": episode.get_infos}
+        episode.remember(
+            **{
+                column: {"a": f"{column} {step}", "b": step}
+                for column in ("observations", "actions", "rewards", "infos")
+            }
+        )
+    getters = {
+        "observations": episode.get_observations,
+        "actions": episode.get_actions,
+        "rewards": episode.get_rewards,
+        "infos": episode.get_infos,
+    }
     for column, get in getters.items():
         assert get(indices=1) == {"a": f"{column} 1", "b": 1}
-    assert (episode.last_observation_for(agent_id="b"), episode.last_info_for(agent_id="a"), episode.policy_for(agent_id="b")) == (
+    assert (
+        episode.last_observation_for(agent_id="b"),
+        episode.last_info_for(agent_id="a"),
+        episode.policy_for(agent_id="b"),
+    ) == (
         2,
         "infos 2",
         "second",
@@ -529,16 +655,22 @@ class OldMarket:
 
 @pytest.mark.parametrize("env", [Market, OldMarket])
 def test_an_environment_keeps_its_own_seed_unless_the_algorithm_has_one(env):
-    own, first, again = (tiny(env=env, seed=seed).build().train()["hist_stats"]["episode_reward"] for seed in (None, 1, 1))
+    own, first, again = (
+        tiny(env=env, seed=seed).build().train()["hist_stats"]["episode_reward"] for seed in (None, 1, 1)
+    )
     assert own == np.random.default_rng(7).random(60).tolist() != first == again
 
 
 def test_evaluation_can_have_its_own_seed():
-    first, second = (tiny(env=Market, seed=seed, evaluation_config={"seed": 5}).build().evaluate()["hist_stats"] for seed in (1, 2))
+    first, second = (
+        tiny(env=Market, seed=seed, evaluation_config={"seed": 5}).build().evaluate()["hist_stats"] for seed in (1, 2)
+    )
     assert first == second
 
 
-@pytest.mark.parametrize(("info", "terminated"), [({}, True), ({"TimeLimit.truncated": False}, True), ({"TimeLimit.truncated": True}, False)])
+@pytest.mark.parametrize(
+    ("info", "terminated"), [({}, True), ({"TimeLimit.truncated": False}, True), ({"TimeLimit.truncated": True}, False)]
+)
 def test_the_time_limit_of_an_older_environment_truncates(info, terminated):
     class Single(OldMarket):
         def step(self, action):
@@ -559,10 +691,17 @@ def test_the_time_limit_of_an_older_environment_truncates(info, terminated):
             return self.reset(), {}, self.config["dones"], self.config["infos"]
 
     def ends(env, **env_config):
-        return [trajectory.terminated for trajectory in tiny(env=env, env_config=env_config).build().env_runner.play(1).trajectories]
+        return [
+            trajectory.terminated
+            for trajectory in tiny(env=env, env_config=env_config).build().env_runner.play(1).trajectories
+        ]
 
     assert ends(Single) == [terminated]
-    assert ends(Pair, dones={"__all__": True}, infos=info) == ends(Pair, dones={"__all__": True}, infos={"a": info, "b": info}) == [terminated] * 2
+    assert (
+        ends(Pair, dones={"__all__": True}, infos=info)
+        == ends(Pair, dones={"__all__": True}, infos={"a": info, "b": info})
+        == [terminated] * 2
+    )
     assert ends(Pair, dones={"a": True, "b": True, "__all__": True}, infos={"a": {}, "b": info}) == [True, terminated]
 
 
@@ -575,10 +714,17 @@ def test_a_discrete_action_has_the_type_of_its_space(dtype):
 
 @pytest.mark.parametrize(
     "change",
-    [lambda given: given["policies_to_train"].append("b"), lambda given: given["algorithm_config_overrides_per_module"]["a"].update(lr=0.0)],
+    [
+        lambda given: given["policies_to_train"].append("b"),
+        lambda given: given["algorithm_config_overrides_per_module"]["a"].update(lr=0.0),
+    ],
 )
 def test_a_change_within_a_setting_is_refused_unless_it_is_to_the_programs_own_object(change):
-    given = {"policies": {"a": None, "b": None}, "policies_to_train": ["a"], "algorithm_config_overrides_per_module": {"a": {"lr": 0.5}}}
+    given = {
+        "policies": {"a": None, "b": None},
+        "policies_to_train": ["a"],
+        "algorithm_config_overrides_per_module": {"a": {"lr": 0.5}},
+    }
     algorithm = tiny(env=Turns, policy_mapping_fn=lambda agent: agent, **given).build()
     change(given)
     given["policies"]["for the next algorithm"] = None
@@ -593,7 +739,9 @@ def test_a_setting_that_a_subclass_adds_may_change_and_differ_between_policies()
     class Own(rl.PPOConfig):
         bonus: float = 1.0
 
-    algorithm = Own.from_dict(tiny(algorithm_config_overrides_per_module={"default_policy": {"bonus": 3.0}}).to_dict()).build()
+    algorithm = Own.from_dict(
+        tiny(algorithm_config_overrides_per_module={"default_policy": {"bonus": 3.0}}).to_dict()
+    ).build()
     algorithm.config.bonus = 2.0
     assert algorithm.train()["config"]["bonus"] == algorithm.env_runner.config.bonus == 2.0
 

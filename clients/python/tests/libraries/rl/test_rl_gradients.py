@@ -27,14 +27,21 @@ def noise(policy, *shape):
 
 
 def learner_of(name, action_space, **settings):
-    learner = small(name, None, observation_space=spaces.Box(-9, 9, (5,)), action_space=action_space, **settings).build()._learners["default_policy"]
+    learner = (
+        small(name, None, observation_space=spaces.Box(-9, 9, (5,)), action_space=action_space, **settings)
+        .build()
+        ._learners["default_policy"]
+    )
     learner.policy.network.weights += 0.1 * noise(learner.policy, len(learner.policy.network.weights))
     return learner
 
 
 def twin_of(policy):
     has_value = policy.blueprint.kind != "q"
-    module = BuiltIn(Layout(policy.blueprint.model, policy.observation_space, policy.distribution.input_size, has_value=has_value), policy.rng)
+    module = BuiltIn(
+        Layout(policy.blueprint.model, policy.observation_space, policy.distribution.input_size, has_value=has_value),
+        policy.rng,
+    )
     twin = TorchNetwork(module, module, has_value=has_value, on_gpu=False)
     twin.weights[:] = policy.network.weights
     return twin
@@ -43,7 +50,9 @@ def twin_of(policy):
 def steps_of(policy):
     rows = noise(policy, ROWS, 5)
     outputs = policy.network.infer(rows) + 0.3 * noise(policy, ROWS, policy.distribution.input_size)
-    return Steps(rows, policy.distribution.sample(outputs, policy.rng), outputs, noise(policy, ROWS), 3 * noise(policy, ROWS))
+    return Steps(
+        rows, policy.distribution.sample(outputs, policy.rng), outputs, noise(policy, ROWS), 3 * noise(policy, ROWS)
+    )
 
 
 def assert_derived(gradient, figures, loss, module):
@@ -53,14 +62,17 @@ def assert_derived(gradient, figures, loss, module):
 
 
 @pytest.mark.parametrize("activation", ["tanh", "relu", "elu", "silu", "linear"])
-@pytest.mark.parametrize("model", [{}, {"vf_share_layers": True, "head_fcnet_hiddens": [7], "free_log_std": True}, {"fcnet_hiddens": []}])
+@pytest.mark.parametrize(
+    "model", [{}, {"vf_share_layers": True, "head_fcnet_hiddens": [7], "free_log_std": True}, {"fcnet_hiddens": []}]
+)
 def test_the_networks_in_numpy_and_in_torch_are_one(activation, model):
     policy = learner_of("PPO", ACTIONS["box"][0], model={"fcnet_activation": activation, **model}).policy
     rows = noise(policy, ROWS, 5)
     by_outputs = noise(policy, ROWS, 4)
     by_values = noise(policy, ROWS)
     results = [
-        (network.infer(rows), *network.forward(rows), network.backward(by_outputs, by_values)) for network in (policy.network, twin_of(policy))
+        (network.infer(rows), *network.forward(rows), network.backward(by_outputs, by_values))
+        for network in (policy.network, twin_of(policy))
     ]
     for ours, theirs in zip(*results, strict=True):
         np.testing.assert_allclose(ours, theirs, atol=1e-3)
@@ -77,7 +89,9 @@ def test_the_loss_of_ppo(space, family):
     actions = tensor(steps.actions)
     advantages = tensor(steps.advantages)
     ratio = (new.log_prob(actions) - old.log_prob(actions)).sum(1).exp()
-    loss = -torch.min(advantages * ratio, advantages * ratio.clamp(0.8, 1.2)) + 0.7 * ((values - tensor(steps.targets)) ** 2).clamp(max=10)
+    loss = -torch.min(advantages * ratio, advantages * ratio.clamp(0.8, 1.2)) + 0.7 * (
+        (values - tensor(steps.targets)) ** 2
+    ).clamp(max=10)
     loss = loss + (0.3 * distributions.kl_divergence(old, new) - 0.1 * new.entropy()).sum(1)
     assert_derived(*learner.gradient(steps, entropy_coeff=0.1), loss.mean(), module)
 
@@ -100,7 +114,11 @@ def test_the_loss_of_dqn(dueling, double_q, kind):
     online = twin_of(learner.policy).module
     target = twin_of(learner.target).module
     batch = Transitions(
-        noise(policy, ROWS, 5), policy.rng.integers(3, size=ROWS), noise(policy, ROWS), policy.rng.random(ROWS), noise(policy, ROWS, 5)
+        noise(policy, ROWS, 5),
+        policy.rng.integers(3, size=ROWS),
+        noise(policy, ROWS),
+        policy.rng.random(ROWS),
+        noise(policy, ROWS, 5),
     )
     importance = policy.rng.random(ROWS)
     rows = torch.arange(ROWS)
@@ -111,14 +129,20 @@ def test_the_loss_of_dqn(dueling, double_q, kind):
 
     later = worth(target, batch.later)[rows, worth(online if double_q else target, batch.later).argmax(1)].detach()
     wanted = (tensor(batch.rewards) + tensor(batch.discounts) * later).float()
-    losses = getattr(torch.nn.functional, f"{kind}_loss")(worth(online, batch.observations)[rows, tensor(batch.actions)], wanted, reduction="none")
+    losses = getattr(torch.nn.functional, f"{kind}_loss")(
+        worth(online, batch.observations)[rows, tensor(batch.actions)], wanted, reduction="none"
+    )
     assert_derived(*learner.gradient(batch, importance)[:2], (tensor(importance) * losses).mean(), online)
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("by", "clip"), [("global_norm", torch.nn.utils.clip_grad_norm_), ("value", torch.nn.utils.clip_grad_value_)])
+@pytest.mark.parametrize(
+    ("by", "clip"), [("global_norm", torch.nn.utils.clip_grad_norm_), ("value", torch.nn.utils.clip_grad_value_)]
+)
 def test_adam_with_clipping_and_a_schedule(by, clip):
-    learner = learner_of("PPO", spaces.Discrete(2), grad_clip=1.5, grad_clip_by=by, lr=[[0, 0.01], [300, 0.0]], adam_epsilon=1e-3)
+    learner = learner_of(
+        "PPO", spaces.Discrete(2), grad_clip=1.5, grad_clip_by=by, lr=[[0, 0.01], [300, 0.0]], adam_epsilon=1e-3
+    )
     theirs = tensor(learner.policy.network.weights, requires_grad=True)
     adam = torch.optim.Adam([theirs], eps=1e-3)
     for step in range(300):

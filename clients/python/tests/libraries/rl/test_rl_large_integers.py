@@ -23,13 +23,25 @@ class Recorder(TorchRLModule):
 
 
 def policy_for(ids, reads="small"):
-    space = spaces.Dict({"ids": ids, "small": spaces.Box(0, 9, (2,), np.int64), "price": spaces.Box(0, 1), "kind": spaces.Discrete(3)}, seed=0)
+    space = spaces.Dict(
+        {"ids": ids, "small": spaces.Box(0, 9, (2,), np.int64), "price": spaces.Box(0, 1), "kind": spaces.Discrete(3)},
+        seed=0,
+    )
     return Policy(
-        Blueprint(kind="q", observation_space=space, action_space=spaces.Discrete(2), model={"reads": reads}, model_class=Recorder, input_form="raw")
+        Blueprint(
+            kind="q",
+            observation_space=space,
+            action_space=spaces.Discrete(2),
+            model={"reads": reads},
+            model_class=Recorder,
+            input_form="raw",
+        )
     )
 
 
-@pytest.mark.parametrize(("low", "high", "dtype"), [(0, 2**52, np.int64), (-(2**30), 0, np.int32), (0, 2**31, np.uint32)])
+@pytest.mark.parametrize(
+    ("low", "high", "dtype"), [(0, 2**52, np.int64), (-(2**30), 0, np.int32), (0, 2**31, np.uint32)]
+)
 def test_large_integers_are_exact_in_acting_learning_and_inference(low, high, dtype):
     policy = pickle.loads(pickle.dumps(policy_for(spaces.Box(low, high, (2, 3), dtype))))
     for use in (
@@ -38,7 +50,9 @@ def test_large_integers_are_exact_in_acting_learning_and_inference(low, high, dt
         lambda obs: RLModule(policy).forward_inference({"obs": {key: np.array([part]) for key, part in obs.items()}}),
     ):
         use(given := policy.observation_space.sample())
-        assert {key: part[0].tolist() for key, part in policy.model.seen.items()} == {key: part.tolist() for key, part in given.items()}
+        assert {key: part[0].tolist() for key, part in policy.model.seen.items()} == {
+            key: part.tolist() for key, part in given.items()
+        }
 
 
 def test_an_integer_that_would_be_rounded_is_refused():

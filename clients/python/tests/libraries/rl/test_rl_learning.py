@@ -1,16 +1,42 @@
 """Every algorithm learns within a bound on steps.
 
-Runs are seeded, but processors round differently and a training amplifies that. So each bound is several times what most seeds need.
+Runs are seeded, but processors round differently and a training amplifies that. So each bound is several times what
+most seeds need.
 """
 
 import pytest
 from rl_worlds import small
 
 TWO_LAYERS = {"fcnet_hiddens": [32, 32], "vf_share_layers": False}
-PPO = {"model": TWO_LAYERS, "lr": 2e-3, "num_epochs": 6, "train_batch_size": 2048, "minibatch_size": 128, "lambda_": 0.95, "vf_clip_param": 1e9}
-DQN = {"model": TWO_LAYERS, "lr": 2e-3, "n_step": 3, "train_batch_size": 64, "target_network_update_freq": 250, "num_envs_per_env_runner": 2}
-PLAIN_DQN = DQN | {"dueling": False, "double_q": False, "prioritized_replay": False, "n_step": 1, "rollout_fragment_length": 1}
-PLAIN_DQN |= {"model": {"fcnet_hiddens": [64, 64], "fcnet_activation": "relu"}, "num_envs_per_env_runner": 8, "learning_starts": 1000}
+PPO = {
+    "model": TWO_LAYERS,
+    "lr": 2e-3,
+    "num_epochs": 6,
+    "train_batch_size": 2048,
+    "minibatch_size": 128,
+    "lambda_": 0.95,
+    "vf_clip_param": 1e9,
+}
+DQN = {
+    "model": TWO_LAYERS,
+    "lr": 2e-3,
+    "n_step": 3,
+    "train_batch_size": 64,
+    "target_network_update_freq": 250,
+    "num_envs_per_env_runner": 2,
+}
+PLAIN_DQN = DQN | {
+    "dueling": False,
+    "double_q": False,
+    "prioritized_replay": False,
+    "n_step": 1,
+    "rollout_fragment_length": 1,
+}
+PLAIN_DQN |= {
+    "model": {"fcnet_hiddens": [64, 64], "fcnet_activation": "relu"},
+    "num_envs_per_env_runner": 8,
+    "learning_starts": 1000,
+}
 A3C = {"model": TWO_LAYERS, "lr": 2e-3, "num_envs_per_env_runner": 4, "rollout_fragment_length": 20}
 ES = {"episodes_per_batch": 20, "lr": 0.1, "eval_prob": 0.2, "report_length": 8}
 
@@ -21,11 +47,18 @@ ES = {"episodes_per_batch": 20, "lr": 0.1, "eval_prob": 0.2, "report_length": 8}
     ("config", "goal", "steps_max"),
     [
         pytest.param(small("PPO", **PPO, num_envs_per_env_runner=4, num_env_runners=2), 300, 150_000, id="PPO"),
-        pytest.param(small("PPO", "Pendulum-v1", **PPO, num_envs_per_env_runner=8, gamma=0.9, report_length=20), -800, 400_000, id="PPO continuous"),
+        pytest.param(
+            small("PPO", "Pendulum-v1", **PPO, num_envs_per_env_runner=8, gamma=0.9, report_length=20),
+            -800,
+            400_000,
+            id="PPO continuous",
+        ),
         pytest.param(small("DQN", **DQN), 100, 80_000, id="DQN"),
         pytest.param(small("DQN", **PLAIN_DQN), 50, 40_000, id="plain DQN with rectifiers"),
         pytest.param(small("A3C", **A3C, num_env_runners=1), 100, 200_000, id="A3C"),
-        pytest.param(small("A3C", **A3C, num_env_runners=2), 100, 200_000, id="A3C in any order", marks=pytest.mark.slow),
+        pytest.param(
+            small("A3C", **A3C, num_env_runners=2), 100, 200_000, id="A3C in any order", marks=pytest.mark.slow
+        ),
         pytest.param(small("ES", **ES, num_env_runners=2), 150, 400_000, id="ES"),
     ],
 )

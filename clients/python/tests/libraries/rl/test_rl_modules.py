@@ -38,7 +38,9 @@ def marked(mark):
 )
 def test_each_mode_runs_its_own_forward_method(methods, expected):
     base = {"setup": Linear.setup, "compute_values": Linear.compute_values}
-    module = type("Marked", (Linear.__base__,), base | {method: marked(mark) for mark, method in enumerate(methods.split())})
+    module = type(
+        "Marked", (Linear.__base__,), base | {method: marked(mark) for mark, method in enumerate(methods.split())}
+    )
     view = build(module).get_module()
     outputs = [view.forward_inference(ONES)["action_dist_inputs"], view.forward_exploration(ONES)["action_dist_inputs"]]
     assert [float(each[0, 0]) for each in (*outputs, view.policy.forward(np.ones((1, 4)))[0])] == expected
@@ -73,19 +75,28 @@ def test_layers_that_dqn_would_not_add_to_a_module_are_refused():
 
 
 def test_the_usual_distribution_and_an_empty_state_are_accepted():
-    usual = {"action_dist_cls": TorchCategorical, "get_train_action_dist_cls": lambda self: TorchCategorical, "get_initial_state": lambda self: {}}
+    usual = {
+        "action_dist_cls": TorchCategorical,
+        "get_train_action_dist_cls": lambda self: TorchCategorical,
+        "get_initial_state": lambda self: {},
+    }
     assert build(type("Usual", (Linear,), usual)).train()["timesteps_total"] == 40
 
 
 def test_a_model_with_a_loss_of_its_own_acts_but_does_not_train():
-    algorithm = small(model={"custom_model": type("Extra", (OldLinear,), {"custom_loss": lambda self, loss, inputs: loss})}).build()
+    algorithm = small(
+        model={"custom_model": type("Extra", (OldLinear,), {"custom_loss": lambda self, loss, inputs: loss})}
+    ).build()
     assert algorithm.compute_single_action(np.ones(4)) in (0, 1)
     for _ in range(2):
         with pytest.raises(ValueError, match=r"custom_loss of Extra.*--libraries=ray"):
             algorithm.train()
 
 
-SPACE = spaces.Dict(a=spaces.Discrete(3, start=-1), b=spaces.Tuple([spaces.MultiDiscrete([[2, 3]], start=[[0, 5]]), spaces.Box(-9, 9, (1, 2))]))
+SPACE = spaces.Dict(
+    a=spaces.Discrete(3, start=-1),
+    b=spaces.Tuple([spaces.MultiDiscrete([[2, 3]], start=[[0, 5]]), spaces.Box(-9, 9, (1, 2))]),
+)
 SIGNS = [{"a": -1, "b": ([[1, 7]], [[0.5, 2]])}, {"a": -1, "b": ([[1, 5]], [[1.5, 4]])}]
 
 
@@ -93,7 +104,11 @@ def seen_by_a_module(**settings):
     class Recording(Linear):
         def _forward(self, batch):
             self.seen = batch["obs"]
-            return {"action_dist_inputs": self.pi(torch.zeros(len(self.seen if torch.is_tensor(self.seen) else self.seen["a"]), 4))}
+            return {
+                "action_dist_inputs": self.pi(
+                    torch.zeros(len(self.seen if torch.is_tensor(self.seen) else self.seen["a"]), 4)
+                )
+            }
 
         def compute_values(self, batch, embeddings=None):
             return self._forward(batch)["action_dist_inputs"][:, 0]
@@ -109,7 +124,12 @@ def test_a_module_gets_discrete_observations_as_integers(observation_filter):
     module = seen_by_a_module(observation_filter=observation_filter)
     (choices, box) = module.seen["b"]
     choice = module.seen["a"]
-    assert (module.observation_space, choice.dtype, choice.tolist(), choices.tolist()) == (SPACE, torch.int64, [-1], [[[1, 7]]])
+    assert (module.observation_space, choice.dtype, choice.tolist(), choices.tolist()) == (
+        SPACE,
+        torch.int64,
+        [-1],
+        [[[1, 7]]],
+    )
     assert (box.tolist() == [[[0.5, 2]]]) == (observation_filter == "NoFilter")
 
 
@@ -120,7 +140,9 @@ def test_flattening_gives_a_module_one_vector():
 
 def test_flattened_images_are_read_by_dense_layers():
     config = small(env=None, observation_space=spaces.Box(0, 1, (32, 32, 1)), action_space=spaces.Discrete(2))
-    assert config.env_runners(env_to_module_connector=rl.FlattenObservations).build().get_policy().network.shapes["pi.0.weight"] == (16, 1024)
+    assert config.env_runners(env_to_module_connector=rl.FlattenObservations).build().get_policy().network.shapes[
+        "pi.0.weight"
+    ] == (16, 1024)
 
 
 def test_a_module_that_needs_one_hot_observations_gets_them_with_a_warning(caplog):
@@ -134,7 +156,9 @@ def buffers(policy):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.slow) for name in ("DQN", "ES"))])
+@pytest.mark.parametrize(
+    "name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.slow) for name in ("DQN", "ES"))]
+)
 def test_runners_have_all_buffers(node, name):
     algorithm = build(Stateful, name, num_env_runners=1)
     try:
@@ -145,7 +169,9 @@ def test_runners_have_all_buffers(node, name):
     finally:
         algorithm.stop()
     assert here == there
-    assert (here["calls"] > 2**40 and any(here["centre"]) and "last" in here) == (name != "ES"), "only ES never computes a loss"
+    assert (here["calls"] > 2**40 and any(here["centre"]) and "last" in here) == (name != "ES"), (
+        "only ES never computes a loss"
+    )
 
 
 def test_the_target_network_has_all_buffers():
@@ -202,7 +228,10 @@ def test_a_module_whose_value_function_needs_one_hot_observations_gets_them():
         def compute_values(self, batch, embeddings=None):
             return super().compute_values({"obs": batch["obs"]["other"]})
 
-    world = {"space": spaces.Dict(own=spaces.Box(-1, 1, (4,)), other=spaces.Discrete(4)), "signs": [{"own": np.ones(4), "other": 3}] * 2}
+    world = {
+        "space": spaces.Dict(own=spaces.Box(-1, 1, (4,)), other=spaces.Discrete(4)),
+        "signs": [{"own": np.ones(4), "other": 3}] * 2,
+    }
     assert build(Asymmetric, env=Guess, env_config=world).train()["timesteps_total"] == 40
 
 

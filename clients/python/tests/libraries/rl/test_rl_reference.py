@@ -1,4 +1,7 @@
-"""With equal settings the learning curves are as good as those of stable-baselines3. It has no ES, and A3C with one runner is its A2C."""
+"""With equal settings the learning curves are as good as those of stable-baselines3.
+
+It has no ES, and A3C with one runner is its A2C.
+"""
 
 import numpy as np
 import pytest
@@ -55,13 +58,18 @@ THEIR_DQN = {
     "target_update_interval": 200,
     "exploration_fraction": 1 / 3,
 }
-CONTINUOUS = PPO | {"gamma": 0.9, "normalize_actions": False, "clip_actions": True, "model": MODEL | {"free_log_std": True}}
+CONTINUOUS = PPO | {
+    "gamma": 0.9,
+    "normalize_actions": False,
+    "clip_actions": True,
+    "model": MODEL | {"free_log_std": True},
+}
 RANDOM_RETURN = {"CartPole-v1": 22, "Pendulum-v1": -1200}
 
 
 @pytest.fixture(autouse=True)
 def one_thread():
-    """With these small networks, torch's threads mostly wait for each other, which takes very long on a busy machine."""
+    """With these small networks, torch's threads mostly wait for each other. That takes very long on a busy machine."""
     import torch
 
     before = torch.get_num_threads()
@@ -72,8 +80,14 @@ def one_thread():
 
 def our_episodes(name, settings, env, steps, seed):
     episodes = []
-    config = rl.algorithm_class(name).get_default_config().training(**settings, seed=seed, num_env_runners=0, num_envs_per_env_runner=8)
-    algorithm = config.callbacks(on_episode_end=lambda episode: episodes.append((len(episode), episode.get_return()))).build(env)
+    config = (
+        rl.algorithm_class(name)
+        .get_default_config()
+        .training(**settings, seed=seed, num_env_runners=0, num_envs_per_env_runner=8)
+    )
+    algorithm = config.callbacks(
+        on_episode_end=lambda episode: episodes.append((len(episode), episode.get_return()))
+    ).build(env)
     while algorithm.train()["timesteps_total"] < steps:
         pass
     return episodes
@@ -83,7 +97,9 @@ def their_episodes(name, settings, env, steps, seed):
     import stable_baselines3
     from stable_baselines3.common.env_util import make_vec_env
 
-    model = getattr(stable_baselines3, name)("MlpPolicy", make_vec_env(env, 8), seed=seed, device="cpu", stats_window_size=steps, **settings)
+    model = getattr(stable_baselines3, name)(
+        "MlpPolicy", make_vec_env(env, 8), seed=seed, device="cpu", stats_window_size=steps, **settings
+    )
     return [(episode["l"], episode["r"]) for episode in model.learn(steps).ep_info_buffer]
 
 
@@ -97,7 +113,9 @@ def curve(episodes):
     ("ours", "theirs", "env", "steps"),
     [
         pytest.param(("PPO", PPO), ("PPO", THEIR_PPO), "CartPole-v1", 30_000, id="PPO"),
-        pytest.param(("PPO", CONTINUOUS), ("PPO", THEIR_PPO | {"gamma": 0.9}), "Pendulum-v1", 80_000, id="PPO continuous"),
+        pytest.param(
+            ("PPO", CONTINUOUS), ("PPO", THEIR_PPO | {"gamma": 0.9}), "Pendulum-v1", 80_000, id="PPO continuous"
+        ),
         pytest.param(("A3C", A3C), ("A2C", THEIR_A2C), "CartPole-v1", 50_000, id="A3C"),
         pytest.param(("DQN", DQN), ("DQN", THEIR_DQN), "CartPole-v1", 30_000, id="DQN"),
     ],
@@ -106,5 +124,7 @@ def test_the_area_under_the_curve_is_at_least_three_quarters_of_theirs(ours, the
     our_curve = np.mean([curve(our_episodes(*ours, env, steps, seed)) for seed in SEEDS], axis=0)
     their_curve = np.mean([curve(their_episodes(*theirs, env, steps, seed)) for seed in SEEDS], axis=0)
     print(f"\n{ours[0]} on {env}: {our_curve.round()}, stable-baselines3: {their_curve.round()}")
-    assert their_curve[-1] > RANDOM_RETURN[env] + 50, "the reference has not learnt, so there is nothing to compare with"
+    assert their_curve[-1] > RANDOM_RETURN[env] + 50, (
+        "the reference has not learnt, so there is nothing to compare with"
+    )
     assert our_curve.mean() - RANDOM_RETURN[env] >= 0.75 * (their_curve.mean() - RANDOM_RETURN[env])

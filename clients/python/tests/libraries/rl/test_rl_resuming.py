@@ -16,15 +16,36 @@ from mobula import rl
 def configure(name, **settings):
     own = {"train_batch_size": 30}
     if name == "DQN":  # the buffer wraps around, and is smaller than the warm-up
-        own = {"timesteps_per_iteration": 40, "learning_starts": 60, "buffer_size": 37, "store_buffer_in_checkpoints": True, "training_intensity": 5}
-    config = small(name, Noisy, batch_mode="complete_episodes", num_envs_per_env_runner=2, observation_filter="MeanStdFilter", **own)
+        own = {
+            "timesteps_per_iteration": 40,
+            "learning_starts": 60,
+            "buffer_size": 37,
+            "store_buffer_in_checkpoints": True,
+            "training_intensity": 5,
+        }
+    config = small(
+        name,
+        Noisy,
+        batch_mode="complete_episodes",
+        num_envs_per_env_runner=2,
+        observation_filter="MeanStdFilter",
+        **own,
+    )
     config.evaluation(evaluation_interval=2, evaluation_duration=3, evaluation_config={"explore": True})
     return config.callbacks(on_episode_end=log_episode, on_train_result=log_iteration).training(**settings)
 
 
 def observe(algorithm, iterations):
     """Trains, and returns the results without times, and the state that follows."""
-    keys = ("training_iteration", "timesteps_total", "episodes_total", "results", "env_runners", "learners", "evaluation")
+    keys = (
+        "training_iteration",
+        "timesteps_total",
+        "episodes_total",
+        "results",
+        "env_runners",
+        "learners",
+        "evaluation",
+    )
     try:
         results = [{key: result.get(key) for key in keys} for result in (algorithm.train() for _ in range(iterations))]
         return results, algorithm.get_weights(), algorithm.get_state()["learners"]
@@ -39,7 +60,8 @@ def assert_resumes(config, saved_after, directory):
         first.train()
     first.save(directory / "first")
     first.stop()
-    rl.Algorithm.from_checkpoint(directory / "first").save(directory / "second")  # saved again before any runner has started
+    # saved again before any runner has started
+    rl.Algorithm.from_checkpoint(directory / "first").save(directory / "second")
     results, *state = observe(rl.Algorithm.from_checkpoint(directory / "second"), 2)
     np.testing.assert_equal(results, expected[saved_after:])
     np.testing.assert_equal(state, expected_state)
@@ -58,7 +80,9 @@ def test_a_restored_run_equals_an_uninterrupted_one(name, module, saved_after, t
     [
         ("PPO", {"num_env_runners": 2, "evaluation_num_env_runners": 1}),
         ("A3C", {"num_env_runners": 1}),
-        pytest.param("DQN", {"num_env_runners": 1, "rl_module_spec": rl.RLModuleSpec(Stateful)}, marks=pytest.mark.slow),
+        pytest.param(
+            "DQN", {"num_env_runners": 1, "rl_module_spec": rl.RLModuleSpec(Stateful)}, marks=pytest.mark.slow
+        ),
     ],
 )
 def test_a_restored_run_with_runners_in_actors_equals_an_uninterrupted_one(node, name, settings, tmp_path):
@@ -91,9 +115,11 @@ def test_a_subclass_and_its_configuration_come_back(opener, tmp_path):
 
 @pytest.mark.parametrize("why", ["not importable", "not picklable"])
 def test_a_checkpoint_whose_class_is_unavailable_says_so_and_can_still_be_restored(why, tmp_path, monkeypatch):
-    algorithm = (Counting if why == "not importable" else type("Counting", (Counting,), {"lock": threading.Lock(), "__qualname__": "x.Counting"}))(
-        small()
-    )
+    algorithm = (
+        Counting
+        if why == "not importable"
+        else type("Counting", (Counting,), {"lock": threading.Lock(), "__qualname__": "x.Counting"})
+    )(small())
     algorithm.save(tmp_path)
     monkeypatch.setitem(sys.modules, "rl_modules", None)
     with pytest.raises(ImportError, match=r"needs the class .*Counting"):
@@ -105,8 +131,20 @@ def test_a_checkpoint_whose_class_is_unavailable_says_so_and_can_still_be_restor
 
 def test_a_checkpoint_of_the_second_format_restores_everything():
     algorithm = rl.Algorithm.from_checkpoint(Path(__file__).parent / "checkpoint_format_2")
-    assert (type(algorithm), algorithm.steps_done, algorithm.get_policy().get_weights()["calls"]) == (Counting, 2, 2**40 + 10)
-    np.testing.assert_allclose(algorithm.compute_single_action(np.ones(4), full_fetch=True)[2]["action_dist_inputs"], [-0.45268, -0.12787], atol=1e-5)
+    assert (type(algorithm), algorithm.steps_done, algorithm.get_policy().get_weights()["calls"]) == (
+        Counting,
+        2,
+        2**40 + 10,
+    )
+    np.testing.assert_allclose(
+        algorithm.compute_single_action(np.ones(4), full_fetch=True)[2]["action_dist_inputs"],
+        [-0.45268, -0.12787],
+        atol=1e-5,
+    )
     result = algorithm.train()
-    assert (result["training_iteration"], result["results"], result["env_runners"]["games"]) == (3, 3, result["episodes_total"])
+    assert (result["training_iteration"], result["results"], result["env_runners"]["games"]) == (
+        3,
+        3,
+        result["episodes_total"],
+    )
     assert result["evaluation"]["env_runners"]["games"] == 3

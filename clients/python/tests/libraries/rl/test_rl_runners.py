@@ -38,10 +38,15 @@ def test_a_seed_fixes_the_result(build, name):
 
 @pytest.mark.extended
 def test_a_tree_of_runners_finds_what_one_process_finds(build):
-    alone, tree = (build("ES", "CartPole-v1", num_env_runners=count, tree_fan_out=2, train_batch_size=500, adam_epsilon=0.01) for count in (0, 7))
+    alone, tree = (
+        build("ES", "CartPole-v1", num_env_runners=count, tree_fan_out=2, train_batch_size=500, adam_epsilon=0.01)
+        for count in (0, 7)
+    )
     assert alone.train()["timesteps_total"] == tree.train()["timesteps_total"] >= 500
     np.testing.assert_allclose(weights(alone), weights(tree), atol=1e-5)
-    assert not any(tree.workers.foreach_worker(lambda runner: runner.kept.flags.writeable, local_env_runner=False)), "the noise was copied"
+    assert not any(tree.workers.foreach_worker(lambda runner: runner.kept.flags.writeable, local_env_runner=False)), (
+        "the noise was copied"
+    )
 
 
 @pytest.mark.parametrize(("name", "settings"), [("PPO", {}), ("A3C", {}), ("ES", {"tree_fan_out": 2})])
@@ -76,9 +81,16 @@ def test_environments_know_who_they_are_and_are_closed(build, tmp_path, monkeypa
 def test_names_reach_tasks_and_runners(build):
     prices = np.ones(1_000_000)
     rl.register_env("counting", lambda config: Count({"pay": prices.sum()}))
-    assert mobula.get(mobula.remote(lambda: small(env="counting").build().train()).remote())["episode_reward_mean"] == 15e6
+    assert (
+        mobula.get(mobula.remote(lambda: small(env="counting").build().train()).remote())["episode_reward_mean"] == 15e6
+    )
     gymnasium.register("Counting-v0", lambda length: Count({"length": length}), disable_env_checker=True)
-    assert build(env="Counting-v0", env_config={"length": 2}, evaluation_num_env_runners=2).evaluate()["episode_reward_mean"] == 3
+    assert (
+        build(env="Counting-v0", env_config={"length": 2}, evaluation_num_env_runners=2).evaluate()[
+            "episode_reward_mean"
+        ]
+        == 3
+    )
 
 
 def test_callbacks_of_both_generations_add_metrics(build):
@@ -102,7 +114,11 @@ def test_callbacks_of_both_generations_add_metrics(build):
     algorithm = build(**small(env=Count, num_env_runners=2).callbacks(Old, on_episode_end=new))
     algorithm.train()
     result = algorithm.train()
-    assert (result["seen"], result["custom_metrics"]["last_mean"], result["hist_stats"]["counts"][:6]) == (2, 5, [1, 2, 3, 4, 5, 1])
+    assert (result["seen"], result["custom_metrics"]["last_mean"], result["hist_stats"]["counts"][:6]) == (
+        2,
+        5,
+        [1, 2, 3, 4, 5, 1],
+    )
     assert result["env_runners"]["mine"] == {"sum": 15, "now": 40, "ever": 80}
 
 
@@ -120,7 +136,9 @@ def once(marker, act):
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_a_killed_runner_is_replaced(build, name, tmp_path):
     shape = {"A3C": {"num_env_runners": 1}, "ES": {"tree_fan_out": 1}}.get(name, {})
-    result = build(name, env_config=once(tmp_path / "killed", lambda: os.kill(os.getpid(), signal.SIGKILL)), **shape).train()
+    result = build(
+        name, env_config=once(tmp_path / "killed", lambda: os.kill(os.getpid(), signal.SIGKILL)), **shape
+    ).train()
     assert (tmp_path / "killed").exists() and result["episode_reward_min"] == 15
 
 

@@ -25,7 +25,9 @@ def test_settings_survive_being_a_dict(name):
 def test_old_names_are_the_same_settings():
     from mobula.ray.rllib.agents import ppo
 
-    config = rl.PPOConfig.from_dict(ppo.DEFAULT_CONFIG | {"num_env_runners": 3, "num_sgd_iter": 5, "lambda_": 0.5, "vf_share_layers": True})
+    config = rl.PPOConfig.from_dict(
+        ppo.DEFAULT_CONFIG | {"num_env_runners": 3, "num_sgd_iter": 5, "lambda_": 0.5, "vf_share_layers": True}
+    )
     config.sgd_minibatch_size = 7
     assert (config.num_rollout_workers, config.num_epochs, config["lambda"], config.minibatch_size) == (3, 5, 0.5, 7)
     assert config.model["vf_share_layers"]
@@ -33,7 +35,12 @@ def test_old_names_are_the_same_settings():
 
 @pytest.mark.parametrize(
     ("settings", "cpus"),
-    [({}, 2), ({"num_workers": 0}, 1), ({"num_cpus_for_driver": 1, "evaluation_num_workers": 1}, 4), ({"gamma": "for the trial to refuse"}, 2)],
+    [
+        ({}, 2),
+        ({"num_workers": 0}, 1),
+        ({"num_cpus_for_driver": 1, "evaluation_num_workers": 1}, 4),
+        ({"gamma": "for the trial to refuse"}, 2),
+    ],
 )
 def test_a_trial_holds_what_its_runners_need(settings, cpus):
     assert rl.PPO.default_resource_request(settings).required_resources == {"CPU": cpus}

@@ -58,8 +58,16 @@ def test_a_module_learns_and_is_restored(name, tmp_path):
 @pytest.mark.extended
 def test_an_older_model_learns_with_a_runner_in_an_actor(node):
     ModelCatalog.register_custom_model("mine", Model)
-    world = {"space": spaces.Dict(a=spaces.Discrete(3), b=spaces.Box(-1, 1)), "signs": [{"a": 0, "b": [-1]}, {"a": 0, "b": [1]}]}
-    algorithm = small(env=Guess, env_config=world, num_env_runners=1, model={"custom_model": "mine", "custom_model_config": {"key": "b"}}).build()
+    world = {
+        "space": spaces.Dict(a=spaces.Discrete(3), b=spaces.Box(-1, 1)),
+        "signs": [{"a": 0, "b": [-1]}, {"a": 0, "b": [1]}],
+    }
+    algorithm = small(
+        env=Guess,
+        env_config=world,
+        num_env_runners=1,
+        model={"custom_model": "mine", "custom_model_config": {"key": "b"}},
+    ).build()
     train_until(algorithm, lambda result: result["episode_reward_mean"] > 0.9)
     algorithm.stop()
     batch = {"obs": {"a": torch.tensor([0, 0]), "b": torch.tensor([[-1.0], [1.0]])}}
@@ -72,7 +80,9 @@ def test_images_are_read_by_convolutions(shape, filters):
     signs = np.zeros((2, *shape), np.uint8)
     signs[0, :2] = signs[1, :, :2] = 255
     world = {"space": spaces.Box(0, 255, shape, np.uint8), "signs": signs}
-    algorithm = small(env=Guess, env_config=world, lr=1e-3, num_envs_per_env_runner=20, model={"conv_filters": filters}).build()
+    algorithm = small(
+        env=Guess, env_config=world, lr=1e-3, num_envs_per_env_runner=20, model={"conv_filters": filters}
+    ).build()
     assert isinstance(algorithm.get_policy().model.pi[0], nn.Conv2d)
     train_until(algorithm, lambda result: result["episode_reward_mean"] > 0.8)
 
@@ -87,7 +97,11 @@ def test_a_network_in_numpy_can_be_read_and_written_through_torch():
 
 def test_a_wrong_number_of_outputs_is_said():
     with pytest.raises(ValueError, match=r"Module gives the shape \(2, 5\)"):
-        small(env=Guess, rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 5}), env_to_module_connector=rl.FlattenObservations).build()
+        small(
+            env=Guess,
+            rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 5}),
+            env_to_module_connector=rl.FlattenObservations,
+        ).build()
 
 
 @pytest.mark.parametrize(("env", "stretch"), [("CartPole-v1", 1), ("Pendulum-v1", 2)])
@@ -96,4 +110,8 @@ def test_programs_may_choose_actions_themselves(env, stretch):
     result = module.forward_inference({"obs": torch.ones(3, *module.observation_space.shape)})
     distribution = module.get_inference_action_dist_cls().from_logits(result["action_dist_inputs"])
     torch.testing.assert_close(stretch * distribution.to_deterministic().sample(), result["actions"])
-    np.testing.assert_allclose(softmax(convert_to_numpy(result)["action_dist_inputs"]), result["action_dist_inputs"].softmax(1).numpy(), atol=1e-6)
+    np.testing.assert_allclose(
+        softmax(convert_to_numpy(result)["action_dist_inputs"]),
+        result["action_dist_inputs"].softmax(1).numpy(),
+        atol=1e-6,
+    )

@@ -44,7 +44,8 @@ def held(events, **options):
                 await events.set.remote("began")
                 await events.wait.remote("go")
             except (asyncio.CancelledError, mobula.exceptions.TaskCancelledError):
-                asyncio.get_running_loop().run_in_executor(None, events.set.remote, "cancelled")  # as no child of what is cancelled
+                # as no child of what is cancelled
+                asyncio.get_running_loop().run_in_executor(None, events.set.remote, "cancelled")
                 raise
             return "done"
 
@@ -73,7 +74,12 @@ def asking(*questions):
 
 
 def metric(url, name):
-    return sum(map(float, re.findall(rf"^mobula_serve_{name}{{.*}} (\S+)$", requests.get(f"{url}/-/metrics").text, re.MULTILINE)))
+    return sum(
+        map(
+            float,
+            re.findall(rf"^mobula_serve_{name}{{.*}} (\S+)$", requests.get(f"{url}/-/metrics").text, re.MULTILINE),
+        )
+    )
 
 
 def connect(url):

@@ -14,7 +14,12 @@ async def test_a_batch_runs_when_it_is_full_or_its_time_is_up():
     async def company(xs, *, ys):
         return [(x, ys) for x in xs]
 
-    assert await asyncio.gather(*(company(n, ys=-n) for n in range(4))) == [(0, [0, -1]), (1, [0, -1]), (2, [-2, -3]), (3, [-2, -3])]
+    assert await asyncio.gather(*(company(n, ys=-n) for n in range(4))) == [
+        (0, [0, -1]),
+        (1, [0, -1]),
+        (2, [-2, -3]),
+        (3, [-2, -3]),
+    ]
     company.set_batch_wait_timeout_s(0.001)
     assert await company(1, ys=2) == (1, [2])
 
@@ -36,7 +41,9 @@ async def test_an_error_is_that_of_its_batch_only():
         return [1 / x for x in xs if x >= 0]
 
     results = await asyncio.gather(*map(invert, [0, 1, -1, 1, 2]), return_exceptions=True)
-    assert [type(result).__name__ for result in results] == ["ZeroDivisionError"] * 2 + ["RayServeException"] * 2 + ["float"]
+    assert [type(result).__name__ for result in results] == ["ZeroDivisionError"] * 2 + ["RayServeException"] * 2 + [
+        "float"
+    ]
 
 
 async def test_a_cancelled_call_is_left_out():

@@ -85,7 +85,10 @@ def test_a_replica_on_a_draining_node_stops_only_after_its_replacement_is_ready(
 def test_an_update_replaces_a_fifth_at_a_time_and_makes_room_one_by_one():
     old = [replica(rank, "a", "old") for rank in range(10)]
     assert decide(10, old, node("a", 20)) == ([(0, "a"), (1, "a")], [])
-    assert decide(10, [*old, replica(0, "a"), replica(1, "a", phase=Phase.STARTING)], node("a", 20)) == ([(2, "a")], ["old0"])
+    assert decide(10, [*old, replica(0, "a"), replica(1, "a", phase=Phase.STARTING)], node("a", 20)) == (
+        [(2, "a")],
+        ["old0"],
+    )
     assert decide(10, old, node("a", 10)) == ([], ["old0"])
     assert decide(10, [replica(0, "a", "old", Phase.STOPPING), *old[1:]], node("a", 10)) == ([], [])
 
@@ -93,7 +96,12 @@ def test_an_update_replaces_a_fifth_at_a_time_and_makes_room_one_by_one():
 def test_a_fraction_of_a_gpu_needs_room_on_one_device():
     def update(gpus):
         old = [dataclasses.replace(replica(rank, "a", "old"), demand={"GPU": gpus}) for rank in range(2)]
-        return decide(2, old, Node("a", {"CPU": 4, "GPU": 2}, {"CPU": 4, "GPU": 2 - 2 * gpus}), ray_actor_options={"num_gpus": gpus})
+        return decide(
+            2,
+            old,
+            Node("a", {"CPU": 4, "GPU": 2}, {"CPU": 4, "GPU": 2 - 2 * gpus}),
+            ray_actor_options={"num_gpus": gpus},
+        )
 
     assert update(0.5) == ([(0, "a")], [])
     assert update(0.6) == ([], ["old0"])
@@ -103,7 +111,11 @@ def test_ranks_stay_contiguous():
     three = [replica(0, "b"), replica(1, "a"), replica(2, "b")]
     assert decide(2, three, A, B) == ([], ["new2"])
     assert decide(3, [three[0], three[2]], A, B) == ([(1, "a")], [])
-    assert [(r.rank, r.node_rank, r.local_rank) for r in (rank_of(each, three) for each in three)] == [(0, 0, 0), (1, 1, 0), (2, 0, 1)]
+    assert [(r.rank, r.node_rank, r.local_rank) for r in (rank_of(each, three) for each in three)] == [
+        (0, 0, 0),
+        (1, 1, 0),
+        (2, 0, 1),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -119,7 +131,11 @@ def test_proxies_run_where_they_are_asked_for(location, at_first, after_drain):
 
 def scale(loads, replicas, **options):
     """Returns the number of replicas after each second."""
-    scaled = spec(autoscaling_config=AutoscalingConfig(**{"min_replicas": 0, "max_replicas": 8, "look_back_period_s": 0, **options}))
+    scaled = spec(
+        autoscaling_config=AutoscalingConfig(
+            **{"min_replicas": 0, "max_replicas": 8, "look_back_period_s": 0, **options}
+        )
+    )
     config = scaled.config.autoscaling_config
     scaler = Autoscaler(0)
     counts = []
@@ -138,7 +154,17 @@ def test_autoscaling_follows_the_load_after_its_delays():
 
 @pytest.mark.parametrize(("function", "replicas"), [("mean", 4), ("max", 6), ("min", 2)])
 def test_the_load_is_combined_over_the_look_back_period(function, replicas):
-    assert scale([16, 4, 12, 0], 1, look_back_period_s=2, aggregation_function=function, upscale_delay_s=0, downscale_delay_s=0)[-1] == replicas
+    assert (
+        scale(
+            [16, 4, 12, 0],
+            1,
+            look_back_period_s=2,
+            aggregation_function=function,
+            upscale_delay_s=0,
+            downscale_delay_s=0,
+        )[-1]
+        == replicas
+    )
 
 
 @pytest.mark.parametrize(("capacity", "replicas"), [(None, 5), (100, 5), (50, 3), (1, 1), (0, 0)])
@@ -173,7 +199,12 @@ def test_the_same_file_gives_a_new_launcher_only_to_an_application_whose_replica
 
 
 @pytest.mark.parametrize(
-    ("options", "status"), [({}, "RUNNING"), ({"target_capacity": 50}, "DEPLOYING"), ({"logging_config": {"log_level": "DEBUG"}}, "DEPLOYING")]
+    ("options", "status"),
+    [
+        ({}, "RUNNING"),
+        ({"target_capacity": 50}, "DEPLOYING"),
+        ({"logging_config": {"log_level": "DEBUG"}}, "DEPLOYING"),
+    ],
 )
 def test_an_unchanged_application_is_deploying_until_it_follows_the_options_of_its_file(options, status):
     started_with = LoggingConfig(log_level="ERROR")
@@ -258,11 +289,15 @@ def test_a_new_application_has_its_route_at_once_and_only_one_from_the_rest_api_
 
 def test_the_first_format_of_stored_values_is_read():
     header = "02" + "00000000" + "00000001" + "0000000000000019"
-    assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {"price": 2}
+    assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {
+        "price": 2
+    }
 
 
 def test_an_outdated_replica_keeps_serving_while_a_node_is_added_for_its_replacement():
-    decision = reconcile(Deployment(spec(), "launcher", 1), [replica(0, "a", "old")], {"a": node("a", 1)}, 0, may_grow=True)
+    decision = reconcile(
+        Deployment(spec(), "launcher", 1), [replica(0, "a", "old")], {"a": node("a", 1)}, 0, may_grow=True
+    )
     assert (decision.lacking, decision.stop) == (1, [])
 
 

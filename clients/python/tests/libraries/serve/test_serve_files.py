@@ -29,7 +29,8 @@ MODEL = os.environ.get("SHOP_MODEL", "toy")
 class Stock:
     pass
 
-@serve.deployment(user_config={"price": 1}, ray_actor_options={"num_cpus": 0.5, "runtime_env": {"env_vars": {"SHOP_THREADS": "2"}}})
+@serve.deployment(user_config={"price": 1}, ray_actor_options={"num_cpus": 0.5,
+    "runtime_env": {"env_vars": {"SHOP_THREADS": "2"}}})
 class Shop:
     def __init__(self, stock):
         self.calls = 0
@@ -38,7 +39,8 @@ class Shop:
         self.price, self.calls = config["price"], self.calls + 1
 
     def __call__(self):
-        return {"pid": os.getpid(), "model": MODEL, "threads": os.environ["SHOP_THREADS"], "price": self.price, "calls": self.calls}
+        return {"pid": os.getpid(), "model": MODEL, "threads": os.environ["SHOP_THREADS"], "price": self.price,
+            "calls": self.calls}
 
 app = Shop.bind(Stock.bind())
 """
@@ -62,14 +64,21 @@ def test_a_file_is_declarative(command, monkeypatch):
     address = mobula.init(num_cpus=4)["address"]
     config = yaml.safe_load(BUILT_BY_RAY.read_text())
     (shop,) = config["applications"]
-    shop["runtime_env"] = {"working_dir": "code", "env_vars": {"SHOP_MODEL": "production", "SHOP_DB": "postgres://me:s3cret@db/shop"}}
-    config["applications"].append({"name": "word", "route_prefix": "/word", "import_path": "word:app", "runtime_env": {"working_dir": "code"}})
+    shop["runtime_env"] = {
+        "working_dir": "code",
+        "env_vars": {"SHOP_MODEL": "production", "SHOP_DB": "postgres://me:s3cret@db/shop"},
+    }
+    config["applications"].append(
+        {"name": "word", "route_prefix": "/word", "import_path": "word:app", "runtime_env": {"working_dir": "code"}}
+    )
     deploy_config(config)
     url = serve.connect().root_url
     first = requests.get(url).json()
     assert first == {"pid": first["pid"], "model": "production", "threads": "2", "price": 1, "calls": 1}
     shown = command("config", "--address", address)
-    assert "s3cret" not in shown and list(yaml.safe_load_all(shown.replace("***", "me:s3cret"))) == config["applications"]
+    assert (
+        "s3cret" not in shown and list(yaml.safe_load_all(shown.replace("***", "me:s3cret"))) == config["applications"]
+    )
 
     deployed = serve.status().applications["app1"]
     del config["applications"][1]
@@ -95,8 +104,15 @@ def test_a_file_is_declarative(command, monkeypatch):
 
 
 def test_arguments_of_a_builder_may_follow_options(capsys):
-    assert _parse(["run", "shop:build", "size=3", "--port", "0", "rule=a=b"]).arguments == [("size", "3"), ("rule", "a=b")]
-    for words in (["run", "shop:build", "--colour=red"], ["run", "shop:build", "--port", "0", "size"], ["status", "size=3"]):
+    assert _parse(["run", "shop:build", "size=3", "--port", "0", "rule=a=b"]).arguments == [
+        ("size", "3"),
+        ("rule", "a=b"),
+    ]
+    for words in (
+        ["run", "shop:build", "--colour=red"],
+        ["run", "shop:build", "--port", "0", "size"],
+        ["status", "size=3"],
+    ):
         with pytest.raises(SystemExit):
             _parse(words)
         assert f"unrecognized arguments: {words[-1]}" in capsys.readouterr().err
@@ -106,7 +122,9 @@ def test_build_writes_what_ray_writes(command):
     command("build", "shop:app", "--app-dir", "code", "-o", "serve.yaml")
     (ours,), (rays,) = (_manifest.read(os.fspath(path))["applications"] for path in ("serve.yaml", BUILT_BY_RAY))
     scaling = ours["deployments"][0]["autoscaling_config"]
-    ours["deployments"][0]["autoscaling_config"] = {name: scaling[name] for name in rays["deployments"][0]["autoscaling_config"]}
+    ours["deployments"][0]["autoscaling_config"] = {
+        name: scaling[name] for name in rays["deployments"][0]["autoscaling_config"]
+    }
     assert ours == rays
 
 
@@ -175,7 +193,11 @@ def test_an_option_that_cannot_be_honoured_is_refused(config, text):
 
 
 def test_options_that_switch_nothing_on_are_accepted():
-    config = with_deployment(gang_scheduling_config=None, request_router_config={"request_routing_stats_period_s": 10.0})
+    config = with_deployment(
+        gang_scheduling_config=None, request_router_config={"request_routing_stats_period_s": 10.0}
+    )
     config["applications"][0] |= {"external_scaler_enabled": False, "autoscaling_policy": None}
-    (entry,) = _manifest.parse_manifest({**config, "controller_options": None, "http_options": {"ssl_keyfile_password": None}}).entries()
+    (entry,) = _manifest.parse_manifest(
+        {**config, "controller_options": None, "http_options": {"ssl_keyfile_password": None}}
+    ).entries()
     assert entry.deployments == [{"name": "D"}]

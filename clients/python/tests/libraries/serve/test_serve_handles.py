@@ -12,7 +12,12 @@ from serving import held, new_events
 import mobula
 from mobula import serve
 from mobula.exceptions import RayActorError
-from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, RequestCancelledError
+from mobula.serve.exceptions import (
+    BackPressureError,
+    DeploymentUnavailableError,
+    RayServeException,
+    RequestCancelledError,
+)
 
 pytestmark = pytest.mark.usefixtures("url")
 

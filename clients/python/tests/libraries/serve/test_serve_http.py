@@ -220,7 +220,8 @@ def test_a_callable_that_waits_for_the_disconnect_is_told_and_can_still_make_cal
         await request.body()
         await request.receive()  # the body once more, because `body` did not need to read it
         assert not await request.is_disconnected()
-        # That has told the proxy that this request listens. Repeating it beyond the backpressure waits until the proxy has read it.
+        # That has told the proxy that this request listens. Repeating it beyond the backpressure waits until the proxy
+        # has read it.
         writer = request.receive.__self__._writer
         assert writer.items == 1
         for _ in range(40):

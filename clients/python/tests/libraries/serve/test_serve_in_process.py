@@ -13,7 +13,9 @@ from mobula.serve import _context
 from mobula.serve.exceptions import DeployError, RequestCancelledError
 
 
-@pytest.mark.parametrize("modules", ["mobula.serve, starlette", "starlette, mobula.serve", "mobula.serve, starlette.datastructures"])
+@pytest.mark.parametrize(
+    "modules", ["mobula.serve, starlette", "starlette, mobula.serve", "mobula.serve, starlette.datastructures"]
+)
 def test_importing_serve_imports_the_modules_of_starlette(modules):
     subprocess.run([sys.executable, "-c", f"import {modules}; starlette.requests, starlette.responses"], check=True)
 

@@ -83,7 +83,11 @@ def test_a_startup_that_fails_is_the_error_of_run(url):
         yield {}["database"]
 
     with pytest.raises(RuntimeError, match="KeyError: 'database'"):
-        serve.run(serve.deployment(serve.ingress(FastAPI(lifespan=lifespan))(type("App", (), {})), max_constructor_retry_count=1).bind())
+        serve.run(
+            serve.deployment(
+                serve.ingress(FastAPI(lifespan=lifespan))(type("App", (), {})), max_constructor_retry_count=1
+            ).bind()
+        )
 
 
 def test_websockets(url):
@@ -116,7 +120,10 @@ def test_websockets(url):
         client.close(4001)
     mobula.get(events.wait.remote(4001))
     for text, code in (("bye", 4000), ("fail", 1011)):
-        with connect(f"{address}/chat", proxy=None, open_timeout=None) as client, pytest.raises(ConnectionClosed) as closed:
+        with (
+            connect(f"{address}/chat", proxy=None, open_timeout=None) as client,
+            pytest.raises(ConnectionClosed) as closed,
+        ):
             client.send(text)
             client.recv()
         assert closed.value.rcvd.code == code

@@ -40,7 +40,10 @@ def test_no_request_is_lost_in_an_update_or_in_one_that_fails(url, cpus):
     with asking(lambda: requests.get(url).text, lambda: h.remote().result()) as answers:
         serve.run(saying("two", **options))
         assert {requests.get(url).text for _ in range(4)} == {"two"}
-        with pytest.raises(DeployError, match=r"^Deploying application default failed: Say did not start: FileNotFoundError: no model\n"):
+        with pytest.raises(
+            DeployError,
+            match=r"^Deploying application default failed: Say did not start: FileNotFoundError: no model\n",
+        ):
             serve.run(saying(None, **options))
     assert answers == {"one", "two"}
     assert replicas("Say") == {"RUNNING": 2}
@@ -86,7 +89,12 @@ def test_what_cannot_be_deployed_is_refused_and_leaves_nothing_behind(url):
     assert requests.get(f"{url}/-/routes").json() == {"/": "default"}
     serve.delete("default")
     lasting = ["ServeController", "ServeProxy"]
-    eventually(lambda: sorted(a.class_name for a in state.list_actors() if a.state != "DEAD" and "Serve" in a.class_name) == lasting)
+    eventually(
+        lambda: (
+            sorted(a.class_name for a in state.list_actors() if a.state != "DEAD" and "Serve" in a.class_name)
+            == lasting
+        )
+    )
 
 
 def test_a_constructor_that_hangs_gives_way_to_the_next_run():
@@ -156,12 +164,20 @@ def test_an_unhealthy_replica_is_replaced_and_cleans_up_once(tmp_path):
 @pytest.mark.parametrize("way", ["http", "handle"])
 def test_replicas_follow_the_load_from_none_and_back(url, way):
     events = new_events()
-    scaling = {"min_replicas": 0, "max_replicas": 3, "look_back_period_s": 0.2, "upscale_delay_s": 0, "downscale_delay_s": 0.2}
+    scaling = {
+        "min_replicas": 0,
+        "max_replicas": 3,
+        "look_back_period_s": 0.2,
+        "upscale_delay_s": 0,
+        "downscale_delay_s": 0.2,
+    }
     # If the caller stalls, its load is forgotten and replicas are stopped. Their requests must still finish.
     h = serve.run(held(events, autoscaling_config=scaling, graceful_shutdown_timeout_s=3600))
     assert replicas("Held") == {}
     with ThreadPoolExecutor(4) as clients:
-        answers = [clients.submit(lambda: requests.get(url).text if way == "http" else h.remote().result()) for _ in range(4)]
+        answers = [
+            clients.submit(lambda: requests.get(url).text if way == "http" else h.remote().result()) for _ in range(4)
+        ]
         try:
             eventually(lambda: replicas("Held") | {"STOPPING": 0} == {"RUNNING": 2, "STOPPING": 0})
         finally:
@@ -181,12 +197,18 @@ def test_one_label_selector_applies_to_all_bundles_of_a_replica(url):
 
 
 def test_a_replica_has_its_placement_group_environment_and_log(url, tmp_path):
-    @serve.deployment(placement_group_bundles=[{"CPU": 1}, {"CPU": 2}], ray_actor_options={"runtime_env": {"env_vars": {"STAGE": "test"}}})
+    @serve.deployment(
+        placement_group_bundles=[{"CPU": 1}, {"CPU": 2}],
+        ray_actor_options={"runtime_env": {"env_vars": {"STAGE": "test"}}},
+    )
     def where():
         logging.getLogger("ray.serve").debug("asked")
         return os.environ["STAGE"], mobula.util.get_current_placement_group().bundle_count
 
-    serve.run(where.bind(), logging_config={"log_level": "DEBUG", "encoding": "JSON", "logs_dir": str(tmp_path), "enable_access_log": True})
+    serve.run(
+        where.bind(),
+        logging_config={"log_level": "DEBUG", "encoding": "JSON", "logs_dir": str(tmp_path), "enable_access_log": True},
+    )
     assert requests.get(url, headers={"x-request-id": "r1"}).json() == ["test", 2]
     serve.delete("default")
     lines = [json.loads(line) for line in next(tmp_path.iterdir()).read_text().splitlines()]

@@ -41,11 +41,21 @@ def build():
     @api.api_route("/echo/{rest:path}", methods=METHODS)
     async def echo(request: Request, rest: str):
         scope = {
-            name: repr(request.scope[name]) for name in ("asgi", "http_version", "scheme", "method", "path", "raw_path", "query_string", "root_path")
+            name: repr(request.scope[name])
+            for name in ("asgi", "http_version", "scheme", "method", "path", "raw_path", "query_string", "root_path")
         }
         headers = {name: request.headers.getlist(name) for name in sorted(request.headers)}
         host, port = request.client
-        return [scope, headers, rest, str(request.url), request.cookies, host, port < 1024 and port, hashlib.sha1(await request.body()).hexdigest()]
+        return [
+            scope,
+            headers,
+            rest,
+            str(request.url),
+            request.cookies,
+            host,
+            port < 1024 and port,
+            hashlib.sha1(await request.body()).hexdigest(),
+        ]
 
     @api.post("/items/{n}/")
     def items(n: int, item: Annotated[dict[str, int], Body()], q: float = 0):
@@ -121,7 +131,13 @@ def servers(serve_node):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = uvicorn.Server(
             uvicorn.Config(
-                build(), loop="asyncio", http="h11", log_config=None, log_level="critical", timeout_keep_alive=600, timeout_graceful_shutdown=1
+                build(),
+                loop="asyncio",
+                http="h11",
+                log_config=None,
+                log_level="critical",
+                timeout_keep_alive=600,
+                timeout_graceful_shutdown=1,
             )
         )
         thread = threading.Thread(target=server.run, args=([listener],))
@@ -140,7 +156,31 @@ def random_request(rng):
     def text(pieces):
         return "".join(rng.choices(pieces, k=rng.randrange(6)))
 
-    pieces = ["a", "B", "/", "//", "..", "%2F", "%2f", "%20", "%C3%A9", "%FF", "%25", "%0A", "+", ";", "=", "&", ":", "@", "|", "[", "{", "~", '"']
+    pieces = [
+        "a",
+        "B",
+        "/",
+        "//",
+        "..",
+        "%2F",
+        "%2f",
+        "%20",
+        "%C3%A9",
+        "%FF",
+        "%25",
+        "%0A",
+        "+",
+        ";",
+        "=",
+        "&",
+        ":",
+        "@",
+        "|",
+        "[",
+        "{",
+        "~",
+        '"',
+    ]
     method = rng.choice(METHODS)
     body = None
     headers = [("Host", rng.choice(["site.example", "site.example:81"])), ("X-Request-Id", "same")]
@@ -162,14 +202,24 @@ def random_request(rng):
     elif path.startswith("/echo") and rng.random() < 0.5:
         body = rng.randbytes(rng.choice([0, 1, 1000, 200_000]))
     choices = {
-        "X-Forwarded-For": ["1.2.3.4", "1.2.3.4:80, 127.0.0.1", "6.6.6.6,5.5.5.5", "[2001:db8::1]:443", "2001:db8::1", "unknown", "a:b", ""],
+        "X-Forwarded-For": [
+            "1.2.3.4",
+            "1.2.3.4:80, 127.0.0.1",
+            "6.6.6.6,5.5.5.5",
+            "[2001:db8::1]:443",
+            "2001:db8::1",
+            "unknown",
+            "a:b",
+            "",
+        ],
         "X-Forwarded-Proto": ["https", "http", "HTTPS", "https, http", ""],
         "X-Forwarded-Host": ["other.example"],
         "Cookie": ["a=1; b=2", "c"],
         "x_Odd": ["", "é", "a,  b", '"'],
         "Origin": ["https://a.example", "https://b.example"],
         "Access-Control-Request-Method": ["PUT"],
-        "Connection": ["keep-alive" if body is not None else "close"],  # uvicorn resets a connection that it closes with a body unread.
+        # uvicorn resets a connection that it closes with a body unread.
+        "Connection": ["keep-alive" if body is not None else "close"],
     }
     headers += [(name, rng.choice(choices[name])) for name in rng.choices(list(choices), k=rng.randrange(5))]
     if body is not None:
@@ -185,7 +235,13 @@ def answer(url, method, path, headers, body):
             connection.putheader(name, value)
         connection.endheaders(body, encode_chunked=("Transfer-Encoding", "chunked") in headers)
         with connection.getresponse() as response:
-            names = {name.lower() for name in response.headers} - {"date", "server", "x-request-id", "connection", "transfer-encoding"}
+            names = {name.lower() for name in response.headers} - {
+                "date",
+                "server",
+                "x-request-id",
+                "connection",
+                "transfer-encoding",
+            }
             try:
                 content = response.read()
             except http.client.IncompleteRead:
@@ -209,7 +265,9 @@ def note(server, name):
 
 
 def open_socket(server, path, **options):
-    return connect_socket(server.replace("http", "ws") + path, proxy=None, open_timeout=None, compression=None, **options)
+    return connect_socket(
+        server.replace("http", "ws") + path, proxy=None, open_timeout=None, compression=None, **options
+    )
 
 
 def test_a_stream_is_cleaned_up_after_its_client_leaves(server):
@@ -222,7 +280,11 @@ def test_a_websocket_is_refused_with_a_response(server):
     with pytest.raises(InvalidStatus) as refusal, open_socket(server, "/refused"):
         pass
     response = refusal.value.response
-    assert (response.status_code, response.headers["www-authenticate"], response.body) == (401, "Bearer", b'{"detail":"sign in first"}')
+    assert (response.status_code, response.headers["www-authenticate"], response.body) == (
+        401,
+        "Bearer",
+        b'{"detail":"sign in first"}',
+    )
 
 
 def test_a_client_that_acknowledges_gets_every_message_before_the_close(servers):

@@ -63,7 +63,9 @@ def test_importing_loads_nothing_large():
 
 def test_options_of_ray_that_change_nothing_are_accepted():
     assert serve.config.parse(serve.HTTPOptions, {"num_cpus": 1, "middlewares": []}) == serve.HTTPOptions()
-    assert plain.options(num_replicas="auto", deployment_actors=[]).autoscaling_config == serve.AutoscalingConfig.default()
+    assert (
+        plain.options(num_replicas="auto", deployment_actors=[]).autoscaling_config == serve.AutoscalingConfig.default()
+    )
     assert type(serve.LoggingConfig(encoding=serve.schema.EncodingType.JSON).encoding) is str
     other = plain.options(func_or_class=dict)
     assert (other.name, other.func_or_class) == (plain.name, dict)

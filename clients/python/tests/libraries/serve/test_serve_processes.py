@@ -58,7 +58,9 @@ def is_closed(url):
 
 
 @pytest.mark.quick_cases("serve_14_hello", "serve_18_constructor_raises")
-@pytest.mark.parametrize("program", sorted((Path(__file__).parents[1] / "acceptance").glob("serve_*.py")), ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "program", sorted((Path(__file__).parents[1] / "acceptance").glob("serve_*.py")), ids=lambda path: path.stem
+)
 def test_a_program_written_for_ray_runs(program):
     subprocess.run([sys.executable, "-m", "mobula.ray", program], check=True)
 
@@ -80,7 +82,11 @@ def test_run_serves_until_a_signal(binary, sent):
 
 def test_the_command_names_what_is_wrong(binary):
     Path("bad.yaml").write_text("applications: [{import_path: 'a:b', colour: red}]")
-    for target, text in [("nowhere:app", "no module nowhere"), ("os:sep", "an application is needed"), ("bad.yaml", "no option 'colour'")]:
+    for target, text in [
+        ("nowhere:app", "no module nowhere"),
+        ("os:sep", "an application is needed"),
+        ("bad.yaml", "no option 'colour'"),
+    ]:
         done = subprocess.run([binary, "serve", "run", target], capture_output=True, text=True, check=False)
         assert (done.returncode, text in done.stderr, "Traceback" in done.stderr) == (1, True, False), done.stderr
 
@@ -109,7 +115,11 @@ def test_applications_outlive_their_programs_and_keep_their_modules_when_the_pro
     (proxy,) = children(parent)
     os.kill(proxy, signal.SIGKILL)
     eventually(lambda: proxy not in children(parent))
-    assert [requests.get(url).text, requests.get(f"{url}b").text, serve.get_app_handle("b").remote().result()] == ["a1", "b2", "b2"]
+    assert [requests.get(url).text, requests.get(f"{url}b").text, serve.get_app_handle("b").remote().result()] == [
+        "a1",
+        "b2",
+        "b2",
+    ]
     command("shutdown")
     assert is_closed(url)
     eventually(lambda: all(actor.state == "DEAD" for actor in state.list_actors()))
@@ -118,7 +128,10 @@ def test_applications_outlive_their_programs_and_keep_their_modules_when_the_pro
 def test_serve_starts_again_after_a_port_was_taken_a_shutdown_and_the_death_of_the_controller():
     mobula.init(num_cpus=2)
     app = serve.deployment(lambda: "here", health_check_period_s=0.5).bind()
-    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(RayServeException, match="cannot listen on port"):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as taken,
+        pytest.raises(RayServeException, match="cannot listen on port"),
+    ):
         serve.run(app, port=taken.getsockname()[1])
     with pytest.raises(RayServeException, match="certificate"):
         serve.start(http_options={"port": 0, "ssl_certfile": "none.pem", "ssl_keyfile": "none.pem"})

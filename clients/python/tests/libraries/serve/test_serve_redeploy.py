@@ -75,7 +75,9 @@ def test_a_change_of_a_module_that_only_the_constructor_imports_is_served(url, c
 
 def test_a_change_of_a_file_inside_its_working_dir_keeps_the_replicas(url, code):
     def deploy(**options):
-        config = {"applications": [{"import_path": "say:app", "runtime_env": {"working_dir": os.fspath(code)}, **options}]}
+        config = {
+            "applications": [{"import_path": "say:app", "runtime_env": {"working_dir": os.fspath(code)}, **options}]
+        }
         (code / "serve.yaml").write_text(_manifest.to_yaml(config))
         deploy_config(config, path=os.fspath(code / "serve.yaml"))
 
@@ -122,7 +124,9 @@ serve.run(serve.deployment(lambda: "theirs", name="Say", placement_group_bundles
 
 def test_a_snapshot_has_the_same_digest_on_every_node():
     def digest(node, content):
-        return _manifest._digest([{"working_dir": f"file:///{node}/runtime/{content * 32}"}, {f"/{node}/runtime/{content * 32}/app.py": ""}])
+        return _manifest._digest(
+            [{"working_dir": f"file:///{node}/runtime/{content * 32}"}, {f"/{node}/runtime/{content * 32}/app.py": ""}]
+        )
 
     assert digest("head", "a") == digest("member", "a") != digest("head", "b")
 
@@ -131,13 +135,18 @@ def test_a_failed_import_names_its_application_and_leaves_no_keys(code):
     (code / "bad.py").write_text("int('many')")
     entries = [{"name": name, "route_prefix": f"/{name}", "import_path": f"{name}:app"} for name in ("bad", "say")]
     with pytest.raises(DeployError, match=r"(?s)application 'bad' could not be imported.*bad\.py.*ValueError"):
-        deploy_config({"applications": [entry | {"runtime_env": {"working_dir": os.fspath(code)}} for entry in entries]})
+        deploy_config(
+            {"applications": [entry | {"runtime_env": {"working_dir": os.fspath(code)}} for entry in entries]}
+        )
     eventually(lambda: not stored_keys())
 
 
 def test_an_argument_that_cannot_be_pickled_leaves_no_keys():
     holder = serve.deployment(type("Holder", (), {}))
-    targets = [serve.RunTarget(holder.bind(), "a", "/a"), serve.RunTarget(holder.bind(holder.bind(), threading.Lock()), "b", "/b")]
+    targets = [
+        serve.RunTarget(holder.bind(), "a", "/a"),
+        serve.RunTarget(holder.bind(holder.bind(), threading.Lock()), "b", "/b"),
+    ]
     with pytest.raises(TypeError, match="cannot be sent"):
         serve.run_many(targets)
     eventually(lambda: not stored_keys())

@@ -32,11 +32,15 @@ class Head:
 
     def run(self, *words):
         env = environment(MOBULA_ADDRESS=str(self.node.directory), **VARIABLES)
-        return subprocess.run([self.node.binary, *words], env=env, cwd=self.cwd, capture_output=True, text=True, check=True)
+        return subprocess.run(
+            [self.node.binary, *words], env=env, cwd=self.cwd, capture_output=True, text=True, check=True
+        )
 
     def request(self, method, **options):
         headers = {"X-Ray-Authorization": "Bearer " + self.node.token}
-        return requests.request(method, self.node.url + "/api/serve/applications/", headers=headers, timeout=120, **options)
+        return requests.request(
+            method, self.node.url + "/api/serve/applications/", headers=headers, timeout=120, **options
+        )
 
     def deploy(self, *applications):
         config = {"http_options": {"host": "127.0.0.1", "port": 0}, "applications": list(applications)}
@@ -69,16 +73,25 @@ def test_a_file_waits_for_a_worker_while_the_proxy_is_healthy_and_an_earlier_ver
     def deploy(word, **resources):
         options = {"name": "Word", "ray_actor_options": {"num_cpus": 0, "resources": resources}}
         head.deploy({"name": "word", "import_path": "word:build", "args": {"word": word}, "deployments": [options]})
-        eventually(lambda: f"'{next(iter(resources))}'" in head.request("GET").json()["applications"]["word"]["message"], pause=0.2)
+        eventually(
+            lambda: f"'{next(iter(resources))}'" in head.request("GET").json()["applications"]["word"]["message"],
+            pause=0.2,
+        )
         assert head.statuses() == {"word": "DEPLOYING"}
 
     (head.cwd / "word.py").write_text(WORD)
     deploy("one", card=1)
-    (url,) = eventually(lambda: [proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"])
+    (url,) = eventually(
+        lambda: [
+            proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"
+        ]
+    )
     eventually(lambda: requests.get(url + "/-/healthz", timeout=60).text == "success")
     with ThreadPoolExecutor(1) as threads:
         early = threads.submit(requests.get, url, timeout=60)
-        head.group.start("worker", *head.node.join_arguments(), "--cpus", "1", "--gpus", "0", "--resource", "card=1", env=VARIABLES)
+        head.group.start(
+            "worker", *head.node.join_arguments(), "--cpus", "1", "--gpus", "0", "--resource", "card=1", env=VARIABLES
+        )
         assert early.result().json()["word"] == "one"
     eventually(lambda: head.statuses() == {"word": "RUNNING"})
     deploy("two", absent=1)
@@ -96,7 +109,11 @@ def test_a_file_is_deployed_after_the_answer(head):
     details = head.request("GET").json()
     assert details["applications"]["word"]["status"] == "RUNNING", details
     assert details["proxy_location"] == "EveryNode"
-    (url,) = eventually(lambda: [proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"])
+    (url,) = eventually(
+        lambda: [
+            proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"
+        ]
+    )
     first = requests.get(url, timeout=60).json()
     assert first == {"word": "one", "pid": first["pid"], "token": None}
     assert requests.get(url + "/-/healthz", timeout=60).text == "success"
@@ -110,4 +127,9 @@ def test_a_file_is_deployed_after_the_answer(head):
     assert requests.get(url, timeout=60).json() == first
 
     head.run("ray", "serve", "shutdown", "-y")
-    assert head.request("GET").json() == {"controller_info": {}, "proxies": {}, "applications": {}, "target_capacity": None}
+    assert head.request("GET").json() == {
+        "controller_info": {},
+        "proxies": {},
+        "applications": {},
+        "target_capacity": None,
+    }

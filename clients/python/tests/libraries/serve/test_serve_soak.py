@@ -42,25 +42,36 @@ def application():
 
 
 def pids(class_name):
-    return [actor.pid for actor in state.list_actors(filters=[("state", "=", "ALIVE")]) if actor.class_name == class_name]
+    return [
+        actor.pid for actor in state.list_actors(filters=[("state", "=", "ALIVE")]) if actor.class_name == class_name
+    ]
 
 
 def footprint(pid):
     """Returns the MB and the descriptors of a process."""
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20, len(os.listdir(f"/proc/{pid}/fd"))
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20, len(
+        os.listdir(f"/proc/{pid}/fd")
+    )
 
 
 def kill_one():
     victim = random.choice(pids("ServeReplica"))
     os.kill(victim, signal.SIGKILL)
-    eventually(lambda: len(set(pids("ServeReplica")) - {victim}) == 4 and serve.status().applications["default"].status == "RUNNING")
+    eventually(
+        lambda: (
+            len(set(pids("ServeReplica")) - {victim}) == 4
+            and serve.status().applications["default"].status == "RUNNING"
+        )
+    )
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(SECONDS + 600)
 def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     generator = tmp_path / "httpload"
-    subprocess.run(["go", "build", "-o", generator, "./tests/bench/serve/httpload"], cwd=Path(__file__).parents[5], check=True)
+    subprocess.run(
+        ["go", "build", "-o", generator, "./tests/bench/serve/httpload"], cwd=Path(__file__).parents[5], check=True
+    )
     serve.run(application())
     (controller,) = pids("ServeController")
     watched = {"controller": controller, "proxy": children(pids("ServeProxy")[0])[0], "node": children(os.getpid())[0]}
@@ -78,11 +89,18 @@ def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
                 kill_one()
             result = json.load(load.stdout)
         failed = result["failed"].pop("500 Internal Server Error", 0)
-        assert result["answered"] and not result["failed"] and failed <= (0 if updates else 2 * INSIDE), (updates, failed, result)
+        assert result["answered"] and not result["failed"] and failed <= (0 if updates else 2 * INSIDE), (
+            updates,
+            failed,
+            result,
+        )
         answered += result["answered"]
         lost += [] if updates else [failed]
         footprints.append({name: footprint(pid) for name, pid in watched.items()})
     halfway = footprints[len(footprints) // 2]
     last = footprints[-1]
-    print(f"{answered} answered, {sum(lost)} lost in {len(lost)} kills, {len(footprints) - len(lost)} updates; MB and descriptors: {halfway}, {last}")
+    print(
+        f"{answered} answered, {sum(lost)} lost in {len(lost)} kills, {len(footprints) - len(lost)} updates; "
+        f"MB and descriptors: {halfway}, {last}"
+    )
     assert all(after < before + 32 for name in watched for before, after in zip(halfway[name], last[name], strict=True))

@@ -53,7 +53,9 @@ class Nodes:
         environment = {"working_dir": "code", "env_vars": {"STAGE": "live"}}
         deployments = [{"name": "Where", "num_replicas": replicas, **(deployment or {})}]
         entry = {"import_path": "where:app", "runtime_env": environment, "deployments": deployments}
-        (self.root / "serve.yaml").write_text(json.dumps({"http_options": {"port": 0}, "applications": [entry], **options}))
+        (self.root / "serve.yaml").write_text(
+            json.dumps({"http_options": {"port": 0}, "applications": [entry], **options})
+        )
         self.command(node, "serve", "deploy", "serve.yaml")
         shutil.rmtree(self.root / "code")
 
@@ -138,7 +140,12 @@ def test_the_controller_of_an_earlier_version_is_refused_and_can_be_shut_down():
     try:
         earlier = _actors.create(ServeController, _actors.CONTROLLER, {})
         app = serve.deployment(lambda: None, name="Nothing").bind()
-        for attempt in (serve.start, serve.status, lambda: serve.run(app), lambda: serve.handle.DeploymentHandle("Nothing", "default").remote()):
+        for attempt in (
+            serve.start,
+            serve.status,
+            lambda: serve.run(app),
+            lambda: serve.handle.DeploymentHandle("Nothing", "default").remote(),
+        ):
             with pytest.raises(serve.exceptions.RayServeException, match=r"earlier version.*mobula serve shutdown"):
                 attempt()
         assert mobula.get(earlier.start.remote()) == "running"

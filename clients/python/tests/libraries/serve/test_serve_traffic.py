@@ -33,13 +33,18 @@ def test_points_match_the_requests_although_reports_are_repeated_and_lost(seed):
         known = sorted(requests[step])
         assert (point.requests, point.errors) == (len(known), sum(failed for _, failed in known))
         for percent, got in ((50, point.p50_ms), (95, point.p95_ms), (99, point.p99_ms)):
-            assert got == (pytest.approx(1000 * known[math.ceil(len(known) * percent / 100) - 1][0], rel=0.05) if known else None)
+            assert got == (
+                pytest.approx(1000 * known[math.ceil(len(known) * percent / 100) - 1][0], rel=0.05) if known else None
+            )
     assert history.points("d", history.update([], 720)) == []
 
 
 @pytest.mark.parametrize(("deployments", "points"), [(5, 120), (12, 60), (40, 12), (1000, 0)])
 def test_many_deployments_get_shorter_charts_and_a_failing_one_is_never_left_out(deployments, points):
-    rows = [Row({"name": str(i)}, [Point(5000, int(i == deployments - 1), 10, 12.5, 45.1, 120.0)] * STEPS_KEPT, []) for i in range(deployments)]
+    rows = [
+        Row({"name": str(i)}, [Point(5000, int(i == deployments - 1), 10, 12.5, 45.1, 120.0)] * STEPS_KEPT, [])
+        for i in range(deployments)
+    ]
     text = encode({"deployments": fit(rows)}, "deployments")
     (failing,) = [row for row in json.loads(text)["deployments"] if row["last_minute"]["errors"]]
     assert len(text) <= BYTES_MAX

@@ -51,7 +51,9 @@ def test_a_batched_method_is_recognized_whatever_its_first_parameter_is_called()
         return [name.upper() for name in cls]
 
     async def ask(model):
-        return await asyncio.gather(model.plain(1), model.plain(2), model.decorated(3), model.of_class(4), model.static(model), label("cat"))
+        return await asyncio.gather(
+            model.plain(1), model.plain(2), model.decorated(3), model.of_class(4), model.static(model), label("cat")
+        )
 
     assert asyncio.run(ask(type("Model", (Base,), {})())) == [2, 4, 6, 8, 2, "CAT"]
 
@@ -101,7 +103,9 @@ def test_an_application_inside_an_object_becomes_a_handle(url, mode):
         async def dispatch(self):  # Ray's handles have a method of this name.
             return await self.parts.ranker.remote(["b", "a"])
 
-    parts = types.SimpleNamespace(ranker=serve.deployment(lambda words: sorted(words), name="rank", ray_actor_options=FREE).bind())
+    parts = types.SimpleNamespace(
+        ranker=serve.deployment(lambda words: sorted(words), name="rank", ray_actor_options=FREE).bind()
+    )
     app = parts.whole = Search.bind(parts)
     if mode == "file":
         app = ApplicationEntry("shop:app", deployments=[{"name": "rank", "max_ongoing_requests": 9}])._override(app)
@@ -134,7 +138,12 @@ def test_classes_that_share_a_fastapi_object_have_only_their_own_routes(url):
     serve.run_many([create("hello"), create("salut")])
     for word in ("hello", "salut"):
         assert [requests.get(f"{url}/{word}/{path}").json() for path in ("greeting", "inherited")] == [word, word]
-        assert set(requests.get(f"{url}/{word}/openapi.json").json()["paths"]) == {"/shared", "/inherited", "/greeting", f"/{word}"}
+        assert set(requests.get(f"{url}/{word}/openapi.json").json()["paths"]) == {
+            "/shared",
+            "/inherited",
+            "/greeting",
+            f"/{word}",
+        }
         assert requests.get(f"{url}/{word}/shared").headers["x-request-id"] == "own"
 
 

@@ -21,7 +21,10 @@ _AZURE_KEY = "ZHVtbXk="
 
 @dataclass
 class Bucket:
-    """An empty bucket. A program names a key by a URI if there is a template, and otherwise by a path in the file system."""
+    """An empty bucket.
+
+    A program names a key by a URI if there is a template, and otherwise by a path in the file system.
+    """
 
     filesystem: fs.FileSystem
     root: str
@@ -46,7 +49,11 @@ class Bucket:
         self.store.upload(lambda: io.BytesIO(content), f"{self.root}/{key}")
 
     def keys(self):
-        return [info.path.removeprefix(f"{self.root}/") for info in self.store.listing(self.root, recursive=True) if info.is_file]
+        return [
+            info.path.removeprefix(f"{self.root}/")
+            for info in self.store.listing(self.root, recursive=True)
+            if info.is_file
+        ]
 
 
 def local_bucket(folder):
@@ -65,12 +72,18 @@ def s3_bucket(proxy):
 def s3fs_bucket(proxy):
     import s3fs
 
-    client = s3fs.S3FileSystem(key=USER, secret=SECRET, endpoint_url=f"http://{proxy.address()}", client_kwargs={"region_name": "us-east-1"})
+    client = s3fs.S3FileSystem(
+        key=USER, secret=SECRET, endpoint_url=f"http://{proxy.address()}", client_kwargs={"region_name": "us-east-1"}
+    )
     return Bucket(fs.PyFileSystem(fs.FSSpecHandler(client)), s3_bucket(proxy).root, proxy)
 
 
 def azure_bucket(proxy):
-    places = {f"{api}_storage_{part}": value for api in ("blob", "dfs") for part, value in (("authority", proxy.address()), ("scheme", "http"))}
+    places = {
+        f"{api}_storage_{part}": value
+        for api in ("blob", "dfs")
+        for part, value in (("authority", proxy.address()), ("scheme", "http"))
+    }
     bucket = Bucket(fs.AzureFileSystem("dummy", account_key=_AZURE_KEY, **places), f"b{os.urandom(6).hex()}", proxy)
     bucket.filesystem.create_dir(bucket.root)
     return bucket
@@ -81,12 +94,17 @@ def azure_server(directory):
     """Runs Azurite, and yields its address."""
     program = shutil.which("azurite-blob")
     assert program, "azurite-blob is not on PATH: run make storage-test"
-    flags = "--silent --inMemoryPersistence --disableTelemetry --skipApiVersionCheck --blobHost 127.0.0.1 --blobPort 0 --blobKeepAliveTimeout 3600"
+    flags = (
+        "--silent --inMemoryPersistence --disableTelemetry --skipApiVersionCheck --blobHost 127.0.0.1 --blobPort 0 "
+        "--blobKeepAliveTimeout 3600"
+    )
     with open(directory / "log", "w") as log:
         variables = {**os.environ, "AZURITE_ACCOUNTS": f"dummy:{_AZURE_KEY}"}
         server = subprocess.Popen([program, *flags.split()], cwd=directory, env=variables, stdout=log, stderr=log)
     try:
-        eventually(lambda: server.poll() is not None or "listens on" in (directory / "log").read_text(), "the start of Azurite")
+        eventually(
+            lambda: server.poll() is not None or "listens on" in (directory / "log").read_text(), "the start of Azurite"
+        )
         assert server.poll() is None, (directory / "log").read_text()
         yield (directory / "log").read_text().partition("listens on http://")[2].split()[0]
     finally:
@@ -95,7 +113,10 @@ def azure_server(directory):
 
 
 class Flat(fs.FileSystemHandler):
-    """The least that a storage may offer, in a local folder. It has no folders and no move, and opening a file for writing empties it."""
+    """The least that a storage may offer, in a local folder.
+
+    It has no folders and no move, and opening a file for writing empties it.
+    """
 
     def __init__(self, folder):
         self.folder = Path(folder)

@@ -27,7 +27,10 @@ def s3_proxy(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def azure_proxy(tmp_path_factory):
-    with buckets.azure_server(tmp_path_factory.mktemp("azurite")) as address, fault_proxy(address, "ServerBusy") as proxy:
+    with (
+        buckets.azure_server(tmp_path_factory.mktemp("azurite")) as address,
+        fault_proxy(address, "ServerBusy") as proxy,
+    ):
         yield proxy
 
 

@@ -13,7 +13,10 @@ from collections import Counter
 from multiprocessing.managers import BaseManager
 
 BURST = 4
-"""How many requests in a row are throttled. That is more than the three attempts of Arrow's client for S3, and as many as those for Azure."""
+"""How many requests in a row are throttled.
+
+That is more than the three attempts of Arrow's client for S3, and as many as those for Azure.
+"""
 
 _FAULTS = ("throttle", "reset", "lost answer", "cut answer", "slow")
 _HOP_HEADERS = ("connection", "content-length", "transfer-encoding")
@@ -70,7 +73,7 @@ class FaultProxy(socketserver.ThreadingTCPServer):
 
 
 class _Manager(BaseManager):
-    """Runs the proxy in a process of its own, because Arrow sends some requests while it holds the interpreter's lock."""
+    """Runs the proxy in a process of its own. Arrow sends some requests while it holds the interpreter's lock."""
 
 
 _Manager.register("FaultProxy", FaultProxy)
@@ -88,7 +91,10 @@ class _Connection(socketserver.StreamRequestHandler):
 
     def handle(self):
         host, port = self.server.upstream.split(":")
-        with contextlib.suppress(OSError, http.client.HTTPException), socket.create_connection((host, int(port))) as upstream:
+        with (
+            contextlib.suppress(OSError, http.client.HTTPException),
+            socket.create_connection((host, int(port))) as upstream,
+        ):
             while (line := self.rfile.readline()) and self._serve(line, upstream):
                 pass
 
@@ -102,7 +108,8 @@ class _Connection(socketserver.StreamRequestHandler):
             return self._reset()
         answer = self._busy(method) if fault == "throttle" else _forward(method, request, upstream)
         if fault == "cut answer" and self.server.busy_code == "ServerBusy" and not answer.startswith(b"HTTP/1.1 2"):
-            fault = "lost answer"  # Arrow's client for Azure may abort its process if the XML of an error is incomplete.
+            # Arrow's client for Azure may abort its process if the XML of an error is incomplete.
+            fault = "lost answer"
         if fault in ("lost answer", "cut answer"):
             self.wfile.write(answer[:-1] if fault == "cut answer" else b"")
             return self._reset()
@@ -111,7 +118,8 @@ class _Connection(socketserver.StreamRequestHandler):
 
     def _read_rest(self):
         headers = http.client.parse_headers(self.rfile)
-        if headers["Expect"] and headers["Content-Length"] != "0":  # Azure's client misreads two answers that arrive together.
+        # Azure's client misreads two answers that arrive together.
+        if headers["Expect"] and headers["Content-Length"] != "0":
             self.wfile.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         parts = ["".join(f"{name}: {value}\r\n" for name, value in headers.items()).encode() + b"\r\n"]
         if headers["Transfer-Encoding"] != "chunked":
@@ -122,7 +130,11 @@ class _Connection(socketserver.StreamRequestHandler):
 
     def _busy(self, method):
         code = self.server.busy_code
-        body = b"" if method == "HEAD" else f"<Error><Code>{code}</Code><Message>Please reduce your request rate.</Message></Error>".encode()
+        body = (
+            b""
+            if method == "HEAD"
+            else f"<Error><Code>{code}</Code><Message>Please reduce your request rate.</Message></Error>".encode()
+        )
         headers = {"Content-Length": len(body), "x-ms-error-code": code, "x-ms-retry-after-ms": 1}
         if body:  # Arrow's client for Azure aborts its process if an empty body is declared as XML.
             headers["Content-Type"] = "application/xml"
@@ -145,4 +157,9 @@ def _forward(method, request, upstream):
 
 
 def _answer(status, headers, body):
-    return "".join([f"HTTP/1.1 {status}\r\n", *(f"{name}: {value}\r\n" for name, value in headers), "\r\n"]).encode("latin-1") + body
+    return (
+        "".join([f"HTTP/1.1 {status}\r\n", *(f"{name}: {value}\r\n" for name, value in headers), "\r\n"]).encode(
+            "latin-1"
+        )
+        + body
+    )

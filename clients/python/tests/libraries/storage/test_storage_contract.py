@@ -1,4 +1,7 @@
-"""What the libraries promise on every kind of storage. The slow cases run on real servers, behind a proxy that injects faults."""
+"""What the libraries promise on every kind of storage.
+
+The slow cases run on real servers, behind a proxy that injects faults.
+"""
 
 import contextlib
 import gzip
@@ -38,7 +41,10 @@ KEYS = ("run#2", "my data", "münchen", "run?2", "100%", "a+b&c=d", "run[1]", "r
 
 
 def on(*kinds, quick=()):
-    cases = [pytest.param(kind, marks=[] if kind in quick else pytest.mark.slow) for kind in kinds or ("local", "flat", *SERVERS)]
+    cases = [
+        pytest.param(kind, marks=[] if kind in quick else pytest.mark.slow)
+        for kind in kinds or ("local", "flat", *SERVERS)
+    ]
     return pytest.mark.parametrize("bucket", cases, indirect=True)
 
 
@@ -61,7 +67,9 @@ def sparse(row):
 
 
 def run_config(bucket, name="run", **options):
-    return train.RunConfig(name=name, storage_path=bucket.path("runs"), storage_filesystem=bucket.given, verbose=0, **options)
+    return train.RunConfig(
+        name=name, storage_path=bucket.path("runs"), storage_filesystem=bucket.given, verbose=0, **options
+    )
 
 
 def count_to(last, pause=lambda step: None):
@@ -77,10 +85,14 @@ def count_to(last, pause=lambda step: None):
 def test_any_key_names_its_own_files(bucket):
     for key in ("run", "run1", *KEYS):
         bucket.put(f"{key}/old.txt", key.encode())
-    texts = data.read_text([bucket.path(f"{key}/old.txt") for key in KEYS], filesystem=bucket.given, override_num_blocks=1)
+    texts = data.read_text(
+        [bucket.path(f"{key}/old.txt") for key in KEYS], filesystem=bucket.given, override_num_blocks=1
+    )
     assert [row["text"] for row in texts.take_all()] == list(KEYS)
     rows = data.from_items([bucket.path(f"{key}/old.txt") for key in KEYS], override_num_blocks=1)
-    assert [row["b"].decode() for row in rows.with_column("b", download("item", filesystem=bucket.given)).take_all()] == list(KEYS)
+    assert [
+        row["b"].decode() for row in rows.with_column("b", download("item", filesystem=bucket.given)).take_all()
+    ] == list(KEYS)
     for key in KEYS:
         data.range(1).write_json(bucket.path(key), filesystem=bucket.given, mode="overwrite")
     assert sorted(key.partition("/")[0] for key in bucket.keys() if key.endswith(".json")) == sorted(KEYS)
@@ -101,7 +113,9 @@ def test_a_write_has_each_row_once(faulty):
         options = {"filename_provider": names, "mode": "overwrite", "arrow_open_stream_args": {"compression": "gzip"}}
         rows.write_csv(faulty.path("named"), filesystem=faulty.given, **options)
     assert ids(faulty, "sparse") == ids(faulty, "named", data.read_csv) == list(range(40))
-    assert len(faulty.keys()) == 8 and all(key.startswith("named/named_") or key.endswith(".parquet") for key in faulty.keys())
+    assert len(faulty.keys()) == 8 and all(
+        key.startswith("named/named_") or key.endswith(".parquet") for key in faulty.keys()
+    )
 
 
 @on(quick=("flat",))
@@ -111,10 +125,14 @@ def test_a_write_has_each_row_once_after_its_worker_is_killed(faulty, tmp_path):
             file.write(b'{"id": %d}\n' % row["id"])
             if row["id"] == 2 and not (tmp_path / "killed").exists():
                 (tmp_path / "killed").touch()
-                self._store.upload(lambda: io.BytesIO(b'{"id": 0}\n'), f"{self._target}/{self._id}_only_in_this_attempt.json")
+                self._store.upload(
+                    lambda: io.BytesIO(b'{"id": 0}\n'), f"{self._target}/{self._id}_only_in_this_attempt.json"
+                )
                 os.kill(os.getpid(), signal.SIGKILL)
 
-    data.range(4, override_num_blocks=1).write_datasink(Dying(faulty.path("out"), file_format="json", filesystem=faulty.given))
+    data.range(4, override_num_blocks=1).write_datasink(
+        Dying(faulty.path("out"), file_format="json", filesystem=faulty.given)
+    )
     assert ids(faulty, "out", data.read_json) == [0, 1, 2, 3]
 
 
@@ -122,17 +140,24 @@ def test_a_write_has_each_row_once_after_its_worker_is_killed(faulty, tmp_path):
 def test_large_files_arrive_whole(faulty):
     content = os.urandom(24 << 20)
     faulty.put("large.bin.gz", gzip.compress(content, 0))
-    assert data.read_binary_files(faulty.path("large.bin.gz"), filesystem=faulty.given).take_all() == [{"bytes": content}]
+    assert data.read_binary_files(faulty.path("large.bin.gz"), filesystem=faulty.given).take_all() == [
+        {"bytes": content}
+    ]
     pq.write_table(pa.table({"id": range(200_000)}), file := io.BytesIO(), row_group_size=5000)
     faulty.put("large.parquet", file.getvalue())
     assert ids(faulty, "large.parquet") == list(range(200_000))
 
 
 def killed_at_mark(program, folder):
-    """Runs a function in a driver with a node of its own, and kills all of their processes when the file "mark" appears."""
+    """Runs a function in a driver with a node of its own, and kills all of their processes when the file "mark"
+    appears.
+    """
     (folder / "program").write_bytes(cloudpickle.dumps(program))
     code = "import mobula, pickle; mobula.init(num_cpus=2); pickle.load(open('program', 'rb'))()"
-    variables = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, [Path(__file__).parent, Path(__file__).parents[2]]))}
+    variables = {
+        **os.environ,
+        "PYTHONPATH": os.pathsep.join(map(str, [Path(__file__).parent, Path(__file__).parents[2]])),
+    }
     with subprocess.Popen([sys.executable, "-c", code], cwd=folder, env=variables) as driver:
         try:
             eventually(lambda: (folder / "mark").exists() or driver.poll() is not None, "the mark", seconds=240)
@@ -154,12 +179,19 @@ def checkpointed_write(output, checkpoint, filesystem, folder):
         with open(folder / "calls", "a") as calls:
             calls.write("x")
         if row["id"] == 39 and not (folder / "mark").exists():
-            eventually(lambda: any(name.endswith(".record") for name in locate(checkpoint, filesystem).walk()), "a commit", seconds=200, pause=0.2)
+            eventually(
+                lambda: any(name.endswith(".record") for name in locate(checkpoint, filesystem).walk()),
+                "a commit",
+                seconds=200,
+                pause=0.2,
+            )
             mark_and_wait(folder)
         return sparse(row)
 
     rows = data.range(40).map(convert)
-    rows.context.checkpoint_config = CheckpointConfig("id", checkpoint, override_filesystem=filesystem, checkpoint_version=os.getpid())
+    rows.context.checkpoint_config = CheckpointConfig(
+        "id", checkpoint, override_filesystem=filesystem, checkpoint_version=os.getpid()
+    )
     rows.write_parquet(output, filesystem=filesystem)
 
 
@@ -202,7 +234,9 @@ def test_an_experiment_starts_and_is_restored(faulty, tmp_path):
 
     assert tune.Tuner(trial, run_config=run_config(faulty)).fit().errors
     (tmp_path / "repaired").touch()
-    (result,) = tune.Tuner.restore(faulty.path("runs/run"), trial, resume_errored=True, storage_filesystem=faulty.given).fit()
+    (result,) = tune.Tuner.restore(
+        faulty.path("runs/run"), trial, resume_errored=True, storage_filesystem=faulty.given
+    ).fit()
     assert list(result.metrics_dataframe["step"]) == [1, 2, 3] and result.checkpoint.to_dict() == {"step": 3}
 
 
@@ -232,7 +266,9 @@ def test_throttling_outlasts_the_attempts_of_the_client(bucket):
     bucket.put("in.txt", b"text")
     for method, part in ("GET", "in.txt"), (upload, "/out/"), (upload, "snapshot.json"):
         bucket.proxy.throttle(method, part)
-    data.read_text(bucket.path("in.txt"), filesystem=bucket.given).write_json(bucket.path("out"), filesystem=bucket.given)
+    data.read_text(bucket.path("in.txt"), filesystem=bucket.given).write_json(
+        bucket.path("out"), filesystem=bucket.given
+    )
     assert data.read_json(bucket.path("out"), filesystem=bucket.given).take_all() == [{"text": "text"}]
     train.DataParallelTrainer(lambda: count_to(1), run_config=run_config(bucket)).fit()
     assert bucket.proxy.faults()["throttle"] == 12
@@ -252,7 +288,9 @@ def test_a_working_dir_is_fetched_from_a_bucket(bucket):
 
 
 @on("s3")
-@pytest.mark.parametrize("layout", ["table/{}.parquet", "table/day={}/part.parquet"], ids=["one folder", "a folder each"])
+@pytest.mark.parametrize(
+    "layout", ["table/{}.parquet", "table/day={}/part.parquet"], ids=["one folder", "a folder each"]
+)
 def test_a_read_of_2000_listed_objects_starts_within_five_seconds(bucket, layout):
     pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
     keys = list(map(layout.format, range(2000)))
@@ -274,4 +312,6 @@ def test_a_read_of_2000_listed_objects_starts_within_five_seconds(bucket, layout
 @on(quick=("local", "flat"))
 def test_an_empty_object_is_read_as_a_file(bucket):
     bucket.put("empty", b"")
-    assert [row["bytes"] for row in data.read_binary_files(bucket.path("empty"), filesystem=bucket.given).take_all()] == [b""]
+    assert [
+        row["bytes"] for row in data.read_binary_files(bucket.path("empty"), filesystem=bucket.given).take_all()
+    ] == [b""]

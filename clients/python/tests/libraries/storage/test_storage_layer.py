@@ -58,7 +58,10 @@ def test_the_uris_of_a_bucket_share_a_client():
     assert data.Partitioning("dir", f"s3://u:p@b/a%20b?{OFFLINE}", ["k"]).parse("b/a b/1/x") == {"k": "1"}
 
 
-@pytest.mark.parametrize("text", [f"s3://user:secret@b/a?wrong=1&{OFFLINE}", f"s3://user:secret/secret@b/a?{OFFLINE}", "other://user:secret@b/a#1"])
+@pytest.mark.parametrize(
+    "text",
+    [f"s3://user:secret@b/a?wrong=1&{OFFLINE}", f"s3://user:secret/secret@b/a?{OFFLINE}", "other://user:secret@b/a#1"],
+)
 def test_an_invalid_uri_is_refused_without_its_password(text):
     with pytest.raises(ValueError, match=r"\*\*\*@b/a") as caught:
         Resolver().resolve(text)
@@ -135,7 +138,11 @@ def test_an_empty_object_does_not_hide_the_folder_of_its_name(tmp_path):
 
 @pytest.mark.parametrize(
     ("uri", "shown"),
-    [("s3://user:secret/secret@b/a", "s3://***@b/a"), ("gs://b/a?signature=secret", "gs://b/a?***"), ("s3://b/a", "s3://b/a")],
+    [
+        ("s3://user:secret/secret@b/a", "s3://***@b/a"),
+        ("gs://b/a?signature=secret", "gs://b/a?***"),
+        ("s3://b/a", "s3://b/a"),
+    ],
 )
 @pytest.mark.parametrize(
     ("kind", "name"),
@@ -148,7 +155,8 @@ def test_settings_are_printed_without_the_secrets_of_their_uri(kind, name, uri, 
 
 
 @pytest.mark.parametrize(
-    ("error", "calls"), [(OSError(BUSY), 10), (ConnectionResetError(), 10), (OSError("denied"), 1), (FileNotFoundError(BUSY), 1)]
+    ("error", "calls"),
+    [(OSError(BUSY), 10), (ConnectionResetError(), 10), (OSError("denied"), 1), (FileNotFoundError(BUSY), 1)],
 )
 def test_only_transient_errors_are_retried_and_nested_retries_do_not_multiply(error, calls):
     made = []
@@ -217,7 +225,9 @@ def test_parquet_yields_no_row_twice_after_an_error(tmp_path, monkeypatch):
 
 
 def dying_bucket(folder, kills):
-    """Returns a bucket that takes a value from a list whenever it has emptied a file, and stops the writer if that value is true."""
+    """Returns a bucket that takes a value from a list whenever it has emptied a file, and stops the writer if that
+    value is true.
+    """
 
     class Dying(Flat):
         def open_output_stream(self, path, metadata):
@@ -249,14 +259,18 @@ def test_a_rewrite_that_is_killed_while_it_copies_is_finished_by_its_retry(tmp_p
     bucket = dying_bucket(tmp_path, [False, False, True])
     pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
     bucket.put("out/a.parquet", file.getvalue())
-    sink = FileSink("bucket/out", "parquet", lambda stream, first: encoders.parquet({}, stream, first), {"filesystem": bucket.given})
+    sink = FileSink(
+        "bucket/out", "parquet", lambda stream, first: encoders.parquet({}, stream, first), {"filesystem": bucket.given}
+    )
     sink.begin()
     schema = pa.schema({"id": pa.int64(), "note": pa.string()})
     with pytest.raises(Killed):
         sink._rewrite(encoders.parquet_blocks, "a.parquet", schema)
     sink._rewrite(encoders.parquet_blocks, "a.parquet", schema)
     assert bucket.keys() == ["out/a.parquet"]
-    assert pq.read_table(pa.BufferReader(bucket.store.read("bucket/out/a.parquet"))).to_pylist() == [{"id": 1, "note": None}]
+    assert pq.read_table(pa.BufferReader(bucket.store.read("bucket/out/a.parquet"))).to_pylist() == [
+        {"id": 1, "note": None}
+    ]
 
 
 @pytest.mark.parametrize("failure", ["too large", "lost answer"])

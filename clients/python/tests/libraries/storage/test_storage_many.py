@@ -31,7 +31,10 @@ def read(node, tmp_path):
     def read(odd_columns, odd_at=UNSAMPLED, **options):
         bucket = flat_bucket(tmp_path, Counting)
         for number in range(FILES):
-            pq.write_table(pa.table({"id": [number], "price": [1], **(odd_columns if number == odd_at else {})}), file := io.BytesIO())
+            pq.write_table(
+                pa.table({"id": [number], "price": [1], **(odd_columns if number == odd_at else {})}),
+                file := io.BytesIO(),
+            )
             bucket.put(f"table/shop=a/{number:03}.parquet", file.getvalue())
         opened.clear()
         return data.read_parquet(bucket.path("table"), filesystem=bucket.given, **options)
@@ -48,12 +51,17 @@ def test_a_run_needs_only_a_sample_of_the_footers_and_a_count_needs_each_once(re
 
 def test_a_file_outside_the_sample_keeps_its_columns_and_wider_types(read):
     rows = read({"price": [1.5], "note": ["late"]})
-    expected = [{"id": 0, "price": 1.0, "shop": "a", "note": None}, {"id": 1, "price": 1.5, "shop": "a", "note": "late"}]
+    expected = [
+        {"id": 0, "price": 1.0, "shop": "a", "note": None},
+        {"id": 1, "price": 1.5, "shop": "a", "note": "late"},
+    ]
     assert rows.take_all()[:2] == expected and len(opened) == 32
     assert rows.schema().types[1] == pa.float64() and rows.take(1) == expected[:1]
 
 
-@pytest.mark.parametrize("options", [{"columns": ["note"]}, {"filter": pc.field("note") == "late"}, {"odd_at": FILES - 1}])
+@pytest.mark.parametrize(
+    "options", [{"columns": ["note"]}, {"filter": pc.field("note") == "late"}, {"odd_at": FILES - 1}]
+)
 def test_all_footers_are_read_if_the_sample_varies_or_lacks_a_column(read, options):
     rows = read({"note": ["late"]}, **options)
     assert len(opened) == FILES and "note" in rows.take(1)[0]
@@ -92,8 +100,13 @@ def test_a_tree_is_listed_only_if_it_has_little_but_the_wanted_paths(wanted, oth
 
     def entries(folder):
         listed.append(folder)
-        names = {path[len(folder) + 1 :].partition("/")[:2] for path in wanted + others if path.startswith(f"{folder}/")}
-        return [fs.FileInfo(f"{folder}/{name}", fs.FileType.Directory if slash else fs.FileType.File) for name, slash in sorted(names)]
+        names = {
+            path[len(folder) + 1 :].partition("/")[:2] for path in wanted + others if path.startswith(f"{folder}/")
+        }
+        return [
+            fs.FileInfo(f"{folder}/{name}", fs.FileType.Directory if slash else fs.FileType.File)
+            for name, slash in sorted(names)
+        ]
 
     assert trees_to_list(wanted, lambda folders: list(map(entries, folders))) == trees
     assert len(listed) < 32 and "b/logs" not in listed

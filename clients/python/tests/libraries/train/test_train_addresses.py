@@ -17,8 +17,10 @@ import pytest
 from mobula.train._network import interface_of, local_address
 
 for advertised, peer, local in [
-    ("10.77.0.1", "10.66.0.2", "10.77.0.1"), ("near.example", "far.example", "10.77.0.11"), ("fd77::1", "fd77::2", "fd77::1"),
-    ("own.example", "far.example", "10.77.0.1"), ("203.0.113.1", "10.77.0.2", "10.77.0.1"), ("2001:db8::1", "fd77::2", "fd77::1"),
+    ("10.77.0.1", "10.66.0.2", "10.77.0.1"), ("near.example", "far.example", "10.77.0.11"),
+    ("fd77::1", "fd77::2", "fd77::1"),
+    ("own.example", "far.example", "10.77.0.1"), ("203.0.113.1", "10.77.0.2", "10.77.0.1"),
+    ("2001:db8::1", "fd77::2", "fd77::1"),
 ]:
     assert (local_address(advertised, peer), interface_of(local)) == (local, "wire"), advertised
 assert (local_address("127.0.0.2", "127.0.0.1"), interface_of("127.0.0.2")) == ("127.0.0.2", "lo")
@@ -36,7 +38,8 @@ def test_torch_trains_across_nodes(binary, near, far):
 ip link set decoy down
 if [ {near} = fd77::1 ]; then ip -4 addr flush dev wire; far ip -4 addr flush dev wire; fi
 "$MOBULA" up --listen 0.0.0.0 --advertise {near} --dir "$DIR/a" --detach --cpus 1 --gpus 0
-far "$MOBULA" join {near} --listen 0.0.0.0 --advertise {far} --token "$(cat "$DIR/a/join-token")" --dir "$DIR/b" --detach --cpus 1 --gpus 0
+far "$MOBULA" join {near} --listen 0.0.0.0 --advertise {far} --token "$(cat "$DIR/a/join-token")" \
+ --dir "$DIR/b" --detach --cpus 1 --gpus 0
 "$PYTHON" "$DIR/program.py"
 """
     program = """
@@ -54,6 +57,7 @@ def loop():
 
 mobula.init(address=os.environ["DIR"] + "/a")
 run = train.RunConfig("run", os.environ["DIR"])
-print(TorchTrainer(loop, torch_config=TorchConfig(timeout_s=120), scaling_config=train.ScalingConfig(2), run_config=run).fit().metrics)
+print(TorchTrainer(loop, torch_config=TorchConfig(timeout_s=120), scaling_config=train.ScalingConfig(2),
+    run_config=run).fit().metrics)
 """
     assert "'total': 2.0" in run_in_namespaces(HOSTS + script, program, binary)

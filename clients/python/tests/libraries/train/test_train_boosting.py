@@ -34,14 +34,24 @@ def test_workers_that_each_have_half_of_the_range_boost_one_model(tmp_path, trai
             rows = xgboost.DMatrix(X[half], Y[half])
             xgboost.train(PARAMS, rows, 12, evals=[(rows, "train")], verbose_eval=False, callbacks=[XGBoostReport()])
         else:  # LightGBM takes the bins of a feature from one worker, so they are made from all rows
-            rows = lightgbm.Dataset(X[half], Y[half], reference=lightgbm.Dataset(X, Y, params={"verbose": -1}).construct())
+            rows = lightgbm.Dataset(
+                X[half], Y[half], reference=lightgbm.Dataset(X, Y, params={"verbose": -1}).construct()
+            )
             params = {**PARAMS, "tree_learner": "data", "pre_partition": True, "verbose": -1, **get_network_params()}
             lightgbm.train(params, rows, 12, callbacks=[LightGBMReport()])
         return train.get_context().get_metadata()
 
-    backend = {"xgboost_config": XGBoostConfig()} if trainer is XGBoostTrainer else {"lightgbm_config": LightGBMConfig()}
-    options = {"scaling_config": train.ScalingConfig(2), "run_config": train.RunConfig(storage_path=tmp_path), "metadata": {"a": 1}}
-    result = trainer(train_loop_per_worker=loop, train_loop_config={"xgboost": trainer is XGBoostTrainer}, **backend, **options).fit()
+    backend = (
+        {"xgboost_config": XGBoostConfig()} if trainer is XGBoostTrainer else {"lightgbm_config": LightGBMConfig()}
+    )
+    options = {
+        "scaling_config": train.ScalingConfig(2),
+        "run_config": train.RunConfig(storage_path=tmp_path),
+        "metadata": {"a": 1},
+    }
+    result = trainer(
+        train_loop_per_worker=loop, train_loop_config={"xgboost": trainer is XGBoostTrainer}, **backend, **options
+    ).fit()
     assert predictions(trainer.get_model(result.checkpoint)) == ([0, 1, 2, 3], 12) and result.return_value == {"a": 1}
 
 
@@ -55,7 +65,9 @@ def test_a_trainer_without_a_function_boosts_on_datasets_resumes_and_is_tuned(tm
         "params": {**PARAMS, **quiet},
         "datasets": {"valid": data.from_pandas(table[:50]), "train": data.from_pandas(table)},
         "dataset_config": train.DataConfig(["train"]),
-        "run_config": train.RunConfig(storage_path=tmp_path, checkpoint_config=train.CheckpointConfig(checkpoint_frequency=4)),
+        "run_config": train.RunConfig(
+            storage_path=tmp_path, checkpoint_config=train.CheckpointConfig(checkpoint_frequency=4)
+        ),
     }
     first = trainer(num_boost_round=10, scaling_config=train.ScalingConfig(2), **options).fit()
     assert [predictions(trainer.get_model(saved))[1] for saved, _ in first.best_checkpoints] == [4, 8, 10]
@@ -70,11 +82,18 @@ def test_a_trainer_without_a_function_boosts_on_datasets_resumes_and_is_tuned(tm
 def test_a_trainer_that_stops_early_has_its_model(tmp_path, library):
     table = pd.DataFrame({"x": X[:, 0], "y": Y})
     datasets = {"train": data.from_pandas(table), "valid": data.from_pandas(table.assign(y=-Y))}
-    options = {"label_column": "y", "num_boost_round": 99, "datasets": datasets, "run_config": train.RunConfig(storage_path=tmp_path)}
+    options = {
+        "label_column": "y",
+        "num_boost_round": 99,
+        "datasets": datasets,
+        "run_config": train.RunConfig(storage_path=tmp_path),
+    }
     if library == "xgboost":
         trainer = XGBoostTrainer(params=PARAMS, early_stopping_rounds=2, **options)
     else:
-        trainer = LightGBMTrainer(params={**PARAMS, "verbose": -1}, callbacks=[lightgbm.early_stopping(2, verbose=False)], **options)
+        trainer = LightGBMTrainer(
+            params={**PARAMS, "verbose": -1}, callbacks=[lightgbm.early_stopping(2, verbose=False)], **options
+        )
     assert 1 <= predictions(trainer.get_model(trainer.fit().checkpoint))[1] <= 3
 
 
@@ -88,7 +107,9 @@ def test_options_of_the_built_in_function_are_refused_beside_another():
 def test_cross_validation_of_lightgbm_reports_the_mean_and_the_deviation(tmp_path):
     def validate(config):
         callback = LightGBMReport({"loss": "valid-l2-mean", "spread": "valid-l2-stdv"}, checkpoint_at_end=False)
-        curves = lightgbm.cv({**PARAMS, "metric": "l2", "verbose": -1}, lightgbm.Dataset(X, Y), 3, stratified=False, callbacks=[callback])
+        curves = lightgbm.cv(
+            {**PARAMS, "metric": "l2", "verbose": -1}, lightgbm.Dataset(X, Y), 3, stratified=False, callbacks=[callback]
+        )
         return {"loss": curves["valid l2-mean"][-1], "spread": curves["valid l2-stdv"][-1]}
 
     (result,) = tune.Tuner(validate, run_config=tune.RunConfig(storage_path=tmp_path)).fit()
@@ -104,10 +125,22 @@ def test_a_callback_chooses_metrics_and_checkpoints(monkeypatch, capsys, report,
         seen.append((list(metrics), checkpoint and predictions(report.get_model(checkpoint, filename="own.json"))[1]))
 
     monkeypatch.setattr("mobula.tune.integration._reporting.report", record)
-    options = {"filename": "own.json", "frequency": 2, "checkpoint_at_end": False, "results_postprocessing_fn": lambda own: {**own, "more": 1}}
+    options = {
+        "filename": "own.json",
+        "frequency": 2,
+        "checkpoint_at_end": False,
+        "results_postprocessing_fn": lambda own: {**own, "more": 1},
+    }
     callbacks = [report(metrics={"loss": metric, "other": "misspelt"}, **options)]
     if report is XGBoostReport:
-        xgboost.train(PARAMS, xgboost.DMatrix(X, Y), 3, evals=[(xgboost.DMatrix(X, Y), "t")], verbose_eval=False, callbacks=callbacks)
+        xgboost.train(
+            PARAMS,
+            xgboost.DMatrix(X, Y),
+            3,
+            evals=[(xgboost.DMatrix(X, Y), "t")],
+            verbose_eval=False,
+            callbacks=callbacks,
+        )
     else:
         rows = lightgbm.Dataset(X, Y)
         lightgbm.train({**PARAMS, "verbose": -1}, rows, 3, valid_sets=[rows], valid_names=["t"], callbacks=callbacks)
@@ -118,6 +151,8 @@ def test_a_callback_chooses_metrics_and_checkpoints(monkeypatch, capsys, report,
 def test_a_search_reaches_the_further_keywords_of_the_built_in_function(tmp_path):
     table = pd.DataFrame({"x": X[:, 0], "y": Y})
     datasets = {"train": data.from_pandas(table), "valid": data.from_pandas(table.assign(y=-Y))}
-    trainer = XGBoostTrainer(label_column="y", num_boost_round=20, datasets=datasets, run_config=train.RunConfig(storage_path=tmp_path))
+    trainer = XGBoostTrainer(
+        label_column="y", num_boost_round=20, datasets=datasets, run_config=train.RunConfig(storage_path=tmp_path)
+    )
     (result,) = tune.Tuner(trainer, param_space={"train_loop_config": {"early_stopping_rounds": 2}}).fit()
     assert predictions(trainer.get_model(result.checkpoint))[1] <= 3

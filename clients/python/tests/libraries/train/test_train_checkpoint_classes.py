@@ -19,15 +19,24 @@ def test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor(tmp_pa
     layer = torch.nn.Linear(2, 1)
     for kind, booster, given in [
         (XGBoostCheckpoint, xgboost.train({"nthread": 1}, xgboost.DMatrix(rows, rows[:, 0]), 2), xgboost.DMatrix(rows)),
-        (LightGBMCheckpoint, lightgbm.train({"num_threads": 1, "verbose": -1}, lightgbm.Dataset(rows, rows[:, 0]), 2), rows),
+        (
+            LightGBMCheckpoint,
+            lightgbm.train({"num_threads": 1, "verbose": -1}, lightgbm.Dataset(rows, rows[:, 0]), 2),
+            rows,
+        ),
     ]:
         assert kind.from_model(booster).get_preprocessor() is None
         kind.from_model(booster, preprocessor=scaler, path=tmp_path / kind.__name__)
         stored = kind(tmp_path / kind.__name__)
         assert stored.get_preprocessor().columns == ["a"]
         np.testing.assert_array_equal(stored.get_model().predict(given), booster.predict(given))
-    for stored in (TorchCheckpoint.from_model(layer, preprocessor=scaler), TorchCheckpoint.from_state_dict(layer.state_dict(), preprocessor=scaler)):
-        assert stored.get_preprocessor().columns == ["a"] and stored.get_model(torch.nn.Linear(2, 1)).weight.equal(layer.weight)
+    for stored in (
+        TorchCheckpoint.from_model(layer, preprocessor=scaler),
+        TorchCheckpoint.from_state_dict(layer.state_dict(), preprocessor=scaler),
+    ):
+        assert stored.get_preprocessor().columns == ["a"] and stored.get_model(torch.nn.Linear(2, 1)).weight.equal(
+            layer.weight
+        )
 
 
 @pytest.mark.extended
@@ -37,8 +46,12 @@ def test_execution_options_reach_the_shards_and_leave_the_datasets_unchanged():
     options = train.DataConfig.default_ingest_options()
     options.resource_limits = data.ExecutionResources(cpu=1)
     for given, limited in ((options, ["train", "test"]), ({"test": options}, ["test"]), (None, [])):
-        (shards,) = train.DataConfig(["train"], execution_options=given, enable_shard_locality=False).shards({"train": rows, "test": rows}, 1)
-        assert [name for name, shard in shards.items() if shard.get_context().execution_options.resource_limits.cpu == 1] == limited
+        (shards,) = train.DataConfig(["train"], execution_options=given, enable_shard_locality=False).shards(
+            {"train": rows, "test": rows}, 1
+        )
+        assert [
+            name for name, shard in shards.items() if shard.get_context().execution_options.resource_limits.cpu == 1
+        ] == limited
         assert len(list(shards["train"].iter_rows())) == 4
 
 
@@ -50,4 +63,8 @@ def test_report_accepts_the_defaults_of_ray_and_refuses_to_skip_the_upload(tmp_p
 
 def test_a_scaling_config_describes_its_workers():
     config = train.ScalingConfig(num_workers=(1, 2), resources_per_worker={"CPU": 2, "TPU": 4}, use_tpu=False)
-    assert (config.elasticity_enabled, config.additional_resources_per_worker, config.num_tpus_per_worker) == (True, {"TPU": 4}, 4)
+    assert (config.elasticity_enabled, config.additional_resources_per_worker, config.num_tpus_per_worker) == (
+        True,
+        {"TPU": 4},
+        4,
+    )

@@ -53,8 +53,16 @@ train.DataParallelTrainer(loop, backend_config=Config(), scaling_config=scaling,
 def test_torch_first_sees_the_gpu_of_its_actor_or_those_of_its_worker_group(binary, tmp_path):
     (tmp_path / "model.py").write_text(MODEL)
     (tmp_path / "program.py").write_text(PROGRAM)
-    env = {**os.environ, **cuda.stand_in(tmp_path, 8), "MOBULA_BINARY": binary, "CUDA_VISIBLE_DEVICES": "7,5,2", "MOBULA_PRELOAD": ""}
-    done = subprocess.run([sys.executable, "program.py"], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=240, check=False)
+    env = {
+        **os.environ,
+        **cuda.stand_in(tmp_path, 8),
+        "MOBULA_BINARY": binary,
+        "CUDA_VISIBLE_DEVICES": "7,5,2",
+        "MOBULA_PRELOAD": "",
+    }
+    done = subprocess.run(
+        [sys.executable, "program.py"], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=240, check=False
+    )
     assert done.returncode == 0, done.stderr
 
 

@@ -1,4 +1,7 @@
-"""Lightning, transformers, and operators of the older form. Their workers spend most of the time importing, so these are slow."""
+"""Lightning, transformers, and operators of the older form.
+
+Their workers spend most of the time importing, so these are slow.
+"""
 
 import os
 from pathlib import Path
@@ -46,9 +49,17 @@ def test_lightning_trains_one_model_and_goes_on_from_its_checkpoint(tmp_path):
         enable_reproducibility()
         for epochs in (2, 3):
             parts = {"strategy": lightning.RayDDPStrategy(), "plugins": [lightning.RayLightningEnvironment()]}
-            trainer = pl.Trainer(max_epochs=epochs, callbacks=[lightning.RayTrainReportCallback()], logger=False, enable_checkpointing=False, **parts)
+            trainer = pl.Trainer(
+                max_epochs=epochs,
+                callbacks=[lightning.RayTrainReportCallback()],
+                logger=False,
+                enable_checkpointing=False,
+                **parts,
+            )
             saved = train.get_checkpoint() and Path(train.get_checkpoint(), "checkpoint.ckpt")
-            lightning.prepare_trainer(trainer).fit(model := Line(), torch.utils.data.DataLoader(LinearDataset(2, 0, 80), 10), ckpt_path=saved)
+            lightning.prepare_trainer(trainer).fit(
+                model := Line(), torch.utils.data.DataLoader(LinearDataset(2, 0, 80), 10), ckpt_path=saved
+            )
             assert_same_on_all_ranks(model)
 
     rows = fit(loop, tmp_path).metrics_dataframe
@@ -64,13 +75,22 @@ def test_transformers_trains_one_model(tmp_path):
 
         from mobula.train.transformers import RayTrainReportCallback, prepare_trainer
 
-        sizes = transformers.BertConfig(vocab_size=4, hidden_size=8, num_hidden_layers=1, num_attention_heads=1, intermediate_size=8)
+        sizes = transformers.BertConfig(
+            vocab_size=4, hidden_size=8, num_hidden_layers=1, num_attention_heads=1, intermediate_size=8
+        )
         for dataset in (rows, train.get_dataset_shard().iter_torch_batches(batch_size=4)):
             model = transformers.BertForSequenceClassification(sizes)
             arguments = transformers.TrainingArguments(
-                str(tmp_path / "out"), max_steps=4, save_steps=4, logging_steps=4, eval_strategy="steps", report_to="none"
+                str(tmp_path / "out"),
+                max_steps=4,
+                save_steps=4,
+                logging_steps=4,
+                eval_strategy="steps",
+                report_to="none",
             )
-            trainer = transformers.Trainer(model, arguments, train_dataset=dataset, eval_dataset=dataset, callbacks=[RayTrainReportCallback()])
+            trainer = transformers.Trainer(
+                model, arguments, train_dataset=dataset, eval_dataset=dataset, callbacks=[RayTrainReportCallback()]
+            )
             prepare_trainer(trainer).train()
             assert_same_on_all_ranks(model)
 
@@ -88,7 +108,11 @@ class Line(sgd.TrainingOperator):
 
         torch.manual_seed(0)
         model = torch.nn.Linear(1, 1)
-        self.register(models=model, optimizers=torch.optim.SGD(model.parameters(), config["lr"], momentum=0.5), criterion=torch.nn.MSELoss())
+        self.register(
+            models=model,
+            optimizers=torch.optim.SGD(model.parameters(), config["lr"], momentum=0.5),
+            criterion=torch.nn.MSELoss(),
+        )
         self.register_data(train_loader=torch.utils.data.DataLoader(LinearDataset(2, 0, 40), config[sgd.BATCH_SIZE]))
 
     def train_batch(self, batch, batch_info):
@@ -113,5 +137,7 @@ def test_an_epoch_in_which_a_worker_dies_is_repeated_exactly():
 
 def test_an_operator_can_be_tuned(tmp_path):
     trainable = sgd.TorchTrainer.as_trainable(training_operator_cls=Line, config={sgd.BATCH_SIZE: 10})
-    analysis = tune.run(trainable, config={"lr": tune.grid_search([0, 0.001])}, stop={"training_iteration": 2}, storage_path=tmp_path)
+    analysis = tune.run(
+        trainable, config={"lr": tune.grid_search([0, 0.001])}, stop={"training_iteration": 2}, storage_path=tmp_path
+    )
     assert analysis.get_best_config("train_loss", "min") == {"lr": 0.001}

@@ -14,7 +14,14 @@ import pytest
 import mobula
 from mobula import train
 from mobula.ray._common.test_utils import wait_for_condition
-from mobula.train import Checkpoint, CheckpointConfig, FailureConfig, ScalingConfig, TrainingFailedError, WorkerGroupError
+from mobula.train import (
+    Checkpoint,
+    CheckpointConfig,
+    FailureConfig,
+    ScalingConfig,
+    TrainingFailedError,
+    WorkerGroupError,
+)
 
 
 @pytest.fixture
@@ -55,7 +62,9 @@ class Listener(train.UserCallback):
 def test_workers_know_their_ranks_and_meet(fit):
     def loop(config):
         train.barrier()
-        variables = [os.environ[name] for name in ("RANK", "LOCAL_RANK", "WORLD_SIZE", "NODE_RANK", "MASTER_ADDR", "GIVEN")]
+        variables = [
+            os.environ[name] for name in ("RANK", "LOCAL_RANK", "WORLD_SIZE", "NODE_RANK", "MASTER_ADDR", "GIVEN")
+        ]
         train.report({"variables": variables, "heard": train.broadcast_from_rank_zero(rank() + config["x"])})
         return rank(), train.get_context().get_metadata()
 
@@ -107,7 +116,9 @@ def test_an_error_names_rank_exception_and_line(fit):
     listener = Listener()
     with pytest.raises(WorkerGroupError) as caught:
         fit(loop, failure_config=FailureConfig(2), callbacks=[listener])
-    assert str(caught.value).startswith(f"rank 1 raised JSONDecodeError at {__file__}:{loop.__code__.co_firstlineno + 1}: Expecting")
+    assert str(caught.value).startswith(
+        f"rank 1 raised JSONDecodeError at {__file__}:{loop.__code__.co_firstlineno + 1}: Expecting"
+    )
     assert isinstance(caught.value.worker_failures[1], json.JSONDecodeError)
     assert len(listener.failures) == 3
 
@@ -130,7 +141,11 @@ def test_a_run_of_the_same_name_goes_on_whatever_a_kill_has_left(fit, tmp_path):
 
 
 def test_a_run_begins_at_a_given_checkpoint_and_stops_at_a_bound(fit):
-    result = fit(lambda: list(steps(99)), options={"resume_from_checkpoint": Checkpoint.from_dict({"step": 4})}, stop={"training_iteration": 2})
+    result = fit(
+        lambda: list(steps(99)),
+        options={"resume_from_checkpoint": Checkpoint.from_dict({"step": 4})},
+        stop={"training_iteration": 2},
+    )
     assert result.metrics["step"] == 6
 
 
@@ -153,7 +168,9 @@ def test_an_elastic_group_grows_at_a_checkpoint(fit):
                 mobula.util.remove_placement_group(blocker)
                 wait_for_condition(lambda: mobula.available_resources().get("CPU") == 3, timeout=60)
 
-    result = fit(lambda: list(steps(4)), ScalingConfig((1, 3), elastic_resize_monitor_interval_s=0), callbacks=[MakeRoom()])
+    result = fit(
+        lambda: list(steps(4)), ScalingConfig((1, 3), elastic_resize_monitor_interval_s=0), callbacks=[MakeRoom()]
+    )
     assert list(result.metrics_dataframe["size"]) == [1, 1, 3, 3]
 
 
@@ -193,7 +210,11 @@ def test_waiting_ends_and_says_for_what(fit, monkeypatch):
         (lambda: sys.exit(3), 1, r"SystemExit\(3\)"),
         (lambda: os._exit(3), 1, "rank 0 died: .*3"),
         (lambda: train.report({}, Checkpoint("/nonexistent")), 1, "is not a directory"),
-        (lambda: train.report({}, Checkpoint(train.get_context().get_trial_dir())), 1, "contains the directory of the run"),
+        (
+            lambda: train.report({}, Checkpoint(train.get_context().get_trial_dir())),
+            1,
+            "contains the directory of the run",
+        ),
         (lambda: train.report({}, checkpoint_dir_name="../up"), 1, "without a slash"),
         (lambda: train.report({}, validation=True), 1, "no option 'validation'"),
         (lambda: train.report({"lock": threading.Lock()}), 1, "Could not serialize"),
@@ -228,7 +249,10 @@ driver, run = os.getpid(), RunConfig("run", sys.argv[1])
 try:
     DataParallelTrainer(lambda: (os.kill(driver, signal.SIGINT), threading.Event().wait()), run_config=run).fit()
 except KeyboardInterrupt:
-    print(DataParallelTrainer(lambda: "again", run_config=run).fit().return_value, {"numpy", "pandas", "torch"} & set(sys.modules))
+    print(DataParallelTrainer(lambda: "again", run_config=run).fit().return_value,
+        {"numpy", "pandas", "torch"} & set(sys.modules))
 """
-    done = subprocess.run([sys.executable, "-m", "mobula.ray", "-c", program, tmp_path], capture_output=True, text=True, timeout=100)
+    done = subprocess.run(
+        [sys.executable, "-m", "mobula.ray", "-c", program, tmp_path], capture_output=True, text=True, timeout=100
+    )
     assert done.stdout == "again set()\n", done.stderr

@@ -40,7 +40,11 @@ def test_an_elastic_group_goes_on_without_a_node_that_was_lost(cluster, tmp_path
                 cluster.remove_node(other, allow_graceful=False)
 
     run = train.RunConfig("run", tmp_path, failure_config=train.FailureConfig(1), callbacks=[LoseNode()])
-    assert train.DataParallelTrainer(loop, scaling_config=train.ScalingConfig((2, 8)), run_config=run).fit().metrics["resumed"]
+    assert (
+        train.DataParallelTrainer(loop, scaling_config=train.ScalingConfig((2, 8)), run_config=run)
+        .fit()
+        .metrics["resumed"]
+    )
     assert seen[0] in ([(0, 0, 2), (0, 1, 2), (1, 0, 1)], [(0, 0, 1), (1, 0, 2), (1, 1, 2)])
     assert seen[1:] == [[(0, 0, 2), (0, 1, 2)]]
 
@@ -51,7 +55,9 @@ def test_workers_run_on_the_nodes_that_they_select(cluster, tmp_path):
 
     def fit(workers):
         scaling = train.ScalingConfig(workers, label_selector={"mobula.dev/role": "member"})
-        return train.DataParallelTrainer(loop, scaling_config=scaling, run_config=train.RunConfig(storage_path=tmp_path)).fit()
+        return train.DataParallelTrainer(
+            loop, scaling_config=scaling, run_config=train.RunConfig(storage_path=tmp_path)
+        ).fit()
 
     with pytest.raises(train.TrainingFailedError, match=r"label_selector.*room for 1"):
         fit(2)
@@ -64,7 +70,9 @@ def test_trials_run_on_the_nodes_that_they_select(cluster, tmp_path):
         return tune.PlacementGroupFactory([{"CPU": 0.5}] * len(selectors), bundle_label_selector=selectors)
 
     trial = tune.with_resources(lambda config: {"node": mobula.get_runtime_context().get_node_id()}, resources)
-    results = tune.Tuner(trial, param_space={"bundles": tune.grid_search([1, 2])}, run_config=tune.RunConfig("run", tmp_path)).fit()
+    results = tune.Tuner(
+        trial, param_space={"bundles": tune.grid_search([1, 2])}, run_config=tune.RunConfig("run", tmp_path)
+    ).fit()
     assert [result.metrics["node"] for result in results] == [cluster[1].node_id] * 2
 
 
@@ -77,7 +85,9 @@ def test_torch_connects_workers_of_two_nodes(cluster, tmp_path):
         return len(set(nodes))
 
     scaling = train.ScalingConfig(2, placement_strategy="STRICT_SPREAD")
-    assert TorchTrainer(loop, scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit().return_value == 2
+    assert (
+        TorchTrainer(loop, scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit().return_value == 2
+    )
 
 
 @pytest.mark.extended
@@ -94,7 +104,9 @@ def test_workers_see_the_gpus_of_their_node_and_use_their_own(cluster, tmp_path)
         assert str(get_device()) == f"cuda:{os.environ['LOCAL_RANK']}"
 
     scaling = train.ScalingConfig(2, use_gpu=True)
-    train.DataParallelTrainer(loop, backend_config=Config(), scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit()
+    train.DataParallelTrainer(
+        loop, backend_config=Config(), scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)
+    ).fit()
 
 
 def test_free_resources_are_told_node_by_node(cluster):

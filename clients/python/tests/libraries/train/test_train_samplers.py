@@ -75,7 +75,9 @@ def samplers(count, size, rank):
         "list": list(range(count))[::-1],
         "subset": data.SubsetRandomSampler(range(count)),
         "weighted": data.WeightedRandomSampler([1.0] * count, count, replacement=False),
-        "weighted, seeded by rank": data.WeightedRandomSampler([1.0] * count, count, False, torch.Generator().manual_seed(rank)),
+        "weighted, seeded by rank": data.WeightedRandomSampler(
+            [1.0] * count, count, False, torch.Generator().manual_seed(rank)
+        ),
         "global generator": Shuffling(random.shuffle),
         "equal generators": Shuffling(random.Random(1).shuffle),
         "generators seeded by rank": Shuffling(np.random.default_rng(rank).shuffle),
@@ -92,7 +94,11 @@ def samplers(count, size, rank):
 
 def cases(seed):
     rng = random.Random(seed)
-    return [(count, rng.randint(1, 7), batched) for count in (60, *rng.sample(range(20, 90), 3)) for batched in (False, True)]
+    return [
+        (count, rng.randint(1, 7), batched)
+        for count in (60, *rng.sample(range(20, 90), 3))
+        for batched in (False, True)
+    ]
 
 
 def read_every_loader():
@@ -105,8 +111,14 @@ def read_every_loader():
     torch.manual_seed(rank)
     for count, batch_size, batched in cases(size):
         for name, sampler in samplers(count, size, rank).items():
-            batches = data.BatchSampler(sampler or range(count), batch_size, False) if "without length" not in name else None
-            options = {"batch_sampler": batches} if batched and batches is not None else {"sampler": sampler, "batch_size": batch_size}
+            batches = (
+                data.BatchSampler(sampler or range(count), batch_size, False) if "without length" not in name else None
+            )
+            options = (
+                {"batch_sampler": batches}
+                if batched and batches is not None
+                else {"sampler": sampler, "batch_size": batch_size}
+            )
             loader = prepare_data_loader(data.DataLoader(range(count), collate_fn=list, **options))
             length = None if "without length" in name else len(loader)
             seen[f"{count} {batch_size} {batched} {name}"] = [length, [list(loader) for _ in range(EPOCHS)]]
@@ -121,13 +133,21 @@ def reports(trainer, function, size, storage):
         def after_report(self, run_context, metrics, checkpoint):
             ranks.extend(metrics)
 
-    trainer(function, scaling_config=train.ScalingConfig(size), run_config=train.RunConfig(storage_path=storage, callbacks=[Collect()])).fit()
+    trainer(
+        function,
+        scaling_config=train.ScalingConfig(size),
+        run_config=train.RunConfig(storage_path=storage, callbacks=[Collect()]),
+    ).fit()
     return ranks
 
 
 @pytest.mark.parametrize(
     ("trainer", "size"),
-    [(TorchTrainer, 2), pytest.param(train.DataParallelTrainer, 3, marks=pytest.mark.slow), pytest.param(TorchTrainer, 4, marks=pytest.mark.slow)],
+    [
+        (TorchTrainer, 2),
+        pytest.param(train.DataParallelTrainer, 3, marks=pytest.mark.slow),
+        pytest.param(TorchTrainer, 4, marks=pytest.mark.slow),
+    ],
 )
 def test_each_row_is_seen_once_in_an_epoch(node, tmp_path, trainer, size):
     ranks = reports(trainer, read_every_loader, size, tmp_path)
@@ -161,7 +181,10 @@ def read_changing_samplers():
             return iter(self.epochs[self.epoch])
 
     reordered = rows[::-1] if rank else rows
-    samplers = {"begins to shuffle": Changing(rows, rows, reordered), "begins to divide": Changing(reordered, reordered, rows[rank::2])}
+    samplers = {
+        "begins to shuffle": Changing(rows, rows, reordered),
+        "begins to divide": Changing(reordered, reordered, rows[rank::2]),
+    }
     for name, sampler in {**samplers, "changes on all ranks": Changing(rows, rows[::-1], rows[:8])}.items():
         loader = prepare_data_loader(data.DataLoader(rows, sampler=sampler))
         if rank == 0 and name == "changes on all ranks" and torch.distributed.is_initialized():

@@ -37,7 +37,9 @@ def test_ranks_get_equal_shares_of_what_the_loader_gives(options, expected):
     assert len(loaders[0]) == len(expected[0])
 
 
-@pytest.mark.parametrize(("options", "count"), [({"shuffle": True}, 10), ({"sampler": data.SubsetRandomSampler(range(8))}, 8)])
+@pytest.mark.parametrize(
+    ("options", "count"), [({"shuffle": True}, 10), ({"sampler": data.SubsetRandomSampler(range(8))}, 8)]
+)
 def test_shuffled_shares_cover_the_data_and_change_with_the_epoch(options, count):
     loaders = shares(batch_size=None, **options)
     orders = []
@@ -54,13 +56,20 @@ def test_batches_are_moved_to_the_device(monkeypatch):
     Pair = collections.namedtuple("Pair", "x name")
     loader = prepare_data_loader(data.DataLoader([{"pair": Pair(torch.ones(1), "a")}]))
     (batch,) = loader
-    assert (batch["pair"].x.device.type, list(batch["pair"].name), len(loader), loader.batch_size) == ("meta", ["a"], 1, 1)
+    assert (batch["pair"].x.device.type, list(batch["pair"].name), len(loader), loader.batch_size) == (
+        "meta",
+        ["a"],
+        1,
+        1,
+    )
 
 
 def test_a_checkpoint_gives_its_model_back():
     model = torch.nn.Linear(2, 1)
     assert torch.equal(TorchCheckpoint.from_model(model).get_model().weight, model.weight)
-    assert torch.equal(TorchCheckpoint.from_state_dict(model.state_dict()).get_model(torch.nn.Linear(2, 1)).weight, model.weight)
+    assert torch.equal(
+        TorchCheckpoint.from_state_dict(model.state_dict()).get_model(torch.nn.Linear(2, 1)).weight, model.weight
+    )
 
 
 def test_the_sample_network_has_the_usual_size():

@@ -1,6 +1,9 @@
-"""The search that is stored in unfinished_format_2. Its searcher is pickled by the name of this module, so the sample holds no code and no paths.
+"""The search that is stored in unfinished_format_2.
 
-The sample is a copy of the directory at the moment when the snapshot had the first checkpoint of the third trial and the journal did not yet.
+Its searcher is pickled by the name of this module, so the sample holds no code and no paths.
+
+The sample is a copy of the directory at the moment when the snapshot had the first checkpoint of the third trial and
+the journal did not yet.
 """
 
 import random
@@ -30,7 +33,15 @@ class Climbing(Searcher):
 
 
 def search(storage):
-    options = {"metric": "score", "mode": "max", "num_samples": 5, "reuse_actors": True, "stop": tune.stopper.MaximumIterationStopper(4)}
+    options = {
+        "metric": "score",
+        "mode": "max",
+        "num_samples": 5,
+        "reuse_actors": True,
+        "stop": tune.stopper.MaximumIterationStopper(4),
+    }
     searcher = ConcurrencyLimiter(Climbing(), 1)
     scheduler = ASHAScheduler(max_t=4, reduction_factor=2)
-    return tune.ResultGrid(run(storage, counting, search_alg=searcher, scheduler=scheduler, keep_checkpoints_num=1, **options))
+    return tune.ResultGrid(
+        run(storage, counting, search_alg=searcher, scheduler=scheduler, keep_checkpoints_num=1, **options)
+    )

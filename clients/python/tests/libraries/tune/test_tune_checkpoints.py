@@ -1,4 +1,6 @@
-"""Checkpoints are made when they are asked for, are deleted only when they are known to be worse, and are found again from the directory."""
+"""Checkpoints are made when they are asked for, are deleted only when they are known to be worse, and are found again
+from the directory.
+"""
 
 import math
 import pickle
@@ -42,9 +44,15 @@ def test_should_checkpoint_is_obeyed_whoever_sets_it(tmp_path, who):
         "scheduler": {"scheduler": AskingScheduler()},
         "stopper": {"stop": lambda trial_id, result: ask(result)["step"] == 5},
     }
-    results = tune.ResultGrid(run(tmp_path, Asking, checkpoint_at_end=True, **{"stop": {"step": 5}, **options.get(who, {})}))
+    results = tune.ResultGrid(
+        run(tmp_path, Asking, checkpoint_at_end=True, **{"stop": {"step": 5}, **options.get(who, {})})
+    )
     for result in (results[0], tune.Result.from_path(results[0].path)):
-        assert [(metrics["step"], saved.to_dict()["score"]) for saved, metrics in result.best_checkpoints] == [(1, 1), (3, 3), (5, 5)]
+        assert [(metrics["step"], saved.to_dict()["score"]) for saved, metrics in result.best_checkpoints] == [
+            (1, 1),
+            (3, 3),
+            (5, 5),
+        ]
 
 
 def test_a_function_cannot_be_asked_for_a_checkpoint_and_the_user_is_told(tmp_path, capsys):
@@ -62,7 +70,9 @@ def report_losses(config=None):
 def test_no_checkpoint_is_deleted_for_a_misspelt_score(tmp_path, capsys, library, score, kept):
     keep = tune.CheckpointConfig(num_to_keep=1, checkpoint_score_attribute=score, checkpoint_score_order="min")
     config = tune.RunConfig(storage_path=tmp_path, checkpoint_config=keep)
-    (tune.Tuner if library == "tune" else train.DataParallelTrainer)(lambda config: report_losses(), run_config=config).fit()
+    (tune.Tuner if library == "tune" else train.DataParallelTrainer)(
+        lambda config: report_losses(), run_config=config
+    ).fit()
     assert sorted(pickle.loads(file.read_bytes())["loss"] for file in tmp_path.rglob("dict_checkpoint.pkl")) == kept
     assert capsys.readouterr().err.count("checkpoint_score_attribute is 'val_loss'") == (score == "val_loss")
 
@@ -70,7 +80,10 @@ def test_no_checkpoint_is_deleted_for_a_misspelt_score(tmp_path, capsys, library
 def test_checkpoints_without_the_score_are_the_worst_once_another_has_it():
     keeper = Keeper(tune.CheckpointConfig(1, "score"))
     scores = [None, "high", 2, math.nan, None]
-    dropped = [[Path(worse).name for worse in keeper.add(tune.Checkpoint(str(n)), {"score": score})] for n, score in enumerate(scores)]
+    dropped = [
+        [Path(worse).name for worse in keeper.add(tune.Checkpoint(str(n)), {"score": score})]
+        for n, score in enumerate(scores)
+    ]
     assert dropped == [[], [], ["0", "1"], [], ["3"]]
 
 
@@ -80,7 +93,11 @@ def test_a_name_that_is_used_again_survives_the_deletion_of_its_earlier_checkpoi
             tune.report({}, tune.Checkpoint.from_dict({"step": step}), checkpoint_dir_name="ab"[step % 2])
 
     (trial,) = run(tmp_path, alternate, keep_checkpoints_num=1).trials
-    assert (trial.checkpoint.to_dict(), Path(trial.checkpoint).name, Path(trial.path, "a").exists()) == ({"step": 19}, "b", False)
+    assert (trial.checkpoint.to_dict(), Path(trial.checkpoint).name, Path(trial.path, "a").exists()) == (
+        {"step": 19},
+        "b",
+        False,
+    )
 
 
 def test_reporting_a_stored_checkpoint_again_does_not_delete_it(tmp_path):
@@ -93,8 +110,15 @@ def test_reporting_a_stored_checkpoint_again_does_not_delete_it(tmp_path):
         return Path(own).exists()
 
     given = train.Checkpoint.from_dict({})
-    result = train.DataParallelTrainer(loop, resume_from_checkpoint=given, run_config=train.RunConfig(storage_path=tmp_path)).fit()
-    assert [saved.to_dict() for saved in (given, *(saved for saved, _ in result.best_checkpoints))] == [{}, {}, {"own": True}, {}]
+    result = train.DataParallelTrainer(
+        loop, resume_from_checkpoint=given, run_config=train.RunConfig(storage_path=tmp_path)
+    ).fit()
+    assert [saved.to_dict() for saved in (given, *(saved for saved, _ in result.best_checkpoints))] == [
+        {},
+        {},
+        {"own": True},
+        {},
+    ]
     assert result.return_value is False
 
 
@@ -110,7 +134,9 @@ def test_a_local_checkpoint_and_result_have_the_local_file_system(tmp_path):
 @pytest.mark.parametrize("fail_at", [1, 2])
 def test_a_trial_that_is_read_from_its_directory_has_its_error_until_it_is_resumed(tmp_path, fail_at):
     (broken := tmp_path / "broken").touch()
-    (trial,) = run(tmp_path, counting, config={"steps": 2, "fail_at": fail_at, "broken": str(broken)}, raise_on_failed_trial=False).trials
+    (trial,) = run(
+        tmp_path, counting, config={"steps": 2, "fail_at": fail_at, "broken": str(broken)}, raise_on_failed_trial=False
+    ).trials
     failed = tune.Result.from_path(trial.path)
     assert isinstance(failed.error, KeyError) and failed.config["fail_at"] == fail_at
     broken.unlink()

@@ -1,4 +1,6 @@
-"""A seeded search that runs one trial at a time gives the same trials whether or not its driver is killed and it is restored."""
+"""A seeded search that runs one trial at a time gives the same trials whether or not its driver is killed and it is
+restored.
+"""
 
 import contextlib
 import io
@@ -64,7 +66,9 @@ def asha():
 
 
 def pbt():
-    return PopulationBasedTraining("step", perturbation_interval=1, hyperparam_mutations={"x": random.random, "y": [1, 2, 3]})
+    return PopulationBasedTraining(
+        "step", perturbation_interval=1, hyperparam_mutations={"x": random.random, "y": [1, 2, 3]}
+    )
 
 
 SEARCHES = {
@@ -74,10 +78,21 @@ SEARCHES = {
     "random-pbt": lambda: (Counting, BasicVariantGenerator(random_state=1), pbt()),
     "random": lambda: (counting, BasicVariantGenerator(), None),
     "random-asha": lambda: (without_checkpoints, BasicVariantGenerator(random_state=2), asha()),
-    "limiter-median": lambda: (counting, ConcurrencyLimiter(climbing(), 2), MedianStoppingRule("step", None, None, 1, 1, hard_stop=False)),
+    "limiter-median": lambda: (
+        counting,
+        ConcurrencyLimiter(climbing(), 2),
+        MedianStoppingRule("step", None, None, 1, 1, hard_stop=False),
+    ),
     "bayesopt": lambda: (Counting, bayes(), None),
 }
-OPTIONS = {"metric": "score", "mode": "max", "num_samples": 5, "max_concurrent_trials": 1, "reuse_actors": True, "stop": {"step": 4}}
+OPTIONS = {
+    "metric": "score",
+    "mode": "max",
+    "num_samples": 5,
+    "max_concurrent_trials": 1,
+    "reuse_actors": True,
+    "stop": {"step": 4},
+}
 
 
 def outcome(results):
@@ -88,12 +103,23 @@ def search(storage, name, **options):
     random.seed(0)
     trainable, searcher, scheduler = SEARCHES[name]()
     space = {"x": tune.uniform(0, 1), "drawn": tune.sample_from(lambda: random.random())}
-    analysis = run(storage, trainable, config=space, search_alg=searcher, scheduler=scheduler, keep_checkpoints_num=1, **OPTIONS, **options)
+    analysis = run(
+        storage,
+        trainable,
+        config=space,
+        search_alg=searcher,
+        scheduler=scheduler,
+        keep_checkpoints_num=1,
+        **OPTIONS,
+        **options,
+    )
     return trainable, tune.ResultGrid(analysis)
 
 
 def copy_at_each_write(patch, storage):
-    """Returns a list that gets, after each write of the driver, a copy of the experiment: what a kill at that moment would leave."""
+    """Returns a list that gets, after each write of the driver, a copy of the experiment: what a kill at that moment
+    would leave.
+    """
     copies = []
 
     def copying(write):
@@ -115,7 +141,11 @@ def copy_at_each_write(patch, storage):
 @pytest.mark.quick_cases("own-searcher-4")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
-    ("name", "points"), [*((name, 4) for name in list(SEARCHES)[:4]), *(pytest.param(name, None, marks=pytest.mark.slow) for name in SEARCHES)]
+    ("name", "points"),
+    [
+        *((name, 4) for name in list(SEARCHES)[:4]),
+        *(pytest.param(name, None, marks=pytest.mark.slow) for name in SEARCHES),
+    ],
 )
 def test_a_search_that_is_killed_at_any_point_gives_the_same_trials(tmp_path, name, points):
     with pytest.MonkeyPatch.context() as patch:
@@ -136,19 +166,32 @@ def test_a_search_that_is_interrupted_gives_the_same_trials(tmp_path):
 
     trainable, first = search(tmp_path / "interrupted", "optuna-asha", callbacks=[Interrupt()])
     assert len(first) == 3
-    assert outcome(tune.Tuner.restore(first.experiment_path, trainable).fit()) == outcome(search(tmp_path, "optuna-asha")[1])
+    assert outcome(tune.Tuner.restore(first.experiment_path, trainable).fit()) == outcome(
+        search(tmp_path, "optuna-asha")[1]
+    )
 
 
 def test_functions_of_the_global_generators_stay_bound_to_them_in_a_snapshot():
     _snapshot._Writer(file := io.BytesIO()).dump([random.random, np.random.rand])
-    assert [function.__self__ for function in _snapshot._Reader(file.getvalue(), {}).load()] == [random.random.__self__, np.random.rand.__self__]
+    assert [function.__self__ for function in _snapshot._Reader(file.getvalue(), {}).load()] == [
+        random.random.__self__,
+        np.random.rand.__self__,
+    ]
 
 
 def test_a_parallel_search_repeats_no_configuration(tmp_path):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(_snapshot.Snapshots, "due", False)
         copies = copy_at_each_write(patch, tmp_path)
-        run(tmp_path, counting, config={"x": tune.uniform(0, 1), "steps": 1}, search_alg=tpe(), metric="score", mode="max", num_samples=6)
+        run(
+            tmp_path,
+            counting,
+            config={"x": tune.uniform(0, 1), "steps": 1},
+            search_alg=tpe(),
+            metric="score",
+            mode="max",
+            num_samples=6,
+        )
     results = tune.Tuner.restore(copies[len(copies) // 2], counting).fit()
     assert len({result.config["x"] for result in results}) == results.num_terminated == 6
 
@@ -175,5 +218,8 @@ tune.run(counting, "e", config=space, storage_path=sys.argv[1], search_alg=Optun
 
 def test_a_driver_that_is_really_killed_repeats_no_configuration(tmp_path):
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    assert subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], env=environment, check=False).returncode == -signal.SIGKILL
+    assert (
+        subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], env=environment, check=False).returncode
+        == -signal.SIGKILL
+    )
     assert len({result.config["x"] for result in tune.Tuner.restore(tmp_path / "e", counting).fit()}) == 12

@@ -18,7 +18,11 @@ pytestmark = pytest.mark.usefixtures("node")
 @pytest.fixture(params=["local", "remote"])
 def storage(request, tmp_path):
     filesystem = pyarrow.fs.SubTreeFileSystem(str(tmp_path), pyarrow.fs.LocalFileSystem())
-    return {"storage_path": tmp_path} if request.param == "local" else {"storage_path": "", "storage_filesystem": filesystem}
+    return (
+        {"storage_path": tmp_path}
+        if request.param == "local"
+        else {"storage_path": "", "storage_filesystem": filesystem}
+    )
 
 
 def report_latest(**files):
@@ -63,14 +67,23 @@ def test_a_trial_that_is_killed_while_it_replaces_its_checkpoint_goes_on_from_a_
         if checkpoint := tune.get_checkpoint():
             return {"files": files_of(checkpoint)}
         report_latest(a="1", b="1")
-        Location._copy_file, shutil.copystat, os.rename = dying(Location._copy_file, 1), dying(shutil.copystat, 1), dying(os.rename, 1)
+        Location._copy_file, shutil.copystat, os.rename = (
+            dying(Location._copy_file, 1),
+            dying(shutil.copystat, 1),
+            dying(os.rename, 1),
+        )
         report_latest(a="2", b="2")
 
-    (result,) = tune.ResultGrid(run(None, trial, max_failures=int(goes_on == "retry"), raise_on_failed_trial=False, **storage))
+    (result,) = tune.ResultGrid(
+        run(None, trial, max_failures=int(goes_on == "retry"), raise_on_failed_trial=False, **storage)
+    )
     if goes_on == "restore":
         path = "e" if "storage_filesystem" in storage else tmp_path / "e"
-        (result,) = tune.Tuner.restore(path, trial, resume_errored=True, storage_filesystem=storage.get("storage_filesystem")).fit()
-    version = "2" if "storage_filesystem" in storage else "1"  # the remote one was marked as complete, and the local one was not renamed
+        (result,) = tune.Tuner.restore(
+            path, trial, resume_errored=True, storage_filesystem=storage.get("storage_filesystem")
+        ).fit()
+    # the remote one was marked as complete, and the local one was not renamed
+    version = "2" if "storage_filesystem" in storage else "1"
     assert result.metrics.get("files") == {"a": version, "b": version}
 
 
@@ -102,7 +115,10 @@ def test_an_upload_of_the_working_directory_does_not_replace_a_stored_checkpoint
         (directory / "weights").write_text("half")
 
     filesystem = pyarrow.fs.SubTreeFileSystem(str(tmp_path), pyarrow.fs.LocalFileSystem())
-    options = {"checkpoint_config": train.CheckpointConfig(num_to_keep=1), "sync_config": tune.SyncConfig(sync_artifacts=True)}
+    options = {
+        "checkpoint_config": train.CheckpointConfig(num_to_keep=1),
+        "sync_config": tune.SyncConfig(sync_artifacts=True),
+    }
     config = train.RunConfig("run", "bucket", storage_filesystem=filesystem, **options)
     (tune.Tuner if library == "tune" else train.DataParallelTrainer)(loop, run_config=config).fit()
     assert [(file.parent.name, file.read_text()) for file in tmp_path.rglob("weights")] == [("latest", "whole")]

@@ -32,7 +32,9 @@ def test_a_terminal_has_a_live_table_and_ctrl_c_leaves_an_experiment_to_restore(
             terminal.expect(r"RUNNING +0 +0.25 [^\n]*\n\S+ +RUNNING +1 +0.25 ")
             terminal.interrupt()
             assert terminal.wait() == 0
-            assert all(words in terminal.text for words in ("a line of trial b", "2 paused", "Tuner.restore(", "[0.25, 0.25]")), terminal.text
+            assert all(
+                words in terminal.text for words in ("a line of trial b", "2 paused", "Tuner.restore(", "[0.25, 0.25]")
+            ), terminal.text
         plain = here.run("main.py")
         assert "(x=1) ended: loss=0.125" in plain and plain.endswith("[0.125, 0.125]\n") and "\x1b" not in plain
 
@@ -47,7 +49,8 @@ def test_a_trial_goes_on_at_another_node_when_its_own_is_lost(binary):
         def train(config):
             checkpoint = tune.get_checkpoint()
             for step in range(checkpoint.to_dict()["step"] + 1 if checkpoint else 1, 4):
-                tune.report({"node": mobula.get_runtime_context().get_node_id()}, checkpoint=tune.Checkpoint.from_dict({"step": step}))
+                tune.report({"node": mobula.get_runtime_context().get_node_id()},
+                    checkpoint=tune.Checkpoint.from_dict({"step": step}))
 
         class Outage(tune.Callback):
             def on_trial_result(self, iteration, trials, trial, result, **info):

@@ -38,7 +38,17 @@ class Crash(tune.Callback):
 
 def crashed_and_restored(storage, number, xs=None, **options):
     with pytest.raises(InterruptedError):
-        run(storage, counting, xs, callbacks=[Crash(number)], max_concurrent_trials=1, reuse_actors=True, metric="score", mode="max", **options)
+        run(
+            storage,
+            counting,
+            xs,
+            callbacks=[Crash(number)],
+            max_concurrent_trials=1,
+            reuse_actors=True,
+            metric="score",
+            mode="max",
+            **options,
+        )
     return tune.Tuner.restore(shutil.move(storage / "e", storage / "moved"), counting).fit()
 
 
@@ -47,12 +57,16 @@ def failed(tmp_path):
     """A trial that failed at the third of four steps, for a reason that has gone."""
     broken = tmp_path / "broken"
     broken.touch()
-    (trial,) = run(tmp_path, counting, config={"steps": 4, "fail_at": 3, "broken": str(broken)}, raise_on_failed_trial=False).trials
+    (trial,) = run(
+        tmp_path, counting, config={"steps": 4, "fail_at": 3, "broken": str(broken)}, raise_on_failed_trial=False
+    ).trials
     broken.unlink()
     return trial
 
 
-@pytest.mark.parametrize(("options", "steps", "since"), [({}, 2, 2), ({"resume_errored": True}, 4, 2), ({"restart_errored": True}, 4, 4)])
+@pytest.mark.parametrize(
+    ("options", "steps", "since"), [({}, 2, 2), ({"resume_errored": True}, 4, 2), ({"restart_errored": True}, 4, 4)]
+)
 def test_a_failed_trial_stays_goes_on_or_starts_anew(tmp_path, failed, options, steps, since):
     tuner = tune.Tuner.restore(tmp_path / "e", counting, **options)
     assert isinstance(tuner.get_results().errors[0], KeyError)
@@ -61,15 +75,31 @@ def test_a_failed_trial_stays_goes_on_or_starts_anew(tmp_path, failed, options, 
     assert (result.error is None) == bool(options)
 
 
-@pytest.mark.parametrize(("given", "steps", "kept"), [({}, 4, 1), ({"stop": {"step": 5}, "keep_checkpoints_num": 2}, 5, 2)])
+@pytest.mark.parametrize(
+    ("given", "steps", "kept"), [({}, 4, 1), ({"stop": {"step": 5}, "keep_checkpoints_num": 2}, 5, 2)]
+)
 def test_a_resumed_run_keeps_the_settings_that_it_is_not_given(tmp_path, given, steps, kept):
     def needs_half(config):
         assert tune.get_context().get_trial_resources().required_resources == {"CPU": 0.5}
         counting({**config, "steps": 9})
 
-    settings = {"stop": {"step": 4}, "keep_checkpoints_num": 1, "resources_per_trial": {"cpu": 0.5}, "metric": "score", "mode": "max"}
+    settings = {
+        "stop": {"step": 4},
+        "keep_checkpoints_num": 1,
+        "resources_per_trial": {"cpu": 0.5},
+        "metric": "score",
+        "mode": "max",
+    }
     with pytest.raises(InterruptedError):
-        run(tmp_path, needs_half, [1, 2, 3], callbacks=[Crash(0)], max_concurrent_trials=1, reuse_actors=True, **settings)
+        run(
+            tmp_path,
+            needs_half,
+            [1, 2, 3],
+            callbacks=[Crash(0)],
+            max_concurrent_trials=1,
+            reuse_actors=True,
+            **settings,
+        )
     analysis = tune.run(needs_half, name="e", storage_path=tmp_path, resume=True, **given)
     assert last(analysis, "score") == [steps, 2 * steps, 3 * steps] and analysis.best_config == {"x": 3}
     assert [len(list(Path(trial.path).glob("checkpoint_*"))) for trial in analysis.trials] == [kept] * 3
@@ -81,7 +111,11 @@ def test_stored_settings_of_format_2_are_read():
 
 
 def test_files_that_were_cut_off_are_passed_over(tmp_path, failed, capsys):
-    for path in (Path(failed.checkpoint.path, "dict_checkpoint.pkl"), Path(failed.path, "result.json"), *tmp_path.glob("e/[js]*")):
+    for path in (
+        Path(failed.checkpoint.path, "dict_checkpoint.pkl"),
+        Path(failed.path, "result.json"),
+        *tmp_path.glob("e/[js]*"),
+    ):
         path.write_bytes(path.read_bytes()[:-9])
     with pytest.raises(ValueError, match="truncated"):
         failed.checkpoint.to_dict()
@@ -97,15 +131,26 @@ def test_a_result_that_only_the_journal_has_is_logged(tmp_path, failed):
 
 
 def test_random_search_draws_what_it_would_have_drawn(tmp_path):
-    options = {"config": {"x": tune.uniform(0, 1), "steps": 1}, "num_samples": 4, "search_alg": BasicVariantGenerator(random_state=3)}
-    assert [result.config["x"] for result in crashed_and_restored(tmp_path, 2, **options)] == last(run(tmp_path, counting, **options), "score")
+    options = {
+        "config": {"x": tune.uniform(0, 1), "steps": 1},
+        "num_samples": 4,
+        "search_alg": BasicVariantGenerator(random_state=3),
+    }
+    assert [result.config["x"] for result in crashed_and_restored(tmp_path, 2, **options)] == last(
+        run(tmp_path, counting, **options), "score"
+    )
 
 
 def test_scheduler_and_searcher_remember(tmp_path, monkeypatch):
     monkeypatch.setattr("mobula.tune._snapshot.Snapshots.due", True)
     searcher = OptunaSearch(points_to_evaluate=[{"x": x} for x in (9, 1, 2, 3)])
     results = crashed_and_restored(
-        tmp_path, 1, config={"x": tune.randint(0, 10)}, num_samples=3, search_alg=searcher, scheduler=ASHAScheduler(max_t=4)
+        tmp_path,
+        1,
+        config={"x": tune.randint(0, 10)},
+        num_samples=3,
+        search_alg=searcher,
+        scheduler=ASHAScheduler(max_t=4),
     )
     assert [result.metrics["step"] for result in results] == [4, 1, 1]
     searcher.restore_from_dir(results.experiment_path)
@@ -114,7 +159,11 @@ def test_scheduler_and_searcher_remember(tmp_path, monkeypatch):
 
 def test_a_scheduler_with_an_old_snapshot_takes_up_paused_trials(tmp_path, monkeypatch):
     save = _snapshot.Snapshots.save
-    monkeypatch.setattr(_snapshot.Snapshots, "save", lambda self, unfinished, *journal: unfinished.live or save(self, unfinished, *journal))
+    monkeypatch.setattr(
+        _snapshot.Snapshots,
+        "save",
+        lambda self, unfinished, *journal: unfinished.live or save(self, unfinished, *journal),
+    )
     results = crashed_and_restored(tmp_path, 5, range(7), scheduler=HyperBandScheduler(max_t=9))
     assert results.num_terminated == 7 and results.get_best_result().metrics["step"] == 9
 
@@ -130,7 +179,9 @@ def test_refs_in_the_space_are_replaced(tmp_path):
         return 1 / mobula.get(config["data"])
 
     run(tmp_path, train, config={"data": mobula.put(0)}, raise_on_failed_trial=False)
-    (result,) = tune.Tuner.restore(tmp_path / "e", train, resume_errored=True, param_space={"data": mobula.put(2)}).fit()
+    (result,) = tune.Tuner.restore(
+        tmp_path / "e", train, resume_errored=True, param_space={"data": mobula.put(2)}
+    ).fit()
     assert result.metrics["_metric"] == 0.5
 
 
@@ -146,12 +197,24 @@ def test_a_directory_of_format_1_opens_and_one_of_a_later_format_is_refused(tmp_
 
 
 def test_an_unfinished_experiment_of_format_1_is_restored_and_finished(tmp_path, capsys):
-    """The stored experiment has a Repeater over Optuna, HyperBand and two stoppers. Two trials are paused, one runs and one is still to come."""
+    """The stored experiment has a Repeater over Optuna, HyperBand and two stoppers.
+
+    Two trials are paused, one runs and one is still to come.
+    """
     stored = shutil.copytree(Path(__file__).with_name("unfinished_format_1"), tmp_path / "e")
     tuner = tune.Tuner.restore(stored, counting)
-    assert [result.checkpoint and result.checkpoint.to_dict()["score"] for result in tuner.get_results()] == [2, 7, None]
+    assert [result.checkpoint and result.checkpoint.to_dict()["score"] for result in tuner.get_results()] == [
+        2,
+        7,
+        None,
+    ]
     results = tuner.fit()
-    assert [(result.config["x"], logged(result, "score")) for result in results] == [(2, [2]), (7, [7, 14, 21]), (4, [4]), (9, [9, 18, 27])]
+    assert [(result.config["x"], logged(result, "score")) for result in results] == [
+        (2, [2]),
+        (7, [7, 14, 21]),
+        (4, [4]),
+        (9, [9, 18, 27]),
+    ]
     assert results[1].metrics["iterations_since_restore"] == 2 and "tune:" not in capsys.readouterr().err
     assert tune.ExperimentAnalysis(stored).best_checkpoint.to_dict() == {"step": 3, "score": 27}
     searcher = Repeater(OptunaSearch())

@@ -30,7 +30,9 @@ def test_the_best_is_found_by_each_scope_also_from_the_directory(tmp_path):
     curves = [[0, 0, 7], [9, 0, 0], [5, 5, 5], [-99, 6, 6, 6, 6, 6], [1, math.nan], [1, math.inf]]
     fresh = run(tmp_path, scores, curves, metric="val/score", mode="max")
     for analysis in (fresh, pickle.loads(pickle.dumps(fresh)), tune.ExperimentAnalysis(tmp_path / "e")):
-        assert [analysis.get_best_config(scope=scope)["x"] for scope in ("last", "all", "avg", "last-5-avg")] == curves[:4]
+        assert [analysis.get_best_config(scope=scope)["x"] for scope in ("last", "all", "avg", "last-5-avg")] == curves[
+            :4
+        ]
         assert analysis.get_best_trial(filter_nan_and_inf=False) is analysis.trials[5]
         assert list(analysis.dataframe("val/score", "min")["val/score"]) == [0, 0, 5, -99, 1, 1]
         assert analysis.best_checkpoint.to_dict() == {"score": 7} and analysis.best_result["done"]
@@ -39,15 +41,26 @@ def test_the_best_is_found_by_each_scope_also_from_the_directory(tmp_path):
 
 
 def test_the_best_checkpoints_and_the_latest_are_kept(tmp_path):
-    (trial,) = run(tmp_path, scores, [[3, 1, math.nan, 2, 5, 9]], keep_checkpoints_num=2, checkpoint_score_attr="min-val/score").trials
-    assert [checkpoint.to_dict()["score"] for checkpoint, _ in tune.Result.from_path(trial.path).best_checkpoints] == [1, 2, 9]
+    (trial,) = run(
+        tmp_path, scores, [[3, 1, math.nan, 2, 5, 9]], keep_checkpoints_num=2, checkpoint_score_attr="min-val/score"
+    ).trials
+    assert [checkpoint.to_dict()["score"] for checkpoint, _ in tune.Result.from_path(trial.path).best_checkpoints] == [
+        1,
+        2,
+        9,
+    ]
 
 
 def test_a_class_is_saved_at_its_end_and_trials_can_start_from_that(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    (result,) = tune.Tuner(Counting, run_config=tune.RunConfig(storage_path="here", stop=lambda _, result: result["step"] == 3)).fit()
+    (result,) = tune.Tuner(
+        Counting, run_config=tune.RunConfig(storage_path="here", stop=lambda _, result: result["step"] == 3)
+    ).fit()
     assert Path(result.path).is_relative_to(tmp_path / "here")
-    assert logged(run(tmp_path, Counting, [10], restore=result.checkpoint, stop={"step": 5}).trials[0], "score") == [13, 23]
+    assert logged(run(tmp_path, Counting, [10], restore=result.checkpoint, stop={"step": 5}).trials[0], "score") == [
+        13,
+        23,
+    ]
 
 
 def test_odd_values_are_logged_and_text_stays_text(tmp_path, capsys):
@@ -66,7 +79,9 @@ def test_odd_values_are_logged_and_text_stays_text(tmp_path, capsys):
 
 
 def test_a_reporter_chooses_columns_and_verbose_0_is_silent(tmp_path, capsys):
-    reporter = tune.CLIReporter(metric_columns={"score": "points"}, sort_by_metric=True, print_intermediate_tables=True, max_progress_rows=2)
+    reporter = tune.CLIReporter(
+        metric_columns={"score": "points"}, sort_by_metric=True, print_intermediate_tables=True, max_progress_rows=2
+    )
     options = {"stop": {"step": 2}, "metric": "score", "mode": "max", "progress_reporter": reporter}
     run(tmp_path, Counting, [1], **options)
     assert "Counting_" not in capsys.readouterr().out
@@ -87,14 +102,29 @@ def one(config):
 @pytest.mark.parametrize(
     ("trainable", "options", "error", "words"),
     [
-        (Unmakable, {"xs": range(4)}, tune.TuneError, r"(?s)^ValueError: no model \(.*results.py, line \d+, in setup\).*x=0.*4 trials failed there"),
-        (Unmakable, {"xs": range(9), "fail_fast": True, "max_concurrent_trials": 1}, tune.TuneError, "complete: 1 of 1"),
+        (
+            Unmakable,
+            {"xs": range(4)},
+            tune.TuneError,
+            r"(?s)^ValueError: no model \(.*results.py, line \d+, in setup\).*x=0.*4 trials failed there",
+        ),
+        (
+            Unmakable,
+            {"xs": range(9), "fail_fast": True, "max_concurrent_trials": 1},
+            tune.TuneError,
+            "complete: 1 of 1",
+        ),
         (Unmakable, {"fail_fast": "raise"}, ValueError, "no model"),
         (lambda config: sys.exit(3), {}, tune.TuneError, r"sys.exit\(3\)"),
         (lambda config: os.kill(os.getpid(), 9), {}, tune.TuneError, "SIGKILL"),
         (lambda config: "done", {}, tune.TuneError, "metrics must be a dict"),
         (lambda config: {"lock": threading.Lock()}, {}, tune.TuneError, "lock"),
-        (lambda config: tune.report({}, checkpoint=tune.Checkpoint("gone")), {}, tune.TuneError, "gone is not a directory"),
+        (
+            lambda config: tune.report({}, checkpoint=tune.Checkpoint("gone")),
+            {},
+            tune.TuneError,
+            "gone is not a directory",
+        ),
         (one, {"metric": "los", "mode": "min"}, tune.TuneError, "did not report the metric 'los', only loss, word"),
         (one, {"metric": "word", "mode": "min"}, tune.TuneError, "not a number"),
         (one, {"resources_per_trial": {"cpu": 5}}, tune.TuneError, "needs 5 CPU, but this node has 4 CPU"),
@@ -103,7 +133,12 @@ def one(config):
         (one, {"storage_path": "nowhere://bucket"}, ValueError, "Unrecognized filesystem type"),
         (one, {"trial_dirname_creator": lambda trial: "../up"}, ValueError, "not the path"),
         (one, {"config": {"lock": threading.Lock()}}, TypeError, "search space cannot be sent"),
-        (one, {"config": {"y": tune.uniform(0, 1)}, "search_alg": OptunaSearch({"x": tune.uniform(0, 1)})}, ValueError, "space of its own"),
+        (
+            one,
+            {"config": {"y": tune.uniform(0, 1)}, "search_alg": OptunaSearch({"x": tune.uniform(0, 1)})},
+            ValueError,
+            "space of its own",
+        ),
         (one, {"mode": "best"}, ValueError, '"min" or "max"'),
         (one, {"scheduler": "async_hyperband"}, ValueError, "needs metric and mode"),
         (one, {"search_alg": "magic"}, ValueError, "only random"),

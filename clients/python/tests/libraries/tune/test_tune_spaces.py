@@ -42,7 +42,9 @@ def test_functions_see_other_values_in_any_order():
 
 
 def test_given_points_come_first_and_random_values_can_be_held_over_a_grid():
-    found = configs({"g": grid_search([1, 2]), "u": tune.uniform(0, 1)}, 2, points_to_evaluate=[{"g": 9}], constant_grid_search=True)
+    found = configs(
+        {"g": grid_search([1, 2]), "u": tune.uniform(0, 1)}, 2, points_to_evaluate=[{"g": 9}], constant_grid_search=True
+    )
     assert [c["g"] for c in found] == [9, 1, 2]
     assert found[0]["u"] != found[1]["u"] == found[2]["u"]
 
@@ -60,7 +62,8 @@ def test_given_points_come_first_and_random_values_can_be_held_over_a_grid():
         (tune.qloguniform(0.5, 1.5, 0.5), {0.5, 1.0, 1.5}),
         (tune.choice([(1, 2), None]), {(1, 2), None}),
     ],
-    ids=lambda value: repr(sorted(value, key=repr) if isinstance(value, set) else value),  # The order of a set differs between processes.
+    # The order of a set differs between processes.
+    ids=lambda value: repr(sorted(value, key=repr) if isinstance(value, set) else value),
 )
 def test_a_domain_has_exactly_its_values_also_under_optuna(domain, values):
     searcher = OptunaSearch({"n": {"x": domain}}, "loss", "min", seed=0)
@@ -68,7 +71,9 @@ def test_a_domain_has_exactly_its_values_also_under_optuna(domain, values):
         assert set(map(repr, drawn)) == set(map(repr, values))
 
 
-@pytest.mark.parametrize(("domain", "median"), [(tune.uniform(1, 99), 50), (tune.loguniform(1, 100), 10), (tune.qrandn(7, 2, 0.5), 7)])
+@pytest.mark.parametrize(
+    ("domain", "median"), [(tune.uniform(1, 99), 50), (tune.loguniform(1, 100), 10), (tune.qrandn(7, 2, 0.5), 7)]
+)
 def test_values_are_spread_as_named(domain, median):
     assert statistics.median(domain.sample(size=4000, random_state=random.Random(0))) == pytest.approx(median, rel=0.1)
 
@@ -91,7 +96,10 @@ def test_the_global_seed_repeats_a_search():
         (lambda: tune.choice([]), "at least one"),
         (lambda: configs({"a": {"b": grid_search([])}}), "a/b has no values"),
         (lambda: configs({"a": tune.choice([grid_search([1])])}), "use choice"),
-        (lambda: configs({"a": tune.sample_from(lambda c: c["b"]), "b": tune.sample_from(lambda c: c["a"])}), "wait for each other"),
+        (
+            lambda: configs({"a": tune.sample_from(lambda c: c["b"]), "b": tune.sample_from(lambda c: c["a"])}),
+            "wait for each other",
+        ),
         (lambda: OptunaSearch({"a": grid_search([1])}), "does not support grid_search"),
         (lambda: OptunaSearch({"a": tune.randn()}), "no normal"),
         (lambda: OptunaSearch().suggest("0"), "needs metric and mode"),
@@ -103,14 +111,21 @@ def test_mistakes_are_said(mistake, words):
 
 
 def test_optuna_takes_its_own_forms_of_a_space_and_several_objectives():
-    native = OptunaSearch({"x": optuna.distributions.IntDistribution(0, 99)}, ["a", "b"], ["min", "max"], points_to_evaluate=[{"x": 42}])
+    native = OptunaSearch(
+        {"x": optuna.distributions.IntDistribution(0, 99)}, ["a", "b"], ["min", "max"], points_to_evaluate=[{"x": 42}]
+    )
     assert native.suggest("0") == {"x": 42}
     native.on_trial_complete("0", {"a": 1, "b": 2})
     native.suggest("1")
     native.on_trial_complete("1", {"a": float("nan"), "b": 2})
     assert [trial.values for trial in native.study.trials] == [[1, 2], None]
-    assert OptunaSearch(lambda trial: {"twice": 2 * trial.suggest_int("x", 3, 3)}, "a", "min").suggest("0") == {"x": 3, "twice": 6}
-    known = OptunaSearch({"x": tune.choice([[1], [2]])}, "a", "min", points_to_evaluate=[{"x": [2]}], evaluated_rewards=[5])
+    assert OptunaSearch(lambda trial: {"twice": 2 * trial.suggest_int("x", 3, 3)}, "a", "min").suggest("0") == {
+        "x": 3,
+        "twice": 6,
+    }
+    known = OptunaSearch(
+        {"x": tune.choice([[1], [2]])}, "a", "min", points_to_evaluate=[{"x": [2]}], evaluated_rewards=[5]
+    )
     assert (known.study.best_params, known.study.best_value) == ({"x": 1}, 5)
 
 
@@ -134,4 +149,7 @@ def test_a_repeater_tells_the_mean_and_a_limiter_waits_for_its_batch():
     ],
 )
 def test_stoppers_stop_at_the_right_result(stops, at):
-    assert next(i for i, value in enumerate([9, 5, 5, 1, 1, 1, 1], 1) if stops("t", {"m": value, "training_iteration": i})) == at
+    assert (
+        next(i for i, value in enumerate([9, 5, 5, 1, 1, 1, 1], 1) if stops("t", {"m": value, "training_iteration": i}))
+        == at
+    )

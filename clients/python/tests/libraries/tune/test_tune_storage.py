@@ -67,23 +67,32 @@ def storage(request, tmp_path):
         from fsspec.implementations.local import LocalFileSystem
 
         return Storage(pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(LocalFileSystem())), f"{tmp_path}/runs/{{}}")
-    query = f"endpoint_override={request.getfixturevalue('s3_endpoint')}&scheme=http&region=us-east-1&allow_bucket_creation=true"
+    endpoint = request.getfixturevalue("s3_endpoint")
+    query = f"endpoint_override={endpoint}&scheme=http&region=us-east-1&allow_bucket_creation=true"
     return Storage(None, f"s3://{USER}:{SECRET}@b{os.urandom(6).hex()}/runs/{{}}?{query}")
 
 
 def test_an_experiment_is_written_read_and_restored(storage, tmp_path):
     (broken := tmp_path / "broken").touch()
     space = {"x": tune.uniform(1, 2), "steps": 4, "fail_at": 3, "broken": str(broken)}
-    search = tune.TuneConfig(metric="score", mode="max", num_samples=2, search_alg=OptunaSearch(seed=0), reuse_actors=True)
-    config = tune.RunConfig(name="e", checkpoint_config=tune.CheckpointConfig(num_to_keep=1), verbose=0, **storage.options)
+    search = tune.TuneConfig(
+        metric="score", mode="max", num_samples=2, search_alg=OptunaSearch(seed=0), reuse_actors=True
+    )
+    config = tune.RunConfig(
+        name="e", checkpoint_config=tune.CheckpointConfig(num_to_keep=1), verbose=0, **storage.options
+    )
     assert not tune.Tuner.can_restore(storage.path("e"), storage_filesystem=storage.filesystem)
     failed = tune.Tuner(counting, param_space=space, tune_config=search, run_config=config).fit()
     assert isinstance(tune.Result.from_path(failed[0].path, storage_filesystem=failed.filesystem).error, KeyError)
     broken.unlink()
-    results = tune.Tuner.restore(storage.path("e"), counting, resume_errored=True, storage_filesystem=storage.filesystem).fit()
+    results = tune.Tuner.restore(
+        storage.path("e"), counting, resume_errored=True, storage_filesystem=storage.filesystem
+    ).fit()
     read = tune.ExperimentAnalysis(storage.path("e"), storage_filesystem=storage.filesystem)
     for result in (*results, *tune.ResultGrid(read), tune.Result.from_path(results[0].path, results[0].filesystem)):
-        assert list(result.metrics_dataframe["step"]) == [1, 2, 3, 4] and result.metrics["iterations_since_restore"] == 2
+        assert (
+            list(result.metrics_dataframe["step"]) == [1, 2, 3, 4] and result.metrics["iterations_since_restore"] == 2
+        )
         assert result.checkpoint.to_dict()["step"] == 4 and result.error is None
     files = storage.files()
     assert sum(name.endswith("dict_checkpoint.pkl") for name in files) == 2
@@ -93,7 +102,14 @@ def test_an_experiment_is_written_read_and_restored(storage, tmp_path):
 @pytest.mark.extended
 def test_classes_are_paused_and_cloned(storage):
     pbt = PopulationBasedTraining("step", perturbation_interval=2, custom_explore_fn=dict)
-    options = {"scheduler": pbt, "stop": {"step": 4}, "max_concurrent_trials": 1, "metric": "score", "mode": "max", "reuse_actors": True}
+    options = {
+        "scheduler": pbt,
+        "stop": {"step": 4},
+        "max_concurrent_trials": 1,
+        "metric": "score",
+        "mode": "max",
+        "reuse_actors": True,
+    }
     analysis = run(None, Counting, [10, 1], **options, **storage.options)
     assert list(analysis.trial_dataframes.values())[1]["score"].tolist() == [1, 2, 30, 40]
     assert "e/pbt_global.txt" in storage.files()
@@ -116,7 +132,9 @@ def test_a_training_merges_keeps_and_resumes_its_checkpoints(storage, tuned):
                 Path(directory, "common").write_text(str(rank))
                 train.report({"step": step}, train.Checkpoint(directory), "best" if step in (0, 1) else None)
 
-    config = train.RunConfig("run", checkpoint_config=train.CheckpointConfig(2, "step", "min"), verbose=0, **storage.options)
+    config = train.RunConfig(
+        "run", checkpoint_config=train.CheckpointConfig(2, "step", "min"), verbose=0, **storage.options
+    )
     trainer = train.DataParallelTrainer(loop, scaling_config=train.ScalingConfig(2), run_config=config)
     if tuned:
         config.failure_config = train.FailureConfig(max_failures=1)
@@ -149,7 +167,11 @@ def test_a_checkpoint_is_used_where_it_is(storage, tmp_path):
 
 @pytest.mark.parametrize(
     ("sync", "early", "late"),
-    [({}, False, False), ({"sync_artifacts": True}, True, True), ({"sync_artifacts": True, "sync_artifacts_on_checkpoint": False}, False, True)],
+    [
+        ({}, False, False),
+        ({"sync_artifacts": True}, True, True),
+        ({"sync_artifacts": True, "sync_artifacts_on_checkpoint": False}, False, True),
+    ],
 )
 def test_artifacts_are_uploaded_when_asked_for_and_output_always(tmp_path, sync, early, late):
     def write(config, checkpoint_dir=None):
@@ -163,7 +185,12 @@ def test_artifacts_are_uploaded_when_asked_for_and_output_always(tmp_path, sync,
     storage = subtree(tmp_path)
     (trial,) = run(None, write, sync_config=tune.SyncConfig(**sync), log_to_file="output", **storage.options).trials
     files = {name.split("/", 2)[-1]: content for name, content in storage.files().items()}
-    assert (trial.last_result["early"], "artifact" in files, files["output"], files["checkpoint_000000/state"]) == (early, late, b"a line\n", b"")
+    assert (trial.last_result["early"], "artifact" in files, files["output"], files["checkpoint_000000/state"]) == (
+        early,
+        late,
+        b"a line\n",
+        b"",
+    )
 
 
 def test_what_a_callback_writes_into_the_directory_of_a_trial_is_uploaded(tmp_path):
@@ -180,7 +207,9 @@ def test_results_are_uploaded_every_sync_period_while_a_trial_runs(tmp_path):
     def wait(config):
         for count in range(1, 4):
             tune.report(n=count)
-            eventually(lambda count=count: [file.read_text().count("\n") for file in tmp_path.rglob("result.json")] == [count])
+            eventually(
+                lambda count=count: [file.read_text().count("\n") for file in tmp_path.rglob("result.json")] == [count]
+            )
 
     run(None, wait, sync_config=tune.SyncConfig(sync_period=0), **subtree(tmp_path).options)
 
@@ -210,16 +239,22 @@ def test_after_an_outage_of_the_storage_the_stored_experiment_still_has_its_chec
 
 def test_a_training_finishes_replacing_a_checkpoint_after_a_kill(tmp_path):
     config = train.RunConfig("run", **subtree(tmp_path).options)
-    train.DataParallelTrainer(lambda: train.report({}, train.Checkpoint.from_dict({"whole": True}), "latest"), run_config=config).fit()
+    train.DataParallelTrainer(
+        lambda: train.report({}, train.Checkpoint.from_dict({"whole": True}), "latest"), run_config=config
+    ).fit()
     directory = tmp_path / "bucket/runs/run"
     (directory / "latest").rename(directory / ".gathering-latest")
     (directory / "latest").mkdir()
     (directory / ".complete-latest").touch()
-    assert train.DataParallelTrainer(lambda: train.get_checkpoint().to_dict(), run_config=config).fit().return_value == {"whole": True}
+    assert train.DataParallelTrainer(
+        lambda: train.get_checkpoint().to_dict(), run_config=config
+    ).fit().return_value == {"whole": True}
     assert not list(directory.glob(".*"))
 
 
 def test_a_wrong_key_is_an_error_before_any_trial(s3_endpoint):
-    filesystem = pyarrow.fs.S3FileSystem(access_key=USER, secret_key="wrong", endpoint_override=s3_endpoint, scheme="http", region="us-east-1")
+    filesystem = pyarrow.fs.S3FileSystem(
+        access_key=USER, secret_key="wrong", endpoint_override=s3_endpoint, scheme="http", region="us-east-1"
+    )
     with pytest.raises(OSError, match="check the credentials"):
         run("bucket/runs", counting, storage_filesystem=filesystem)

@@ -47,7 +47,13 @@ def test_every_form_of_a_trainable_reports(tmp_path):
         def as_trainable(self):
             return lambda config: (yield {"score": 1})
 
-    for trainable in (awaited, functools.partial(with_reporter, score=1), tune.with_parameters(with_reporter, score=1), Old, Trainer()):
+    for trainable in (
+        awaited,
+        functools.partial(with_reporter, score=1),
+        tune.with_parameters(with_reporter, score=1),
+        Old,
+        Trainer(),
+    ):
         assert logged(run(tmp_path, trainable).trials[0], "score") == [1]
     assert run(tmp_path, lambda config: config["x"], [2, 1], mode="min").best_result["_metric"] == 1
 
@@ -62,11 +68,17 @@ def test_the_older_form_of_checkpoints_survives_a_failure(tmp_path):
         os._exit(1)
 
     (trial,) = run(tmp_path, train, max_failures=1).trials
-    assert (logged(trial, "word"), logged(trial, "training_iteration"), trial.num_failures) == (["first", "kept"], [1, 2], 1)
+    assert (logged(trial, "word"), logged(trial, "training_iteration"), trial.num_failures) == (
+        ["first", "kept"],
+        [1, 2],
+        1,
+    )
 
 
 @pytest.mark.quick_cases("stop0", "stop2")
-@pytest.mark.parametrize("stop", [{"a/n": 500}, {"a": {"n": 500}}, {"n": 500}, lambda trial_id, result: result["n"] == 500])
+@pytest.mark.parametrize(
+    "stop", [{"a/n": 500}, {"a": {"n": 500}}, {"n": 500}, lambda trial_id, result: result["n"] == 500]
+)
 def test_a_function_stops_exactly_at_its_report(tmp_path, stop):
     nested = not callable(stop) and "n" not in stop
 
@@ -119,8 +131,13 @@ def test_parameters_and_resources_can_be_given_in_any_order(tmp_path):
         return {"sum": data.sum() + mobula.get(ref), "held": mobula.get_runtime_context().get_assigned_resources()}
 
     sized = tune.with_resources(train, lambda config: {"cpu": config["x"], "token": 1})
-    analysis = run(tmp_path, tune.with_parameters(sized, data=np.ones(100_000), ref=mobula.put(1)), [1, 4, 0.5], reuse_actors=True)
-    assert last(analysis, "held") == [{"CPU": cpus, "token": 1} for cpus in (1, 4, 0.5)] and last(analysis, "sum") == [100_001] * 3
+    analysis = run(
+        tmp_path, tune.with_parameters(sized, data=np.ones(100_000), ref=mobula.put(1)), [1, 4, 0.5], reuse_actors=True
+    )
+    assert (
+        last(analysis, "held") == [{"CPU": cpus, "token": 1} for cpus in (1, 4, 0.5)]
+        and last(analysis, "sum") == [100_001] * 3
+    )
     started = tune.with_resources(tune.with_parameters(Counting, start=10), {"CPU": 2})
     assert last(run(tmp_path, started, stop={"step": 1}), "score") == [11]
 
@@ -146,7 +163,11 @@ def test_actors_of_a_trial_run_in_its_bundles(tmp_path, own):
 
 
 def test_a_trial_that_holds_all_cpus_can_wait_for_tasks(tmp_path):
-    analysis = run(tmp_path, lambda config: mobula.get(mobula.remote(lambda: 7).remote(), timeout=60), resources_per_trial={"cpu": 4})
+    analysis = run(
+        tmp_path,
+        lambda config: mobula.get(mobula.remote(lambda: 7).remote(), timeout=60),
+        resources_per_trial={"cpu": 4},
+    )
     assert last(analysis, "_metric") == [7]
 
 
@@ -154,10 +175,19 @@ def test_a_trial_knows_where_it_is_and_its_files_stay_with_its_results(tmp_path)
     def train(config):
         print("to the file", file=sys.stderr)
         for _ in range(2):
-            tune.report(name=tune.get_context().get_trial_name(), before=os.environ["TUNE_ORIG_WORKING_DIR"], checkpoint=tune.Checkpoint("."))
+            tune.report(
+                name=tune.get_context().get_trial_name(),
+                before=os.environ["TUNE_ORIG_WORKING_DIR"],
+                checkpoint=tune.Checkpoint("."),
+            )
 
     analysis = run(
-        tmp_path, train, [1, 2], log_to_file=True, trial_name_creator=lambda t: f"x{t.config['x']}", trial_dirname_creator=lambda t: "same"
+        tmp_path,
+        train,
+        [1, 2],
+        log_to_file=True,
+        trial_name_creator=lambda t: f"x{t.config['x']}",
+        trial_dirname_creator=lambda t: "same",
     )
     assert last(analysis, "name") == ["x1", "x2"] and last(analysis, "before") == [os.getcwd()] * 2
     assert [Path(trial.checkpoint.path, "stderr").read_text() for trial in analysis.trials] == ["to the file\n"] * 2
@@ -170,14 +200,25 @@ def test_a_node_that_does_not_see_the_storage_reports_metrics_and_refuses_checkp
         counting(config)
 
     assignment = Plan.assignment
-    monkeypatch.setattr(Plan, "assignment", lambda *args: dataclasses.replace(assignment(*args), directory=str(tmp_path / "not mounted")))
+    monkeypatch.setattr(
+        Plan,
+        "assignment",
+        lambda *args: dataclasses.replace(assignment(*args), directory=str(tmp_path / "not mounted")),
+    )
     (trial,) = run(tmp_path, train, raise_on_failed_trial=False).trials
     assert logged(trial, "score") == [1] and "a storage_path that all nodes share" in str(trial.error)
 
 
 def test_experiments_of_the_first_generation_repeat_and_draw_by_lambdas(tmp_path):
-    spec = {"run": Counting, "repeat": 2, "config": {"a": 3, "x": lambda spec: spec.config.a * 2}, "local_dir": tmp_path}
-    trials = tune.run_experiments({"short": {**spec, "stop": {"step": 1}}, "long": {**spec, "stop": {"step": 2}}}, verbose=0)
+    spec = {
+        "run": Counting,
+        "repeat": 2,
+        "config": {"a": 3, "x": lambda spec: spec.config.a * 2},
+        "local_dir": tmp_path,
+    }
+    trials = tune.run_experiments(
+        {"short": {**spec, "stop": {"step": 1}}, "long": {**spec, "stop": {"step": 2}}}, verbose=0
+    )
     assert [trial.last_result["score"] for trial in trials] == [6, 6, 12, 12]
 
 
@@ -194,8 +235,19 @@ def test_callbacks_hear_of_everything_in_order(tmp_path):
         "trial_error",
         "experiment_end",
     ]
-    listener = type("Listener", (tune.Callback,), {f"on_{event}": lambda self, event=event, **info: heard.append(event) for event in events})
-    run(tmp_path, counting, config={"fail_at": 2, "broken": "/"}, callbacks=[listener()], max_failures=1, raise_on_failed_trial=False)
+    listener = type(
+        "Listener",
+        (tune.Callback,),
+        {f"on_{event}": lambda self, event=event, **info: heard.append(event) for event in events},
+    )
+    run(
+        tmp_path,
+        counting,
+        config={"fail_at": 2, "broken": "/"},
+        callbacks=[listener()],
+        max_failures=1,
+        raise_on_failed_trial=False,
+    )
     assert heard == events
 
 
@@ -219,7 +271,9 @@ def test_the_time_budget_ends_trials_that_never_report(tmp_path, monkeypatch):
 
     clock = Clock()
     monkeypatch.setattr("mobula.tune.stopper.time", SimpleNamespace(monotonic=lambda: clock.seconds))
-    analysis = run(tmp_path, lambda config: threading.Event().wait(), num_samples=-1, time_budget_s=4, callbacks=[clock])
+    analysis = run(
+        tmp_path, lambda config: threading.Event().wait(), num_samples=-1, time_budget_s=4, callbacks=[clock]
+    )
     assert [trial.status for trial in analysis.trials] == ["TERMINATED"] * 4
 
 

@@ -7,7 +7,10 @@ from mobula import tune
 
 
 def counting(config):
-    """Adds x to its score at each step, with a checkpoint; fails at step fail_at for as long as the file broken exists."""
+    """Adds x to its score at each step, with a checkpoint.
+
+    It fails at step fail_at for as long as the file broken exists.
+    """
     checkpoint = tune.get_checkpoint()
     state = checkpoint.to_dict() if checkpoint else {"step": 0, "score": 0}
     while state["step"] < config.get("steps", 1000):

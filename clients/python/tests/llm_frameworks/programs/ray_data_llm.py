@@ -10,6 +10,8 @@ config = vLLMEngineProcessorConfig(
     tokenize_stage=False,
     detokenize_stage=False,
 )
-processor = build_processor(config, preprocess=lambda row: {"prompt": "Hello", "sampling_params": {"temperature": 0, "max_tokens": 8}})
+processor = build_processor(
+    config, preprocess=lambda row: {"prompt": "Hello", "sampling_params": {"temperature": 0, "max_tokens": 8}}
+)
 rows = processor(ray.data.range(4, override_num_blocks=1)).take_all()
 assert [row["generated_text"] for row in rows] == [Path("expected.txt").read_text()] * 4, rows

@@ -9,6 +9,8 @@ config = LLMConfig(
     engine_kwargs={"tensor_parallel_size": 2, "enforce_eager": True},
 )
 serve.run(build_openai_app({"llm_configs": [config]}))
-answer = requests.post("http://127.0.0.1:8000/v1/completions", json={"model": "tiny", "prompt": "Hello", "temperature": 0, "max_tokens": 8})
+answer = requests.post(
+    "http://127.0.0.1:8000/v1/completions", json={"model": "tiny", "prompt": "Hello", "temperature": 0, "max_tokens": 8}
+)
 assert answer.ok and answer.json()["choices"][0]["text"] == Path("expected.txt").read_text(), answer.text
 serve.shutdown()

@@ -1,4 +1,6 @@
-"""Inside an actor, vLLM starts a process that connects as another job, and puts its workers into the actor's placement group."""
+"""Inside an actor, vLLM starts a process that connects as another job, and puts its workers into the actor's placement
+group.
+"""
 
 from pathlib import Path
 
@@ -21,6 +23,8 @@ class Engine:
 
 ray.init()
 group = ray.util.placement_group([{"GPU": 1, "node:10.77.0.2": 0.001}, {"GPU": 1}])
-strategy = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=0, placement_group_capture_child_tasks=True)
+strategy = PlacementGroupSchedulingStrategy(
+    group, placement_group_bundle_index=0, placement_group_capture_child_tasks=True
+)
 engine = Engine.options(scheduling_strategy=strategy).remote(str(Path("model").absolute()))
 assert ray.get(engine.generate.remote("Hello")) == Path("expected.txt").read_text()

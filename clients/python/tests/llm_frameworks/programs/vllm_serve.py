@@ -10,7 +10,9 @@ import requests
 
 
 def complete(prompt):
-    answer = requests.post("http://127.0.0.1:8000/v1/completions", json={"prompt": prompt, "temperature": 0, "max_tokens": 8})
+    answer = requests.post(
+        "http://127.0.0.1:8000/v1/completions", json={"prompt": prompt, "temperature": 0, "max_tokens": 8}
+    )
     assert answer.ok, answer.text
     return answer.json()["choices"][0]["text"]
 
@@ -22,7 +24,9 @@ def healthy():
         return False
 
 
-server = subprocess.Popen(["vllm", "serve", Path("model").absolute(), "--host=127.0.0.1", "--enforce-eager", *sys.argv[1:]])
+server = subprocess.Popen(
+    ["vllm", "serve", Path("model").absolute(), "--host=127.0.0.1", "--enforce-eager", *sys.argv[1:]]
+)
 while not healthy():
     assert server.poll() is None, "the server has exited"
     time.sleep(1)

@@ -45,5 +45,7 @@ torch.cuda.synchronize = lambda: None
 torch.empty = empty
 device_mesh.init_device_mesh = init_device_mesh
 # OpenRLHF always imports these names, and calls them only for packed samples.
-sys.modules["flash_attn.bert_padding"] = SimpleNamespace(index_first_axis=None, pad_input=None, rearrange=None, unpad_input=None)
+sys.modules["flash_attn.bert_padding"] = SimpleNamespace(
+    index_first_axis=None, pad_input=None, rearrange=None, unpad_input=None
+)
 sys.modules["flash_attn.utils.distributed"] = SimpleNamespace(all_gather=None)

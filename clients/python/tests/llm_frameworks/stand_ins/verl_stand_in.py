@@ -9,7 +9,10 @@ from events import record
 from verl.plugin.platform.platform_cuda import PlatformCUDA
 from verl.plugin.platform.platform_manager import set_platform
 
-_IGNORED = "empty_cache ipc_collect max_memory_allocated max_memory_reserved memory_allocated memory_reserved set_device synchronize manual_seed"
+_IGNORED = (
+    "empty_cache ipc_collect max_memory_allocated max_memory_reserved memory_allocated memory_reserved set_device "
+    "synchronize manual_seed"
+)
 _DEVICE = SimpleNamespace(
     **dict.fromkeys(_IGNORED.split(), lambda *args: 0),
     is_available=lambda: False,
@@ -36,7 +39,8 @@ class StandInPlatform(PlatformCUDA):
 
 
 def init_process_group(backend=None, *args, real=torch.distributed.init_process_group, **kwargs):
-    if backend == "cpu:gloo,cpu:gloo":  # A trainer names one backend for the CPU and one for the device, and torch refuses the repetition.
+    # A trainer names one backend for the CPU and one for the device, and torch refuses the repetition.
+    if backend == "cpu:gloo,cpu:gloo":
         backend = "gloo"
         record("train", os.environ["CUDA_VISIBLE_DEVICES"])
     real(backend, *args, **kwargs)

@@ -1,4 +1,7 @@
-"""Tells threadpoolctl that there is no /proc. It looks only for /proc/self, which without_linux.py must keep for its links."""
+"""Tells threadpoolctl that there is no /proc.
+
+It looks only for /proc/self, which without_linux.py must keep for its links.
+"""
 
 import os
 

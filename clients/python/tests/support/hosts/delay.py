@@ -1,4 +1,6 @@
-"""Usage: delay.py NAME NAME SECONDS. Creates two tap devices, and passes frames between them after a delay, until its input closes.
+"""Usage: delay.py NAME NAME SECONDS.
+
+Creates two tap devices, and passes frames between them after a delay, until its input closes.
 
 The kernel's netem would do the same, but many small kernels are built without it.
 """

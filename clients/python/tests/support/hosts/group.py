@@ -47,9 +47,14 @@ class Hosts:
         self._switch = Switch()
 
     def add(self, name: str, *, environment: str = "/opt/mobula") -> Host:
-        """Boots a host that has this process's Python environment at the given path. The Nth host has the address 10.77.0.N."""
+        """Boots a host that has this process's Python environment at the given path.
+
+        The Nth host has the address 10.77.0.N.
+        """
         cable = self._switch.add_cable()
-        host = self.added[name] = Host(self._directory / name, cable, environment, self._binary, self.shared, self._readable)
+        host = self.added[name] = Host(
+            self._directory / name, cable, environment, self._binary, self.shared, self._readable
+        )
         host.power_on()
         return host
 
@@ -67,6 +72,12 @@ class Hosts:
 
 @contextlib.contextmanager
 def hosts(binary: str, readable: Iterable[Path | str] = ()) -> Iterator[Hosts]:
-    """Yields a way to add hosts, and removes them afterwards. ``readable`` lists further paths of this machine that the hosts can read."""
-    with tempfile.TemporaryDirectory(prefix="hosts-", dir="/tmp") as directory, contextlib.closing(Hosts(Path(directory), binary, readable)) as group:
+    """Yields a way to add hosts, and removes them afterwards.
+
+    ``readable`` lists further paths of this machine that the hosts can read.
+    """
+    with (
+        tempfile.TemporaryDirectory(prefix="hosts-", dir="/tmp") as directory,
+        contextlib.closing(Hosts(Path(directory), binary, readable)) as group,
+    ):
         yield group

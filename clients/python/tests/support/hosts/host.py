@@ -24,7 +24,9 @@ class Host:
         address: the address of eth0. A change takes effect at the next ``power_on``.
     """
 
-    def __init__(self, disk: Path, cable: Cable, environment: str, binary: str, shared: Path, readable: Sequence[Path | str]) -> None:
+    def __init__(
+        self, disk: Path, cable: Cable, environment: str, binary: str, shared: Path, readable: Sequence[Path | str]
+    ) -> None:
         self.name = disk.name
         self.cable = cable
         self.address = f"10.77.0.{cable.number}"
@@ -54,23 +56,40 @@ class Host:
             self._first_process = None
 
     def prefix(self, *, root: bool = False, **variables: str) -> list[str]:
-        """Returns the words that run a command in the user's home directory. The command is a child of the process that they start."""
+        """Returns the words that run a command in the user's home directory.
+
+        The command is a child of the process that they start.
+        """
         assert self._first_process, f"{self.name} is off"
         user = [] if root else [f"--setuid={UID}", f"--setgid={UID}"]
         assignments = [f"{name}={value}" for name, value in (self._variables | variables).items()]
-        return ["nsenter", f"--target={self._first_process.pid}", *_NAMESPACES, *user, "env", "-i", f"--chdir={_HOME}", *assignments]
+        return [
+            "nsenter",
+            f"--target={self._first_process.pid}",
+            *_NAMESPACES,
+            *user,
+            "env",
+            "-i",
+            f"--chdir={_HOME}",
+            *assignments,
+        ]
 
     def run(self, script: str, *, root: bool = False, seconds: float = 120) -> subprocess.CompletedProcess[str]:
         """Runs a shell script, which stops at its first error."""
         command = [*self.prefix(root=root), "bash", "-ec", script]
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False)
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False
+        )
 
     def must(self, script: str, *, root: bool = False, seconds: float = 120) -> str:
         """Returns the standard output of a shell script that must succeed."""
         return must([*self.prefix(root=root), "bash", "-ec", script], seconds)
 
     def path(self, path: str) -> Path:
-        """Returns a name for a file on the host's disk that is valid both here and on the host. A relative path starts at the home."""
+        """Returns a name for a file on the host's disk that is valid both here and on the host.
+
+        A relative path starts at the home.
+        """
         return self._disk / (_HOME / path).relative_to("/")
 
     def write(self, path: str, text: str) -> None:

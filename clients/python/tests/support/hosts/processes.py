@@ -13,13 +13,18 @@ import psutil
 
 def must(command: Sequence[str], seconds: float = 120) -> str:
     """Returns the standard output of a command that must succeed."""
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False)
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False
+    )
     assert done.returncode == 0, f"{command[-1]}\nexited with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout
 
 
 def command_pid(process: subprocess.Popen[bytes]) -> int:
-    """Returns the id on this machine of a command that was started with ``Host.prefix``. Raises ProcessLookupError if it does not run."""
+    """Returns the id on this machine of a command that was started with ``Host.prefix``.
+
+    Raises ProcessLookupError if it does not run.
+    """
     if process.poll() is None and (children := psutil.Process(process.pid).children()):
         return children[0].pid
     raise ProcessLookupError(process.args)
@@ -32,7 +37,10 @@ def send_signal(process: subprocess.Popen[bytes], number: int) -> None:
 
 
 class Holder:
-    """A process that prints its id when it is ready, and exits when its input closes. So it never outlives this process."""
+    """A process that prints its id when it is ready, and exits when its input closes.
+
+    So it never outlives this process.
+    """
 
     def __init__(self, *command: str | Path) -> None:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -12,7 +12,9 @@ class Switch:
     """Connects hosts to each other, and to nothing else."""
 
     def __init__(self) -> None:
-        self._namespace = Holder("unshare", "--net", "sh", "-ec", "ip link add switch up type bridge; echo $$; read -r _")
+        self._namespace = Holder(
+            "unshare", "--net", "sh", "-ec", "ip link add switch up type bridge; echo $$; read -r _"
+        )
         self._cables = 0
 
     def add_cable(self) -> Cable:
@@ -36,7 +38,10 @@ class Cable:
 
     def attach(self, pid: int) -> None:
         """Creates eth0 in the namespace of a process."""
-        self._run(f"ip link add {self._port} master switch up type veth peer name eth0 address 02:00:00:00:00:{self.number:02x} netns {pid}")
+        self._run(
+            f"ip link add {self._port} master switch up type veth peer name eth0 address "
+            f"02:00:00:00:00:{self.number:02x} netns {pid}"
+        )
 
     def detach(self) -> None:
         """Removes eth0."""
@@ -52,12 +57,17 @@ class Cable:
         self._run(f"bridge link set dev {self._port} state 3")
 
     def delay(self, seconds: float) -> None:
-        """Delays each direction until the next call or a power cut. Packets that are on their way during a change are lost."""
+        """Delays each direction until the next call or a power cut.
+
+        Packets that are on their way during a change are lost.
+        """
         self._run(f"ip link set {self._port} master switch")
         self._stop_delay()
         if seconds:
             near, far, bridge = (f"{name}{self.number}" for name in ("near", "far", "delayed"))
-            self._delay = Holder(*self._at_switch, sys.executable, "-I", Path(__file__).with_name("delay.py"), near, far, str(seconds))
+            self._delay = Holder(
+                *self._at_switch, sys.executable, "-I", Path(__file__).with_name("delay.py"), near, far, str(seconds)
+            )
             self._run(f"""
                 ip link add {bridge} up type bridge
                 ip link set {near} master {bridge} txqueuelen 10000 up

@@ -14,7 +14,9 @@ from pyarrow.fs import S3FileSystem
 server = ThreadedMotoServer("127.0.0.1", port=0, verbose=False)
 server.start()
 endpoint = "http://{}:{}".format(*server.get_host_and_port())
-os.environ.update(AWS_ENDPOINT_URL=endpoint, AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test", AWS_DEFAULT_REGION="us-east-1")
+os.environ.update(
+    AWS_ENDPOINT_URL=endpoint, AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test", AWS_DEFAULT_REGION="us-east-1"
+)
 wr.config.s3_endpoint_url = endpoint
 boto3.client("s3").create_bucket(Bucket="bucket")
 

@@ -10,7 +10,9 @@ from data_juicer.config import init_configs
 from data_juicer.core.executor.ray_executor import RayExecutor
 
 here = Path.cwd()
-(here / "input.jsonl").write_text("".join(json.dumps({"text": text}) + "\n" for text in ["short", "  this one is long enough  "]))
+(here / "input.jsonl").write_text(
+    "".join(json.dumps({"text": text}) + "\n" for text in ["short", "  this one is long enough  "])
+)
 config = {
     "executor_type": "ray",
     "dataset_path": str(here / "input.jsonl"),

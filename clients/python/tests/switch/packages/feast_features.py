@@ -10,7 +10,9 @@ from feast.types import Int64
 
 # Materialization drops the rows that are older than the time to live.
 days = [datetime.now(UTC).replace(microsecond=0) - timedelta(days=ago) for ago in range(5, 0, -1)]
-pd.DataFrame({"driver": [1, 1, 2, 2], "trips": [10, 11, 20, 21], "event_timestamp": [days[1], days[3]] * 2}).to_parquet("trips.parquet")
+pd.DataFrame({"driver": [1, 1, 2, 2], "trips": [10, 11, 20, 21], "event_timestamp": [days[1], days[3]] * 2}).to_parquet(
+    "trips.parquet"
+)
 config = RepoConfig(
     project="taxis",
     provider="local",
@@ -23,7 +25,18 @@ config = RepoConfig(
 store = FeatureStore(config=config)
 driver = Entity(name="driver", value_type=ValueType.INT64)
 source = FileSource(path=os.path.abspath("trips.parquet"), timestamp_field="event_timestamp")
-store.apply([driver, FeatureView(name="stats", entities=[driver], ttl=timedelta(days=9), schema=[Field(name="trips", dtype=Int64)], source=source)])
+store.apply(
+    [
+        driver,
+        FeatureView(
+            name="stats",
+            entities=[driver],
+            ttl=timedelta(days=9),
+            schema=[Field(name="trips", dtype=Int64)],
+            source=source,
+        ),
+    ]
+)
 
 wanted = pd.DataFrame({"driver": [1, 2], "event_timestamp": [days[2], days[4]]})
 assert store.get_historical_features(wanted, ["stats:trips"]).to_df().sort_values("driver").trips.tolist() == [10, 21]

@@ -1,4 +1,7 @@
-"""A right program: one for Ray that annotates its actors as Ray's documentation has it. It is checked as a strict one, and run."""
+"""A right program: one for Ray that annotates its actors as Ray's documentation has it.
+
+It is checked as a strict one, and run.
+"""
 
 from __future__ import annotations
 

@@ -6,7 +6,11 @@ import Id from "./Id.svelte";
 import Status from "./Status.svelte";
 import Table from "./Table.svelte";
 
-const { name, rows, omitted = 0 }: { name: "inputs" | "consumers"; rows: TaskArgumentJson[]; omitted: number | undefined } = $props();
+const {
+  name,
+  rows,
+  omitted = 0,
+}: { name: "inputs" | "consumers"; rows: TaskArgumentJson[]; omitted: number | undefined } = $props();
 </script>
 
 {#snippet object(row: TaskArgumentJson)}<Id kind="object" id={row.objectId} />{/snippet}

@@ -14,7 +14,8 @@ const rows = $derived.by(() => {
   const folded: Row[] = [];
   for (const event of list.events ?? []) {
     const last = folded.at(-1);
-    if (last && last.source === "EVENT_SOURCE_WORKER" && last.message === event.message && last.jobId === event.jobId) last.others++;
+    if (last && last.source === "EVENT_SOURCE_WORKER" && last.message === event.message && last.jobId === event.jobId)
+      last.others++;
     else folded.push({ ...event, others: 0 });
   }
   return folded;

@@ -12,7 +12,11 @@ const { group, first }: { group: FailureGroupJson; first: boolean } = $props();
 // svelte-ignore state_referenced_locally -- After the first rendering, only the user opens and closes a group.
 let open = $state(first);
 const taskId = $derived(group.error?.taskId);
-const printed = query("SearchLogs", () => (open && taskId && !group.fromArgument ? { taskId, tail: true, limit: 10 } : undefined), { every: 5 });
+const printed = query(
+  "SearchLogs",
+  () => (open && taskId && !group.fromArgument ? { taskId, tail: true, limit: 10 } : undefined),
+  { every: 5 },
+);
 </script>
 
 <details bind:open>

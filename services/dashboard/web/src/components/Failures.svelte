@@ -9,7 +9,9 @@ import Failure from "./Failure.svelte";
 
 const { job, only = "", folded = false }: { job: JobProgressJson; only?: string; folded?: boolean } = $props();
 const groups = $derived(
-  (job.failures ?? []).filter((g) => g.function?.includes(only)).sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b))),
+  (job.failures ?? [])
+    .filter((g) => g.function?.includes(only))
+    .sort((a, b) => Number(isConsequence(a)) - Number(isConsequence(b))),
 );
 </script>
 

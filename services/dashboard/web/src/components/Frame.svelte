@@ -31,7 +31,8 @@ function address(path: string): string {
 
 /** The digits go to the sections, and the slash goes to the page's search field. */
 function shortcut(event: KeyboardEvent): void {
-  if (event.ctrlKey || event.metaKey || event.altKey || (event.target as Element).closest("input, select, dialog")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || (event.target as Element).closest("input, select, dialog"))
+    return;
   const link = links[Number(event.key) - 1];
   const search = event.key === "/" && document.querySelector<HTMLElement>("input[type=search]");
   if (link) location.hash = address(link[0]);

@@ -10,9 +10,14 @@ import Table from "./Table.svelte";
 
 type State = "waiting" | "queued" | "running" | "finished" | "failed";
 
-const { job, colorOf, isPaced }: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: Row) => boolean } = $props();
+const {
+  job,
+  colorOf,
+  isPaced,
+}: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: Row) => boolean } = $props();
 // "(other)" stands for the functions beyond a node's limit, and no task has that name.
-const tasks = (row: Row, state = "") => href("tasks", { job: hex(job.jobId), function: row.function === "(other)" ? "" : row.function, state });
+const tasks = (row: Row, state = "") =>
+  href("tasks", { job: hex(job.jobId), function: row.function === "(other)" ? "" : row.function, state });
 const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
 </script>
 

@@ -12,7 +12,11 @@ import Progress from "./Progress.svelte";
 const MOST_EDGES = 80;
 const BOX = { width: 164, height: 54 };
 
-const { job, colorOf, isPaced }: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: FunctionProgressJson) => boolean } =
+const {
+  job,
+  colorOf,
+  isPaced,
+}: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: FunctionProgressJson) => boolean } =
   $props();
 const arrow = $props.id();
 const edges = $derived((job.edges ?? []).slice(0, MOST_EDGES));
@@ -27,13 +31,19 @@ const placed = $derived.by(() => {
   const id = (name: string) => String(names.indexOf(name));
   const graph = new graphlib.Graph().setGraph({ rankdir: "LR", nodesep: 14, ranksep: 28, marginx: 2, marginy: 2 });
   for (const name of names) graph.setNode(id(name), { ...BOX });
-  for (const [from, to] of pairs) if (from !== to) graph.setEdge(id(from), id(to), { width: 50, height: 14, labelpos: "c" });
+  for (const [from, to] of pairs)
+    if (from !== to) graph.setEdge(id(from), id(to), { width: 50, height: 14, labelpos: "c" });
   layout(graph);
   return {
     width: graph.graph().width ?? 0,
     height: graph.graph().height ?? 0,
-    boxes: names.map((name) => ({ name, x: graph.node(id(name)).x - BOX.width / 2, y: graph.node(id(name)).y - BOX.height / 2 })),
-    route: (from = "", to = ""): { x: number; y: number; points: { x: number; y: number }[] } => graph.edge(id(from), id(to)),
+    boxes: names.map((name) => ({
+      name,
+      x: graph.node(id(name)).x - BOX.width / 2,
+      y: graph.node(id(name)).y - BOX.height / 2,
+    })),
+    route: (from = "", to = ""): { x: number; y: number; points: { x: number; y: number }[] } =>
+      graph.edge(id(from), id(to)),
   };
 });
 </script>

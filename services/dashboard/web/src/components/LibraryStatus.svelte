@@ -22,7 +22,8 @@ const { status }: { status: LibraryStatusJson } = $props();
 const library = $derived(TITLES[status.library ?? ""] ?? status.library);
 const doc = $derived(documentOf(status));
 const running = $derived(Boolean(status.live) && doc.state === "RUNNING");
-const tally = (counts: Record<string, number> | undefined) => Object.entries(counts ?? {}).map(([state, n]) => `${count(n)} ${state.toLowerCase()}`);
+const tally = (counts: Record<string, number> | undefined) =>
+  Object.entries(counts ?? {}).map(([state, n]) => `${count(n)} ${state.toLowerCase()}`);
 </script>
 
 <Card title={`${library}: ${doc.name ?? status.key}`} command={["list", "libraries", "--job", hex(status.jobId), "--json"]}>

@@ -26,13 +26,18 @@ let follow = $state(true);
 let box = $state<HTMLElement>();
 
 /** In the result, `more` says that older lines were left out. */
-async function load(request: SearchLogsRequestJson, signal: AbortSignal, previous?: SearchLogsResponseJson): Promise<SearchLogsResponseJson> {
+async function load(
+  request: SearchLogsRequestJson,
+  signal: AbortSignal,
+  previous?: SearchLogsResponseJson,
+): Promise<SearchLogsResponseJson> {
   if (previous && !follow) return previous;
   if (previous?.cursor) {
     const next = await source.call("SearchLogs", { ...request, limit, cursor: previous.cursor }, signal);
     const lines = next.lines ? [...(previous.lines ?? []), ...next.lines] : (previous.lines ?? []);
     // If more has been printed than one answer holds, the view jumps to the newest lines instead of falling behind.
-    if (!next.more) return { ...next, lines: lines.slice(-limit), more: Boolean(previous.more) || lines.length > limit };
+    if (!next.more)
+      return { ...next, lines: lines.slice(-limit), more: Boolean(previous.more) || lines.length > limit };
   }
   return source.call("SearchLogs", { ...request, limit, tail: true }, signal);
 }
@@ -42,7 +47,8 @@ const log = poll(() => search, load, { every: source.live ? 1 : Number.POSITIVE_
 // The view stays at the newest line, unless the user has scrolled up.
 $effect.pre(() => {
   void log.data;
-  if (!box || box.scrollHeight - box.scrollTop - box.clientHeight < 24) tick().then(() => box?.scrollTo(0, box.scrollHeight));
+  if (!box || box.scrollHeight - box.scrollTop - box.clientHeight < 24)
+    tick().then(() => box?.scrollTo(0, box.scrollHeight));
 });
 
 const command = $derived.by(() => {
@@ -56,7 +62,11 @@ const command = $derived.by(() => {
   };
   // Without any of these, the command would list files. An empty --grep matches all lines.
   const selects = search.text || search.function || ids.job || ids.actor || ids.task || ids.worker;
-  return ["logs", ...(selects ? [] : ["--grep="]), ...flags({ grep: search.text, function: search.function, stream, ...ids })];
+  return [
+    "logs",
+    ...(selects ? [] : ["--grep="]),
+    ...flags({ grep: search.text, function: search.function, stream, ...ids }),
+  ];
 });
 </script>
 

@@ -12,13 +12,16 @@ import Id from "./Id.svelte";
 import Meter from "./Meter.svelte";
 import Status from "./Status.svelte";
 
-const { node, usage, troubled }: { node: NodeInfoJson; usage: NodeUsageJson | undefined; troubled: NodeInfoJson[] } = $props();
+const { node, usage, troubled }: { node: NodeInfoJson; usage: NodeUsageJson | undefined; troubled: NodeInfoJson[] } =
+  $props();
 const source = useSource();
 const record = $derived(node.record ?? {});
 const nodeId = $derived(record.ref?.nodeId ?? "");
 // Every node has labels that repeat its id and its address.
 const labels = $derived(
-  (record.labels ?? []).filter(({ name = "" }) => !/\/(node-id|address|role)$/.test(name)).map(({ name, value }) => `${name}=${value}`),
+  (record.labels ?? [])
+    .filter(({ name = "" }) => !/\/(node-id|address|role)$/.test(name))
+    .map(({ name, value }) => `${name}=${value}`),
 );
 const tenths = (value: number) => `${Math.round(value * 10) / 10}`;
 let force = $state(false);
@@ -37,12 +40,30 @@ const gauges = $derived.by(() => {
   const color = seriesColor(0);
   const measured = usage && [
     { name: "CPU busy", used: latest(usage, "cpusUsed"), total: num(usage.cpus), format: tenths, color },
-    { name: "Memory used", used: latest(usage, "memoryBytes"), total: num(usage.memoryCapacityBytes), format: size, color },
-    { name: "Object store", used: latest(usage, "storeBytes"), total: num(usage.storeCapacityBytes), format: size, color },
+    {
+      name: "Memory used",
+      used: latest(usage, "memoryBytes"),
+      total: num(usage.memoryCapacityBytes),
+      format: size,
+      color,
+    },
+    {
+      name: "Object store",
+      used: latest(usage, "storeBytes"),
+      total: num(usage.storeCapacityBytes),
+      format: size,
+      color,
+    },
   ];
   const gpus = usage?.gpuMemoryCapacityBytes && [
     { name: "GPU busy", used: latest(usage, "gpusUsed"), total: num(usage.gpus), format: tenths, color },
-    { name: "GPU memory used", used: latest(usage, "gpuMemoryBytes"), total: num(usage.gpuMemoryCapacityBytes), format: size, color },
+    {
+      name: "GPU memory used",
+      used: latest(usage, "gpuMemoryBytes"),
+      total: num(usage.gpuMemoryCapacityBytes),
+      format: size,
+      color,
+    },
   ];
   return [...reserved, ...(measured ?? []), ...(gpus || [])];
 });
@@ -51,9 +72,13 @@ async function drain(): Promise<void> {
   held = (await source.call("Drain", { nodeId, force, reason: "a user of the dashboard asked for it" })).held ?? [];
 }
 
-const problems = $derived(troubled.find((other) => other.record?.ref?.nodeId === record.ref?.nodeId)?.problems?.slice(0, 3) ?? []);
+const problems = $derived(
+  troubled.find((other) => other.record?.ref?.nodeId === record.ref?.nodeId)?.problems?.slice(0, 3) ?? [],
+);
 const unreached = $derived(
-  record.status === "NODE_STATUS_DEAD" ? [] : troubled.filter((other) => other.problems?.some(({ peerId }) => peerId === record.ref?.nodeId)),
+  record.status === "NODE_STATUS_DEAD"
+    ? []
+    : troubled.filter((other) => other.problems?.some(({ peerId }) => peerId === record.ref?.nodeId)),
 );
 </script>
 

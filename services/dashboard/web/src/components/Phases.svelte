@@ -10,14 +10,22 @@ const to = $derived(num(task.endedUnixNs) || now);
 const phases = $derived.by(() => {
   const begun = num(task.begunUnixNs);
   // A task without refs among its arguments has no time at which they became ready.
-  const ready = num(task.argsReadyUnixNs) || (task.state === "TASK_STATE_WAITING" || (!begun && task.endedUnixNs) ? 0 : from);
+  const ready =
+    num(task.argsReadyUnixNs) || (task.state === "TASK_STATE_WAITING" || (!begun && task.endedUnixNs) ? 0 : from);
   return [
     { name: "Arguments", from, to: ready || to, color: seriesColor(9) },
-    { name: num(task.attempt) > 1 ? "Queue and earlier attempts" : "Queue", from: ready, to: begun || to, color: seriesColor(1) },
+    {
+      name: num(task.attempt) > 1 ? "Queue and earlier attempts" : "Queue",
+      from: ready,
+      to: begun || to,
+      color: seriesColor(1),
+    },
     { name: "Run", from: begun, to, color: task.state === "TASK_STATE_FAILED" ? "var(--bad)" : seriesColor(0) },
   ];
 });
-const forgotten = $derived(!task.endedUnixNs && (task.state === "TASK_STATE_FINISHED" || task.state === "TASK_STATE_FAILED"));
+const forgotten = $derived(
+  !task.endedUnixNs && (task.state === "TASK_STATE_FINISHED" || task.state === "TASK_STATE_FAILED"),
+);
 const share = (ns: number) => `${Math.min(100, Math.max(0, (100 * ns) / (to - from || 1)))}%`;
 </script>
 

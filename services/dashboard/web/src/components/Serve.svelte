@@ -4,7 +4,15 @@ import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import { count, percent, plural } from "../lib/format";
 import { hex } from "../lib/ids";
 import { route, withFilters } from "../lib/router.svelte";
-import { type Deployment, errorShare, fullName, isFailing, pageOfDeployment, serveDocument, stateOf } from "../lib/serve";
+import {
+  type Deployment,
+  errorShare,
+  fullName,
+  isFailing,
+  pageOfDeployment,
+  serveDocument,
+  stateOf,
+} from "../lib/serve";
 import Card from "./Card.svelte";
 import Id from "./Id.svelte";
 import ServeDeployment from "./ServeDeployment.svelte";

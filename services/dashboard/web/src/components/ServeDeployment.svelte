@@ -25,8 +25,12 @@ const { deployment, step, until, live, queues }: Props = $props();
 const series = (name: Series) => deployment.traffic?.[name] ?? [];
 const times = $derived(series("requests").map((_, i, all) => until - (all.length - 1 - i) * step));
 const rates = $derived(series("requests").map((requests) => (requests ?? 0) / step));
-const shares = $derived(series("requests").map((requests, i) => (requests ? (series("errors")[i] ?? 0) / requests : null)));
-const unlisted = $derived(sum(Object.values(deployment.replicas ?? {}), (n) => n) - (deployment.replica_list?.length ?? 0));
+const shares = $derived(
+  series("requests").map((requests, i) => (requests ? (series("errors")[i] ?? 0) / requests : null)),
+);
+const unlisted = $derived(
+  sum(Object.values(deployment.replicas ?? {}), (n) => n) - (deployment.replica_list?.length ?? 0),
+);
 </script>
 
 {#snippet actor(row: Replica)}

@@ -6,7 +6,9 @@ import Id from "./Id.svelte";
 import SampleErrors from "./SampleErrors.svelte";
 
 const { sample }: { sample: SampleStacksResponseJson } = $props();
-const threads = $derived((sample.workers ?? []).flatMap((worker) => (worker.stacks ?? []).map((stack) => ({ worker, stack }))));
+const threads = $derived(
+  (sample.workers ?? []).flatMap((worker) => (worker.stacks ?? []).map((stack) => ({ worker, stack }))),
+);
 const groups = $derived(
   [...Map.groupBy(threads, ({ stack }) => (stack.frames ?? []).join("\n"))].sort(
     ([, a], [, b]) => Number(Boolean(b[0]?.stack.taskId)) - Number(Boolean(a[0]?.stack.taskId)) || b.length - a.length,

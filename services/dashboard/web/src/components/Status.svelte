@@ -4,8 +4,27 @@ const LOOKS: [tone: string, symbol: string, states: string[]][] = [
   ["good", "✓", ["finished", "ready", "created", "healthy", "terminated", "reachable"]],
   ["good", "●", ["alive"]],
   ["busy", "●", ["running", "busy", "leader"]],
-  ["bad", "✕", ["failed", "failing", "dead", "error", "errored", "unhealthy", "deploy failed", "unreachable", "infeasible"]],
-  ["warn", "◐", ["waiting", "queued", "blocked", "pending", "restarting", "draining", "starting", "building", "deploying", "updating"]],
+  [
+    "bad",
+    "✕",
+    ["failed", "failing", "dead", "error", "errored", "unhealthy", "deploy failed", "unreachable", "infeasible"],
+  ],
+  [
+    "warn",
+    "◐",
+    [
+      "waiting",
+      "queued",
+      "blocked",
+      "pending",
+      "restarting",
+      "draining",
+      "starting",
+      "building",
+      "deploying",
+      "updating",
+    ],
+  ],
   ["warn", "▲", ["silent", "warning", "incomplete"]],
 ];
 </script>

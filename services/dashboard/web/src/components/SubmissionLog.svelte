@@ -31,10 +31,13 @@ let box = $state<HTMLElement>();
 /** The server holds a request until there is output, so a slow answer is not an outage, as it is for `poll`. */
 async function follow(signal: AbortSignal): Promise<void> {
   for (let offset = 0; !signal.aborted; ) {
-    const page = await api<Page>(`jobs/${encodeURIComponent(id)}/logs/page?offset=${offset}`, undefined, signal).catch(() => undefined);
+    const page = await api<Page>(`jobs/${encodeURIComponent(id)}/logs/page?offset=${offset}`, undefined, signal).catch(
+      () => undefined,
+    );
     failed = !page;
     if (page) {
-      if (!box || box.scrollHeight - box.scrollTop - box.clientHeight < 24) tick().then(() => box?.scrollTo(0, box.scrollHeight));
+      if (!box || box.scrollHeight - box.scrollTop - box.clientHeight < 24)
+        tick().then(() => box?.scrollTo(0, box.scrollHeight));
       text = (text + page.text).slice(-MOST_CHARACTERS);
       offset = page.next;
       if (page.done) return;

@@ -19,15 +19,29 @@ const list = poll(
   (_, signal) => source.call("ListTasks", { ...CLUSTER, ...filter, newestFirst: true, limit: 500 }, signal),
   { every: Number.POSITIVE_INFINITY },
 );
-const ids = $derived({ job: hex(filter.jobId), actor: hex(filter.actorId), worker: hex(filter.workerId), parent: hex(filter.parentTaskId) });
-const command = $derived(["list", "tasks", "--newest", ...flags({ ...ids, state: words(filter.state), function: filter.function })]);
+const ids = $derived({
+  job: hex(filter.jobId),
+  actor: hex(filter.actorId),
+  worker: hex(filter.workerId),
+  parent: hex(filter.parentTaskId),
+});
+const command = $derived([
+  "list",
+  "tasks",
+  "--newest",
+  ...flags({ ...ids, state: words(filter.state), function: filter.function }),
+]);
 const note = source.live
   ? "Each node remembers its last 10,000 finished tasks, and older failures."
   : "A record keeps only the newest tasks and failures.";
 
-/** Returns the time from the submission to the start of the last attempt. It is not known for a task that has failed without a start time. */
+/**
+ * Returns the time from the submission to the start of the last attempt. It is not known for a task that has failed
+ * without a start time.
+ */
 function waitTime(task: TaskInfoJson): number | undefined {
-  const until = task.state === "TASK_STATE_WAITING" || task.state === "TASK_STATE_QUEUED" ? source.now() : num(task.begunUnixNs);
+  const until =
+    task.state === "TASK_STATE_WAITING" || task.state === "TASK_STATE_QUEUED" ? source.now() : num(task.begunUnixNs);
   return until ? until - num(task.submittedUnixNs) : undefined;
 }
 

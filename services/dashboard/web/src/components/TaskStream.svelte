@@ -15,7 +15,11 @@ import Select from "./Select.svelte";
 
 const { jobId, colorOf }: { jobId: string; colorOf: (name: string) => string } = $props();
 const source = useSource();
-const zoom = $derived({ from: Number(route.param("from")) || 0, to: Number(route.param("to")) || 0, last: Number(route.param("last")) || 0 });
+const zoom = $derived({
+  from: Number(route.param("from")) || 0,
+  to: Number(route.param("to")) || 0,
+  last: Number(route.param("last")) || 0,
+});
 const zoomed = $derived(zoom.from > 0 && zoom.to > zoom.from);
 const whole = (unixNs: number) => BigInt(Math.round(unixNs)).toString();
 
@@ -33,7 +37,12 @@ let canvas = $state<HTMLCanvasElement>();
 let pointed = $state.raw<{ lane: number; span: TaskSpanJson }>();
 let drag = $state<{ from: number; to: number }>();
 const stream = $derived(
-  new Stream(answer.data?.lanes ?? [], zoomed ? zoom.from : num(answer.data?.fromUnixNs), zoomed ? zoom.to : num(answer.data?.toUnixNs), width),
+  new Stream(
+    answer.data?.lanes ?? [],
+    zoomed ? zoom.from : num(answer.data?.fromUnixNs),
+    zoomed ? zoom.to : num(answer.data?.toUnixNs),
+    width,
+  ),
 );
 
 $effect(() => {
@@ -103,7 +112,8 @@ function key(event: KeyboardEvent): void {
 }
 
 function describe(span: TaskSpanJson): string {
-  if (num(span.count) <= 1) return `${span.running ? "Running for" : span.failed ? "Failed after" : "Ran for"} ${duration(span.lengthNs)}`;
+  if (num(span.count) <= 1)
+    return `${span.running ? "Running for" : span.failed ? "Failed after" : "Ran for"} ${duration(span.lengthNs)}`;
   const busy = percent(Math.min(1, num(span.busyNs) / (num(span.lengthNs) || 1)));
   return `${count(span.count)} tasks in ${duration(span.lengthNs)}, ${busy} busy${span.failed ? `, ${count(span.failed)} failed` : ""}`;
 }

@@ -11,28 +11,38 @@ import Table, { type Column } from "./Table.svelte";
 const MOST_COLUMNS = 5;
 
 const { doc, job }: { doc: LibraryDocument; job: string } = $props();
-const pairs = (values: Values | undefined) => Object.entries(values ?? {}).map(([name, value]) => `${name}=${show(value)}`);
-const score = (trial: Trial, name = doc.metric ?? "") => (typeof trial.metrics?.[name] === "number" ? trial.metrics[name] : undefined);
+const pairs = (values: Values | undefined) =>
+  Object.entries(values ?? {}).map(([name, value]) => `${name}=${show(value)}`);
+const score = (trial: Trial, name = doc.metric ?? "") =>
+  typeof trial.metrics?.[name] === "number" ? trial.metrics[name] : undefined;
 
 const metrics = $derived(
-  [...new Set([doc.metric ?? [], (doc.trials ?? []).flatMap((trial) => Object.keys(trial.metrics ?? {}))].flat())].filter(
-    (name) => name && (name === doc.metric || !/^(config\/|time_this_iter_s$)/.test(name)),
-  ),
+  [
+    ...new Set([doc.metric ?? [], (doc.trials ?? []).flatMap((trial) => Object.keys(trial.metrics ?? {}))].flat()),
+  ].filter((name) => name && (name === doc.metric || !/^(config\/|time_this_iter_s$)/.test(name))),
 );
 const metricColumns = $derived(
-  metrics.slice(0, MOST_COLUMNS).map((name): Column<Trial> => ({ name: `${name} `, value: (trial) => score(trial, name), format: digits })),
+  metrics
+    .slice(0, MOST_COLUMNS)
+    .map((name): Column<Trial> => ({ name: `${name} `, value: (trial) => score(trial, name), format: digits })),
 );
 // The best trial comes first, and those without a result come last.
 const trials = $derived(
   (doc.trials ?? []).toSorted((a, b) => {
     const [x, y] = [score(a), score(b)];
-    return x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : doc.mode === "max" ? y - x : x - y;
+    return x === undefined || y === undefined
+      ? Number(x === undefined) - Number(y === undefined)
+      : doc.mode === "max"
+        ? y - x
+        : x - y;
   }),
 );
 // A trial keeps its color when its rank changes. Its id ends in a counter or in random digits.
 const colorOf = (trial: Trial) => seriesColor(Number(String(trial.id).replace(/\D/g, "").slice(-4)));
 const runs = $derived(
-  trials.filter((trial) => trial.curves).map((trial) => ({ name: String(trial.name), color: colorOf(trial), curves: trial.curves })),
+  trials
+    .filter((trial) => trial.curves)
+    .map((trial) => ({ name: String(trial.name), color: colorOf(trial), curves: trial.curves })),
 );
 </script>
 

@@ -1,7 +1,11 @@
 import { CANVAS_FONT } from "./theme.svelte";
 
 /** Sizes and clears a canvas. The returned context draws in CSS pixels at the screen's full resolution. */
-export function prepare(canvas: HTMLCanvasElement, width: number, height: number): CanvasRenderingContext2D | undefined {
+export function prepare(
+  canvas: HTMLCanvasElement,
+  width: number,
+  height: number,
+): CanvasRenderingContext2D | undefined {
   canvas.width = Math.round(width * devicePixelRatio);
   canvas.height = Math.round(height * devicePixelRatio);
   const context = canvas.getContext("2d");

@@ -95,7 +95,10 @@ export function language(value: string | undefined): string {
   return { go: "Go", python: "Python", typescript: "TypeScript" }[words(value)] ?? "";
 }
 
-/** Shortens the name of a function or class: it drops Go's import path, Python's main module, and the private modules of the libraries. */
+/**
+ * Shortens the name of a function or class: it drops Go's import path, Python's main module, and the private modules of
+ * the libraries.
+ */
 export function shortName(name: string | undefined): string {
   return (name ?? "")
     .replace(/^([\w.~-]+\/)+(?=[\w-]+\.)/, "")
@@ -109,7 +112,9 @@ export function shortSite(site: string | undefined): string {
 
 /** Shortens the names and the absolute paths in a sentence or a command line. */
 export function shortText(text: string | undefined): string {
-  return (text ?? "").replaceAll("__main__.", "").replace(/(?<=^|\s)\/\S+\/(?=[\w.-]+(\.(py|go|js|ts)\b|:\d))|^\/\S+\//g, "");
+  return (text ?? "")
+    .replaceAll("__main__.", "")
+    .replace(/(?<=^|\s)\/\S+\/(?=[\w.-]+(\.(py|go|js|ts)\b|:\d))|^\/\S+\//g, "");
 }
 
 /** Quotes a word for a POSIX shell, so that a copied command cannot run what a name contains. */

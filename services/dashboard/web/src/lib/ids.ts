@@ -16,7 +16,10 @@ export function base64(id: string): string {
   return btoa(id.replace(/../g, (pair) => String.fromCharCode(Number.parseInt(pair, 16))));
 }
 
-/** Shortens a hexadecimal id. The ids that one client creates share their beginning and end in a counter, so both ends are kept. */
+/**
+ * Shortens a hexadecimal id. The ids that one client creates share their beginning and end in a counter, so both ends
+ * are kept.
+ */
 export function short(id: string): string {
   if (id.length === 40) return `${short(id.slice(0, 32))}.${Number.parseInt(id.slice(32), 16)}`;
   return id.length > 12 ? `${id.slice(0, 6)}…${id.slice(-5)}` : id;
@@ -24,7 +27,8 @@ export function short(id: string): string {
 
 /** Turns the hexadecimal ids of an address into the fields of a request, and leaves out the empty ones. */
 export function idFields<K extends string>(ids: Record<K, string>): Partial<Record<K, string>> {
-  // An id that is malformed must not vanish, or the list would look filtered and not be. The node refuses a single byte.
+  // An id that is malformed must not vanish, or the list would look filtered and not be. The node refuses a single
+  // byte.
   const fields = Object.entries<string>(ids).flatMap(([name, id]) => (id ? [[name, base64(id) || "AA=="]] : []));
   return Object.fromEntries(fields);
 }

@@ -1,4 +1,5 @@
-// The status documents of Tune, Train and Data. docs/internals/protocol/workers.md describes them. Any program can publish one, so no field is certain.
+// The status documents of Tune, Train and Data. docs/internals/protocol/workers.md describes them. Any program can
+// publish one, so no field is certain.
 
 import type { FunctionProgressJson } from "../gen/mobula/v1/activity_pb";
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
@@ -75,7 +76,9 @@ export function isRunning(status: LibraryStatusJson): boolean {
 
 /** Returns how far a run is. For a search, that is the share of its trials that have finished or failed. */
 export function completionOf(doc: LibraryDocument): Completion {
-  return doc.total ? { share: Math.min(1, ((doc.counts?.TERMINATED ?? 0) + (doc.counts?.ERROR ?? 0)) / doc.total) } : doc;
+  return doc.total
+    ? { share: Math.min(1, ((doc.counts?.TERMINATED ?? 0) + (doc.counts?.ERROR ?? 0)) / doc.total) }
+    : doc;
 }
 
 /** Returns the runs of one job that are going on, the oldest first. If there are none, it returns the last run. */
@@ -85,11 +88,19 @@ export function currentRuns(statuses: LibraryStatusJson[]): LibraryStatusJson[] 
   return running.length ? running : runs.slice(0, 1);
 }
 
-/** Returns a test for the functions whose tasks a library submits a few at a time. Their finished share says nothing about the remaining work. */
+/**
+ * Returns a test for the functions whose tasks a library submits a few at a time. Their finished share says nothing
+ * about the remaining work.
+ */
 export function pacedBy(statuses: LibraryStatusJson[]): (row: FunctionProgressJson) => boolean {
-  const stages = statuses.flatMap((status) => documentOf(status).operators ?? []).map((stage) => String(stage?.name).slice(0, 60));
+  const stages = statuses
+    .flatMap((status) => documentOf(status).operators ?? [])
+    .map((stage) => String(stage?.name).slice(0, 60));
   return (row) =>
-    statuses.length > 0 && (row.kind !== "TEMPLATE_KIND_FUNCTION" || isInternal(row) || stages.some((stage) => row.function?.startsWith(stage)));
+    statuses.length > 0 &&
+    (row.kind !== "TEMPLATE_KIND_FUNCTION" ||
+      isInternal(row) ||
+      stages.some((stage) => row.function?.startsWith(stage)));
 }
 
 /** Reports whether a function is a library's own, and runs no code of the user. */

@@ -25,11 +25,13 @@ export async function downloadSearch(source: Source, search: SearchLogsRequestJs
   for (let more = true; more && bytes < DOWNLOAD_BYTES; ) {
     const answer = await source.call("SearchLogs", { ...search, limit: 10_000, cursor });
     const part = (answer.lines ?? []).map(
-      (line) => `${new Date(num(line.unixNs) / 1e6).toISOString()} ${hex(line.nodeId).slice(0, 8)} ${line.pid} ${line.text ?? ""}\n`,
+      (line) =>
+        `${new Date(num(line.unixNs) / 1e6).toISOString()} ${hex(line.nodeId).slice(0, 8)} ${line.pid} ${line.text ?? ""}\n`,
     );
     parts.push(part.join(""));
     bytes += parts.at(-1)?.length ?? 0;
-    for (const node of answer.coverage?.missing ?? []) missing.add(`[Lines of node ${hex(node.nodeId)} are missing: ${node.reason}]\n`);
+    for (const node of answer.coverage?.missing ?? [])
+      missing.add(`[Lines of node ${hex(node.nodeId)} are missing: ${node.reason}]\n`);
     if (answer.more && !source.live) parts.unshift("[The record has only the last lines of the log.]\n");
     more = source.live && Boolean(answer.more) && answer.cursor !== cursor;
     cursor = answer.cursor ?? "";

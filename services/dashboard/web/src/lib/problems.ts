@@ -1,4 +1,5 @@
-// The problems of a cluster or a job, as sentences. A sentence is a list of texts and links, so that no name is ever parsed as markup.
+// The problems of a cluster or a job, as sentences. A sentence is a list of texts and links, so that no name is ever
+// parsed as markup.
 
 import type { FailureGroupJson, GetProgressResponseJson, GetWaitingResponseJson } from "../gen/mobula/v1/activity_pb";
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
@@ -68,7 +69,11 @@ export function headline(group: FailureGroupJson): string {
 
 /** Reports whether a failure only follows from another one, or from the user's own request. */
 export function isConsequence(group: FailureGroupJson): boolean {
-  return Boolean(group.fromArgument) || group.error?.kind === "ERROR_KIND_CANCELLED" || group.error?.kind === "ERROR_KIND_SESSION_CLOSED";
+  return (
+    Boolean(group.fromArgument) ||
+    group.error?.kind === "ERROR_KIND_CANCELLED" ||
+    group.error?.kind === "ERROR_KIND_SESSION_CLOSED"
+  );
 }
 
 function task(id: string | undefined, name: string | undefined): Phrase {
@@ -81,7 +86,10 @@ function node(id: string | undefined): Phrase {
 }
 
 function job(evidence: Evidence, id: string | undefined): Phrase {
-  return { text: jobName(evidence.jobs?.find((row) => row.record?.jobId === id)) || short(hex(id)), href: href(`job/${hex(id)}`) };
+  return {
+    text: jobName(evidence.jobs?.find((row) => row.record?.jobId === id)) || short(hex(id)),
+    href: href(`job/${hex(id)}`),
+  };
 }
 
 function period(text: string | undefined): string {
@@ -93,21 +101,36 @@ function* stuck(evidence: Evidence): Generator<Problem> {
     const [first, ...others] = cycle.map((step) => task(step.taskId, step.function));
     if (!first) continue;
     const chain = [...others, first].flatMap((next, index) => [index ? ", which waits for " : " waits for ", next]);
-    yield { severity: "bad", title: "Deadlock", unixNs: 0, sentence: ["In ", job(evidence, jobId), ", ", first, ...chain, "."] };
+    yield {
+      severity: "bad",
+      title: "Deadlock",
+      unixNs: 0,
+      sentence: ["In ", job(evidence, jobId), ", ", first, ...chain, "."],
+    };
   }
   const scaling = evidence.waiting?.autoscaler?.state === "STATE_RUNNING" ? evidence.waiting.autoscaler : undefined;
   for (const group of evidence.waiting?.groups ?? []) {
     if (group.reason !== "WAIT_REASON_INFEASIBLE") continue;
     const noun = group.kind === "TEMPLATE_KIND_ACTOR" ? "actor" : "task";
-    const what = group.function ? [`${plural(group.count, noun)} of `, task(group.taskId, group.function)] : [plural(group.count, "placement group")];
+    const what = group.function
+      ? [`${plural(group.count, noun)} of `, task(group.taskId, group.function)]
+      : [plural(group.count, "placement group")];
     const why = period(shortText(group.detail) || `each needs ${resources(group.resources)}`);
     const sentence = ["No node can run ", ...what, " in ", job(evidence, group.jobId), `: ${why}`];
     const outlooks = scaling?.demands?.filter(
-      (demand) => !demand.requested && !demand.placementGroup === !!group.function && resources(demand.resources) === resources(group.resources),
+      (demand) =>
+        !demand.requested &&
+        !demand.placementGroup === !!group.function &&
+        resources(demand.resources) === resources(group.resources),
     );
     const awaited = !!outlooks?.length && outlooks.every((demand) => !demand.blocked);
     if (outlooks?.length === 1) sentence.push(` The autoscaler says: ${period(outlooks[0]?.outlook)}`);
-    yield { severity: awaited ? "warn" : "bad", title: awaited ? "Waiting for nodes" : "Infeasible", unixNs: num(group.sinceUnixNs), sentence };
+    yield {
+      severity: awaited ? "warn" : "bad",
+      title: awaited ? "Waiting for nodes" : "Infeasible",
+      unixNs: num(group.sinceUnixNs),
+      sentence,
+    };
   }
   for (const problem of scaling?.problems ?? []) {
     yield { severity: "warn", title: "Autoscaler", unixNs: num(scaling?.updatedUnixNs), sentence: [period(problem)] };
@@ -115,7 +138,9 @@ function* stuck(evidence: Evidence): Generator<Problem> {
 }
 
 function* lostNodes(evidence: Evidence): Generator<Problem> {
-  const alive = new Set(evidence.nodes?.filter((row) => row.record?.status !== "NODE_STATUS_DEAD").map((row) => row.record?.ref?.nodeId));
+  const alive = new Set(
+    evidence.nodes?.filter((row) => row.record?.status !== "NODE_STATUS_DEAD").map((row) => row.record?.ref?.nodeId),
+  );
   for (const row of evidence.nodes ?? []) {
     const { ref, cause, endedUnixNs } = row.record ?? {};
     if (isSilent(row)) {
@@ -136,7 +161,11 @@ function* deployments(evidence: Evidence): Generator<Problem> {
       if (isFailing(row)) {
         const counts = `${count(row.last_minute?.errors)} of ${count(row.last_minute?.requests)}`;
         const cause = row.last_error ? ` ${period(String(row.last_error.summary).split("\n")[0])}` : "";
-        const sentence = [`${percent(errorShare(row) ?? 0)} of the requests to `, link, ` failed in the last minute (${counts}).${cause}`];
+        const sentence = [
+          `${percent(errorShare(row) ?? 0)} of the requests to `,
+          link,
+          ` failed in the last minute (${counts}).${cause}`,
+        ];
         yield { severity: "bad", title: "Failing requests", unixNs: 0, sentence };
       }
       if (row.status === "UNHEALTHY" || row.status === "DEPLOY_FAILED") {
@@ -148,7 +177,8 @@ function* deployments(evidence: Evidence): Generator<Problem> {
 }
 
 function* failures(evidence: Evidence): Generator<Problem> {
-  const submissions = evidence.submissions?.filter((row) => row.status === "FAILED" && (row.end_time ?? 0) * 1e6 > evidence.since) ?? [];
+  const submissions =
+    evidence.submissions?.filter((row) => row.status === "FAILED" && (row.end_time ?? 0) * 1e6 > evidence.since) ?? [];
   for (const { submission_id: id, end_time, message } of submissions) {
     const sentence = [{ text: id, href: pageOfSubmission(id) }, `: ${period(reasonOf(message))}`];
     yield { severity: "bad", title: "Failed submission", unixNs: (end_time ?? 0) * 1e6, sentence };
@@ -156,7 +186,10 @@ function* failures(evidence: Evidence): Generator<Problem> {
   for (const { record, submissionId, internal } of evidence.jobs ?? []) {
     if (internal || submissions.some((row) => row.submission_id === submissionId)) continue;
     if (record?.status !== "JOB_STATUS_FAILED" || num(record.endedUnixNs) <= evidence.since) continue;
-    const sentence = [job(evidence, record.jobId), ` failed: ${period(record.cause?.message || words(record.cause?.kind))}`];
+    const sentence = [
+      job(evidence, record.jobId),
+      ` failed: ${period(record.cause?.message || words(record.cause?.kind))}`,
+    ];
     yield { severity: "bad", title: "Failed job", unixNs: num(record.endedUnixNs), sentence };
   }
   for (const { jobId, failures: groups = [], failuresOmitted, lastFailedUnixNs } of evidence.progress?.jobs ?? []) {
@@ -165,7 +198,12 @@ function* failures(evidence: Evidence): Generator<Problem> {
       const place = group.location ? ` at ${shortSite(group.location)}` : "";
       const what = [`${plural(group.count, "task")} of `, task(group.error?.taskId, group.function)];
       const varied = group.otherMessages ? "different messages, such as " : "";
-      const sentence = [...what, " in ", job(evidence, jobId), ` failed${place} with ${varied}${period(headline(group))}`];
+      const sentence = [
+        ...what,
+        " in ",
+        job(evidence, jobId),
+        ` failed${place} with ${varied}${period(headline(group))}`,
+      ];
       yield { severity: "bad", title: "Failed tasks", unixNs: num(group.lastUnixNs), sentence };
     }
     // Consequences come last. So if one of them is listed, the groups that were left out are consequences too.
@@ -193,12 +231,28 @@ function* nodeEvents(evidence: Evidence): Generator<Problem> {
       yield { severity: "bad", title, unixNs: num(unixNs), sentence: ["Node ", node(nodeId), predicate] };
     } else if (kind === "EVENT_KIND_OUT_OF_MEMORY") {
       const killed = events.length > 1 ? `${count(events.length)} workers, the latest of ` : "a worker of ";
-      const sentence = ["Node ", node(nodeId), ` has killed ${killed}`, job(evidence, jobId), ", because its machine was short of memory."];
+      const sentence = [
+        "Node ",
+        node(nodeId),
+        ` has killed ${killed}`,
+        job(evidence, jobId),
+        ", because its machine was short of memory.",
+      ];
       yield { severity: "bad", title: "Out of memory", unixNs: num(unixNs), sentence };
     } else if (kind === "EVENT_KIND_SPILLING") {
-      yield { severity: "warn", title: "Spilling", unixNs: num(unixNs), sentence: ["Node ", node(nodeId), `${predicate} `, memory] };
+      yield {
+        severity: "warn",
+        title: "Spilling",
+        unixNs: num(unixNs),
+        sentence: ["Node ", node(nodeId), `${predicate} `, memory],
+      };
     } else if (kind === "EVENT_KIND_NODE_RESTARTED") {
-      yield { severity: "bad", title: "Restarted node", unixNs: num(unixNs), sentence: ["Node ", node(nodeId), predicate] };
+      yield {
+        severity: "bad",
+        title: "Restarted node",
+        unixNs: num(unixNs),
+        sentence: ["Node ", node(nodeId), predicate],
+      };
     }
   }
 }

@@ -24,7 +24,9 @@ export interface PollOptions {
 /** Codes of errors that concern the whole cluster. One banner reports them, instead of every card. */
 const OUTAGES = ["unreachable", "unavailable", "deadline_exceeded"];
 
-/** After this time without an answer, a poll counts as an outage. A paused node accepts connections but never answers. */
+/**
+ * After this time without an answer, a poll counts as an outage. A paused node accepts connections but never answers.
+ */
 const PATIENCE_MS = 12_000;
 
 /** The outages that the visible queries have at present. */
@@ -115,7 +117,15 @@ export function poll<I, T>(
 }
 
 /** Polls one RPC of the page's Source. A record is asked only once. */
-export function query<M extends Method>(method: M, request: () => Request<M> | undefined, options: PollOptions = {}): Query<Response<M>> {
+export function query<M extends Method>(
+  method: M,
+  request: () => Request<M> | undefined,
+  options: PollOptions = {},
+): Query<Response<M>> {
   const source = useSource();
-  return poll(request, (value, signal) => source.call(method, value, signal), source.live ? options : { every: Number.POSITIVE_INFINITY });
+  return poll(
+    request,
+    (value, signal) => source.call(method, value, signal),
+    source.live ? options : { every: Number.POSITIVE_INFINITY },
+  );
 }

@@ -1,4 +1,5 @@
-// The address after # holds the page, its id and its filters: #/job/ID?state=failed. Every view can so be bookmarked, behind any proxy.
+// The address after # holds the page, its id and its filters: #/job/ID?state=failed. Every view can so be bookmarked,
+// behind any proxy.
 
 type Params = Record<string, string | undefined>;
 
@@ -23,7 +24,9 @@ export const route = {
 };
 
 function address(to: string, filters: Params): string {
-  const query = new URLSearchParams(Object.entries(filters).filter((entry): entry is [string, string] => Boolean(entry[1]))).toString();
+  const query = new URLSearchParams(
+    Object.entries(filters).filter((entry): entry is [string, string] => Boolean(entry[1])),
+  ).toString();
   return `#/${to}${query && "?"}${query}`;
 }
 

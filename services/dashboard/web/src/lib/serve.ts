@@ -1,4 +1,5 @@
-// The status document of Serve. docs/internals/protocol/workers.md describes it. Any program can publish one, so no field is certain.
+// The status document of Serve. docs/internals/protocol/workers.md describes it. Any program can publish one, so no
+// field is certain.
 
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import { href } from "./router.svelte";

@@ -34,14 +34,18 @@ export class Stream {
   }
 
   x(unixNs: number): number {
-    return this.gutter + Math.min(1, Math.max(0, (unixNs - this.from) / (this.to - this.from))) * (this.width - this.gutter);
+    return (
+      this.gutter + Math.min(1, Math.max(0, (unixNs - this.from) / (this.to - this.from))) * (this.width - this.gutter)
+    );
   }
 
   timeAt(x: number): number {
     return this.from + Math.min(1, Math.max(0, (x - this.gutter) / (this.width - this.gutter))) * (this.to - this.from);
   }
 
-  /** Returns the left edge and the width of a span. Every span is at least one pixel wide, and one with a failure three. */
+  /**
+   * Returns the left edge and the width of a span. Every span is at least one pixel wide, and one with a failure three.
+   */
   extent(span: TaskSpanJson): [left: number, width: number] {
     const left = this.x(num(span.begunUnixNs));
     const width = Math.max(span.failed ? 3 : 1, this.x(num(span.begunUnixNs) + num(span.lengthNs)) - left);
@@ -78,11 +82,17 @@ export class Stream {
         fitText(context, `${node}pid ${lane.pid}`, 0, top + Math.max(this.row, LABELLED_ROW) / 2, this.gutter - 4);
       }
       // Failures come last, so that no neighbour covers them.
-      for (const span of this.spans(index).sort((a, b) => num(a.failed) - num(b.failed))) this.#drawSpan(context, span, top, colorOf);
+      for (const span of this.spans(index).sort((a, b) => num(a.failed) - num(b.failed)))
+        this.#drawSpan(context, span, top, colorOf);
     });
   }
 
-  #drawSpan(context: CanvasRenderingContext2D, span: TaskSpanJson, top: number, colorOf: (name: string) => string): void {
+  #drawSpan(
+    context: CanvasRenderingContext2D,
+    span: TaskSpanJson,
+    top: number,
+    colorOf: (name: string) => string,
+  ): void {
     const [left, full] = this.extent(span);
     const width = full > 3 ? full - 1 : full;
     const margin = this.row >= 8 ? 2 : 0;
@@ -110,7 +120,10 @@ export class Stream {
     const bottom = this.height - AXIS_HEIGHT;
     const least = ((this.to - this.from) * 110) / (this.width - this.gutter);
     const power = 10 ** Math.floor(Math.log10(least));
-    const steps = least > 1e10 ? [15, 30, 60, 120, 300, 600, 1800, 3600, 21_600, 86_400].map((s) => s * 1e9) : [1, 2, 5, 10].map((n) => n * power);
+    const steps =
+      least > 1e10
+        ? [15, 30, 60, 120, 300, 600, 1800, 3600, 21_600, 86_400].map((s) => s * 1e9)
+        : [1, 2, 5, 10].map((n) => n * power);
     const step = steps.find((candidate) => candidate >= least) ?? least;
     for (let tick = 0; tick <= (this.to - this.from) / step; tick++) {
       const x = Math.round(this.x(this.from + tick * step));

@@ -31,7 +31,8 @@ export interface Submission {
 export function submissionsQuery(every: number, wanted = () => true): Query<Submission[]> {
   return poll(
     () => (wanted() ? "jobs" : undefined),
-    async (path, signal) => (await api<Submission[]>(path, undefined, signal)).filter((row) => row.submission_id).reverse(),
+    async (path, signal) =>
+      (await api<Submission[]>(path, undefined, signal)).filter((row) => row.submission_id).reverse(),
     { every },
   );
 }

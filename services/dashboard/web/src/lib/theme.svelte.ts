@@ -8,7 +8,10 @@ system.addEventListener("change", () => {
   systemIsDark = system.matches;
 });
 
-/** Browsers deny storage to some pages, such as a report in a sandboxed frame. The choice then lasts until the page is closed. */
+/**
+ * Browsers deny storage to some pages, such as a report in a sandboxed frame. The choice then lasts until the page is
+ * closed.
+ */
 function withStorage<T>(use: (storage: Storage) => T): T | null {
   try {
     return use(localStorage);

@@ -32,12 +32,14 @@ export function usageQuery(options: () => { byMinute?: boolean; workers?: boolea
     async (request, signal, previous: GetUsageResponseJson | undefined) => {
       const known = previous?.nodes ?? [];
       const newest = Math.min(...known.map((node) => latest(node, "unixS")));
-      const after = known.length && newest && !request.byMinute ? { afterUnixNs: `${newest - OVERLAP_S}000000000` } : undefined;
+      const after =
+        known.length && newest && !request.byMinute ? { afterUnixNs: `${newest - OVERLAP_S}000000000` } : undefined;
       const answer = await source.call("GetUsage", { ...CLUSTER, ...request, ...after }, signal);
       if (!after) return answer;
       const before = new Map(known.map((node) => [node.nodeId, node]));
       // A node that has joined, or that was missing from the last answer, needs its whole history.
-      if (answer.nodes?.some((node) => !before.has(node.nodeId))) return source.call("GetUsage", { ...CLUSTER, ...request }, signal);
+      if (answer.nodes?.some((node) => !before.has(node.nodeId)))
+        return source.call("GetUsage", { ...CLUSTER, ...request }, signal);
       return { ...answer, nodes: (answer.nodes ?? []).map((node) => append(before.get(node.nodeId) ?? {}, node)) };
     },
     { every: source.live ? 2 : Number.POSITIVE_INFINITY },
@@ -48,7 +50,8 @@ function append(older: NodeUsageJson, newer: NodeUsageJson): NodeUsageJson {
   const from = num(newer.unixS?.[0]) || Number.POSITIVE_INFINITY;
   const kept = (older.unixS ?? []).filter((time) => num(time) < from).length;
   const joined = { ...newer };
-  for (const name of SERIES) joined[name] = [...(older[name] ?? []).slice(0, kept), ...(newer[name] ?? [])].slice(-SAMPLES);
+  for (const name of SERIES)
+    joined[name] = [...(older[name] ?? []).slice(0, kept), ...(newer[name] ?? [])].slice(-SAMPLES);
   return joined;
 }
 
@@ -56,10 +59,14 @@ export function latest(node: NodeUsageJson | undefined, series: Series): number 
   return num(node?.[series]?.at(-1));
 }
 
-/** Nodes measure the CPUs and the memory of their whole machine. Of the nodes that share one, this keeps the node with the most samples. */
+/**
+ * Nodes measure the CPUs and the memory of their whole machine. Of the nodes that share one, this keeps the node with
+ * the most samples.
+ */
 export function oneForEachMachine(nodes: NodeUsageJson[], known: NodeInfoJson[]): NodeUsageJson[] {
   const hosts = new Map(known.map(({ record }) => [record?.ref?.nodeId, record?.hostname]));
-  const machine = (node: NodeUsageJson) => `${hosts.get(node.nodeId) ?? node.nodeId} ${node.cpus} ${node.memoryCapacityBytes}`;
+  const machine = (node: NodeUsageJson) =>
+    `${hosts.get(node.nodeId) ?? node.nodeId} ${node.cpus} ${node.memoryCapacityBytes}`;
   const byLength = nodes.toSorted((a, b) => num(a.unixS?.length) - num(b.unixS?.length));
   return [...new Map(byLength.map((node) => [machine(node), node])).values()];
 }

@@ -19,8 +19,13 @@ const libraries = query("ListLibraries", () => idFields({ jobId: route.param("jo
 const shown = $derived(
   (libraries.data?.statuses ?? [])
     .filter((status) => status.library?.startsWith(route.param("library")))
-    .map((status) => ({ status, key: `${LIBRARIES.indexOf(status.library ?? "")} ${status.library} ${status.jobId} ${status.key}` }))
-    .sort((a, b) => Number(!a.status.live) - Number(!b.status.live) || (a.status.live ? a.key.localeCompare(b.key) : 0)),
+    .map((status) => ({
+      status,
+      key: `${LIBRARIES.indexOf(status.library ?? "")} ${status.library} ${status.jobId} ${status.key}`,
+    }))
+    .sort(
+      (a, b) => Number(!a.status.live) - Number(!b.status.live) || (a.status.live ? a.key.localeCompare(b.key) : 0),
+    ),
 );
 </script>
 

@@ -24,13 +24,20 @@ const nodes = query("ListNodes", () => ({}), { every: 10 });
 // The search covers the files of workers. This pattern selects the others.
 const files = query("ListLogs", () => (source.live ? { ...CLUSTER, glob: "[nr]*" } : undefined), { every: 10 });
 const search = $derived({
-  ...idFields({ jobId: route.param("job"), nodeId: route.param("node"), actorId: route.param("actor"), taskId: route.param("task") }),
+  ...idFields({
+    jobId: route.param("job"),
+    nodeId: route.param("node"),
+    actorId: route.param("actor"),
+    taskId: route.param("task"),
+  }),
   ...(route.param("stream") && { stream: `LOG_STREAM_${route.param("stream").toUpperCase()}` as LogStreamJson }),
   text: route.param("text"),
   function: route.param("function"),
 });
 const nodeOptions = $derived(
-  (nodes.data?.nodes ?? []).map((node) => [hex(node.record?.ref?.nodeId), `${nodeName(node)} ${node.record?.hostname}`] as const),
+  (nodes.data?.nodes ?? []).map(
+    (node) => [hex(node.record?.ref?.nodeId), `${nodeName(node)} ${node.record?.hostname}`] as const,
+  ),
 );
 </script>
 

@@ -16,7 +16,9 @@ import { route } from "../lib/router.svelte";
 import { seriesColor } from "../lib/theme.svelte";
 
 // The nodes visit every object for this answer, so it is asked for less often than others.
-const memory = query("SummarizeMemory", () => ({ ...idFields({ jobId: route.param("job") }), limit: 500 }), { every: 5 });
+const memory = query("SummarizeMemory", () => ({ ...idFields({ jobId: route.param("job") }), limit: 500 }), {
+  every: 5,
+});
 const all = $derived(num(memory.data?.total?.sizeBytes));
 const command = $derived(["memory", ...flags({ job: route.param("job") })]);
 const sizes: Column<Group>[] = [

@@ -29,7 +29,11 @@ const reports = query("ListNodes", () => ({ ...CLUSTER, withoutClocks: true }), 
 const usage = usageQuery(() => ({ workers: true, byMinute: route.param("span") === "day" }));
 const workers = query("ListWorkers", () => CLUSTER, { every: 2 });
 const waiting = query("GetWaiting", () => CLUSTER, { every: 2 });
-const groups = query("ListPlacementGroups", () => ({ ...CLUSTER, ...idFields({ placementGroupId: route.param("group") }) }), { every: 3 });
+const groups = query(
+  "ListPlacementGroups",
+  () => ({ ...CLUSTER, ...idFields({ placementGroupId: route.param("group") }) }),
+  { every: 3 },
+);
 const servers = query("ListServers", () => ({}), { every: 3 });
 
 const chosen = (id: string | undefined) => hex(id).startsWith(route.param("node"));
@@ -40,7 +44,9 @@ const tiles = $derived(
     .filter((node) => chosen(node.record?.ref?.nodeId))
     .sort((a, b) => isDead(a) - isDead(b) || num(a.record?.registeredUnixNs) - num(b.record?.registeredUnixNs)),
 );
-const measured = $derived(new Map(usage.data?.nodes?.flatMap((node) => node.workers ?? []).map((worker) => [worker.workerId, worker])));
+const measured = $derived(
+  new Map(usage.data?.nodes?.flatMap((node) => node.workers ?? []).map((worker) => [worker.workerId, worker])),
+);
 const measure = (worker: WorkerInfoJson, of: "cpusUsed" | "memoryBytes") =>
   measured.has(worker.workerId) ? num(measured.get(worker.workerId)?.[of]) : undefined;
 const troubled = $derived(reports.data?.nodes?.filter((node) => node.problems?.length) ?? []);

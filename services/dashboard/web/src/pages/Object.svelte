@@ -18,7 +18,9 @@ const taskId = $derived(base64(id.slice(0, 32)));
 const answer = query("ListObjects", () => ({ ...CLUSTER, objectId }), { every: 5 });
 const object = $derived(answer.data?.objects?.[0]);
 const holders = $derived([
-  ...(object?.holders ?? []).map((holder) => (holder.pid ? `${holder.worker ? "worker" : "driver"} ${holder.pid}` : "another node")),
+  ...(object?.holders ?? []).map((holder) =>
+    holder.pid ? `${holder.worker ? "worker" : "driver"} ${holder.pid}` : "another node",
+  ),
   ...(object?.internalHolds ? [plural(object.internalHolds, "task or value", "tasks or values")] : []),
 ]);
 </script>

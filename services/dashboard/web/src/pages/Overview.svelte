@@ -32,22 +32,31 @@ const waiting = query("GetWaiting", () => CLUSTER);
 const hideInternal = $derived(!route.param("internal"));
 const recent = query("ListJobs", () => ({ limit: 100, hideInternal }), { every: 2 });
 // A service that has run for weeks may be older than all the recent jobs.
-const running = query("ListJobs", () => (num(recent.data?.total) > 100 ? { status: "JOB_STATUS_RUNNING" as const, hideInternal } : undefined), {
-  every: 5,
-});
+const running = query(
+  "ListJobs",
+  () => (num(recent.data?.total) > 100 ? { status: "JOB_STATUS_RUNNING" as const, hideInternal } : undefined),
+  {
+    every: 5,
+  },
+);
 const nodes = query("ListNodes", () => ({}), { every: 2 });
 const troubles = query("ListEvents", () => ({ ...CLUSTER, problemsOnly: true, limit: 200 }), { every: 3 });
 const events = query("ListEvents", () => ({ ...CLUSTER, limit: 50 }), { every: 3 });
 const libraries = query("ListLibraries", () => ({}), { every: 5 });
-const submissions = submissionsQuery(10, () => login.current.state === "in" && Boolean(login.current.session.submissions));
+const submissions = submissionsQuery(
+  10,
+  () => login.current.state === "in" && Boolean(login.current.session.submissions),
+);
 const usage = usageQuery(() => ({ byMinute: route.param("span") === "day" }));
 
 const now = $derived(num(waiting.data?.unixNs) || source.now());
 const isRunning = (job: JobInfoJson) => Number(job.record?.status === "JOB_STATUS_RUNNING");
 const jobs = $derived(
-  [...new Map([...(running.data?.jobs ?? []), ...(recent.data?.jobs ?? [])].map((job) => [job.record?.jobId, job])).values()].sort(
-    (a, b) => isRunning(b) - isRunning(a) || num(b.record?.startedUnixNs) - num(a.record?.startedUnixNs),
-  ),
+  [
+    ...new Map(
+      [...(running.data?.jobs ?? []), ...(recent.data?.jobs ?? [])].map((job) => [job.record?.jobId, job]),
+    ).values(),
+  ].sort((a, b) => isRunning(b) - isRunning(a) || num(b.record?.startedUnixNs) - num(a.record?.startedUnixNs)),
 );
 const totals = $derived(new Map(progress.data?.jobs?.map((job) => [job.jobId, job.total ?? {}])));
 const totalOf = (job: JobInfoJson) => totals.get(job.record?.jobId);

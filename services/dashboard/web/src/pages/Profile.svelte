@@ -19,12 +19,18 @@ import { route } from "../lib/router.svelte";
 import { CLUSTER } from "../source/methods";
 
 const source = useSource();
-const workers = query("ListWorkers", () => ({ ...CLUSTER, state: "WORKER_STATE_BUSY" as const, ...idFields({ jobId: route.param("job") }) }), {
-  every: 5,
-});
+const workers = query(
+  "ListWorkers",
+  () => ({ ...CLUSTER, state: "WORKER_STATE_BUSY" as const, ...idFields({ jobId: route.param("job") }) }),
+  {
+    every: 5,
+  },
+);
 const seconds = $derived(Number(route.param("seconds")) || 5);
 const workerOptions = $derived(
-  (workers.data?.workers ?? []).map((row) => [hex(row.workerId), `pid ${row.pid} ${short(hex(row.workerId))}`] as const),
+  (workers.data?.workers ?? []).map(
+    (row) => [hex(row.workerId), `pid ${row.pid} ${short(hex(row.workerId))}`] as const,
+  ),
 );
 
 /** Sampling slows the workers a little, so only a click starts it, and no address does. */
@@ -44,8 +50,16 @@ function start(durationMs: number): void {
     string,
   ];
   asked = {
-    request: { ...idFields({ jobId: job, workerId: worker, actorId: actor, taskId: task }), function: name, durationMs },
-    command: ["stack", task || actor || worker, ...flags({ job, function: name, duration: durationMs ? `${durationMs / 1000}s` : "" })],
+    request: {
+      ...idFields({ jobId: job, workerId: worker, actorId: actor, taskId: task }),
+      function: name,
+      durationMs,
+    },
+    command: [
+      "stack",
+      task || actor || worker,
+      ...flags({ job, function: name, duration: durationMs ? `${durationMs / 1000}s` : "" }),
+    ],
     at: Date.now(),
   };
 }

@@ -10,7 +10,14 @@ import { duration, time } from "../lib/format";
 import { base64 } from "../lib/ids";
 import { useSource } from "../lib/query.svelte";
 import { route } from "../lib/router.svelte";
-import { lengthOf, pageOfSubmission, type Submission as Row, reasonOf, stateOf, submissionsQuery } from "../lib/submissions";
+import {
+  lengthOf,
+  pageOfSubmission,
+  type Submission as Row,
+  reasonOf,
+  stateOf,
+  submissionsQuery,
+} from "../lib/submissions";
 import Submission from "./Submission.svelte";
 
 const source = useSource();

@@ -22,7 +22,10 @@ const filter = $derived({
 // The groups count all failed tasks, including those that the list lacks.
 const progress = query(
   "GetProgress",
-  () => (filter.jobId && !filter.parentTaskId && route.param("state") === "failed" ? { ...CLUSTER, jobId: filter.jobId } : undefined),
+  () =>
+    filter.jobId && !filter.parentTaskId && route.param("state") === "failed"
+      ? { ...CLUSTER, jobId: filter.jobId }
+      : undefined,
   { every: 5 },
 );
 </script>

@@ -18,7 +18,16 @@ export interface JobRecord {
 
 /** RecordList is the answer of api/records. */
 export interface RecordList {
-  records?: { job: string; updatedUnixMs: number; complete: boolean; sizeBytes: number; info?: JobInfoJson; problem?: string }[] | null;
+  records?:
+    | {
+        job: string;
+        updatedUnixMs: number;
+        complete: boolean;
+        sizeBytes: number;
+        info?: JobInfoJson;
+        problem?: string;
+      }[]
+    | null;
   total: number;
 }
 
@@ -30,7 +39,10 @@ export function parseRecord(text: string): JobRecord {
   } catch {
     // The error below covers both cases.
   }
-  throw new SourceError("data_loss", "The record in this report is truncated or damaged. Run mobula report to write the report again.");
+  throw new SourceError(
+    "data_loss",
+    "The record in this report is truncated or damaged. Run mobula report to write the report again.",
+  );
 }
 
 function notRecorded(): SourceError {
@@ -53,8 +65,13 @@ function unique<T>(rows: T[], key: (row: T) => unknown): T[] {
 /** Returns a Source that answers from a record. It applies the filters of a request to the rows that were recorded. */
 export function recordedSource(record: JobRecord): Source {
   /** Returns the recorded answers of a method. If there are none, it throws the recorded error. */
-  function answers<M extends Method>(method: M, matches: (request: Request<M>) => boolean = () => true): [Response<M>, ...Response<M>[]] {
-    const calls = (record.calls ?? []).filter((call) => call.method === method && matches((call.request ?? {}) as Request<M>));
+  function answers<M extends Method>(
+    method: M,
+    matches: (request: Request<M>) => boolean = () => true,
+  ): [Response<M>, ...Response<M>[]] {
+    const calls = (record.calls ?? []).filter(
+      (call) => call.method === method && matches((call.request ?? {}) as Request<M>),
+    );
     const [first, ...others] = calls.filter((call) => !call.error).map((call) => (call.response ?? {}) as Response<M>);
     if (first) return [first, ...others];
     const error = calls[0]?.error;
@@ -62,7 +79,9 @@ export function recordedSource(record: JobRecord): Source {
   }
 
   function has<M extends Method>(method: M, matches: (request: Request<M>) => boolean): boolean {
-    return (record.calls ?? []).some((call) => call.method === method && !call.error && matches((call.request ?? {}) as Request<M>));
+    return (record.calls ?? []).some(
+      (call) => call.method === method && !call.error && matches((call.request ?? {}) as Request<M>),
+    );
   }
 
   /** The recorded total holds only if the filters have removed no row. */
@@ -81,16 +100,24 @@ export function recordedSource(record: JobRecord): Source {
         (task) => task.taskId,
       );
       const tasks = all
-        .filter((task) => is(want.taskId, task.taskId) && is(want.state, task.state) && contains(want.function, task.function))
+        .filter(
+          (task) =>
+            is(want.taskId, task.taskId) && is(want.state, task.state) && contains(want.function, task.function),
+        )
         .filter((task) => is(want.actorId, task.actorId) && is(want.parentTaskId, task.parentTaskId))
         .filter((task) => is(want.workerId, task.workerId) && is(want.nodeId, task.nodeId))
         .sort((a, b) => (num(a.submittedUnixNs) - num(b.submittedUnixNs)) * (want.newestFirst ? -1 : 1));
-      return { tasks, total: total(list.total, ofState ? all.filter((task) => task.state === want.state) : all, tasks) };
+      return {
+        tasks,
+        total: total(list.total, ofState ? all.filter((task) => task.state === want.state) : all, tasks),
+      };
     },
     ListActors(want) {
       const [list] = answers("ListActors");
       const all = list.actors ?? [];
-      const actors = all.filter(({ record: r }) => is(want.actorId, r?.actorId) && is(want.status, r?.status) && contains(want.class, r?.class));
+      const actors = all.filter(
+        ({ record: r }) => is(want.actorId, r?.actorId) && is(want.status, r?.status) && contains(want.class, r?.class),
+      );
       return { ...list, actors, total: total(list.total, all, actors) };
     },
     ListWorkers(want) {
@@ -103,10 +130,15 @@ export function recordedSource(record: JobRecord): Source {
       // The job's log may be cut, so the lines of failed tasks are recorded on their own too.
       const own = (request: Request<"SearchLogs">) => Boolean(want.taskId) && request.taskId === want.taskId;
       const [log] = answers("SearchLogs", has("SearchLogs", own) ? own : (request) => !request.taskId);
-      const actor = want.actorId ? answers("ListActors")[0].actors?.find((row) => row.record?.actorId === want.actorId)?.record : undefined;
+      const actor = want.actorId
+        ? answers("ListActors")[0].actors?.find((row) => row.record?.actorId === want.actorId)?.record
+        : undefined;
       if (want.actorId && !actor?.workerId) throw notRecorded();
       const lines = (log.lines ?? [])
-        .filter((line) => contains(want.text?.toLowerCase(), line.text?.toLowerCase()) && contains(want.function, line.function))
+        .filter(
+          (line) =>
+            contains(want.text?.toLowerCase(), line.text?.toLowerCase()) && contains(want.function, line.function),
+        )
         .filter((line) => is(want.taskId, line.taskId) && is(want.nodeId, line.nodeId) && is(want.stream, line.stream))
         .filter((line) => is(actor ? actor.workerId : want.workerId, line.workerId));
       const limit = want.tail ? (want.limit ?? 1000) : lines.length;

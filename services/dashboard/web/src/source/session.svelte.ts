@@ -32,7 +32,10 @@ export const login = {
       current = { state: "in", session: await http<Session>("session") };
     } catch (caught) {
       const error = asSourceError(caught);
-      current = error.code === "unauthenticated" ? { state: "out", message: refusal } : { state: "unreachable", message: error.message };
+      current =
+        error.code === "unauthenticated"
+          ? { state: "out", message: refusal }
+          : { state: "unreachable", message: error.message };
     }
   },
 

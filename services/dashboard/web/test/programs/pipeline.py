@@ -22,5 +22,8 @@ mobula.init()
 print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)
 mobula.data.range(1000, override_num_blocks=25).map_batches(embed).materialize()
 # These stages have an estimated total and an unknown one.
-stages = [{"name": "<b>guessed</b>", "rows": 999, "total_rows": 1000, "share": 0.999, "estimated": True}, {"name": "endless", "rows": 7}]
+stages = [
+    {"name": "<b>guessed</b>", "rows": 999, "total_rows": 1000, "share": 0.999, "estimated": True},
+    {"name": "endless", "rows": 7},
+]
 StatusPublisher("data", lambda: {"name": "uncertain", "operators": stages}, rows="operators").finish()

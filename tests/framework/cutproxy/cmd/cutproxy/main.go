@@ -1,7 +1,7 @@
 // Cutproxy runs the proxy of package cutproxy for the tests of the Python and TypeScript clients.
 //
-// It prints its address, and then reads commands from standard input until that closes: cut, down, up and count. It answers each command
-// with the number of cuts so far.
+// It prints its address, and then reads commands from standard input until that closes: cut, down, up and count. It
+// answers each command with the number of cuts so far.
 package main
 
 import (
@@ -24,7 +24,8 @@ func run() error {
 	var cfg cutproxy.Config
 	flag.StringVar(&cfg.Target, "target", "", "host:port of the server")
 	flag.Uint64Var(&cfg.Seed, "seed", 1, "seed of the schedule")
-	flag.Int64Var(&cfg.CutBytes, "cut-bytes", 0, "mean number of bytes after which a connection is cut (default: never)")
+	flag.Int64Var(&cfg.CutBytes, "cut-bytes", 0,
+		"mean number of bytes after which a connection is cut (default: never)")
 	flag.DurationVar(&cfg.CutEvery, "cut-every", 0, "mean time after which a connection is cut (default: never)")
 	flag.DurationVar(&cfg.Delay, "delay", 0, "mean delay of each read")
 	flag.Parse()

@@ -1,8 +1,9 @@
-// Package variables takes the configurations of set-up functions out of the environment, because they may have secrets that subprocesses must not
-// inherit.
+// Package variables takes the configurations of set-up functions out of the environment, because they may have secrets
+// that subprocesses must not inherit.
 //
-// That must precede the init functions of the program. Of the packages whose imports are initialized, Go initializes the one with the first import
-// path next. This package imports only syscall, and sorts before os, so it precedes every package that imports os. Do not add an import.
+// That must precede the init functions of the program. Of the packages whose imports are initialized, Go initializes
+// the one with the first import path next. This package imports only syscall, and sorts before os, so it precedes every
+// package that imports os. Do not add an import.
 package variables
 
 import "syscall"

@@ -1,8 +1,8 @@
 """Graphs of actor methods that are validated once and executed many times.
 
-Ray's compiled graphs keep channels open between actors to avoid the cost of a call. In Mobula a call is cheap, so a compiled graph is an ordered list
-of calls. An execution submits all of them at once and passes refs between them. The rules for graphs, inputs and refs are the same as in Ray.
-Features that need channels between GPUs are rejected.
+Ray's compiled graphs keep channels open between actors to avoid the cost of a call. In Mobula a call is cheap, so a
+compiled graph is an ordered list of calls. An execution submits all of them at once and passes refs between them. The
+rules for graphs, inputs and refs are the same as in Ray. Features that need channels between GPUs are rejected.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ class CompiledDAG:
         self._root = root
         self._asyncio = enable_asyncio
         self._in_flight_max = in_flight_max
-        self._pending: list[ObjectRef[Any]] = []  # executions that were unfinished at the last check; used only with in_flight_max
+        # executions that were unfinished at the last check; used only with in_flight_max
+        self._pending: list[ObjectRef[Any]] = []
         self._executions = 0
         self._closed = False
         for node in self._order:
@@ -42,7 +43,8 @@ class CompiledDAG:
         Raises:
             ValueError: the inputs do not match the graph.
             RayChannelError: the graph was torn down.
-            RayCgraphCapacityExceeded: the number of unfinished executions has reached the limit given to `experimental_compile`.
+            RayCgraphCapacityExceeded: the number of unfinished executions has reached the limit given to
+                `experimental_compile`.
         """
         if self._asyncio:
             raise ValueError("Use execute_async if enable_asyncio=True")
@@ -60,10 +62,16 @@ class CompiledDAG:
             return [CompiledDAGFuture(ref, index) for ref in refs]
         return CompiledDAGFuture(refs, index)
 
-    def visualize(self, filename: str = "compiled_graph", format: str = "png", view: bool = False, channel_details: bool = False) -> str:
-        """Draws the graph. With the format "ascii", returns the drawing as text. Otherwise writes a picture file and returns its Graphviz source.
+    def visualize(
+        self, filename: str = "compiled_graph", format: str = "png", view: bool = False, channel_details: bool = False
+    ) -> str:
+        """Draws the graph.
 
-        ``view`` prints the text or opens the picture. Pictures need the Python package graphviz and the program Graphviz.
+        With the format "ascii", returns the drawing as text. Otherwise writes a picture file and returns its Graphviz
+        source.
+
+        ``view`` prints the text or opens the picture. Pictures need the Python package graphviz and the program
+        Graphviz.
         """
         if channel_details:
             raise ValueError("a compiled graph has no channels in Mobula, so channel_details is not supported")
@@ -87,7 +95,10 @@ class CompiledDAG:
         if self._closed:
             raise exceptions.RayChannelError("Channel closed.")
         if len(args) != self._count:
-            raise ValueError(f"dag.execute() or dag.execute_async() must be called with {self._count} positional args, got {len(args)}")
+            raise ValueError(
+                f"dag.execute() or dag.execute_async() must be called with {self._count} positional args, "
+                f"got {len(args)}"
+            )
         for keyword in self._keywords:
             if keyword not in kwargs:
                 raise ValueError(f"dag.execute() or dag.execute_async() must be called with kwarg `{keyword}`")
@@ -108,8 +119,10 @@ class CompiledDAG:
             _, self._pending = wait(self._pending, num_returns=len(self._pending), timeout=0)
         if len(self._pending) >= limit:
             raise exceptions.RayCgraphCapacityExceeded(
-                f"The compiled graph can't have more than {limit} in-flight executions, and you currently have {len(self._pending)} in-flight "
-                "executions. Retrieve an output using ray.get before submitting more requests or increase `_max_inflight_executions`."
+                f"The compiled graph can't have more than {limit} in-flight executions, "
+                f"and you currently have {len(self._pending)} in-flight "
+                "executions. Retrieve an output using ray.get before submitting more requests or increase "
+                "`_max_inflight_executions`."
             )
 
 
@@ -129,7 +142,9 @@ class CompiledDAGRef:
         try:
             value = get(self._ref, timeout=timeout)
         except exceptions.GetTimeoutError as e:
-            raise exceptions.RayChannelTimeoutError(f"the execution did not finish within {timeout} s; you can get its ref again") from e
+            raise exceptions.RayChannelTimeoutError(
+                f"the execution did not finish within {timeout} s; you can get its ref again"
+            ) from e
         except BaseException:
             self._ref = None
             raise

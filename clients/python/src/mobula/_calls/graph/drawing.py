@@ -29,7 +29,8 @@ def text(order: Sequence[DAGNode]) -> str:
     layer = [0] * len(order)
     for above, below in edges:
         layer[below] = max(layer[below], layer[above] + 1)
-    layers: list[list[tuple[int, int]]] = [[] for _ in range(max(layer) + 1)]  # (node, 0), or (-1, n) for edge n crossing the layer
+    # (node, 0), or (-1, n) for edge n crossing the layer
+    layers: list[list[tuple[int, int]]] = [[] for _ in range(max(layer) + 1)]
     for node, at in enumerate(layer):
         layers[at].append((node, 0))
     links: list[list[tuple[tuple[int, int], tuple[int, int]]]] = [[] for _ in layers]  # from each layer to the next
@@ -82,7 +83,10 @@ def picture(order: Sequence[DAGNode], filename: str, format: str, view: bool) ->
     try:
         import graphviz  # type: ignore[import-not-found,unused-ignore]
     except ImportError:
-        raise ImportError("Please install graphviz to visualize the compiled graph. You can install it by running `pip install graphviz`.") from None
+        raise ImportError(
+            "Please install graphviz to visualize the compiled graph. "
+            "You can install it by running `pip install graphviz`."
+        ) from None
     drawing: Any = graphviz.Digraph(name="compiled_graph", format=format)
     for i, node in enumerate(order):
         shape, colour = ("oval", "lightgreen") if node._is_method else ("rectangle", "lightblue")

@@ -1,9 +1,9 @@
 """The nodes of a graph, and how a graph runs.
 
-A node is a deferred call: a function or a method, and its arguments. The arguments may be other nodes, also inside lists, tuples and dicts.
-`DAGNode.execute` submits the call of a node and of each upstream node once, and passes refs between them. Independent branches therefore run
-concurrently, and the caller does not wait. A graph stores no results, so each execution is independent. Nodes can be pickled and executed in another
-process.
+A node is a deferred call: a function or a method, and its arguments. The arguments may be other nodes, also inside
+lists, tuples and dicts. `DAGNode.execute` submits the call of a node and of each upstream node once, and passes refs
+between them. Independent branches therefore run concurrently, and the caller does not wait. A graph stores no results,
+so each execution is independent. Nodes can be pickled and executed in another process.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ class DAGNode:
         self._uuid = os.urandom(16).hex()
 
     def execute(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Runs the graph up to this node with these inputs, and returns the result of this node's call, which is usually a ref."""
+        """Runs the graph up to this node with these inputs, and returns the result of this node's call.
+
+        The result is usually a ref.
+        """
         results: dict[DAGNode, Any] = {}
         given = DAGInputData(args, kwargs)
         for node in upstream_first(self):
@@ -59,19 +62,29 @@ class DAGNode:
     ) -> CompiledDAG:
         """Validates a graph of methods of existing actors once, so that it can be executed many times.
 
-        ``_max_inflight_executions`` limits the number of unfinished executions. The buffer limits are not needed in Mobula and have no effect. Raises
-        NotImplementedError or ValueError for a graph that Ray could not compile, and for transports between GPUs.
+        ``_max_inflight_executions`` limits the number of unfinished executions. The buffer limits are not needed in
+        Mobula and have no effect. Raises NotImplementedError or ValueError for a graph that Ray could not compile, and
+        for transports between GPUs.
         """
         if _overlap_gpu_communication or _default_communicator not in ("create", None):
-            raise ValueError("Mobula has no channels between GPUs: _overlap_gpu_communication and communicators are not supported")
+            raise ValueError(
+                "Mobula has no channels between GPUs: _overlap_gpu_communication and communicators are not supported"
+            )
         return CompiledDAG(self, enable_asyncio, _max_inflight_executions)
 
     def with_tensor_transport(
-        self, transport: object = "auto", device: str = "default", _static_shape: bool = False, _direct_return: bool = False
+        self,
+        transport: object = "auto",
+        device: str = "default",
+        _static_shape: bool = False,
+        _direct_return: bool = False,
     ) -> DAGNode:
         """Returns this node if the transport uses shared memory. Raises ValueError for any other transport."""
         if transport not in ("auto", "shm") or device != "default":
-            raise ValueError(f"tensors go through shared memory in Mobula: transport {transport!r} to device {device!r} is not supported")
+            raise ValueError(
+                f"tensors go through shared memory in Mobula: transport {transport!r} to device {device!r} is "
+                "not supported"
+            )
         return self
 
     def get_args(self) -> tuple[Any, ...]:
@@ -91,7 +104,10 @@ class DAGNode:
         return self._uuid
 
     def _run(self, results: Mapping[DAGNode, Any], given: DAGInputData) -> Any:
-        """Submits the call. ``results`` has the results of all upstream nodes, and ``given`` has the inputs of this execution."""
+        """Submits the call.
+
+        ``results`` has the results of all upstream nodes, and ``given`` has the inputs of this execution.
+        """
         raise NotImplementedError
 
     def _call(self, call: Callable[..., Any], results: Mapping[DAGNode, Any]) -> Any:
@@ -123,7 +139,9 @@ class DAGNode:
             return 1, []
         whole = next(node for node in order if isinstance(node, InputNode))
         if any(whole in node._upstream for node in order if node._is_method):
-            raise ValueError("All tasks must either use InputNode() directly, or they must index to specific args or kwargs.")
+            raise ValueError(
+                "All tasks must either use InputNode() directly, or they must index to specific args or kwargs."
+            )
         positions = [key for key in keys if isinstance(key, int)]
         return max(positions, default=-1) + 1, [key for key in keys if isinstance(key, str)]
 
@@ -166,11 +184,13 @@ class ClassNode(DAGNode):
         """Creates the node that ``A.bind()`` returns. Raises ValueError if an argument is an input of the graph."""
         super().__init__(args, kwargs)
         self._actor_class = cls
-        # The method that was bound last. Methods run in the order in which they were bound, even if their results are unused.
+        # The method that was bound last. Methods run in the order in which they were bound, even if their results are
+        # unused.
         self._last: ClassMethodNode | None = None
         if any(isinstance(node, (InputNode, InputAttributeNode)) for node in self._upstream):
             raise ValueError(
-                "InputNode handles user dynamic input the DAG, and cannot be used as args, kwargs, or other_args_to_resolve in ClassNode "
+                "InputNode handles user dynamic input the DAG, and cannot be used as args, kwargs, "
+                "or other_args_to_resolve in ClassNode "
                 "constructor because it is not available at class construction or binding time."
             )
 
@@ -224,12 +244,15 @@ class ClassMethodNode(DAGNode):
 
     def _check_compilable(self, is_root: bool) -> None:
         if not self._upstream:
-            raise ValueError(f"No InputNode found in the DAG: when traversing upwards, no upstream node was found for {self!r}.")
+            raise ValueError(
+                f"No InputNode found in the DAG: when traversing upwards, no upstream node was found for {self!r}."
+            )
         for argument in (*self._bound_args, *self._bound_kwargs.values()):
             inside = [] if isinstance(argument, DAGNode) else list(nodes_in(argument))
             if inside:
                 raise ValueError(
-                    f"Found {len(inside)} DAGNodes from the arg {argument} in {self!r}. Please ensure that the argument is a single DAGNode and "
+                    f"Found {len(inside)} DAGNodes from the arg {argument} in {self!r}. "
+                    "Please ensure that the argument is a single DAGNode and "
                     "that a DAGNode is not allowed to be placed inside any type of container."
                 )
 
@@ -237,7 +260,9 @@ class ClassMethodNode(DAGNode):
 class _FutureMethodNode(ClassMethodNode):
     """A method call on an actor that the same execution creates."""
 
-    def __init__(self, actor: ClassNode, name: str, options: dict[str, Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
+    def __init__(
+        self, actor: ClassNode, name: str, options: dict[str, Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]
+    ) -> None:
         before = (actor,) if actor._last is None else (actor, actor._last)
         super().__init__(args, kwargs, *before)
         self._actor = actor
@@ -310,8 +335,13 @@ class MethodOutputNode(ClassMethodNode):
         return f"Output[{self._index}]"
 
 
-def bind_method(method: ActorMethod, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
-    """Returns the node for a method call on an existing actor. If ``num_returns`` is above 1, returns one node for each result."""
+def bind_method(
+    method: ActorMethod, args: tuple[Any, ...], kwargs: Mapping[str, Any]
+) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
+    """Returns the node for a method call on an existing actor.
+
+    If ``num_returns`` is above 1, returns one node for each result.
+    """
     call = HandleMethodNode(method, args, kwargs)
     returns = call.get_options().get("num_returns")
     if isinstance(returns, int) and returns > 1:
@@ -322,8 +352,9 @@ def bind_method(method: ActorMethod, args: tuple[Any, ...], kwargs: Mapping[str,
 class InputNode(DAGNode):
     """The input of a graph. Inside ``with InputNode() as x``, bind x itself, ``x[0]``, ``x["key"]`` or ``x.name``.
 
-    If ``execute`` gets exactly one positional argument, x is that argument, ``x[k]`` is its item and ``x.name`` is its attribute. Otherwise ``x[0]``
-    is the first positional argument, and ``x.name`` is the keyword argument with that name.
+    If ``execute`` gets exactly one positional argument, x is that argument,
+    ``x[k]`` is its item and ``x.name`` is its attribute. Otherwise ``x[0]`` is the first positional argument, and
+    ``x.name`` is the keyword argument with that name.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -337,7 +368,9 @@ class InputNode(DAGNode):
         self._entered = True
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         pass
 
     def __getattr__(self, name: str) -> InputAttributeNode:
@@ -346,7 +379,9 @@ class InputNode(DAGNode):
         return InputAttributeNode(self, name, attribute=True)
 
     def __getitem__(self, key: int | str) -> InputAttributeNode:
-        assert isinstance(key, (int, str)), "Please only use int index or str as first-level key to access fields of dag input."
+        assert isinstance(key, (int, str)), (
+            "Please only use int index or str as first-level key to access fields of dag input."
+        )
         return InputAttributeNode(self, key, attribute=False)
 
     def __iter__(self) -> NoReturn:
@@ -354,7 +389,8 @@ class InputNode(DAGNode):
 
     def _run(self, results: Mapping[DAGNode, Any], given: DAGInputData) -> Any:
         assert self._entered, (
-            "InputNode is a singleton instance that should be only used in context manager for dag building and execution. "
+            "InputNode is a singleton instance that should be only used in context manager for dag building "
+            "and execution. "
             "See the docstring of class InputNode for examples."
         )
         return given._args[0] if len(given._args) == 1 and not given._kwargs else given

@@ -13,7 +13,10 @@ from mobula._session.shared_types import Stored
 
 
 class RemoteSession(Session):
-    """A session through a relay. The relay reports a network that is down, and gives up eventually, so this class sets no time limits of its own."""
+    """A session through a relay.
+
+    The relay reports a network that is down, and gives up eventually, so this class sets no time limits of its own.
+    """
 
     _handshake_seconds = math.inf
 
@@ -27,7 +30,10 @@ class RemoteSession(Session):
         notice: Callable[[session_pb2.Notice], None] | None = None,
         unhandled: Callable[[bytes], None] | None = None,
     ) -> None:
-        """Opens a session with the relay in a directory, which is connected to the address ``gateway``. See `Session`."""
+        """Opens a session with the relay in a directory, which is connected to the address ``gateway``.
+
+        See `Session`.
+        """
         self.gateway = gateway
         self._store = RemoteStore(self, directory)
         super().__init__(sock, hello, notice=notice, unhandled=unhandled)
@@ -46,7 +52,12 @@ class RemoteSession(Session):
         return super().get_one(object_id) if timeout is None else self.get((object_id,), timeout)[0]
 
     def get(
-        self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True, meanwhile: Callable[[list[Stored]], None] | None = None
+        self,
+        ids: Sequence[bytes],
+        timeout: float | None = None,
+        *,
+        release_cpu: bool = True,
+        meanwhile: Callable[[list[Stored]], None] | None = None,
     ) -> list[Stored]:
         """Returns the values of objects. The timeout includes their downloads."""
         with self._store.getting(ids, timeout):

@@ -1,4 +1,7 @@
-"""The object store as a remote driver uses it: a large value is uploaded when it is put, and downloaded when it is got."""
+"""The object store as a remote driver uses it.
+
+A large value is uploaded when it is put, and downloaded when it is got.
+"""
 
 from __future__ import annotations
 
@@ -24,13 +27,18 @@ if TYPE_CHECKING:
     from mobula._session.connection import Connection
 
 _AHEAD = 8
-"""A get of a list downloads at most this many further values at the same time, so that it does not wait one round trip for each."""
+"""A get of a list downloads at most this many further values at the same time, so that it does not wait one round trip
+for each.
+"""
 _END_SECONDS = 60.0
 """How long a transfer that the relay has broken off waits for the session to say why."""
 
 
 class _Download:
-    """The download of one value, on a thread of its own. It continues after a get has timed out, so that a later get can succeed."""
+    """The download of one value, on a thread of its own.
+
+    It continues after a get has timed out, so that a later get can succeed.
+    """
 
     def __init__(self) -> None:
         self.memory: mmap.mmap | None = None
@@ -59,7 +67,8 @@ class _Get(threading.local):
 class RemoteStore:
     """A remote driver's client of the object store. It has the interface of `Store`.
 
-    A copy lives as long as the program has a view of it. The node keeps a value pinned until it asks for a collection, as it does for any driver.
+    A copy lives as long as the program has a view of it. The node keeps a value pinned until it asks for a collection,
+    as it does for any driver.
     """
 
     def __init__(self, session: Connection, directory: str) -> None:
@@ -77,7 +86,8 @@ class RemoteStore:
     def getting(self, ids: Sequence[bytes], timeout: float | None) -> Iterator[None]:
         """Tells `open` on this thread how long it may wait, and which objects follow.
 
-        A timeout of 0 only asks whether a value is ready, as after `mobula.wait` or in a future. It does not limit the download.
+        A timeout of 0 only asks whether a value is ready, as after `mobula.wait` or in a future. It does not limit the
+        download.
         """
         get = self._get
         outer = get.deadline, get.ahead
@@ -123,7 +133,9 @@ class RemoteStore:
                 self._note_pin(oid)
         if download is fresh:
             try:
-                threading.Thread(target=self._run, args=(download, oid, block), name="mobula-download", daemon=True).start()
+                threading.Thread(
+                    target=self._run, args=(download, oid, block), name="mobula-download", daemon=True
+                ).start()
             except RuntimeError as e:
                 if "new thread" not in str(e):  # a signal handler raised it
                     raise
@@ -147,7 +159,9 @@ class RemoteStore:
     def _run(self, download: _Download, oid: bytes, block: value_pb2.Block) -> None:
         session = self._session
         try:
-            download.memory = transfers.download_value(self._directory, block, lambda: session.has_value(oid) and not session.closed)
+            download.memory = transfers.download_value(
+                self._directory, block, lambda: session.has_value(oid) and not session.closed
+            )
         except OSError as e:  # this machine has no memory or no descriptor left
             download.error = e
         finally:
@@ -157,14 +171,20 @@ class RemoteStore:
             download.running.release()
 
     def _note_pin(self, oid: bytes) -> None:
-        """Records that the node has pinned an object, and occasionally forgets the objects that are gone. Needs the lock."""
+        """Records that the node has pinned an object, and occasionally forgets the objects that are gone.
+
+        Needs the lock.
+        """
         if len(self._pinned) >= self._pinned_max:
             self._pinned = set(filter(self._session.has_value, self._pinned))
             self._pinned_max = max(1000, 2 * len(self._pinned))
         self._pinned.add(oid)
 
     def write(self, packed: PackedValue) -> bytes:
-        """Uploads a value, and returns the encoded Value with its location. It may wait for store space. Raises as `Store.write` does."""
+        """Uploads a value, and returns the encoded Value with its location.
+
+        It may wait for store space. Raises as `Store.write` does.
+        """
         check_refs(packed)
         session = self._session
         size = stored_size(packed)
@@ -184,7 +204,10 @@ class RemoteStore:
         self._session.check()
 
     def _await_end(self) -> None:
-        """Waits for the end of the session, which is why the relay breaks off a transfer. Raises ProtocolError if the session goes on."""
+        """Waits for the end of the session, which is why the relay breaks off a transfer.
+
+        Raises ProtocolError if the session goes on.
+        """
         session = self._session
         waiter = Waiter()
         with session.lock:
@@ -217,7 +240,10 @@ class RemoteStore:
         self._session.arm()
 
     def tend(self) -> None:
-        """Drops the downloads of released objects. If the node is short of memory, frees what it can. The flusher calls it without the lock."""
+        """Drops the downloads of released objects.
+
+        If the node is short of memory, frees what it can. The flusher calls it without the lock.
+        """
         session = self._session
         wanted, self._wanted = self._wanted, False
         if wanted:

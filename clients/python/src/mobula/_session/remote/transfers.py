@@ -1,4 +1,7 @@
-"""Copies values and snapshots through the relay. Each transfer has a connection of its own, and closing it cancels the transfer."""
+"""Copies values and snapshots through the relay.
+
+Each transfer has a connection of its own, and closing it cancels the transfer.
+"""
 
 from __future__ import annotations
 
@@ -22,23 +25,37 @@ _SNAPSHOT = 3
 _PAUSE_MS = 50
 """A transfer that makes no progress calls its ``meanwhile`` function this often."""
 _GONE = (BrokenPipeError, ConnectionResetError, ConnectionRefusedError, FileNotFoundError)
-_NO_DESCRIPTOR = "this process has too many open files to copy data to or from the cluster. Close files, or raise the limit (`ulimit -n`)"
+_NO_DESCRIPTOR = (
+    "this process has too many open files to copy data to or from the cluster. Close files, "
+    "or raise the limit (`ulimit -n`)"
+)
 
 
-def upload_value(directory: str, size: int, parts: Iterable[Buffer], meanwhile: Callable[[], object]) -> session_pb2.Grant | None:
-    """Writes the stored layout of a value to the node's store, and returns the node's answer. Returns None if the session has ended."""
+def upload_value(
+    directory: str, size: int, parts: Iterable[Buffer], meanwhile: Callable[[], object]
+) -> session_pb2.Grant | None:
+    """Writes the stored layout of a value to the node's store, and returns the node's answer.
+
+    Returns None if the session has ended.
+    """
     answer = _exchange(directory, _REQUEST.pack(_WRITE, 0, 0, size, 0), parts, meanwhile)
     return session_pb2.Grant.FromString(answer) if answer else None
 
 
 def upload_snapshot(directory: str, name: str) -> session_pb2.Reply | None:
-    """Copies a snapshot from the relay's directory to the node. The reply's text is its URI there. Returns None if the session has ended."""
+    """Copies a snapshot from the relay's directory to the node.
+
+    The reply's text is its URI there. Returns None if the session has ended.
+    """
     answer = _exchange(directory, _REQUEST.pack(_SNAPSHOT, 0, 0, len(name), 0), [name.encode()], lambda: None)
     return session_pb2.Reply.FromString(answer) if answer else None
 
 
 def download_value(directory: str, block: value_pb2.Block, wanted: Callable[[], bool]) -> mmap.mmap | None:
-    """Returns a copy of a pinned block, aligned as in the store. Returns None if the block is no longer wanted, or if the relay ends the transfer."""
+    """Returns a copy of a pinned block, aligned as in the store.
+
+    Returns None if the block is no longer wanted, or if the relay ends the transfer.
+    """
     memory = mmap.mmap(-1, block.size, flags=mmap.MAP_PRIVATE)
     rest = memoryview(memory)
     with contextlib.suppress(*_GONE), _connection(directory) as sock:

@@ -18,11 +18,17 @@ _REFS_PER_FRAME = 50_000
 def check_refs(packed: PackedValue) -> None:
     """Raises ValueError if a value has more refs than the node accepts."""
     if len(packed.refs) > REFS_MAX:
-        raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, and pass their refs")
+        raise ValueError(
+            f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, "
+            "and pass their refs"
+        )
 
 
 def listed_refs(packed: PackedValue) -> bytes:
-    """Returns the field ``refs`` of a stored value. If the ids do not fit in a frame, an id of zeros refers the node to the stored layout."""
+    """Returns the field ``refs`` of a stored value.
+
+    If the ids do not fit in a frame, an id of zeros refers the node to the stored layout.
+    """
     return b"".join(packed.refs) if len(packed.refs) <= _REFS_PER_FRAME else bytes(20)
 
 
@@ -52,7 +58,10 @@ def write_stored(packed: PackedValue, memory: memoryview, address: int) -> None:
 
 
 def stored_parts(packed: PackedValue) -> list[Buffer]:
-    """Returns the bytes that `write_stored` writes, as parts for a stream. The metadata and the buffers are not copied."""
+    """Returns the bytes that `write_stored` writes, as parts for a stream.
+
+    The metadata and the buffers are not copied.
+    """
     head = _HEAD.pack(_MAGIC, stored_size(packed), len(packed.meta), len(packed.buffers), len(packed.refs))
     head += b"".join(len(buffer).to_bytes(8, "little") for buffer in packed.buffers) + b"".join(packed.refs)
     parts: list[Buffer] = [head, packed.meta]
@@ -64,7 +73,10 @@ def stored_parts(packed: PackedValue) -> list[Buffer]:
 
 
 def read_stored(memory: memoryview) -> tuple[memoryview, list[memoryview], list[bytes]]:
-    """Returns the metadata and buffers of a stored value as views, and its refs. Raises ProtocolError if the layout is invalid."""
+    """Returns the metadata and buffers of a stored value as views, and its refs.
+
+    Raises ProtocolError if the layout is invalid.
+    """
     if len(memory) < _HEAD_SIZE:
         raise ProtocolError("a stored value is shorter than its header")
     magic, total, meta, count, refs = _HEAD.unpack_from(memory)

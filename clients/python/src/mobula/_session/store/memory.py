@@ -45,7 +45,8 @@ libc.madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
 def memfd_create(name: str, flags: int) -> int:
     """Creates an anonymous file and returns its descriptor. Raises OSError.
 
-    A Python that was built against an old C library, as those of conda are, has no ``os.memfd_create``. glibc has the function from 2.27 on.
+    A Python that was built against an old C library, as those of conda are, has no ``os.memfd_create``. glibc has the
+    function from 2.27 on.
     """
     if hasattr(libc, "memfd_create"):
         fd: int = libc.memfd_create(name.encode(), flags)
@@ -60,7 +61,10 @@ def memfd_create(name: str, flags: int) -> int:
 
 
 def _aligned_gap(length: int) -> int | None:
-    """Returns an unused address at which a mapping can have huge pages. If another thread takes it first, mmap chooses another address."""
+    """Returns an unused address at which a mapping can have huge pages.
+
+    If another thread takes it first, mmap chooses another address.
+    """
     address: int | None = libc.mmap(None, length + HUGE_PAGE, _PROT_NONE, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, -1, 0)
     if address is None or address == _MAP_FAILED:
         return None
@@ -97,7 +101,10 @@ class Mapping:
             libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a failure is harmless
 
     def keep_descriptor(self, fd: int) -> None:
-        """Keeps a duplicate of the segment's descriptor in `fd`, for private mappings. Does nothing if descriptors are scarce, or without Linux."""
+        """Keeps a duplicate of the segment's descriptor in `fd`, for private mappings.
+
+        Does nothing if descriptors are scarce, or without Linux.
+        """
         if LINUX and len(_with_descriptor) < min(_DESCRIPTORS_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 16):
             _with_descriptor.add(id(self))
             self.fd = libc.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
@@ -110,7 +117,8 @@ class Mapping:
             self._close(self.fd)
 
 
-# Array types by the exponent of their length: views are slices of an array that is longer than its block, so that few types are needed.
+# Array types by the exponent of their length: views are slices of an array that is longer than its block, so that few
+# types are needed.
 _arrays: dict[int, type[ctypes.Array[ctypes.c_ubyte]]] = {}
 
 
@@ -126,12 +134,16 @@ class View(weakref.ref["ctypes.Array[ctypes.c_ubyte]"]):
     __eq__ = object.__eq__
 
 
-# All live views. The weak reference callback only removes the entry and runs no Python code. An interrupt in Python code there would leak the memory.
+# All live views. The weak reference callback only removes the entry and runs no Python code. An interrupt in Python
+# code there would leak the memory.
 _alive: dict[weakref.ref[ctypes.Array[ctypes.c_ubyte]], View] = {}
 
 
 def view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[memoryview, View]:
-    """Returns a read-only view of part of a mapping, and the object that keeps the mapping and the hold while the view exists."""
+    """Returns a read-only view of part of a mapping, and an object.
+
+    That object keeps the mapping and the hold while the view exists.
+    """
     memory, view = writable_view_of(mapping, offset, length, hold)
     return memory.toreadonly(), view
 
@@ -178,11 +190,15 @@ def address_of(source: Buffer) -> int:
 
 
 def split(start: int, length: int, work: Callable[[int, int], object]) -> None:
-    """Calls work(start, length), in two halves on two threads if the range is long. Raises the exception of either half."""
+    """Calls work(start, length), in two halves on two threads if the range is long.
+
+    Raises the exception of either half.
+    """
     if length < _SPLIT:
         work(start, length)
         return
-    half = length // 2 // mmap.PAGESIZE * mmap.PAGESIZE  # madvise needs the machine's pages, which may be longer than PAGE
+    # madvise needs the machine's pages, which may be longer than PAGE
+    half = length // 2 // mmap.PAGESIZE * mmap.PAGESIZE
     errors: list[BaseException] = []
 
     def second() -> None:

@@ -1,7 +1,10 @@
-"""Copy-on-write mappings of stored values, for readers that may write. docs/adr/0031-shared-tensors.md explains the design.
+"""Copy-on-write mappings of stored values, for readers that may write.
 
-A page of such a mapping shows the segment until this process writes to the page. So the mapping must pin its value, or else the writer of the
-segment could reuse the block. To detach a mapping means to copy all of its pages and to release the pin. Its address stays the same.
+The design is explained in docs/adr/0031-shared-tensors.md.
+
+A page of such a mapping shows the segment until this process writes to the page. So the mapping must pin its value, or
+else the writer of the segment could reuse the block. To detach a mapping means to copy all of its pages and to release
+the pin. Its address stays the same.
 """
 
 from __future__ import annotations
@@ -19,7 +22,10 @@ _MAPPINGS_MAX = 8192
 
 
 class _Source:
-    """The private mappings of one segment. The segment's memory exists for as long as any of them does, even after they are detached."""
+    """The private mappings of one segment.
+
+    The segment's memory exists for as long as any of them does, even after they are detached.
+    """
 
     __slots__ = ("__weakref__", "length")
 
@@ -42,7 +48,9 @@ _sources: weakref.WeakValueDictionary[int, _Source] = weakref.WeakValueDictionar
 
 
 def map_buffer(segment: Mapping, bytes_max: int, buffer: memoryview) -> memoryview | None:
-    """Returns a writable view with the content of a buffer in a segment. Returns None if the caller must copy the buffer instead.
+    """Returns a writable view with the content of a buffer in a segment.
+
+    Returns None if the caller must copy the buffer instead.
 
     bytes_max limits the total length of the segments of which this process has private mappings.
     """
@@ -54,7 +62,9 @@ def map_buffer(segment: Mapping, bytes_max: int, buffer: memoryview) -> memoryvi
         source = _source_of(segment, bytes_max)
         if source is None:
             return None
-        mapping = _PrivateMapping(segment.fd, padding + len(buffer), mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_PRIVATE, start - padding)
+        mapping = _PrivateMapping(
+            segment.fd, padding + len(buffer), mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_PRIVATE, start - padding
+        )
     except OSError as e:
         if interrupts(e):
             raise
@@ -79,7 +89,11 @@ def detach_all() -> None:
     """Makes all private mappings independent of the store. Other threads may read and write them meanwhile."""
     for ref in _mappings.valuerefs():
         mapping = ref()
-        if mapping is not None and mapping.pin is not None and libc.madvise(mapping.address, mapping.length, MADV_POPULATE_WRITE) == 0:
+        if (
+            mapping is not None
+            and mapping.pin is not None
+            and libc.madvise(mapping.address, mapping.length, MADV_POPULATE_WRITE) == 0
+        ):
             mapping.pin = None
 
 

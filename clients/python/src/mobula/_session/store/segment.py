@@ -11,7 +11,17 @@ import sys
 import time
 from bisect import bisect_left
 
-from mobula._session.store.memory import HAS_HUGE_PAGES, HUGE_PAGE, MADV_COLLAPSE, MADV_POPULATE_WRITE, PAGE, Mapping, libc, memfd_create, split
+from mobula._session.store.memory import (
+    HAS_HUGE_PAGES,
+    HUGE_PAGE,
+    MADV_COLLAPSE,
+    MADV_POPULATE_WRITE,
+    PAGE,
+    Mapping,
+    libc,
+    memfd_create,
+    split,
+)
 from mobula._wire.frames import ProtocolError
 
 _SHARED_MAX = 64 << 20
@@ -46,7 +56,10 @@ class Extents:
         return self.runs[1] == [self.pages]
 
     def take(self, count: int) -> int | None:
-        """Allocates from the first run with enough pages, and returns the first page. Returns None if no run is long enough."""
+        """Allocates from the first run with enough pages, and returns the first page.
+
+        Returns None if no run is long enough.
+        """
         starts, lengths = self.runs
         for i, length in enumerate(lengths):
             if length >= count:
@@ -63,7 +76,10 @@ class Extents:
         self.runs = self.after(start, count)
 
     def after(self, start: int, count: int) -> tuple[list[int], list[int]]:
-        """Returns the runs as they are after these pages are freed. The caller stores them in one assignment, which an interrupt cannot split."""
+        """Returns the runs as they are after these pages are freed.
+
+        The caller stores them in one assignment, which an interrupt cannot split.
+        """
         starts = self.runs[0][:]
         lengths = self.runs[1][:]
         i = bisect_left(starts, start)
@@ -79,9 +95,12 @@ class Extents:
 
 
 class WritableSegment:
-    """A segment that this process writes. It is a sealed memfd or, for a portable node, a temporary file without a name.
+    """A segment that this process writes.
 
-    If the store has no memory, it is a file on disk that the node has created. The segment then takes over the descriptor `file`.
+    It is a sealed memfd or, for a portable node, a temporary file without a name.
+
+    If the store has no memory, it is a file on disk that the node has created. The segment then takes over the
+    descriptor `file`.
     """
 
     __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "huge", "id", "length", "mapping", "memory", "sealed")
@@ -115,7 +134,10 @@ class WritableSegment:
             os.close(self.fd)
 
     def fits(self, size: int) -> bool:
-        """Reports whether a value of this size may use this segment. A segment for one large value is reused only for another large value."""
+        """Reports whether a value of this size may use this segment.
+
+        A segment for one large value is reused only for another large value.
+        """
         if self.length > _SHARED_MAX or size > self.length // 2:
             return not self.blocks and self.length // 2 < size <= self.length
         return True
@@ -139,9 +161,12 @@ class WritableSegment:
             self.extents.runs, self.emptied = runs, now
 
     def back(self, end: int, block: int = 0) -> None:
-        """Backs the first `end` bytes with memory. If the machine is out of memory, this raises OSError, which avoids a fatal signal later.
+        """Backs the first `end` bytes with memory.
 
-        A file is backed by writing zeros. Other threads may be filling their blocks, so only the caller's is written, which starts at `block`.
+        If the machine is out of memory, this raises OSError, which avoids a fatal signal later.
+
+        A file is backed by writing zeros. Other threads may be filling their blocks, so only the caller's is written,
+        which starts at `block`.
         """
         start = self.backed  # read once, because another thread may raise it
         if end <= start:
@@ -164,7 +189,8 @@ class WritableSegment:
         self.backed = max(self.backed, end)
         # One large value fills the segment, so no other thread uses the descriptor.
         if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:
-            fd, self.fd = self.fd, -1  # the node has its own descriptor, and many large values must not exhaust this process's limit
+            # the node has its own descriptor, and many large values must not exhaust this process's limit
+            fd, self.fd = self.fd, -1
             os.close(fd)
 
     def _populate(self, start: int, length: int) -> None:
@@ -175,10 +201,12 @@ class WritableSegment:
             libc.madvise(self.mapping.address + start, length, MADV_POPULATE_WRITE)  # only saves time
 
     def _collapse(self, start: int, end: int) -> None:
-        """Tries to back an aligned range with huge pages, each of which is allocated, mapped and freed in one step instead of 512.
+        """Tries to back an aligned range with huge pages.
 
-        By default, Linux gives shared memory huge pages only through MADV_COLLAPSE, which it has from 6.1 on. If memory is fragmented, an attempt
-        is slow and fails. So the segment makes no further attempt after a failure.
+        Each of them is allocated, mapped and freed in one step instead of 512.
+
+        By default, Linux gives shared memory huge pages only through MADV_COLLAPSE, which it has from 6.1 on. If memory
+        is fragmented, an attempt is slow and fails. So the segment makes no further attempt after a failure.
         """
         for at in range(start, end, _STEP_MAX):
             if sys.platform != "linux" or not self.huge:

@@ -37,7 +37,8 @@ _READERS_OF_ONE = 16
 _MEMORY_FULL = "the machine has no memory", "free some of the machine's memory"
 _DISK_FULL = "the temporary directory has no room", "free some disk space, set TMPDIR to another directory"
 _NO_ROOM = (
-    "this process has too many open files or mappings to map the shared memory that has the value. Close files, or raise the limit "
+    "this process has too many open files or mappings to map the shared memory that has the value. Close files, "
+    "or raise the limit "
     "(`ulimit -n`) before the program starts, and create the value again"
 )
 
@@ -50,7 +51,8 @@ class Store:
         self._private_max = store_bytes // 2
         # Guarded by the session's lock.
         self._writable: dict[int, WritableSegment] = {}  # oldest first
-        self._readable: dict[int, Mapping | None] = {}  # segments that the node announced; None if this process could not map the segment
+        # segments that the node announced; None if this process could not map the segment
+        self._readable: dict[int, Mapping | None] = {}
         self._asking: dict[int, tuple[Waiter, list[session_pb2.Grant]]] = {}  # pending requests for store space
         self._requests = 0
         self._files: dict[int, int] = {}  # the descriptors of granted files on disk that are not mapped yet, by segment
@@ -61,7 +63,8 @@ class Store:
         self._readers_max = _READERS
         self._wanted = False  # the node has requested a garbage collection
 
-    # --- reading ----------------------------------------------------------------------------------------------------------------
+    # --- reading
+    # ----------------------------------------------------------------------------------------------------------------
     def open(self, oid: bytes, handle: int | None, value: value_pb2.Value) -> Stored:
         """Returns views of a stored value: the result of a get, or an argument of the task with the given handle.
 
@@ -83,12 +86,14 @@ class Store:
         hold = self._hold(oid) if held else Pin(session, oid) if handle is None else None
         memory, view = view_of(mapping, block.offset, block.size, hold)
         if held:
-            self._readers[oid].append(weakref.ref(view()))  # refers to the array, because the view object would keep the hold
+            # refers to the array, because the view object would keep the hold
+            self._readers[oid].append(weakref.ref(view()))
         elif handle is not None:
             with session.lock:
                 self._arguments.setdefault(handle, []).append((oid, view))
         meta, buffers, refs = read_stored(memory)
-        if buffers and not refs and not block.prefer_copy:  # a private mapping would keep the objects and actors of the refs alive
+        # a private mapping would keep the objects and actors of the refs alive
+        if buffers and not refs and not block.prefer_copy:
             memory.obj.map_private = partial(private.map_buffer, mapping, self._private_max)  # type: ignore[attr-defined]
         return Stored(value.format, meta, buffers, refs, memory)
 
@@ -108,7 +113,9 @@ class Store:
         """Returns weak references to the readers of an object, some of which may be dead. Needs the lock."""
         readers = self._readers
         if len(readers) >= self._readers_max:
-            for known in [known for known in readers if not self._session.has_value(known) and not _alive(readers[known])]:
+            for known in [
+                known for known in readers if not self._session.has_value(known) and not _alive(readers[known])
+            ]:
                 del readers[known]
             self._readers_max = max(_READERS, 2 * len(readers))
         those = readers.setdefault(oid, [])
@@ -128,7 +135,10 @@ class Store:
         return Ref(oid, self._session)  # type: ignore[arg-type]
 
     def keep(self, handle: int) -> None:
-        """Holds each argument of a task that still has views, until the views are gone. Call it before reporting that the task is done."""
+        """Holds each argument of a task that still has views, until the views are gone.
+
+        Call it before reporting that the task is done.
+        """
         kept = set()
         for oid, view in self._arguments.pop(handle, ()):
             array = view()
@@ -141,9 +151,12 @@ class Store:
             with self._session.lock:
                 self._session.append(data)
 
-    # --- writing ----------------------------------------------------------------------------------------------------------------
+    # --- writing
+    # ----------------------------------------------------------------------------------------------------------------
     def write(self, packed: PackedValue) -> bytes:
-        """Writes a value to shared memory, and returns the encoded Value with its location. It may wait for store space.
+        """Writes a value to shared memory, and returns the encoded Value with its location.
+
+        It may wait for store space.
 
         Raises:
             StoreFull: there is no room.
@@ -216,7 +229,12 @@ class Store:
             answer: list[session_pb2.Grant] = []
             waiter = Waiter()
             self._asking[number] = waiter, answer
-            session.append(frame(frames.GRANT_REQUEST, session_pb2.GrantRequest(id=number, bytes=size, takes_file=True).SerializeToString()))
+            session.append(
+                frame(
+                    frames.GRANT_REQUEST,
+                    session_pb2.GrantRequest(id=number, bytes=size, takes_file=True).SerializeToString(),
+                )
+            )
         try:
             while True:
                 waiter.asked = tags.BLOCKED_ROOM + tags.TRUE
@@ -250,8 +268,8 @@ class Store:
     def _return(self, segment: int) -> None:
         """Returns an unused granted segment to the node. Needs the lock.
 
-        An interrupt may make the grant be handled twice. The segment is returned only once, because the node closes a session that returns a segment
-        that it does not own.
+        An interrupt may make the grant be handled twice. The segment is returned only once, because the node closes a
+        session that returns a segment that it does not own.
         """
         data = frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment).SerializeToString())
         out = self._session.conn.out
@@ -268,7 +286,9 @@ class Store:
         session = self._session
         try:
             file = self._files.pop(grant.segment, -1) if grant.file else None
-            segment = WritableSegment(grant.segment, grant.bytes, sealed=not (session.portable or grant.file), file=file)
+            segment = WritableSegment(
+                grant.segment, grant.bytes, sealed=not (session.portable or grant.file), file=file
+            )
             with session.lock:
                 session.check()
                 if not grant.file:
@@ -303,10 +323,13 @@ class Store:
                 break
             total -= segment.length
             del self._writable[segment.id]
-            self._session.append(frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment.id).SerializeToString()))
+            self._session.append(
+                frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment.id).SerializeToString())
+            )
             self._session.arm()
 
-    # --- frames -----------------------------------------------------------------------------------------------------------------
+    # --- frames
+    # -----------------------------------------------------------------------------------------------------------------
     def handle(self, kind: int, payload: bytes) -> None:
         """Handles a frame of the object store. Needs the lock."""
         if kind == frames.SEGMENT:
@@ -365,12 +388,16 @@ class Store:
             waiter, answer = asking
             answer.append(grant)
             waiter.tell()
-        elif not grant.HasField("error") and grant.segment not in self._writable:  # the request was withdrawn in the meantime
+        elif not grant.HasField("error") and grant.segment not in self._writable:
+            # the request was withdrawn in the meantime
             self._return(grant.segment)
             self._session.urgent = True
 
     def tend(self) -> None:
-        """Collects garbage that pins memory, if the node is short of memory and has requested it. The flusher calls it without the lock."""
+        """Collects garbage that pins memory, if the node is short of memory and has requested it.
+
+        The flusher calls it without the lock.
+        """
         if not self._wanted:
             return
         self._wanted = False
@@ -383,7 +410,10 @@ class Store:
         self._session.arm()
 
     def fail(self) -> None:
-        """Wakes the threads that wait for store space, because the session has ended. Existing views stay valid. Needs the lock."""
+        """Wakes the threads that wait for store space, because the session has ended.
+
+        Existing views stay valid. Needs the lock.
+        """
         for waiter, _ in self._asking.values():
             waiter.tell()
         self._writable = {}

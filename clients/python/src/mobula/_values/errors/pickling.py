@@ -20,7 +20,10 @@ _STAND_IN_MAX = 4096
 
 
 def pickle_exception(exc: BaseException, most: int = sys.maxsize) -> tuple[bytes | None, list[str]]:
-    """Return a pickle of an exception that is known to open here, of so many bytes at most, or None; and what had to be left behind."""
+    """Returns a pickle of an exception, or None, and what had to be left out.
+
+    The pickle is known to open here, and has at most so many bytes.
+    """
     reason = ""
     for make in (_whole, partial(_bare, most=most // 8)):
         try:
@@ -58,7 +61,10 @@ def _too_long(stream: bytes, most: int) -> str:
 
 
 def _bare(exc: BaseException, most: int) -> tuple[bytes, list[str]]:
-    """Pickle an exception so that its __init__ is not called, without what cannot be pickled or has a pickle of more than so many bytes."""
+    """Pickles an exception so that its __init__ is not called.
+
+    It leaves out what cannot be pickled or has a pickle of more than so many bytes.
+    """
     left_behind: list[str] = []
     if isinstance(exc, BaseExceptionGroup):
         args: tuple[Any, ...] = (exc.message, [_member(e, most, left_behind) for e in exc.exceptions])

@@ -19,9 +19,12 @@ known: dict[str, Callable[[pb.ErrorLink], BaseException]] = {}
 
 
 def unpack_error(meta: Buffer, fetch: Callable[[bytes], bytes | None] | None = None) -> BaseException:
-    """Return the exception that get raises for an encoded ErrorValue. Each call returns a new one, because it gets a traceback.
+    """Return the exception that get raises for an encoded ErrorValue.
 
-    `fetch` returns the stored pickle of a large exception by its object id, or None if that object is lost. Without it, the exception is shortened.
+    Each call returns a new one, because it gets a traceback.
+
+    `fetch` returns the stored pickle of a large exception by its object id, or None if that object is lost. Without it,
+    the exception is shortened.
     """
     from google.protobuf.message import DecodeError
 
@@ -90,7 +93,9 @@ def _plain(cls: type[x.RayError], v: pb.ErrorValue, begin: str = "") -> Any:
     """Return a runtime error. Its text starts with `begin`, the words that programs written for Ray look for."""
     e = cls.__new__(cls)
     e.args = (v.message,)
-    e.__dict__.update(_text=begin + text_of(v), message=v.message, error_message=v.message, client_exc=v.message, traceback_str=None)
+    e.__dict__.update(
+        _text=begin + text_of(v), message=v.message, error_message=v.message, client_exc=v.message, traceback_str=None
+    )
     return _known(e, v)
 
 
@@ -100,7 +105,10 @@ def _task_error(v: pb.ErrorValue) -> x.RayTaskError:
     if not v.chain and v.HasField("cause"):
         inner = from_error_value(v.cause)
         cause = inner.cause if isinstance(inner, x.RayTaskError) else inner
-        text = f"{header(title)}\n  At least one of the input arguments for this task could not be computed:\n{class_name(type(inner))}: {inner}"
+        text = (
+            f"{header(title)}\n  At least one of the input arguments for this task could not be computed:\n"
+            f"{class_name(type(inner))}: {inner}"
+        )
     else:
         cause = _cause(v)
         if _is_python(v) or v.stack.startswith(TITLES):
@@ -139,7 +147,9 @@ def _cause(v: pb.ErrorValue) -> BaseException:
                 return _unreadable(v, failed)
             break
         if link.payload.refs and isinstance(e2, BaseException):
-            vars(e2).setdefault("__notes__", []).append("Its large arguments and attributes were stored as an object, which is not available here.")
+            vars(e2).setdefault("__notes__", []).append(
+                "Its large arguments and attributes were stored as an object, which is not available here."
+            )
         if inner is None:
             outermost = e2
         elif meta[:1] == RELATIONS["cause"]:
@@ -267,7 +277,9 @@ def _maker(cls: type[x.RayError], begin: str = "") -> Callable[[pb.ErrorValue], 
 
 
 _MAKERS: dict[int, Callable[[pb.ErrorValue], x.RayError]] = {
-    pb.ERROR_KIND_WORKER_CRASHED: _maker(x.WorkerCrashedError, "The worker died unexpectedly while executing this task: "),
+    pb.ERROR_KIND_WORKER_CRASHED: _maker(
+        x.WorkerCrashedError, "The worker died unexpectedly while executing this task: "
+    ),
     pb.ERROR_KIND_ACTOR_DIED: _actor_died,
     pb.ERROR_KIND_ACTOR_UNAVAILABLE: _actor_unavailable,
     pb.ERROR_KIND_CANCELLED: _cancelled,

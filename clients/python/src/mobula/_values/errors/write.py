@@ -35,10 +35,10 @@ def pack_exception(
 ) -> bytes:
     """Return the ErrorValue of what a task raised.
 
-    `function` is its whole name, `title` what people read above the traceback ("f", "Counter.add"), beside the id and the
-    repr of its actor. A KeyboardInterrupt means that the task was cancelled, a SystemExit that it ended its process. Whatever
-    the exception is, this does not raise. `ran` says whether the function was called. `store` puts a pickle that is too
-    large for the error, and returns the object's id, or None if there is no room.
+    `function` is its whole name, `title` what people read above the traceback ("f", "Counter.add"), beside the id and
+    the repr of its actor. A KeyboardInterrupt means that the task was cancelled, a SystemExit that it ended its
+    process. Whatever the exception is, this does not raise. `ran` says whether the function was called. `store` puts a
+    pickle that is too large for the error, and returns the object's id, or None if there is no room.
     """
     v = pb.ErrorValue(
         kind=_kind_of(exc, cancelled),  # type: ignore[arg-type]
@@ -76,14 +76,18 @@ _HEAD = "Traceback (most recent call last):"
 
 
 def _kind_of(exc: BaseException, cancelled: bool) -> int:
-    if cancelled or (isinstance(exc, (KeyboardInterrupt, x.TaskCancelledError)) and not isinstance(exc, x.RayTaskError)):
+    if cancelled or (
+        isinstance(exc, (KeyboardInterrupt, x.TaskCancelledError)) and not isinstance(exc, x.RayTaskError)
+    ):
         return pb.ERROR_KIND_CANCELLED
     if isinstance(exc, SystemExit):
         return pb.ERROR_KIND_WORKER_CRASHED
     return pb.ERROR_KIND_TASK_FAILED
 
 
-def _write_chain(v: pb.ErrorValue, exc: BaseException, notes: list[str], store: Callable[[bytes], bytes | None] | None) -> None:
+def _write_chain(
+    v: pb.ErrorValue, exc: BaseException, notes: list[str], store: Callable[[bytes], bytes | None] | None
+) -> None:
     """Write an exception and its causes as links."""
     room = _PAYLOAD_MAX
     for relation, e in _causes(exc):

@@ -1,4 +1,7 @@
-"""The forms of the value format: its codes, limits and element types, the types that stand for what Python lacks, and single items."""
+"""The forms of the value format.
+
+They are its codes, limits and element types, the types that stand for what Python lacks, and single items.
+"""
 
 from __future__ import annotations
 
@@ -81,9 +84,9 @@ class Array(NamedTuple):
 class Hooks:
     """How refs and Python objects enter and leave values; the ref module fills it once.
 
-    `is_ref` are the classes of refs and actor handles. `to_wire` gives the id (20 bytes) of one, and the class name if it
-    is an actor handle. `from_wire` makes one of them, `many_from_wire` refs of many ids; `keep` has a process keep one; `loads` opens a pickle
-    stream with its buffers.
+    `is_ref` are the classes of refs and actor handles. `to_wire` gives the id (20 bytes) of one, and the class name if
+    it is an actor handle. `from_wire` makes one of them, `many_from_wire` refs of many ids; `keep` has a process keep
+    one; `loads` opens a pickle stream with its buffers.
     """
 
     __slots__ = ("from_wire", "is_ref", "keep", "loads", "many_from_wire", "to_wire")
@@ -202,7 +205,10 @@ _FIXED_EXTENSIONS = {1: b"\xd4", 2: b"\xd5", 4: b"\xd6", 8: b"\xd7", 16: b"\xd8"
 
 
 def _head(n: int, c8: int, c16: int, c32: int) -> bytes:
-    """Return the head of something of length n whose first byte is c8 (0: none), c16 or c32 by the width of the length."""
+    """Return the head of something of length n.
+
+    Its first byte is c8 (0: none), c16 or c32, depending on the width of the length.
+    """
     if n < 1 << 8 and c8:
         return bytes((c8, n))
     if n < 1 << 16:
@@ -249,7 +255,8 @@ def utf8(s: str) -> bytes:
         return s.encode()
     except UnicodeEncodeError:
         raise NotPortableError(
-            "the text holds a lone surrogate, which is not Unicode; decode bytes with errors='replace', or send the bytes"
+            "the text holds a lone surrogate, which is not Unicode; decode bytes with errors='replace', "
+            "or send the bytes"
         ) from None
 
 

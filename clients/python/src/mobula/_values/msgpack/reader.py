@@ -302,11 +302,19 @@ class Reader:
         raise FormatError(f"only TypeScript can read the value: {str(payload, 'utf-8', 'replace')}")
 
     def named(self, payload: bytes, what: str) -> list[Any]:
-        """Read the MessagePack list in the payload of a protobuf message or a Python object, which begins with a name."""
+        """Read the MessagePack list in the payload of a protobuf message or a Python object.
+
+        The list begins with a name.
+        """
         inner = _Plain(payload, self.buffers, ())
         inner.used = self.used
         parts = inner.read()
-        if not isinstance(parts, list) or len(parts) < 2 or not isinstance(parts[0], str) or len(parts[0].encode()) > forms.NAME_MAX:
+        if (
+            not isinstance(parts, list)
+            or len(parts) < 2
+            or not isinstance(parts[0], str)
+            or len(parts[0].encode()) > forms.NAME_MAX
+        ):
             self.malformed(f"{what} without its name")
         if not isinstance(parts[1], (bytes, memoryview)):
             self.malformed(f"{what} without its bytes")
@@ -334,7 +342,10 @@ class Reader:
 
 
 class _Plain(Reader):
-    """Reads the payload of an forms.extension that is MessagePack itself: it holds nothing but text, bytes, integers and lists."""
+    """Reads the payload of an extension that is MessagePack itself.
+
+    It holds nothing but text, bytes, integers and lists.
+    """
 
     __slots__ = ()
 
@@ -422,7 +433,10 @@ def _import_numpy() -> bool:
 
 @functools.cache
 def _import_well_known_messages() -> None:
-    """Import the messages that come with protobuf, such as Timestamp, so that a program need not import them to receive one."""
+    """Import the messages that come with protobuf, such as Timestamp.
+
+    A program then need not import them to receive one.
+    """
     for module in ("any", "duration", "empty", "field_mask", "struct", "timestamp", "wrappers"):
         importlib.import_module(f"google.protobuf.{module}_pb2")
 

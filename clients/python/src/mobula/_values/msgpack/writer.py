@@ -138,7 +138,11 @@ class Writer:
 
     def put_numpy(self, v: Any) -> None:
         """Write a numpy array of numbers, in row-major order."""
-        dtype = plain_dtype(v.dtype) or forms.DTYPE_BY_STR.get(v.dtype.newbyteorder("<").str) or forms.DTYPE_BY_NAME.get(v.dtype.name)
+        dtype = (
+            plain_dtype(v.dtype)
+            or forms.DTYPE_BY_STR.get(v.dtype.newbyteorder("<").str)
+            or forms.DTYPE_BY_NAME.get(v.dtype.name)
+        )
         if dtype is None:
             raise NotPortableError(f"a numpy array of {v.dtype} holds no plain numbers")
         if v.dtype.byteorder == ">":
@@ -158,7 +162,9 @@ class Writer:
     def put_stdlib_array(self, v: array.array[Any]) -> None:
         if v.typecode not in forms.DTYPE_BY_FORMAT or sys.byteorder != "little":
             raise NotPortableError(f"an array of type code {v.typecode!r} holds no plain numbers")
-        self.put_array(forms.DTYPE_BY_FORMAT[v.typecode], (len(v),), memoryview(v).cast("B") if len(v) else memoryview(b""))
+        self.put_array(
+            forms.DTYPE_BY_FORMAT[v.typecode], (len(v),), memoryview(v).cast("B") if len(v) else memoryview(b"")
+        )
 
     def put_raw_array(self, v: Array) -> None:
         dtype = forms.DTYPE_BY_NAME.get(v.dtype)
@@ -221,7 +227,8 @@ class Writer:
         fields = getattr(t, "__dataclass_fields__", None)
         if fields is None:
             raise NotPortableError(f"a {t.__module__}.{t.__qualname__} has no portable form{_advice(v)}")
-        names = getattr(t, "__mobula_names__", {})  # of the fields in other languages, where a generated package knows them
+        # of the fields in other languages, where a generated package knows them
+        names = getattr(t, "__mobula_names__", {})
         omit_none = getattr(t, "__mobula_omit_none__", ())
         entries = [
             (forms.short_text(forms.utf8(names.get(name, name))), getattr(v, name))
@@ -253,7 +260,9 @@ def plain_dtype(dtype: Any) -> int:
         if sys.byteorder != "little":
             return 0
         numpy = sys.modules["numpy"]
-        _number_by_num.update({numpy.dtype(letter).num: forms.DTYPE_BY_STR[numpy.dtype(letter).str] for letter in "?bBhHiIlLqQefdFD"})
+        _number_by_num.update(
+            {numpy.dtype(letter).num: forms.DTYPE_BY_STR[numpy.dtype(letter).str] for letter in "?bBhHiIlLqQefdFD"}
+        )
     return _number_by_num.get(dtype.num, 0) if dtype.isnative else 0
 
 
@@ -315,7 +324,21 @@ _WRITERS: dict[type, Callable[[Writer, Any], None]] = {
     array.array: Writer.put_stdlib_array,
     BaseException: lambda w, v: w.parts.append(forms.error_text(v)),
 }
-_BASES = (int, float, str, bytes, bytearray, list, tuple, dict, complex, datetime.datetime, datetime.timedelta, array.array, BaseException)
+_BASES = (
+    int,
+    float,
+    str,
+    bytes,
+    bytearray,
+    list,
+    tuple,
+    dict,
+    complex,
+    datetime.datetime,
+    datetime.timedelta,
+    array.array,
+    BaseException,
+)
 
 
 def encode(value: object) -> tuple[bytes, list[Buffer], list[bytes]]:

@@ -1,4 +1,7 @@
-"""The table of time zones, which is the last buffer of a value whose times are not all in UTC. docs/internals/values.md has its layout."""
+"""The table of time zones, which is the last buffer of a value whose times are not all in UTC.
+
+Its layout is in docs/internals/values.md.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,8 @@ import struct
 from mobula._values.msgpack.forms import Buffer, FormatError
 
 MAGIC = b"MOBULAZ\x01"
-_ENTRY = struct.Struct("<QiB")  # where the timestamp ends in the metadata, the offset in seconds, and the length of the name
+# where the timestamp ends in the metadata, the offset in seconds, and the length of the name
+_ENTRY = struct.Struct("<QiB")
 _SECOND = datetime.timedelta(seconds=1)
 
 Zone = tuple[int, str]
@@ -50,14 +54,18 @@ def read_table(table: Buffer) -> dict[int, Zone]:
 
 
 def in_zone(t: datetime.datetime, zone: Zone) -> datetime.datetime:
-    """Returns the same instant in a zone. The offset is always the sender's: this machine's rules for the zone are used only if they agree."""
+    """Returns the same instant in a zone.
+
+    The offset is always the sender's: this machine's rules for the zone are used only if they agree.
+    """
     offset = zone[0] * _SECOND
     name = zone[1]
     try:
         if "/" in name and (rules := _load(name)) is not None and (local := t.astimezone(rules)).utcoffset() == offset:
             return local
         return t.astimezone(datetime.timezone(offset, name) if name else datetime.timezone(offset))
-    except (OverflowError, ValueError):  # Python has no offsets of a day or more, and no dates outside the years 1 to 9999
+    except (OverflowError, ValueError):
+        # Python has no offsets of a day or more, and no dates outside the years 1 to 9999
         return t
 
 

@@ -1,7 +1,7 @@
 """Ordered categories, whose values compare by their position in a list and not by themselves.
 
-Each chunk of a column has its own list. Arrow joins lists by appending the values that it has not seen, which invents an order. So the chunks get
-one list before they are joined or compared.
+Each chunk of a column has its own list. Arrow joins lists by appending the values that it has not seen, which invents
+an order. So the chunks get one list before they are joined or compared.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ def decoded_unless_ordered(values: Column) -> Column:
 
 def conflict(name: str) -> str:
     """Describes a column whose lists of categories do not give one order."""
-    return f"the blocks of column {name!r} have different ordered categories, which do not determine one order. Give all blocks the same categories"
+    return (
+        f"the blocks of column {name!r} have different ordered categories, which do not determine one order. "
+        "Give all blocks the same categories"
+    )
 
 
 def _chunks(values: Column) -> list[Column]:
@@ -39,7 +42,10 @@ def _chunks(values: Column) -> list[Column]:
 
 
 def _labels(categories: Column) -> list[str | None]:
-    """Returns a hashable value for each category. Arrow cannot hash all types, for example the intervals of ``pandas.cut``."""
+    """Returns a hashable value for each category.
+
+    Arrow cannot hash all types, for example the intervals of ``pandas.cut``.
+    """
     plain = categories.storage if isinstance(categories, pa.ExtensionArray) else categories
     return [None if value is None else repr(value) for value in plain.to_pylist()]
 
@@ -54,7 +60,10 @@ def lists_of(pieces: Sequence[Column]) -> list[Column]:
 
 
 def merged(lists: Sequence[Column]) -> Column | None:
-    """Returns all categories in the only order that agrees with each list. Returns None if there is no such order, or more than one."""
+    """Returns all categories in the only order that agrees with each list.
+
+    Returns None if there is no such order, or more than one.
+    """
     sorter: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
     labels = list(map(_labels, lists))
     places = {label: at for at, label in enumerate(label for each in labels for label in each)}
@@ -67,25 +76,36 @@ def merged(lists: Sequence[Column]) -> Column | None:
         order = list(sorter.static_order())
     except graphlib.CycleError:
         return None
-    return pa.concat_arrays(lists).take(pa.array([places[label] for label in order], pa.int64())) if pairs.issuperset(pairwise(order)) else None
+    return (
+        pa.concat_arrays(lists).take(pa.array([places[label] for label in order], pa.int64()))
+        if pairs.issuperset(pairwise(order))
+        else None
+    )
 
 
 def recoded(values: Column, categories: Column) -> Column:
     """Returns an ordered column with another list of categories, which has all of its values."""
-    index_type = values.type.index_type if len(categories) <= 2 ** (values.type.index_type.bit_width - 1) else pa.int32()
+    index_type = (
+        values.type.index_type if len(categories) <= 2 ** (values.type.index_type.bit_width - 1) else pa.int32()
+    )
 
     def codes(chunk: Column) -> Column:
         if chunk.dictionary.equals(categories):
             return chunk.indices.cast(index_type)
         places = {label: at for at, label in enumerate(_labels(categories))}
-        return pa.array([None if label is None else places[label] for label in _labels(chunk.dictionary)], index_type).take(chunk.indices)
+        return pa.array(
+            [None if label is None else places[label] for label in _labels(chunk.dictionary)], index_type
+        ).take(chunk.indices)
 
     chunks = [pa.DictionaryArray.from_arrays(codes(chunk), categories, ordered=True) for chunk in _chunks(values)]
     return pa.chunked_array(chunks, pa.dictionary(index_type, categories.type, ordered=True))
 
 
 def aligned(name: str, pieces: Sequence[Column]) -> list[Column]:
-    """Gives ordered columns of one type the same categories. If their lists conflict, they lose their order, as they do in pandas."""
+    """Gives ordered columns of one type the same categories.
+
+    If their lists conflict, they lose their order, as they do in pandas.
+    """
     lists = lists_of(pieces)
     if len(lists) <= 1:
         return list(pieces)
@@ -93,7 +113,12 @@ def aligned(name: str, pieces: Sequence[Column]) -> list[Column]:
         return [recoded(piece, categories) for piece in pieces]
     _warn_once(name)
     kind = pa.dictionary(pieces[0].type.index_type, pieces[0].type.value_type)
-    return [pa.chunked_array([pa.DictionaryArray.from_arrays(chunk.indices, chunk.dictionary) for chunk in _chunks(piece)], kind) for piece in pieces]
+    return [
+        pa.chunked_array(
+            [pa.DictionaryArray.from_arrays(chunk.indices, chunk.dictionary) for chunk in _chunks(piece)], kind
+        )
+        for piece in pieces
+    ]
 
 
 @functools.lru_cache(maxsize=128)
@@ -104,15 +129,23 @@ def _warn_once(name: str) -> None:
 @functools.lru_cache(maxsize=128)
 def warn_of_lost_order(cause: str) -> None:
     """Says once that some or all rows of a column no longer compare by their categories."""
-    logger.warning("%s, so the order of the categories is lost in some or all blocks. Give the column its categorical type again", cause)
+    logger.warning(
+        "%s, so the order of the categories is lost in some or all blocks. Give the column its categorical type again",
+        cause,
+    )
 
 
 def ranks(name: str, values: Column) -> tuple[Column, Column]:
-    """Returns the position of each value among the categories of an ordered column, and those categories. Raises ValueError if they conflict."""
+    """Returns the position of each value among the categories of an ordered column, and those categories.
+
+    Raises ValueError if they conflict.
+    """
     categories = merged(lists_of([values]) or [columns.nulls(0, values.type.value_type)])
     if categories is None:
         raise ValueError(conflict(name))
-    return pa.chunked_array([chunk.indices.cast(pa.int64()) for chunk in recoded(values, categories).chunks], pa.int64()), categories
+    return pa.chunked_array(
+        [chunk.indices.cast(pa.int64()) for chunk in recoded(values, categories).chunks], pa.int64()
+    ), categories
 
 
 def sort_key(name: str, values: Column) -> Column:
@@ -121,8 +154,15 @@ def sort_key(name: str, values: Column) -> Column:
 
 
 def compare(text: str, kernel: str, left: Column, right: Column) -> Column:
-    """Calls a comparison of Arrow, such as "less". If one side has ordered categories, both sides are compared by that order."""
-    ordered = [side for side in (left, right) if is_ordered(side.type) and not isinstance(side, pa.Scalar) and side.null_count < len(side)]
+    """Calls a comparison of Arrow, such as "less".
+
+    If one side has ordered categories, both sides are compared by that order.
+    """
+    ordered = [
+        side
+        for side in (left, right)
+        if is_ordered(side.type) and not isinstance(side, pa.Scalar) and side.null_count < len(side)
+    ]
     plain = [side if isinstance(side, pa.Scalar) else columns.decoded(side) for side in (left, right)]
     if not ordered:
         return pc.call_function(kernel, plain)
@@ -132,6 +172,7 @@ def compare(text: str, kernel: str, left: Column, right: Column) -> Column:
     places = [pc.index_in(side, categories) for side in plain]
     if all(pc.is_null(side).equals(pc.is_null(place)) for side, place in zip(plain, places, strict=True)):
         return pc.call_function(kernel, places)
-    if pa.types.is_primitive(categories.type) and categories.equals(categories.sort()):  # numbers or times in their own order
+    # numbers or times in their own order
+    if pa.types.is_primitive(categories.type) and categories.equals(categories.sort()):
         return pc.call_function(kernel, plain)
     raise TypeError(f"{text} compares ordered categories with a value that is not one of them")

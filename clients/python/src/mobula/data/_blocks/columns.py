@@ -39,11 +39,18 @@ def is_list(kind: pa.DataType) -> bool:
 
 def is_lossy_in_python(kind: pa.DataType) -> bool:
     """Reports whether different values of a type can become the same Python object."""
-    return bool(kind == pa.time64("ns") or pa.types.is_union(kind) or any(is_lossy_in_python(kind.field(at).type) for at in range(kind.num_fields)))
+    return bool(
+        kind == pa.time64("ns")
+        or pa.types.is_union(kind)
+        or any(is_lossy_in_python(kind.field(at).type) for at in range(kind.num_fields))
+    )
 
 
 def to_lists(values: Any) -> Column:
-    """Is `to_arrow`, but makes lists and not tensors of an array of vectors, which is what a column of lists is in a batch."""
+    """Is `to_arrow`, but makes lists and not tensors of an array of vectors.
+
+    Such an array is what a column of lists is in a batch.
+    """
     if getattr(values, "dtype", None) == np.dtype(object):
         with contextlib.suppress(pa.ArrowException, OverflowError):
             return _inferred(values, False)
@@ -51,11 +58,17 @@ def to_lists(values: Any) -> Column:
 
 
 def only_column(values: Any) -> Any:
-    """Returns the column of a DataFrame or a table, and any other values as they are. Iterating over a table does not give its rows."""
+    """Returns the column of a DataFrame or a table, and any other values as they are.
+
+    Iterating over a table does not give its rows.
+    """
     if not is_frame(values) and not isinstance(values, pa.Table | pa.RecordBatch):
         return values
     if values.shape[1] != 1:
-        raise ValueError(f"a {type(values).__name__} with {values.shape[1]} columns cannot be one column: select a column, or convert it to an array")
+        raise ValueError(
+            f"a {type(values).__name__} with {values.shape[1]} columns cannot be one column: select a column, "
+            "or convert it to an array"
+        )
     return values.iloc[:, 0] if is_frame(values) else values.column(0)
 
 
@@ -71,7 +84,11 @@ def to_arrow(values: Any) -> Column:
         return _from_objects(list(values))
     if values.ndim > 1:
         values = np.asarray(values)
-        return _tensors(values) if values.dtype.kind in "biuf" and all(values.shape[1:]) else _from_objects(values.tolist())
+        return (
+            _tensors(values)
+            if values.dtype.kind in "biuf" and all(values.shape[1:])
+            else _from_objects(values.tolist())
+        )
     try:
         return _flat(values)
     except pa.ArrowException:
@@ -95,7 +112,9 @@ def with_nulls(numbers: Array, is_valid: Array) -> Column:
     column = _flat(numbers)
     if is_valid.all():
         return column
-    return pa.Array.from_buffers(column.type, len(column), [pa.py_buffer(np.packbits(is_valid, bitorder="little")), column.buffers()[1]])
+    return pa.Array.from_buffers(
+        column.type, len(column), [pa.py_buffer(np.packbits(is_valid, bitorder="little")), column.buffers()[1]]
+    )
 
 
 def _tensors(values: Array) -> Column:
@@ -117,18 +136,25 @@ def _from_objects(values: list[Any], nan_is_null: bool = False) -> Column:
 
 
 def _is_coerced(column: Column, values: list[Any]) -> bool:
-    """Reports whether Arrow has changed values to fit the type of others: a number to a time, a time to a date, or a text to bytes."""
+    """Reports whether Arrow has changed values to fit the type of others.
+
+    It changes a number to a time, a time to a date, or a text to bytes.
+    """
     kind = column.type
     if not pa.types.is_temporal(kind) and not pa.types.is_binary(kind):
         return False
     foreign = (str, int, datetime) if pa.types.is_date(kind) else (str, int)
     if not any(issubclass(each, foreign) for each in set(map(type, values))):
         return False
-    return any(isinstance(value, foreign) and value == value for value in values)  # NaT is a datetime, and is not equal to itself
+    # NaT is a datetime, and is not equal to itself
+    return any(isinstance(value, foreign) and value == value for value in values)
 
 
 def unpickled(column: Column) -> Column:
-    """Returns a column of Python objects with a type of Arrow, if it has one once the arrays within dicts and lists are nested lists."""
+    """Returns a column of Python objects with a type of Arrow, if it has one.
+
+    Arrays within dicts and lists count as nested lists.
+    """
     values = to_list(column)
     for keeps_dtype in True, False:
         converted = to_arrow([_with_lists(value, keeps_dtype) for value in values])
@@ -152,7 +178,11 @@ def _inferred(values: Any, nan_is_null: bool) -> Column:
     """Returns a column of the type that Arrow infers, except that times keep the nanoseconds of pandas."""
     column = pa.array(values, from_pandas=nan_is_null)
     finer = _in_nanoseconds(column.type)
-    return pa.array(values, finer, from_pandas=nan_is_null) if finer != column.type and any(map(_has_nanoseconds, values)) else column
+    return (
+        pa.array(values, finer, from_pandas=nan_is_null)
+        if finer != column.type and any(map(_has_nanoseconds, values))
+        else column
+    )
 
 
 def _in_nanoseconds(kind: pa.DataType) -> pa.DataType:
@@ -179,7 +209,8 @@ def _from_arrays(values: list[Any]) -> Column:
         return _tensors(np.stack(values))
     offsets = np.cumsum([0, *(0 if value is None else value.size for value in values)])
     arrays = [value.reshape(-1) for value in values if value is not None]
-    flat = np.concatenate([array for array in arrays if array.size] or arrays)  # np.array([]) must not make floats of all
+    # np.array([]) must not make floats of all
+    flat = np.concatenate([array for array in arrays if array.size] or arrays)
     fields = [pa.LargeListArray.from_arrays(offsets, _flat(flat)), pa.array(shapes, pa.list_(pa.int64()))]
     storage = pa.StructArray.from_arrays(fields, ["data", "shape"], mask=pa.array([shape is None for shape in shapes]))
     return pa.ExtensionArray.from_storage(RaggedType(storage.type), storage)
@@ -195,7 +226,11 @@ def pickled(values: Sequence[object]) -> Column:
 
 def nulls(count: int, kind: pa.DataType) -> Column:
     """Returns a column without values. Older versions of Arrow's own function make a broken one for tensors."""
-    return kind.wrap_array(pa.nulls(count, kind.storage_type)) if isinstance(kind, pa.BaseExtensionType) else pa.nulls(count, kind)
+    return (
+        kind.wrap_array(pa.nulls(count, kind.storage_type))
+        if isinstance(kind, pa.BaseExtensionType)
+        else pa.nulls(count, kind)
+    )
 
 
 def whole(column: Column) -> Column:
@@ -206,10 +241,15 @@ def whole(column: Column) -> Column:
 
 
 def decoded(column: Column) -> Column:
-    """Returns the plain values of a column of categories, runs or views, for which Arrow has few functions, and any other column as it is."""
+    """Returns the plain values of a column of categories, runs or views.
+
+    Arrow has few functions for those. It returns any other column as it is.
+    """
     kind = column.type
     if pa.types.is_dictionary(kind):
-        chunks = [decoded(chunk.dictionary).take(chunk.indices) for chunk in getattr(column, "chunks", [column])] or [nulls(0, kind.value_type)]
+        chunks = [decoded(chunk.dictionary).take(chunk.indices) for chunk in getattr(column, "chunks", [column])] or [
+            nulls(0, kind.value_type)
+        ]
         return chunks[0] if isinstance(column, pa.Array) else pa.chunked_array(chunks)
     if pa.types.is_run_end_encoded(kind):
         return pc.run_end_decode(column)
@@ -230,7 +270,11 @@ def take(column: Column, rows: Array) -> Column:
 
 def copied(column: Column) -> Column:
     """Returns a column that shares no memory with the given one, except for categories."""
-    return pa.concat_arrays([column]) if isinstance(column, pa.Array) else pa.chunked_array(map(copied, column.chunks), column.type)
+    return (
+        pa.concat_arrays([column])
+        if isinstance(column, pa.Array)
+        else pa.chunked_array(map(copied, column.chunks), column.type)
+    )
 
 
 def fits_floats(column: Column) -> bool:
@@ -241,7 +285,8 @@ def fits_floats(column: Column) -> bool:
 def to_numpy(column: Column, *, writable: bool = False, marks: bool = False) -> Array:
     """Returns a column as an array, which shares its memory where it can unless it has to be writable.
 
-    A null among numbers is NaN, and with ``marks`` a NaN that `missing` recognises. Integers that floats would round become Python objects.
+    A null among numbers is NaN, and with ``marks`` a NaN that `missing` recognises. Integers that floats would round
+    become Python objects.
     """
     kind = column.type
     is_number = pa.types.is_integer(kind) or pa.types.is_floating(kind)
@@ -279,7 +324,12 @@ def _arrays(lists: Column, writable: bool, marks: bool) -> Array:
     elements = to_numpy(lists.flatten(), writable=writable, marks=marks)
     lengths = pc.list_value_length(lists).to_pylist()
     stops = accumulate(length or 0 for length in lengths)
-    return object_array([None if length is None else elements[stop - length : stop] for length, stop in zip(lengths, stops, strict=True)])
+    return object_array(
+        [
+            None if length is None else elements[stop - length : stop]
+            for length, stop in zip(lengths, stops, strict=True)
+        ]
+    )
 
 
 def _numbers(column: Column, writable: bool) -> Array:
@@ -287,7 +337,10 @@ def _numbers(column: Column, writable: bool) -> Array:
     kind = column.type
     letter = "f" if pa.types.is_floating(kind) else "i" if pa.types.is_signed_integer(kind) else "u"
     chunks = [chunk for chunk in getattr(column, "chunks", [column]) if len(chunk)]
-    views = [np.frombuffer(chunk.buffers()[1], f"{letter}{kind.byte_width}", len(chunk), chunk.offset * kind.byte_width) for chunk in chunks]
+    views = [
+        np.frombuffer(chunk.buffers()[1], f"{letter}{kind.byte_width}", len(chunk), chunk.offset * kind.byte_width)
+        for chunk in chunks
+    ]
     if writable or len(views) > 1:
         return np.concatenate(views)
     views[0].flags.writeable = False
@@ -307,9 +360,14 @@ def to_list(column: Column) -> list[Any]:
         return list(to_numpy(column, writable=True))
     storage = whole(column).storage
     if kind == TENSOR:
-        return [to_numpy(row.values, writable=True).reshape(column.type.shape) if row.is_valid else None for row in storage]
+        return [
+            to_numpy(row.values, writable=True).reshape(column.type.shape) if row.is_valid else None for row in storage
+        ]
     if kind == RAGGED:
-        return [to_numpy(row["data"].values, writable=True).reshape(row["shape"].as_py()) if row.is_valid else None for row in storage]
+        return [
+            to_numpy(row["data"].values, writable=True).reshape(row["shape"].as_py()) if row.is_valid else None
+            for row in storage
+        ]
     return [None if data is None else pickle.loads(data) for data in storage.to_pylist()]
 
 

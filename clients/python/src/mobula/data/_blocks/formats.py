@@ -30,13 +30,20 @@ def to_batch(block: Block, batch_format: BatchFormat, *, writable: bool = True, 
         return block
     if batch_format == "pandas":
         return to_frame(block, marks=marks)
-    return {name: columns.to_numpy(values, writable=writable, marks=marks) for name, values in zip(block.column_names, block.columns, strict=True)}
+    return {
+        name: columns.to_numpy(values, writable=writable, marks=marks)
+        for name, values in zip(block.column_names, block.columns, strict=True)
+    }
 
 
 def to_frame(block: Block, *, marks: bool = False) -> pd.DataFrame:
     """Returns a block as a DataFrame, in which a tensor is an array in a cell."""
-    cells = {at: values for at, column in enumerate(block.columns) if (values := _for_pandas(column, marks)) is not None}
-    frame = block.select([at for at in range(block.num_columns) if at not in cells]).to_pandas(ignore_metadata=True, use_threads=False)
+    cells = {
+        at: values for at, column in enumerate(block.columns) if (values := _for_pandas(column, marks)) is not None
+    }
+    frame = block.select([at for at in range(block.num_columns) if at not in cells]).to_pandas(
+        ignore_metadata=True, use_threads=False
+    )
     for at, values in cells.items():
         frame.insert(at, block.field(at).name, pd.Series(values, dtype=values.dtype, copy=False))
     return frame
@@ -47,17 +54,32 @@ def _for_pandas(column: Column, marks: bool) -> Any:
     kind = column.type
     if columns.special(kind):
         return columns.object_array(columns.to_list(column))
-    if pa.types.is_dictionary(kind) and getattr(kind.value_type, "extension_name", "").startswith("pandas."):  # such as the intervals of cut
+    # such as the intervals of cut
+    if pa.types.is_dictionary(kind) and getattr(kind.value_type, "extension_name", "").startswith("pandas."):
         array = columns.whole(column)
-        return pd.Categorical.from_codes(columns.to_numpy(array.indices.fill_null(-1), writable=True), array.dictionary.to_pandas(), kind.ordered)
+        return pd.Categorical.from_codes(
+            columns.to_numpy(array.indices.fill_null(-1), writable=True), array.dictionary.to_pandas(), kind.ordered
+        )
     if pa.types.is_integer(kind) and column.null_count and not columns.fits_floats(column):
-        return pd.arrays.IntegerArray(columns.to_numpy(column.fill_null(0), writable=True), columns.to_numpy(column.is_null(), writable=True))
+        return pd.arrays.IntegerArray(
+            columns.to_numpy(column.fill_null(0), writable=True), columns.to_numpy(column.is_null(), writable=True)
+        )
     if pa.types.is_floating(kind) and marks:
         values = columns.to_numpy(column)
         is_nan = np.isnan(values)
-        return missing.marked(values, is_nan & columns.to_numpy(column.is_valid()), missing.NAN) if is_nan.sum() > column.null_count else None
+        return (
+            missing.marked(values, is_nan & columns.to_numpy(column.is_valid()), missing.NAN)
+            if is_nan.sum() > column.null_count
+            else None
+        )
     is_foreign = isinstance(kind, pa.BaseExtensionType) and not kind.extension_name.startswith("pandas.")
-    if pa.types.is_nested(kind) or pa.types.is_time(kind) or pa.types.is_interval(kind) or pa.types.is_run_end_encoded(kind) or is_foreign:
+    if (
+        pa.types.is_nested(kind)
+        or pa.types.is_time(kind)
+        or pa.types.is_interval(kind)
+        or pa.types.is_run_end_encoded(kind)
+        or is_foreign
+    ):
         return columns.to_numpy(column, writable=True, marks=marks)
     return None
 
@@ -67,17 +89,30 @@ def _inferred(name: str, values: Any) -> Column:
 
 
 def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) -> Block:
-    """Returns the block of a batch in any format; ``convert`` makes a column of a name and values. Raises ValueError for what is no batch."""
+    """Returns the block of a batch in any format; ``convert`` makes a column of a name and values.
+
+    Raises ValueError for what is no batch.
+    """
     if isinstance(batch, pa.Table):
         return tables.with_aligned_categories(batch)
     if isinstance(batch, pa.RecordBatch):
         return pa.Table.from_batches([batch])
     if not isinstance(batch, Mapping) and not is_frame(batch):
-        raise ValueError(f'a batch is a dict of columns such as {{"result": values}}, a DataFrame or an Arrow table, not {type(batch).__name__}')
+        raise ValueError(
+            f'a batch is a dict of columns such as {{"result": values}}, a DataFrame or an Arrow table, '
+            f"not {type(batch).__name__}"
+        )
     named = {}
     for name, values in batch.items():
-        if isinstance(values, str | bytes | Mapping) or not isinstance(values, Sized) or getattr(values, "ndim", 1) == 0:
-            raise ValueError(f"column {name!r} of a batch must be a list or an array with a value for each row, not {type(values).__name__}")
+        if (
+            isinstance(values, str | bytes | Mapping)
+            or not isinstance(values, Sized)
+            or getattr(values, "ndim", 1) == 0
+        ):
+            raise ValueError(
+                f"column {name!r} of a batch must be a list or an array with a value for each row, "
+                f"not {type(values).__name__}"
+            )
         if str(name) in named:
             raise ValueError(f"a batch has two columns named {name!r}")
         named[str(name)] = convert(str(name), columns.only_column(values))

@@ -21,8 +21,8 @@ _HASHED_KEYS_MAX = 100_000
 class Order:
     """Columns to order rows by. NaN and then null come last, in either direction.
 
-    Ordered categories are compared by their positions, so the keys of two blocks compare only if the blocks have the same categories.
-    ``by_value`` compares their values instead.
+    Ordered categories are compared by their positions, so the keys of two blocks compare only if the blocks have the
+    same categories. ``by_value`` compares their values instead.
     """
 
     names: Sequence[str]
@@ -31,7 +31,9 @@ class Order:
 
     def keys(self, block: Block) -> Block:
         """Returns the key columns, named by their places, so that those of two datasets compare."""
-        return tables.table({f"key {at + 1}": self._key(name, _plain(self._values(block, name))) for at, name in enumerate(self.names)})
+        return tables.table(
+            {f"key {at + 1}": self._key(name, _plain(self._values(block, name))) for at, name in enumerate(self.names)}
+        )
 
     def _values(self, block: Block, name: str) -> Column:
         values = tables.column(block, name)
@@ -47,23 +49,30 @@ class Order:
         if sorting.is_faster_than_arrow(keys):
             return sorting.SortedKeys(keys, self.descending).rows
         ways = ["descending" if down else "ascending" for down in self.descending or [False] * len(self.names)]
-        return columns.to_numpy(pc.sort_indices(keys.combine_chunks(), sort_keys=list(zip(keys.column_names, ways, strict=True)))).view(np.int64)
+        return columns.to_numpy(
+            pc.sort_indices(keys.combine_chunks(), sort_keys=list(zip(keys.column_names, ways, strict=True)))
+        ).view(np.int64)
 
     def sort(self, block: Block) -> Block:
         """Returns a block in this order."""
         return tables.take(block, self.indices(self.keys(block))) if len(block) and self.names else block
 
     def partition(self, block: Block, bounds: Block, places: Array | None = None) -> list[Array]:
-        """Returns the numbers of the rows before the first of some sorted keys, of those from there to before the second, and so on.
+        """Returns the numbers of the rows in each range between some sorted keys.
+
+        The first range ends before the first key, the next before the second, and so on.
 
         Rows that equal a bound come after it. With ``places``, only those from the bound's row number on do.
         """
-        # The bounds are sorted together with the rows. The sort is stable, so a bound keeps its place among the rows that equal it.
+        # The bounds are sorted together with the rows. The sort is stable, so a bound keeps its place among the rows
+        # that equal it.
         keys = tables.concat([bounds, self.keys(block)])
         if places is None:
             order = self.indices(keys)
         else:
-            merged: Array = np.insert(np.arange(len(bounds), len(keys)), places.clip(0, len(block)), np.arange(len(bounds)))
+            merged: Array = np.insert(
+                np.arange(len(bounds), len(keys)), places.clip(0, len(block)), np.arange(len(bounds))
+            )
             order = merged[self.indices(tables.take(keys, merged))]
         order = order - len(bounds)
         return [order[start + 1 : stop] for start, stop in pairwise([-1, *np.flatnonzero(order < 0), len(order)])]
@@ -96,7 +105,9 @@ def _comparable(values: Column) -> Column:
         return values
     if columns.special(values.type) == columns.OBJECT:
         return columns.whole(values).storage
-    return pa.array([None if value is None else repr(_canonical(value)) for value in columns.to_list(values)], pa.large_string())
+    return pa.array(
+        [None if value is None else repr(_canonical(value)) for value in columns.to_list(values)], pa.large_string()
+    )
 
 
 def _canonical(value: Any) -> Any:
@@ -131,7 +142,8 @@ class Groups:
     Attributes:
         count: how many groups there are.
         ids: for each row the number of its group.
-        is_sorted: the groups are numbered in the order of their keys. Otherwise they are numbered in the order of their first rows.
+        is_sorted: the groups are numbered in the order of their keys. Otherwise they are numbered in the order of their
+            first rows.
     """
 
     def __init__(self, block: Block, names: Sequence[str]) -> None:
@@ -145,7 +157,10 @@ class Groups:
 
     def keys(self) -> dict[str, Column]:
         """Returns the key columns, with one row for each group."""
-        return {name: columns.take(categories.decoded_unless_ordered(self._block.column(name)), self._firsts) for name in self._names}
+        return {
+            name: columns.take(categories.decoded_unless_ordered(self._block.column(name)), self._firsts)
+            for name in self._names
+        }
 
     def sizes(self) -> Column:
         """Returns how many rows each group has."""
@@ -158,20 +173,26 @@ class Groups:
     def each(self, rows: Block) -> Iterator[Block]:
         """Yields each group's part of a block or a column."""
         if self.count > 1:
-            rows = (tables.take if isinstance(rows, pa.Table) else columns.take)(rows, np.argsort(self.ids, kind="stable"))
+            rows = (tables.take if isinstance(rows, pa.Table) else columns.take)(
+                rows, np.argsort(self.ids, kind="stable")
+            )
         for start, stop in pairwise([0, *np.cumsum(columns.to_numpy(self.sizes()))]):
             yield rows.slice(start, stop - start)
 
 
 def _has_many_keys(keys: Block) -> bool:
-    """Reports whether a block has so many different keys that sorting groups them faster than hashing. Equal blocks get equal answers."""
+    """Reports whether a block has so many different keys that sorting groups them faster than hashing.
+
+    Equal blocks get equal answers.
+    """
     if len(keys) < 8 * _SAMPLE_ROWS:
         return False
     sample = tables.take(keys, np.random.default_rng(0).choice(len(keys), _SAMPLE_ROWS, replace=False))
     sizes = np.bincount(_by_hashing(sample, len(sample))[0])
     once = np.count_nonzero(sizes == 1)
     twice = np.count_nonzero(sizes == 2)
-    return bool(once**2 / (2 * (twice + 1)) > _HASHED_KEYS_MAX)  # the Chao1 estimate, which a few frequent keys do not distort
+    # the Chao1 estimate, which a few frequent keys do not distort
+    return bool(once**2 / (2 * (twice + 1)) > _HASHED_KEYS_MAX)
 
 
 def _by_sorting(keys: Block) -> tuple[Array, Array]:

@@ -39,7 +39,11 @@ def sort(values: Column, order: str, null_placement: str) -> Column:
     elements = lists.flatten()
     is_null = elements.is_null() if null_placement == "at_end" else elements.is_valid()
     keys = tables.table(
-        {"row": pa.array(np.repeat(np.arange(len(lists)), lengths)), "null": is_null, "element": categories.sort_key("element", elements)}
+        {
+            "row": pa.array(np.repeat(np.arange(len(lists)), lengths)),
+            "null": is_null,
+            "element": categories.sort_key("element", elements),
+        }
     )
     ranks = pc.sort_indices(keys, sort_keys=[("row", "ascending"), ("null", "ascending"), ("element", order)])
     return _like(lists, lengths, elements.take(ranks)).cast(lists.type)
@@ -68,4 +72,8 @@ def elements(values: Column) -> Column:
         return values.slice(0, 0)
     if columns.special(values.type) == columns.RAGGED:
         return columns.whole(values).storage.flatten()[0].flatten()
-    return _checked(values).flatten() if columns.is_list(values.type) or columns.special(values.type) == columns.TENSOR else values
+    return (
+        _checked(values).flatten()
+        if columns.is_list(values.type) or columns.special(values.type) == columns.TENSOR
+        else values
+    )

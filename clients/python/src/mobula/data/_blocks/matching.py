@@ -16,7 +16,8 @@ _LARGER_MIN = 16
 class Matches:
     """The rows of two blocks of keys, grouped by key. A key with a null matches nothing.
 
-    Results are ordered by key, then by left row, then by right row. So the order of a join does not depend on where its partitions begin.
+    Results are ordered by key, then by left row, then by right row. So the order of a join does not depend on where its
+    partitions begin.
     """
 
     def __init__(self, left: Block, right: Block) -> None:
@@ -40,7 +41,10 @@ class Matches:
         return columns.to_arrow(rows if left else rows - self._left_rows)
 
     def pairs(self, *, all_left: bool, all_right: bool) -> tuple[Column, Column]:
-        """Returns the left and the right row number of each match. If all rows of a side are kept, those without a match are paired with null."""
+        """Returns the left and the right row number of each match.
+
+        If all rows of a side are kept, those without a match are paired with null.
+        """
         key: Array = np.repeat(np.arange(len(self._sizes)), self._sizes)
         # A match is listed by its left row, and a row without a match by itself.
         is_listed = self._is_left if all_left else self._is_left & self._is_matched[key]
@@ -63,7 +67,10 @@ class Matches:
 
 
 def candidates(block: Block, order: Order, other: Block, other_order: Order) -> Block:
-    """Returns a block without rows that cannot match a much smaller side, so that they are not sorted. Other rows without a match may remain."""
+    """Returns a block without rows that cannot match a much smaller side, so that they are not sorted.
+
+    Other rows without a match may remain.
+    """
     if len(block) <= _LARGER_MIN * len(other):
         return block
     first = normalized(tables.concat([order.keys(block), other_order.keys(other)]).column(0))

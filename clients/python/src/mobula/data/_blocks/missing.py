@@ -1,7 +1,7 @@
 """Keeps null and NaN apart while a column of floats passes through NumPy or pandas, which have only NaN for both.
 
-A NaN has spare bits, which copying, arithmetic and conversions between widths preserve. The kind of value that a format would lose is given
-a bit pattern of its own, as R does for NA: null in a NumPy batch, and NaN in a DataFrame.
+A NaN has spare bits, which copying, arithmetic and conversions between widths preserve. The kind of value that a format
+would lose is given a bit pattern of its own, as R does for NA: null in a NumPy batch, and NaN in a DataFrame.
 """
 
 from __future__ import annotations
@@ -22,7 +22,9 @@ def _bits(values: Array, mark: int) -> tuple[Array, Any]:
     """Returns the bits of floats, and those of the NaN with a mark."""
     unsigned = np.dtype(f"u{values.itemsize}")
     layout = np.finfo(values.dtype)
-    return values.view(unsigned), unsigned.type((((1 << layout.nexp) - 1) << layout.nmant) | (mark << (layout.nmant - 10)))
+    return values.view(unsigned), unsigned.type(
+        (((1 << layout.nexp) - 1) << layout.nmant) | (mark << (layout.nmant - 10))
+    )
 
 
 def marked(values: Array, where: Array, mark: int) -> Array:

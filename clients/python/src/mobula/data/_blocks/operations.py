@@ -25,13 +25,18 @@ def drop(names: Sequence[str], block: Block) -> Block:
 def rename(names: Mapping[str, str], block: Block) -> Block:
     """Renames some columns."""
     tables.check_columns(block.column_names, names)
-    return block.rename_columns(column_names("the result of rename_columns", [names.get(name, name) for name in block.column_names]))
+    return block.rename_columns(
+        column_names("the result of rename_columns", [names.get(name, name) for name in block.column_names])
+    )
 
 
 def rename_all(old: Sequence[str], new: Sequence[str], block: Block) -> Block:
     """Renames all columns. They are found by their old names, because a block may have them in another order."""
     if set(block.column_names) != set(old):
-        raise ValueError(f"rename_columns has names for the columns {list(old)}, but some rows have the columns {block.column_names}: give a dict")
+        raise ValueError(
+            f"rename_columns has names for the columns {list(old)}, "
+            f"but some rows have the columns {block.column_names}: give a dict"
+        )
     return block.select(old).rename_columns(new)
 
 

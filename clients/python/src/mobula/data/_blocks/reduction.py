@@ -1,7 +1,7 @@
 """Reduces the values of groups that are already numbered.
 
-Arrow's grouped functions would put the groups' numbers into a hash table again for each column. Integers and floats are instead accumulated
-in an array with one element for each group. The results have the values and types that Arrow gives.
+Arrow's grouped functions would put the groups' numbers into a hash table again for each column. Integers and floats are
+instead accumulated in an array with one element for each group. The results have the values and types that Arrow gives.
 """
 
 from __future__ import annotations
@@ -14,15 +14,22 @@ from mobula.data._lazy import np, pa, pc
 
 
 def reduce(ids: Array, count: int, values: Column, function: str, skip_nulls: bool) -> Column:
-    """Returns an aggregate function of Arrow for each group. ``ids`` has each row's group, and every group below ``count`` has a row."""
+    """Returns an aggregate function of Arrow for each group.
+
+    ``ids`` has each row's group, and every group below ``count`` has a row.
+    """
     if pa.types.is_duration(values.type) and function in ("min", "max"):  # which Arrow lacks
         return reduce(ids, count, values.cast(pa.int64()), function, skip_nulls).cast(values.type)
     options: Any = None if function == "count" else pc.ScalarAggregateOptions(skip_nulls=skip_nulls)
     if count == 1:
         return pa.repeat(pc.call_function(function, [values], options), 1)
     if function == "count":
-        return columns.to_arrow(np.bincount(ids[columns.to_mask(values.is_valid())] if values.null_count else ids, minlength=count))
-    if function in ("sum", "min", "max") and (pa.types.is_integer(values.type) or values.type in (pa.float32(), pa.float64())):
+        return columns.to_arrow(
+            np.bincount(ids[columns.to_mask(values.is_valid())] if values.null_count else ids, minlength=count)
+        )
+    if function in ("sum", "min", "max") and (
+        pa.types.is_integer(values.type) or values.type in (pa.float32(), pa.float64())
+    ):
         return _of_numbers(ids, count, values, function, skip_nulls)
     grouped = tables.table({"id": columns.to_arrow(ids), "value": values}).group_by("id", use_threads=False)
     results = grouped.aggregate([("value", function, options)])
@@ -40,7 +47,9 @@ def _of_numbers(ids: Array, count: int, values: Column, function: str, skip_null
     has_result[valid_ids] = True
     if not skip_nulls:
         has_result[ids[~is_valid]] = False
-    return columns.with_nulls(_accumulated(valid_ids, count, columns.to_numpy(values.drop_null()), function), has_result)
+    return columns.with_nulls(
+        _accumulated(valid_ids, count, columns.to_numpy(values.drop_null()), function), has_result
+    )
 
 
 def _accumulated(ids: Array, count: int, numbers: Array, function: str) -> Array:

@@ -1,8 +1,9 @@
 """Gives the columns that a function returns the values and types that they had before the function.
 
-Rows, NumPy and pandas have fewer types than Arrow, so the type of a returned column cannot be inferred from its values alone. Each returned
-column is compared with the column of the same name that the function was given. If the function has only kept, dropped, repeated or reordered
-values, the column gets its former type. If it has changed values, the column keeps what still applies, such as its time zone and its nulls.
+Rows, NumPy and pandas have fewer types than Arrow, so the type of a returned column cannot be inferred from its values
+alone. Each returned column is compared with the column of the same name that the function was given. If the function
+has only kept, dropped, repeated or reordered values, the column gets its former type. If it has changed values, the
+column keeps what still applies, such as its time zone and its nulls.
 """
 
 from __future__ import annotations
@@ -29,11 +30,18 @@ class RoundTrip:
         self._schema = block.schema
         self._format: BatchFormat = batch_format
         self.batch = formats.to_batch(block, batch_format, writable=writable, marks=True)
-        self._given = {id(values): (name, values) for name, values in self.batch.items()} if isinstance(self.batch, dict) else {}
-        self._has_marks = batch_format == "pandas" or any(values.null_count or values.type.num_fields for values in self._originals.values())
+        self._given = (
+            {id(values): (name, values) for name, values in self.batch.items()} if isinstance(self.batch, dict) else {}
+        )
+        self._has_marks = batch_format == "pandas" or any(
+            values.null_count or values.type.num_fields for values in self._originals.values()
+        )
 
     def result(self, batch: Batch) -> Block:
-        """Returns the block of a batch that the function has returned. The function may then reuse the batch's memory."""
+        """Returns the block of a batch that the function has returned.
+
+        The function may then reuse the batch's memory.
+        """
         if isinstance(batch, pa.Table | pa.RecordBatch):
             block = pandas_metadata.updated(formats.from_batch(batch), self._schema)
             given = {_address(values) for values in self._originals.values()}
@@ -61,7 +69,8 @@ class RoundTrip:
         if is_series and isinstance(dtype, np.dtype) and dtype.kind == "f" and dtype.itemsize <= 8:
             return _from_pandas_floats(values.to_numpy())
         if is_series and is_list and dtype == np.dtype(object):
-            values = values.where(values.notna(), None)  # pandas fills a cell with NaN, for example when it explodes an empty list
+            # pandas fills a cell with NaN, for example when it explodes an empty list
+            values = values.where(values.notna(), None)
         column = columns.to_lists(values) if is_list else columns.to_arrow(values)
         if self._format == "pandas" and not is_series and pa.types.is_floating(column.type):
             return _from_pandas_floats(columns.to_numpy(column))
@@ -81,7 +90,9 @@ class RoundTrip:
             return _as_integers(column, kind) if original.null_count and is_as_given else column
         if pa.types.is_timestamp(kind) and pa.types.is_timestamp(column.type):
             # NumPy has no zones, and its times are in UTC.
-            is_naive = not is_pandas and column.type.tz is None and getattr(getattr(values, "dtype", None), "kind", "O") == "M"
+            is_naive = (
+                not is_pandas and column.type.tz is None and getattr(getattr(values, "dtype", None), "kind", "O") == "M"
+            )
             return column.cast(pa.timestamp(column.type.unit, kind.tz)) if is_naive else column
         if pa.types.is_dictionary(kind) and is_pandas:
             return _as_categories(column, original) if pa.types.is_dictionary(column.type) else column
@@ -97,7 +108,10 @@ class RoundTrip:
 
 
 def from_rows(rows: Sequence[Mapping[str, Any]], block: Block, sources: Sequence[int]) -> Block:
-    """Returns the block of rows that a function has returned for the rows of a block. ``sources`` has the number of the input row for each."""
+    """Returns the block of rows that a function has returned for the rows of a block.
+
+    ``sources`` has the number of the input row for each.
+    """
 
     def column(name: str, values: list[Any]) -> Column:
         inferred = columns.to_arrow(values)
@@ -108,7 +122,9 @@ def from_rows(rows: Sequence[Mapping[str, Any]], block: Block, sources: Sequence
             return inferred
         original = columns.take(original, np.array(sources))
         restored = _by_type(inferred, original)
-        return _by_values(inferred, values, original, lambda: columns.to_list(original)) if restored is None else restored
+        return (
+            _by_values(inferred, values, original, lambda: columns.to_list(original)) if restored is None else restored
+        )
 
     return formats.from_rows(rows, column)
 
@@ -130,7 +146,9 @@ def _from_pandas_floats(floats: Array) -> Column:
     is_nan = np.isnan(floats)
     if not is_nan.any():
         return columns.to_arrow(floats)
-    return pa.array(np.where(is_nan, floats.dtype.type("nan"), floats), mask=is_nan & ~missing.has_mark(floats, missing.NAN))
+    return pa.array(
+        np.where(is_nan, floats.dtype.type("nan"), floats), mask=is_nan & ~missing.has_mark(floats, missing.NAN)
+    )
 
 
 def _with_nulls(column: Column) -> Column:
@@ -139,7 +157,9 @@ def _with_nulls(column: Column) -> Column:
         lists = columns.whole(column)
         elements = lists.values
         restored = _with_nulls(elements)
-        return column if restored is elements else pa.ListArray.from_arrays(lists.offsets, restored, mask=lists.is_null())
+        return (
+            column if restored is elements else pa.ListArray.from_arrays(lists.offsets, restored, mask=lists.is_null())
+        )
     if not pa.types.is_floating(column.type) or not len(column):
         return column
     floats = columns.to_numpy(column, marks=True)
@@ -160,15 +180,22 @@ def _as_integers(column: Column, kind: pa.DataType) -> Column:
 
 
 def _as_categories(column: Column, original: Column) -> Column:
-    """Returns a categorical column of pandas with the types of codes and categories that it had, where they still fit."""
+    """Returns a categorical column of pandas with the types of codes and categories that it had.
+
+    It uses them only where they still fit.
+    """
     kind = original.type
     column = columns.whole(column)
     categories = column.dictionary
     if categories.type != kind.value_type:
         former = columns.whole(original).dictionary
-        categories = _by_type(categories, former) or _by_values(categories, columns.to_list(categories), former, lambda: columns.to_list(former))
+        categories = _by_type(categories, former) or _by_values(
+            categories, columns.to_list(categories), former, lambda: columns.to_list(former)
+        )
     fits = len(categories) <= np.iinfo(kind.index_type.to_pandas_dtype()).max + 1
-    return pa.DictionaryArray.from_arrays(column.indices.cast(kind.index_type) if fits else column.indices, categories, ordered=column.type.ordered)
+    return pa.DictionaryArray.from_arrays(
+        column.indices.cast(kind.index_type) if fits else column.indices, categories, ordered=column.type.ordered
+    )
 
 
 def _family(kind: pa.DataType) -> str | None:
@@ -189,14 +216,19 @@ def _by_type(column: Column, original: Column) -> Column | None:
         codes = columns.whole(pc.index_in(column, categories.cast(column.type), skip_nulls=True))
         if codes.null_count > column.null_count:
             if kind.ordered:
-                warn_of_lost_order("A function has returned a value that is not among the ordered categories of its column")
+                warn_of_lost_order(
+                    "A function has returned a value that is not among the ordered categories of its column"
+                )
             return column
         return pa.DictionaryArray.from_arrays(codes.cast(kind.index_type), categories, ordered=kind.ordered)
     return None
 
 
 def _by_values(column: Column, values: list[Any], original: Column, shown: Callable[[], list[Any]]) -> Column:
-    """Returns values of the original column if the function has returned no others. ``shown`` returns them as the function saw them."""
+    """Returns values of the original column if the function has returned no others.
+
+    ``shown`` returns them as the function saw them.
+    """
     places = _places(values, shown())
     if places is not None:
         return columns.take(original, places)
@@ -230,7 +262,10 @@ def _places(values: list[Any], given: list[Any]) -> Array | None:
 
 
 def _fingerprint(value: object) -> bytes:
-    """Returns bytes that are equal for equal values of equal types. Unlike ==, they tell 1 from 1.0 and 0.0 from -0.0, and NaN equals NaN."""
+    """Returns bytes that are equal for equal values of equal types.
+
+    Unlike ==, they tell 1 from 1.0 and 0.0 from -0.0, and NaN equals NaN.
+    """
     if type(value) in (int, float, str):
         return pickle.dumps(value, protocol=4)  # which is many times faster than making a pickler
     file = io.BytesIO()

@@ -1,8 +1,9 @@
 """Sorts rows by keys that are encoded as unsigned integers.
 
-Arrow sorts row numbers, and looks up two keys for each comparison. NumPy sorts plain integers several times as fast, with vector instructions.
-So each key is encoded as a string of bits that has the key's order, and the row number is appended to it. That also makes the sort stable.
-If the two together have more than 64 bits, the key is sorted in several passes, from its least significant bits on.
+Arrow sorts row numbers, and looks up two keys for each comparison. NumPy sorts plain integers several times as fast,
+with vector instructions. So each key is encoded as a string of bits that has the key's order, and the row number is
+appended to it. That also makes the sort stable. If the two together have more than 64 bits, the key is sorted in
+several passes, from its least significant bits on.
 
 The encoding depends on the values of a block, so the codes of two blocks cannot be compared.
 """
@@ -18,7 +19,10 @@ from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
 
 _TEXT_BYTES_MAX = 24
-"""The longest text that is encoded by its bytes. All texts are padded to the longest, and about every five bytes take one pass."""
+"""The longest text that is encoded by its bytes.
+
+All texts are padded to the longest, and about every five bytes take one pass.
+"""
 _ROWS_MIN = 2048
 """Arrow sorts fewer rows in less time than it takes to encode their keys."""
 _COUNTING_RANGE_MAX = 4096
@@ -59,7 +63,10 @@ class SortedKeys:
         del self._words[-1:]  # which `_packed` has in sorted order
 
     def starts(self) -> Array:
-        """Returns for each place in `rows` whether a new key starts there. All nulls are equal, and so are all NaNs and both zeros."""
+        """Returns for each place in `rows` whether a new key starts there.
+
+        All nulls are equal, and so are all NaNs and both zeros.
+        """
         is_new: Array = np.ones(len(self.rows), np.bool_)
         is_new[1:] = (self._packed[1:] ^ self._packed[:-1]) >= np.uint64(1 << self._row_bits)
         for word in self._words:
@@ -83,7 +90,10 @@ def is_faster_than_arrow(keys: Block) -> bool:
 
 
 def has_direct_codes(keys: Block) -> bool:
-    """Reports whether all key columns are encoded by their bits. Other columns are encoded by their ranks, for which Arrow must sort them."""
+    """Reports whether all key columns are encoded by their bits.
+
+    Other columns are encoded by their ranks, for which Arrow must sort them.
+    """
     return all(_is_number(values.type) or _is_short_text(values) for values in keys.columns)
 
 
@@ -141,7 +151,10 @@ def _with_last(values: Column, is_last: Column, descending: bool) -> list[_Field
 
 
 def _narrowed(integers: Array, descending: bool) -> _Field:
-    """Encodes integers by their distance from the first in the order. A signed difference may wrap around, and is right as an unsigned one."""
+    """Encodes integers by their distance from the first in the order.
+
+    A signed difference may wrap around, and is right as an unsigned one.
+    """
     wide: Array = integers.astype(np.uint64 if integers.dtype.kind == "u" else np.int64, copy=False)
     least = wide.min()
     most = wide.max()
@@ -153,7 +166,8 @@ def _integers(values: Column) -> list[Array]:
     kind = values.type
     if pa.types.is_floating(kind):
         bits = (columns.to_numpy(values) + 0.0).view(f"i{kind.byte_width}")  # the sum turns -0.0 into 0.0
-        return [bits ^ ((bits >> (kind.bit_width - 1)) & np.iinfo(bits.dtype).max)]  # negative floats descend as their bits ascend
+        # negative floats descend as their bits ascend
+        return [bits ^ ((bits >> (kind.bit_width - 1)) & np.iinfo(bits.dtype).max)]
     if _is_number(kind):
         return [columns.to_numpy(values if pa.types.is_integer(kind) else values.cast(f"int{max(8, kind.bit_width)}"))]
     if _is_short_text(values):
@@ -163,7 +177,10 @@ def _integers(values: Column) -> list[Array]:
 
 
 def _text_integers(values: Column) -> list[Array]:
-    """Returns each eight bytes of texts as an integer. The lengths come last, to tell a text's own zero bytes from the padding."""
+    """Returns each eight bytes of texts as an integer.
+
+    The lengths come last, to tell a text's own zero bytes from the padding.
+    """
     lengths = columns.to_numpy(pc.binary_length(values))
     longest = int(lengths.max())
     if not longest:

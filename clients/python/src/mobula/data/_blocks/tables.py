@@ -53,7 +53,9 @@ def take(block: Block, rows: Array) -> Block:
 
 def null_columns(block: Block) -> tuple[str, ...]:
     """Returns the names of the columns that have no values. Their types may be guesses."""
-    return tuple(name for name, values in zip(block.column_names, block.columns, strict=True) if values.null_count == len(values))
+    return tuple(
+        name for name, values in zip(block.column_names, block.columns, strict=True) if values.null_count == len(values)
+    )
 
 
 def with_column(block: Block, name: str, values: Column) -> Block:
@@ -74,7 +76,10 @@ def with_aligned_categories(block: Block) -> Block:
 
 
 def concat(blocks: Sequence[Block], *, mixed: bool = False) -> Block:
-    """Returns the rows of all blocks. A column that some lack is null there, and one of several types gets the widest."""
+    """Returns the rows of all blocks.
+
+    A column that some lack is null there, and one of several types gets the widest.
+    """
     blocks = [block for block in blocks if len(block)] or blocks[:1]
     if len(blocks) <= 1:
         return blocks[0] if blocks else table({})
@@ -89,7 +94,10 @@ def detached(block: Block) -> Block:
 
 
 def for_storing(block: Block) -> Any:
-    """Returns what is pickled as the block with all its categories. The client's own pickling leaves out categories that no row has."""
+    """Returns what is pickled as the block with all its categories.
+
+    The client's own pickling leaves out categories that no row has.
+    """
     return _WithCategories(block) if any(map(pa.types.is_dictionary, block.schema.types)) else block
 
 
@@ -99,16 +107,25 @@ class _WithCategories:
 
     def __reduce__(self) -> tuple[Any, ...]:
         def pieces(values: Column) -> Any:
-            return [(chunk.indices, chunk.dictionary) for chunk in values.chunks] if pa.types.is_dictionary(values.type) else values
+            return (
+                [(chunk.indices, chunk.dictionary) for chunk in values.chunks]
+                if pa.types.is_dictionary(values.type)
+                else values
+            )
 
         return _from_pieces, (self._block.schema, list(map(pieces, self._block.columns)))
 
 
 def _from_pieces(schema: pa.Schema, pieces: Sequence[Any]) -> Block:
     def joined(kind: pa.DataType, chunks: Sequence[tuple[Column, Column]]) -> Column:
-        return pa.chunked_array([pa.DictionaryArray.from_arrays(*chunk, ordered=kind.ordered, safe=False) for chunk in chunks], kind)
+        return pa.chunked_array(
+            [pa.DictionaryArray.from_arrays(*chunk, ordered=kind.ordered, safe=False) for chunk in chunks], kind
+        )
 
-    values = [joined(kind, each) if pa.types.is_dictionary(kind) else each for kind, each in zip(schema.types, pieces, strict=True)]
+    values = [
+        joined(kind, each) if pa.types.is_dictionary(kind) else each
+        for kind, each in zip(schema.types, pieces, strict=True)
+    ]
     return pa.Table.from_arrays(values, schema=schema)
 
 
@@ -175,5 +192,8 @@ def without_pickles(block: Block) -> Block:
     """Returns the block. Raises TypeError if it has a column of pickled objects."""
     for field in block.schema:
         if columns.special(field.type) == columns.OBJECT:
-            raise TypeError(f"column {field.name!r} has values that fit no type of Arrow, and enable_fallback_to_arrow_object_ext_type is False")
+            raise TypeError(
+                f"column {field.name!r} has values that fit no type of Arrow, "
+                "and enable_fallback_to_arrow_object_ext_type is False"
+            )
     return block

@@ -1,8 +1,8 @@
 """The rules that give blocks with different columns or types one schema.
 
-Columns are matched by name and stand in the order of their first appearance. A column that a block lacks is null there. A column of
-several types gets the type that `common_type` gives. If that type cannot hold an integer exactly, the result is an error.
-Decimals and floats have no common type, and neither have text and bytes.
+Columns are matched by name and stand in the order of their first appearance. A column that a block lacks is null there.
+A column of several types gets the type that `common_type` gives. If that type cannot hold an integer exactly, the
+result is an error. Decimals and floats have no common type, and neither have text and bytes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ def common_type(name: str, first: pa.DataType, second: pa.DataType) -> pa.DataTy
         raise ValueError(_conflict(name, first, second)) from None
     if first != second and (_changes_values(first, kind) or _changes_values(second, kind)):
         target = "..." if pa.types.is_nested(kind) else f'"{kind}"'
-        raise ValueError(f"{_conflict(name, first, second)}. Give it one type first, as in with_column({name!r}, col({name!r}).cast({target}))")
+        raise ValueError(
+            f"{_conflict(name, first, second)}. Give it one type first, as in with_column({name!r}, "
+            f"col({name!r}).cast({target}))"
+        )
     if not categories.is_ordered(kind) and any(map(categories.is_ordered, (first, second))):
         categories.warn_of_lost_order(f"Only some blocks of column {name!r} have ordered categories")
     return kind
@@ -70,13 +73,20 @@ def _common_type(first: pa.DataType, second: pa.DataType) -> pa.DataType:
 def _plain(kind: pa.DataType) -> pa.DataType:
     if pa.types.is_dictionary(kind):
         return _plain(kind.value_type)
-    return pa.large_string() if pa.types.is_string_view(kind) else pa.large_binary() if pa.types.is_binary_view(kind) else kind
+    return (
+        pa.large_string()
+        if pa.types.is_string_view(kind)
+        else pa.large_binary()
+        if pa.types.is_binary_view(kind)
+        else kind
+    )
 
 
 def common_schema(schemas: Iterable[pa.Schema]) -> pa.Schema:
     """Returns the schema that holds the rows of all schemas. Raises ValueError if the types of a column conflict.
 
-    A column of tensors with several shapes, or of Python objects, keeps the first of its types. `conform` does not convert such columns.
+    A column of tensors with several shapes, or of Python objects, keeps the first of its types. `conform` does not
+    convert such columns.
     """
     types: dict[str, pa.DataType] = {}
     for schema in schemas:
@@ -99,7 +109,10 @@ class BlockSchema(NamedTuple):
 
 
 def merged(blocks: Sequence[BlockSchema]) -> BlockSchema:
-    """Returns the schema that holds the rows of one or more blocks. Raises ValueError if the types of their values conflict."""
+    """Returns the schema that holds the rows of one or more blocks.
+
+    Raises ValueError if the types of their values conflict.
+    """
     with_values = {name for block in blocks for name in block.schema.names if name not in block.null_columns}
 
     def without_guesses(block: BlockSchema) -> pa.Schema:
@@ -121,7 +134,10 @@ def holds(schema: pa.Schema, other: pa.Schema) -> bool:
 
 
 def conform(block: pa.Table, schema: pa.Schema) -> pa.Table:
-    """Returns the columns of the schema, in its order and with its types. Raises ValueError for a value that its new type cannot hold."""
+    """Returns the columns of the schema, in its order and with its types.
+
+    Raises ValueError for a value that its new type cannot hold.
+    """
     if block.schema.equals(schema, check_metadata=True):
         return block
     present = set(block.column_names)
@@ -141,11 +157,15 @@ def convert(name: str, values: Column, kind: pa.DataType) -> Column:
     try:
         return values.cast(kind)
     except pa.ArrowException as error:
-        raise ValueError(f"column {name!r} is {values.type} in some rows, and cannot be converted to {kind}: {error}") from None
+        raise ValueError(
+            f"column {name!r} is {values.type} in some rows, and cannot be converted to {kind}: {error}"
+        ) from None
 
 
 def unified(blocks: Sequence[pa.Table], *, mixed: bool = False) -> list[pa.Table]:
-    """Returns the blocks with one schema. It sees the values, so it also joins tensors of several shapes and Python objects.
+    """Returns the blocks with one schema.
+
+    It sees the values, so it also joins tensors of several shapes and Python objects.
 
     With ``mixed``, a column whose types conflict becomes a column of Python objects, and is no error.
     """
@@ -157,7 +177,13 @@ def unified(blocks: Sequence[pa.Table], *, mixed: bool = False) -> list[pa.Table
     names = list(dict.fromkeys(name for block in blocks for name in block.column_names))
     join = _widened_or_pickled if mixed else _widened
     pieces = [
-        join(name, [block.column(name) if name in has else pa.nulls(len(block)) for block, has in zip(blocks, present, strict=True)])
+        join(
+            name,
+            [
+                block.column(name) if name in has else pa.nulls(len(block))
+                for block, has in zip(blocks, present, strict=True)
+            ],
+        )
         for name in names
     ]
     return [pa.Table.from_arrays([column[at] for column in pieces], names=names) for at in range(len(blocks))]
@@ -173,7 +199,11 @@ def _widened_or_pickled(name: str, pieces: list[Column]) -> list[Column]:
 def _widened(name: str, pieces: list[Column]) -> list[Column]:
     # The type of a piece without values is a guess of its maker, so it counts only if no piece has values.
     filled = [piece for piece in pieces if piece.null_count < len(piece)]
-    kinds = list(dict.fromkeys(piece.type for piece in filled)) or [p.type for p in pieces if not pa.types.is_null(p.type)][:1] or [pa.null()]
+    kinds = (
+        list(dict.fromkeys(piece.type for piece in filled))
+        or [p.type for p in pieces if not pa.types.is_null(p.type)][:1]
+        or [pa.null()]
+    )
     if len(kinds) > 1 and any(map(columns.special, kinds)):
         joined = columns.to_arrow([value for piece in pieces for value in columns.to_list(piece)])
         starts = [0]
@@ -221,5 +251,6 @@ def _category_count(pieces: Sequence[Column]) -> int:
     categories = [chunk.dictionary for piece in pieces for chunk in getattr(piece, "chunks", [piece])]
     try:
         return len(pa.chunked_array(categories).unique())
-    except pa.ArrowNotImplementedError:  # Arrow cannot merge such categories either, for example the intervals of pandas.
+    except pa.ArrowNotImplementedError:
+        # Arrow cannot merge such categories either, for example the intervals of pandas.
         return max(map(len, categories))

@@ -1,4 +1,7 @@
-"""Gives the ordered categories of a key one order in all blocks, before an exchange compares the keys of different blocks."""
+"""Gives the ordered categories of a key one order in all blocks.
+
+That must happen before an exchange compares the keys of different blocks.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +21,24 @@ from mobula.data._lazy import pa
 
 def has_ordered(parts: Sequence[Part], name: str) -> bool:
     """Reports whether a column has ordered categories in some part."""
-    return any(part.rows and name in part.schema.names and categories.is_ordered(part.schema.field(name).type) for part in parts)
+    return any(
+        part.rows and name in part.schema.names and categories.is_ordered(part.schema.field(name).type)
+        for part in parts
+    )
 
 
 def with_one_order(run: Run, parts: Sequence[Part], name: str, *, needs_order: bool) -> list[Part]:
-    """Returns parts in which a column has the same categories. If they conflict, it gets plain values, or with ``needs_order`` is an error."""
+    """Returns parts in which a column has the same categories.
+
+    If they conflict, it gets plain values, or with ``needs_order`` is an error.
+    """
     parts = [part for part in parts if part.rows]
     for part in parts:
         tables.check_columns(part.schema.names, [name])
     # The parts still have different schemas if the types of another column conflict.
-    kind = unify.merged([unify.BlockSchema(pa.schema([part.schema.field(name)]), part.null_columns) for part in parts]).schema.types[0]
+    kind = unify.merged(
+        [unify.BlockSchema(pa.schema([part.schema.field(name)]), part.null_columns) for part in parts]
+    ).schema.types[0]
     parts = [_with_type(part, name, kind) for part in parts]
     if not categories.is_ordered(kind):
         return parts
@@ -51,5 +62,9 @@ def _merged(run: Run, parts: Sequence[Part], name: str) -> Column | None:
 def _lists(name: str, parts: Sequence[Part]) -> Iterator[Block]:
     found: list[Column] = []
     for part in parts:
-        found += [columns.copied(each) for each in categories.lists_of([part.load()[name]]) if not found or not each.equals(found[-1])]
+        found += [
+            columns.copied(each)
+            for each in categories.lists_of([part.load()[name]])
+            if not found or not each.equals(found[-1])
+        ]
     yield tables.table({name: columns.pickled(found)})

@@ -27,9 +27,12 @@ class TaskPoolStrategy:
 # The hints limit Ray's buffers. Here the run's memory budget does that.
 @ray_keywords(hints="max_input_bytes_per_actor max_num_output_bytes_per_actor max_num_outputs_per_actor")
 class ActorPoolStrategy:
-    """Run in ``size`` actors, or in a pool that grows from ``initial_size`` or ``min_size`` to ``max_size`` while all of its actors are busy.
+    """Run in ``size`` actors, or in a pool that grows while all of its actors are busy.
 
-    With ``enable_true_multi_threading``, each actor makes up to ``max_concurrent_calls_per_actor`` calls at a time. Otherwise it makes one.
+    The pool grows from ``initial_size`` or ``min_size`` to ``max_size``.
+
+    With ``enable_true_multi_threading``, each actor makes up to ``max_concurrent_calls_per_actor`` calls at a time.
+    Otherwise it makes one.
     """
 
     def __init__(
@@ -95,7 +98,10 @@ class Compute:
     @classmethod
     def of(cls, operator: str, given: Mapping[str, Any], *, is_class: bool = False) -> Compute:
         """Reads the ComputeOptions of an operator. Raises TypeError or ValueError for what cannot be."""
-        options = {**(given.get("ray_remote_args") or {}), **{name: value for name, value in given.items() if value is not None}}
+        options = {
+            **(given.get("ray_remote_args") or {}),
+            **{name: value for name, value in given.items() if value is not None},
+        }
         check_known(operator, options, ComputeOptions.__annotations__)
         options.pop("ray_remote_args", None)
         strategy = _strategy(options.pop("compute", None), options.pop("concurrency", None), is_class)
@@ -105,7 +111,9 @@ class Compute:
             elif strategy.enable_true_multi_threading and strategy.max_concurrent_calls_per_actor:
                 options["max_concurrency"] = strategy.max_concurrent_calls_per_actor
             if options.pop("time_limit", None) is not None:
-                raise ValueError(f"{operator} runs in actors, which cannot have a time_limit: use a function that runs in tasks")
+                raise ValueError(
+                    f"{operator} runs in actors, which cannot have a time_limit: use a function that runs in tasks"
+                )
             of_actors, of_calls = split_pool_options(options)
             check_actor(of_actors, in_options=False)
             check_method_call(of_calls, is_generator=True)
@@ -139,11 +147,15 @@ DEFAULT = Compute()
 
 def split_pool_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns the options of a pool's actors, and those of their calls."""
-    of_calls = {name: options[name] for name in ("retry_exceptions", "retry_delay", "retry_delay_max") if name in options}
+    of_calls = {
+        name: options[name] for name in ("retry_exceptions", "retry_delay", "retry_delay_max") if name in options
+    }
     return {name: value for name, value in options.items() if name not in of_calls}, of_calls
 
 
-def _strategy(compute: object, concurrency: int | tuple[int, ...] | None, is_class: bool) -> TaskPoolStrategy | ActorPoolStrategy:
+def _strategy(
+    compute: object, concurrency: int | tuple[int, ...] | None, is_class: bool
+) -> TaskPoolStrategy | ActorPoolStrategy:
     if isinstance(compute, TaskPoolStrategy | ActorPoolStrategy):
         if concurrency is not None:
             raise ValueError("give either compute or concurrency")
@@ -154,5 +166,9 @@ def _strategy(compute: object, concurrency: int | tuple[int, ...] | None, is_cla
     if not isinstance(concurrency, tuple | list):
         return ActorPoolStrategy(size=concurrency) if actors else TaskPoolStrategy(concurrency)
     if not actors or len(concurrency) not in (2, 3):
-        raise ValueError(f"concurrency must be a number or, for a class, (min, max) or (min, max, initial), not {concurrency!r}")
-    return ActorPoolStrategy(concurrency[0], concurrency[1], initial_size=concurrency[2] if len(concurrency) == 3 else None)
+        raise ValueError(
+            f"concurrency must be a number or, for a class, (min, max) or (min, max, initial), not {concurrency!r}"
+        )
+    return ActorPoolStrategy(
+        concurrency[0], concurrency[1], initial_size=concurrency[2] if len(concurrency) == 3 else None
+    )

@@ -1,8 +1,9 @@
 """Decides whether the tasks of a run reserve a CPU.
 
-A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their CPUs. If they have all of
-them, and some belong to this job, a pool or a trainer would wait for its input for ever. The tasks then reserve no CPU.
-Neither do those of a run that starts while the cluster has no CPUs. If an operator can run only on some nodes, only their CPUs count.
+A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their
+CPUs. If they have all of them, and some belong to this job, a pool or a trainer would wait for its input for ever. The
+tasks then reserve no CPU. Neither do those of a run that starts while the cluster has no CPUs. If an operator can run
+only on some nodes, only their CPUs count.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ _CHECK_MAX_S = 16.0
 
 
 class CpuPolicy:
-    """The decision for one run, whose pools may grow to ``pooled`` CPUs. It only concerns operators without ``num_cpus``."""
+    """The decision for one run, whose pools may grow to ``pooled`` CPUs.
+
+    It only concerns operators without ``num_cpus``.
+    """
 
     def __init__(self, pooled: float, *, has_cpus: bool) -> None:
         self.reserves = True
@@ -43,7 +47,11 @@ class CpuPolicy:
 
     def for_stage(self, compute: Compute) -> CpuPolicy:
         """Returns this policy, or a separate one if the tasks of the stage may not fit on every node."""
-        if compute.pool or "num_cpus" in compute.options or not (compute.needs() or compute.selector() or _required_node(compute)):
+        if (
+            compute.pool
+            or "num_cpus" in compute.options
+            or not (compute.needs() or compute.selector() or _required_node(compute))
+        ):
             return self
         policy = copy.copy(self)
         policy._compute = compute
@@ -72,7 +80,9 @@ def _eligible_cpus(compute: Compute) -> dict[str, float]:
     return {
         node["NodeID"]: node["Resources"].get("CPU", 0)
         for node in cluster.nodes()
-        if node["Alive"] and required in (None, node["NodeID"]) and Machine(node["Resources"], node["Labels"]).room(compute.needs(), selector)
+        if node["Alive"]
+        and required in (None, node["NodeID"])
+        and Machine(node["Resources"], node["Labels"]).room(compute.needs(), selector)
     }
 
 

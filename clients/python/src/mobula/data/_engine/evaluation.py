@@ -1,7 +1,7 @@
 """Adds the evaluation of expressions to a plan.
 
-Row numbers, random numbers and UUIDs depend only on the number of a row in its dataset, and not on how the rows are cut into blocks. A node
-before the evaluation appends them as hidden columns, which the evaluation drops again.
+Row numbers, random numbers and UUIDs depend only on the number of a row in its dataset, and not on how the rows are cut
+into blocks. A node before the evaluation appends them as hidden columns, which the evaluation drops again.
 """
 
 from __future__ import annotations
@@ -42,18 +42,25 @@ class Generated:
 
     def values(self, block: Block) -> Column:
         """Returns the column of a block. A table that is not part of a dataset gets new values."""
-        return block.column(self.name) if self.name in block.column_names else self.make(self.seeds.draw(), 0, len(block))
+        return (
+            block.column(self.name) if self.name in block.column_names else self.make(self.seeds.draw(), 0, len(block))
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class FewRows:
-    """An expression gives values that may be much larger than its input, so it is evaluated for at most so many rows at a time."""
+    """An expression gives values that may be much larger than its input.
+
+    So it is evaluated for at most so many rows at a time.
+    """
 
     rows: int
 
 
 Dependency: TypeAlias = Generated | Function | FewRows
-"""What an expression needs beside the columns of its dataset: a hidden column, the instance of a class, or small blocks."""
+"""What an expression needs beside the columns of its dataset: a hidden column, the instance of a class, or small
+blocks.
+"""
 
 
 def row_numbers(seed: int, first_row: int, rows: int) -> Column:
@@ -69,7 +76,9 @@ def random_numbers(seed: int, first_row: int, rows: int) -> Column:
 def uuids(seed: int, first_row: int, rows: int) -> Column:
     """Returns a UUID of version 4 for each row, as text."""
     bits = np.random.PCG64(seed).advance(2 * first_row).random_raw(2 * rows).tobytes()
-    return columns.to_arrow([str(uuid.UUID(bytes=bits[at : at + 16], version=4)) for at in range(0, len(bits), 16)]).cast("string")
+    return columns.to_arrow(
+        [str(uuid.UUID(bytes=bits[at : at + 16], version=4)) for at in range(0, len(bits), 16)]
+    ).cast("string")
 
 
 class _Generate(Producer):
@@ -106,7 +115,9 @@ def evaluated(
     groups: Order | None = None,
     partitions: int | None = None,
 ) -> Node:
-    """Returns the node that applies an operation with expressions to each block. Expressions that call a class are evaluated in actors.
+    """Returns the node that applies an operation with expressions to each block.
+
+    Expressions that call a class are evaluated in actors.
 
     With ``groups``, each block has the rows of one key, and the keys are spread over at least ``partitions`` tasks.
     """
@@ -140,7 +151,9 @@ def _construct(classes: Sequence[Function]) -> None:
         each.prepare()
 
 
-def _evaluate(operation: Callable[[Block], Block], hidden: Sequence[str], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+def _evaluate(
+    operation: Callable[[Block], Block], hidden: Sequence[str], blocks: Iterable[Block], context: TaskContext
+) -> Iterator[Block]:
     def of(block: Block) -> Block:
         token = choices.set(context.choices)
         try:

@@ -1,11 +1,14 @@
-"""The nodes of a plan that need all of their input before they give a row. What does not fit the object store meanwhile lies on disk.
+"""The nodes of a plan that need all of their input before they give a row.
 
-An exchange has two halves. Tasks cut the input into shards, each for one partition; then a task for each partition joins its shards. Rows are
-partitioned by ranges of their keys, which a sample chooses, also where a hash would do: that needs no hash that agrees between types, and the
-results come out sorted.
+What does not fit the object store meanwhile lies on disk.
 
-The keys decide which rows a shard or an output block has. If a function draws keys at random, a block that is reconstructed after the loss of
-a node has other rows than the lost one. So a task that reads the input of an exchange by keys gives a checksum of the keys as its `Layout`.
+An exchange has two halves. Tasks cut the input into shards, each for one partition; then a task for each partition
+joins its shards. Rows are partitioned by ranges of their keys, which a sample chooses, also where a hash would do: that
+needs no hash that agrees between types, and the results come out sorted.
+
+The keys decide which rows a shard or an output block has. If a function draws keys at random, a block that is
+reconstructed after the loss of a node has other rows than the lost one. So a task that reads the input of an exchange
+by keys gives a checksum of the keys as its `Layout`.
 """
 
 from __future__ import annotations
@@ -52,7 +55,8 @@ class Exchange:
         self._run = run
         self._name = node.name
         run.progress.last_node = None
-        self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)  # of each input, until it is cut into shards
+        # of each input, until it is cut into shards
+        self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)
         self._stats = StageStats(f"{node.name}: input")
         self.sides = [deque(with_one_schema(list(self._holding(source.parts(run))))) for source in node.inputs]
         self.empty = [tables.empty(common_schema(side)) for side in self.sides]
@@ -90,9 +94,12 @@ class Exchange:
                 bundle, size, first_row = [], 0, first_row + count_rows(bundle)
 
     def bounds(self, orders: Sequence[Order], partitions: int) -> tuple[Block, Array | None]:
-        """Returns the keys at which the second and each later partition begin, and the number of the row that each key was taken from.
+        """Returns the keys at which the second and each later partition begin.
 
-        The numbers are None if no key fills more than an eighth of a partition, because dividing the rows of one key takes time.
+        It also returns the number of the row that each key was taken from.
+
+        The numbers are None if no key fills more than an eighth of a partition, because dividing the rows of one key
+        takes time.
         """
         if partitions == 1 or not self._stats.rows:
             return tables.table({}), None
@@ -110,7 +117,12 @@ class Exchange:
 
     def _cuts(self, parts: deque[Part], assign: Assign, deciding: Deciding | None) -> Iterator[list[Work]]:
         for bundle, first_row in self._bundles(parts):
-            yield [Work(partial(_cut, assign, deciding, self.handed_on(bundle), first_row, self._run.block_bytes), near=bundle[0].ref)]
+            yield [
+                Work(
+                    partial(_cut, assign, deciding, self.handed_on(bundle), first_row, self._run.block_bytes),
+                    near=bundle[0].ref,
+                )
+            ]
 
     def scatter(self, assigns: Sequence[Assign], partitions: int) -> Iterator[list[list[Part]]]:
         """Yields for each partition the shards of each input."""
@@ -121,22 +133,42 @@ class Exchange:
             for at, (side, assign, deciding) in enumerate(zip(self.sides, assigns, self._deciding, strict=True)):
                 cuts = self._cuts(side, assign, deciding)
                 forecast = Forecast(total=partial(Total, count_rows(side)))
-                for part in self._holding(run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)):
+                for part in self._holding(
+                    run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)
+                ):
                     shards[part.partition][at].append(replace(part, partition=0))
-            self._deciding = [None] * len(self.sides)  # the origin of a shard has the layout, and is verified when the shard is loaded
+            # the origin of a shard has the layout, and is verified when the shard is loaded
+            self._deciding = [None] * len(self.sides)
         while shards:
             yield [self.handed_on(parts) for parts in shards.popleft()]
 
-    def finish(self, combine: Callable[..., Block], sides: Sequence[Sequence[Part]], rows: int | None = None, *, one_block: bool = False) -> Work:
+    def finish(
+        self,
+        combine: Callable[..., Block],
+        sides: Sequence[Sequence[Part]],
+        rows: int | None = None,
+        *,
+        one_block: bool = False,
+    ) -> Work:
         """Returns the work that calls a function with a partition's block of each input."""
         share = sum(map(count_rows, sides)) / max(1, self._stats.rows)
-        return Work(partial(_finish, combine, self._deciding, sides, self.empty, None if one_block else self._run.block_bytes), rows, share=share)
+        return Work(
+            partial(_finish, combine, self._deciding, sides, self.empty, None if one_block else self._run.block_bytes),
+            rows,
+            share=share,
+        )
 
 
 def _most_frequent(keys: Block) -> int:
-    """Returns how often the most frequent key of a small sample occurs. Grouping with Arrow would import pandas into the driver."""
+    """Returns how often the most frequent key of a small sample occurs.
+
+    Grouping with Arrow would import pandas into the driver.
+    """
     # Times are counted as integers, because Python's classes cannot hold all of them.
-    plain = (values.cast(f"int{values.type.bit_width}") if pa.types.is_temporal(values.type) else values for values in keys.columns)
+    plain = (
+        values.cast(f"int{values.type.bit_width}") if pa.types.is_temporal(values.type) else values
+        for values in keys.columns
+    )
     return max(Counter(map(repr, zip(*map(columns.to_list, plain), strict=True))).values(), default=0)
 
 
@@ -146,16 +178,26 @@ def _sample(order: Order, fraction: float, parts: Sequence[Part], first_row: int
     samples = []
     for part in parts:
         rows = np.sort(random.choice(part.rows, math.ceil(part.rows * fraction), replace=False))
-        samples.append(order.keys(tables.take(tables.select(part.load(), order.names), rows)).append_column(_ROW, columns.to_arrow(rows + first_row)))
+        samples.append(
+            order.keys(tables.take(tables.select(part.load(), order.names), rows)).append_column(
+                _ROW, columns.to_arrow(rows + first_row)
+            )
+        )
         first_row += part.rows
     yield tables.concat(samples)
 
 
 def _layouts(deciding: Sequence[Deciding | None], blocks: Sequence[Block]) -> list[Layout]:
-    return [Layout(checksum(select(block), 0)) for select, block in zip(deciding, blocks, strict=True) if select and len(block)]
+    return [
+        Layout(checksum(select(block), 0))
+        for select, block in zip(deciding, blocks, strict=True)
+        if select and len(block)
+    ]
 
 
-def _cut(assign: Assign, deciding: Deciding | None, parts: Sequence[Part], first_row: int, block_bytes: int) -> Iterator[Layout | tuple[int, Block]]:
+def _cut(
+    assign: Assign, deciding: Deciding | None, parts: Sequence[Part], first_row: int, block_bytes: int
+) -> Iterator[Layout | tuple[int, Block]]:
     block = gather(parts).combine_chunks()
     yield from _layouts([deciding], [block])
     for partition, rows in enumerate(assign(block, first_row)):
@@ -164,7 +206,10 @@ def _cut(assign: Assign, deciding: Deciding | None, parts: Sequence[Part], first
 
 
 def _by_range(order: Order, bounds: Block, places: Array | None, block: Block, first_row: int) -> Iterator[Block]:
-    return (tables.take(block, rows) for rows in order.partition(block, bounds, None if places is None else places - first_row))
+    return (
+        tables.take(block, rows)
+        for rows in order.partition(block, bounds, None if places is None else places - first_row)
+    )
 
 
 def _finish(
@@ -187,12 +232,15 @@ class ByKey(Producer):
     """Brings rows with the same keys together, and calls ``combine`` with each partition's block of each input.
 
     Args:
-        partitions: the least number of partitions, by default so many that all CPUs have work. There are more if they would be large.
+        partitions: the least number of partitions, by default so many that all CPUs have work. There are more if they
+            would be large.
         exact: there are just that many, and each gives one block.
         bounds: the keys at which partitions begin, in place of sampled ones.
-        splits_keys: rows with the same keys may go to consecutive partitions, in their order. Then a frequent key makes no large partition.
+        splits_keys: rows with the same keys may go to consecutive partitions, in their order. Then a frequent key makes
+            no large partition.
         needs_order: ordered categories that conflict are an error. Otherwise they are compared by their values.
-        has_states: each row stands for the rows of a group, so equal keys do not show that a reconstructed block has the same rows.
+        has_states: each row stands for the rows of a group, so equal keys do not show that a reconstructed block has
+            the same rows.
     """
 
     def __init__(
@@ -223,7 +271,8 @@ class ByKey(Producer):
         return self.inputs[0].total(run) if self._combine == self._orders[0].sort else None
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
-        return None if any(step.batch_rows for step in steps) else self.work(run)  # how many rows a partition gives is not known
+        # how many rows a partition gives is not known
+        return None if any(step.batch_rows for step in steps) else self.work(run)
 
     def work(self, run: Run) -> Iterator[Work]:
         exchange = Exchange(run, self, self._deciding)
@@ -231,7 +280,9 @@ class ByKey(Producer):
             if category_keys.has_ordered(exchange.sides[0], name):
                 if self._bounds is not None:
                     raise ValueError(f"column {name!r} has ordered categories, for which a sort takes no boundaries")
-                exchange.sides[0] = deque(category_keys.with_one_order(run, exchange.sides[0], name, needs_order=self._needs_order))
+                exchange.sides[0] = deque(
+                    category_keys.with_one_order(run, exchange.sides[0], name, needs_order=self._needs_order)
+                )
         count = self._partitions or 2 * run.widest
         if not self._exact:
             count = exchange.partitions(count) if self._orders[0].names else 1
@@ -259,4 +310,8 @@ class Repartition(Producer):
         bounds = tables.even_bounds(count_rows(parts), self._blocks)
         slicer = Slicer(parts.popleft() for _ in range(len(parts)))
         for start, stop in pairwise(bounds):
-            yield loading(exchange.handed_on(slicer.take(stop - start))) if stop > start else Work(partial(list, exchange.empty), 0)
+            yield (
+                loading(exchange.handed_on(slicer.take(stop - start)))
+                if stop > start
+                else Work(partial(list, exchange.empty), 0)
+            )

@@ -54,7 +54,9 @@ class Function:
         args = tuple(options.pop("fn_constructor_args", None) or ())
         kwargs = options.pop("fn_constructor_kwargs", None) or {}
         if (args or kwargs) and not isinstance(fn, type):
-            raise ValueError(f"fn_constructor_args and fn_constructor_kwargs are for a class, but {operator} was given a function")
+            raise ValueError(
+                f"fn_constructor_args and fn_constructor_kwargs are for a class, but {operator} was given a function"
+            )
         self._construct = partial(fn, *args, **kwargs) if isinstance(fn, type) else None
         self._callable = fn
         self.compute = Compute.of(operator, options, is_class=isinstance(fn, type))
@@ -70,16 +72,27 @@ class Function:
         """Returns what decides the function's results, which its resources and its number of workers do not."""
         return self._construct or self._callable, self._args, self._kwargs, self.compute.options.get("runtime_env")
 
-    def step(self, apply: Callable[..., Iterable[Block]], *args: object, unit: Unit, batch_rows: int = 0, keeps_rows: bool = False) -> Step:
+    def step(
+        self,
+        apply: Callable[..., Iterable[Block]],
+        *args: object,
+        unit: Unit,
+        batch_rows: int = 0,
+        keeps_rows: bool = False,
+    ) -> Step:
         """Returns the step that is ``apply(self, *args, blocks, context)``."""
         return Step(self.name, partial(apply, self, *args), batch_rows, keeps_rows, prepare=self.prepare, unit=unit)
 
     def results(self, inputs: Iterable[object]) -> Iterator[Any]:
-        """Yields what the function returns for each input. The caller must copy a result before it asks for the next."""
+        """Yields what the function returns for each input.
+
+        The caller must copy a result before it asks for the next.
+        """
         fn = self.prepare()
         args = self._args
         kwargs = self._kwargs
-        results = (fn(each, *args, **kwargs) for each in inputs)  # not map(), which a StopIteration of the function would end in silence
+        # not map(), which a StopIteration of the function would end in silence
+        results = (fn(each, *args, **kwargs) for each in inputs)
         return awaited(results) if is_async(fn) else results
 
 
@@ -89,7 +102,9 @@ def _name_of(fn: object) -> str:
 
 def is_async(fn: Callable[..., Any]) -> bool:
     """Reports whether a function or a callable instance is a coroutine function or an async generator."""
-    return any(inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in (fn, type(fn).__call__))
+    return any(
+        inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in (fn, type(fn).__call__)
+    )
 
 
 def _snapshot(value: Any) -> Any:
@@ -98,7 +113,11 @@ def _snapshot(value: Any) -> Any:
     if kind in _IMMUTABLE:
         return value
     if kind is dict:
-        return value.copy() if _IMMUTABLE.issuperset(map(type, value.values())) else {key: _snapshot(item) for key, item in value.items()}
+        return (
+            value.copy()
+            if _IMMUTABLE.issuperset(map(type, value.values()))
+            else {key: _snapshot(item) for key, item in value.items()}
+        )
     if kind is list or kind is tuple:
         return kind(value if _IMMUTABLE.issuperset(map(type, value)) else map(_snapshot, value))
     if is_instance(value, "torch", "Tensor"):
@@ -139,7 +158,12 @@ def awaited(calls: Iterator[Any]) -> Iterator[Any]:
 
 
 def map_batches(
-    function: Function, size: int | None, batch_format: BatchFormat, writable: bool, blocks: Iterable[Block], context: TaskContext
+    function: Function,
+    size: int | None,
+    batch_format: BatchFormat,
+    writable: bool,
+    blocks: Iterable[Block],
+    context: TaskContext,
 ) -> Iterator[Block]:
     """Calls a function for each batch."""
     trips: deque[RoundTrip] = deque()  # of the calls under way
@@ -165,7 +189,12 @@ def map_batches(
 
 
 def map_groups(
-    function: Function, keys: Sequence[str], batch_format: BatchFormat, writable: bool, blocks: Iterable[Block], context: TaskContext
+    function: Function,
+    keys: Sequence[str],
+    batch_format: BatchFormat,
+    writable: bool,
+    blocks: Iterable[Block],
+    context: TaskContext,
 ) -> Iterator[Block]:
     """Calls a function for each group of a partition."""
     return map_batches(function, None, batch_format, writable, Intake.regrouped(blocks, _groups(keys, blocks)), context)
@@ -184,7 +213,9 @@ def map_rows(function: Function, flatten: bool, blocks: Iterable[Block], context
     for given in blocks:
         sources: list[int] = []
         results = function.results(formats.to_rows(given))
-        rows = _checked_rows(function.name, tally.after_each_row(results) if flatten else tally.each_row(results), flatten, sources)
+        rows = _checked_rows(
+            function.name, tally.after_each_row(results) if flatten else tally.each_row(results), flatten, sources
+        )
         while some := list(islice(rows, count)):
             block = roundtrip.from_rows(some, given, sources)
             sources.clear()
@@ -199,7 +230,9 @@ def _checked_rows(name: str, results: Iterable[Any], flatten: bool, sources: lis
             raise ValueError(f"{name} must return a list of rows, not {type(result).__name__}")
         for row in result if flatten else (result,):
             if type(row) is not dict and not isinstance(row, Mapping):
-                raise ValueError(f'{name} must return rows as dicts, such as {{"result": value}}, not {type(row).__name__}')
+                raise ValueError(
+                    f'{name} must return rows as dicts, such as {{"result": value}}, not {type(row).__name__}'
+                )
             sources.append(source)
             yield dict(row) if _IMMUTABLE.issuperset(map(type, row.values())) else _snapshot(dict(row))
 
@@ -212,7 +245,9 @@ def filter_rows(function: Function, blocks: Iterable[Block], context: TaskContex
         yield tables.take(block, np.array(kept, np.int64))
 
 
-def add_column(function: Function, name: str, batch_format: BatchFormat, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+def add_column(
+    function: Function, name: str, batch_format: BatchFormat, blocks: Iterable[Block], context: TaskContext
+) -> Iterator[Block]:
     """Adds what a function returns for each batch as a column: a value for each row, or one for all."""
     for block in filter(len, blocks):
         trip = RoundTrip(block, batch_format)

@@ -42,7 +42,9 @@ class Growth:
         self._operators = operators
         self._demand = NodeDemand("data")
         pools = [_need(compute, 1) for _, compute in operators if compute.pool and compute.needs()]
-        tasks = {repr(need := _need(compute, 1)): need for _, compute in operators if not compute.pool and compute.needs()}
+        tasks = {
+            repr(need := _need(compute, 1)): need for _, compute in operators if not compute.pool and compute.needs()
+        }
         self.elastic = bool(self._demand.wait([*pools, *tasks.values()], self._must_wait).groups)
         self._updated_at = time.monotonic()
 
@@ -58,17 +60,25 @@ class Growth:
         for name, compute in self._operators:
             selector = compute.selector() if capacity.groups and not compute.options.get("fallback_strategy") else {}
             if selector and not any(node.room(compute.needs(), selector) for node in capacity.possible):
-                raise ValueError(f"{name} asks for a node with the labels {selector}, which the cluster does not have{capacity.at_most}")
+                raise ValueError(
+                    f"{name} asks for a node with the labels {selector}, "
+                    f"which the cluster does not have{capacity.at_most}"
+                )
         return bool(self.present.obstacle())
 
     def update(self, stages: Sequence[Stage], tasks_hold_cpus: bool) -> bool:
-        """States the demand of the stages, and lets them use the nodes that have joined. Reports whether a stage may have more workers."""
+        """States the demand of the stages, and lets them use the nodes that have joined.
+
+        Reports whether a stage may have more workers.
+        """
         elapsed = time.monotonic() - self._updated_at
         if not self.elastic or elapsed < _UPDATE_S:
             return False
         with contextlib.suppress(RayError, TimeoutError):  # The run continues while the control plane has no leader.
             self._note(Capacity.read())
-        needs = [self._lacking(stage, tasks_hold_cpus) for stage in stages if stage.blocked_s >= elapsed * _BLOCKED_SHARE]
+        needs = [
+            self._lacking(stage, tasks_hold_cpus) for stage in stages if stage.blocked_s >= elapsed * _BLOCKED_SHARE
+        ]
         self._demand.state(needs, self.capacity)
         self._updated_at = time.monotonic()
         grown = False

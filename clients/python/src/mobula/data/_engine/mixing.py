@@ -13,7 +13,10 @@ from mobula.data._progress.tracker import Total, combined
 
 
 class MixStoppingCondition(enum.StrEnum):
-    """What `Dataset.mix` does when the next block is due from a dataset that has no more rows: it stops, or continues with the other datasets."""
+    """What `Dataset.mix` does when the next block is due from a dataset that has no more rows.
+
+    It stops, or continues with the other datasets.
+    """
 
     STOP_ON_SHORTEST = enum.auto()
     STOP_ON_LONGEST_DROP = enum.auto()
@@ -24,15 +27,23 @@ class Mix(Node):
 
     name = "Mix"
 
-    def __init__(self, sources: Sequence[Node], weights: Sequence[float] | None, stopping: MixStoppingCondition) -> None:
+    def __init__(
+        self, sources: Sequence[Node], weights: Sequence[float] | None, stopping: MixStoppingCondition
+    ) -> None:
         self.inputs = sources
         self._stopping = MixStoppingCondition(stopping)
         self._weights = [1.0] * len(sources) if weights is None else list(weights)
         if len(self._weights) != len(sources) or not all(0 < weight < math.inf for weight in self._weights):
-            raise ValueError(f"weights must have a positive number for each of the {len(sources)} datasets, not {weights}")
+            raise ValueError(
+                f"weights must have a positive number for each of the {len(sources)} datasets, not {weights}"
+            )
 
     def planned_total(self, run: Run) -> Total | None:
-        return None if self._stopping == MixStoppingCondition.STOP_ON_SHORTEST else combined([source.total(run) for source in self.inputs])
+        return (
+            None
+            if self._stopping == MixStoppingCondition.STOP_ON_SHORTEST
+            else combined([source.total(run) for source in self.inputs])
+        )
 
     def parts(self, run: Run) -> Iterator[Part]:
         streams = {at: source.parts(run) for at, source in enumerate(self.inputs)}

@@ -20,7 +20,8 @@ from mobula.exceptions import ObjectLostError
 logger = logging.getLogger("mobula.data")
 
 _NOT_RECONSTRUCTED = (
-    "It was a block of a dataset, and could not be computed again. One cause is a function that gives other rows, or other keys for a sort, a group "
+    "It was a block of a dataset, and could not be computed again. One cause is a function that gives other rows, "
+    "or other keys for a sort, a group "
     "or a join, when it runs again. Run the dataset again; if it was materialized, call materialize() again."
 )
 
@@ -52,7 +53,13 @@ class Part:
     @classmethod
     def put(cls, block: Block) -> Part:
         """Stores a block."""
-        return cls(mobula.put(tables.for_storing(block)), len(block), block.nbytes, block.schema, null_columns=tables.null_columns(block))
+        return cls(
+            mobula.put(tables.for_storing(block)),
+            len(block),
+            block.nbytes,
+            block.schema,
+            null_columns=tables.null_columns(block),
+        )
 
     @property
     def is_plain(self) -> bool:
@@ -76,8 +83,10 @@ class Part:
             origin, block = block
             if origin != self.origin or (self.stored_rows is not None and len(block) != self.stored_rows):
                 raise RecomputationError(
-                    "a block was lost with its node, and a function gave other rows when it ran again, or other keys for a sort, a group or a join. "
-                    "The run stops, because rows would be lost or repeated. Run the dataset again; if it was materialized, call materialize() again"
+                    "a block was lost with its node, and a function gave other rows when it ran again, "
+                    "or other keys for a sort, a group or a join. "
+                    "The run stops, because rows would be lost or repeated. Run the dataset again; "
+                    "if it was materialized, call materialize() again"
                 )
         if self.start is not None:
             block = block.slice(self.start, self.rows)
@@ -99,15 +108,22 @@ class Part:
         """Returns some of the rows."""
         rows = stop - start
         whole = self.counted()
-        return whole if rows == self.rows else replace(whole, rows=rows, nbytes=self.nbytes * rows // self.rows, start=(self.start or 0) + start)
+        return (
+            whole
+            if rows == self.rows
+            else replace(whole, rows=rows, nbytes=self.nbytes * rows // self.rows, start=(self.start or 0) + start)
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """What makes blocks when a task calls it. ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies.
+    """What makes blocks when a task calls it.
 
-    If it is not ``repeatable``, a second call may make other rows, and a task that resumes verifies the rows that it skips.
-    ``make`` may give a `Layout` before its blocks. ``share`` estimates its part of the stage's whole input, and is 0 if that is not known.
+    ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies.
+
+    If it is not ``repeatable``, a second call may make other rows, and a task that resumes verifies the rows that it
+    skips. ``make`` may give a `Layout` before its blocks. ``share`` estimates its part of the stage's whole input, and
+    is 0 if that is not known.
     """
 
     make: Callable[[], Iterable[Block]]
@@ -118,12 +134,18 @@ class Work:
 
 
 def gather(parts: Sequence[Part]) -> Block:
-    """Returns the rows of parts as one block. They are copied one by one, so that together they need not fit the object store."""
+    """Returns the rows of parts as one block.
+
+    They are copied one by one, so that together they need not fit the object store.
+    """
     return parts[0].load() if len(parts) == 1 else tables.concat([tables.detached(part.load()) for part in parts])
 
 
 def gathered(parts: Sequence[Part]) -> list[Layout | Block]:
-    """Is `gather` as the function of a Work. A reconstructed block of another length has other rows at the same positions."""
+    """Is `gather` as the function of a Work.
+
+    A reconstructed block of another length has other rows at the same positions.
+    """
     block = gather(parts)
     return [Layout(len(block)), block]
 
@@ -157,7 +179,10 @@ def with_one_schema(parts: Sequence[Part]) -> list[Part]:
 
 
 def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
-    """Yields each part with the schema that holds it and all earlier parts, unless their types conflict. Warns once if that schema grows."""
+    """Yields each part with the schema that holds it and all earlier parts, unless their types conflict.
+
+    Warns once if that schema grows.
+    """
     so_far: unify.BlockSchema | None = None
     has_warned = False
     for part in filter(lambda part: part.rows, parts):
@@ -169,7 +194,10 @@ def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
             continue
         if not has_warned and so_far.schema != earlier.schema and (change := _widening(earlier, so_far.schema)):
             has_warned = True
-            logger.warning("%s. Make the function return the same columns and types for all rows, or call materialize() first", change)
+            logger.warning(
+                "%s. Make the function return the same columns and types for all rows, or call materialize() first",
+                change,
+            )
         yield part.with_schema(so_far.schema)
 
 
@@ -180,7 +208,9 @@ def _widening(earlier: unify.BlockSchema, schema: pa.Schema) -> str | None:
         if field.name not in earlier.schema.names:
             return f"the rows so far had no column {field.name!r}, which later rows have"
         if known.get(field.name, field.type) != field.type:
-            return f"column {field.name!r} was {known[field.name]} in the rows so far, and is {field.type} in later rows"
+            return (
+                f"column {field.name!r} was {known[field.name]} in the rows so far, and is {field.type} in later rows"
+            )
     return None
 
 

@@ -30,7 +30,10 @@ class Node:
         raise NotImplementedError
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
-        """Returns the node's work for the tasks that will apply some steps to it, or None if its blocks are better stored first."""
+        """Returns the node's work for the tasks that will apply some steps to it.
+
+        It returns None if its blocks are better stored first.
+        """
         return None
 
     def prepare(self, run: Run) -> None:
@@ -46,7 +49,10 @@ class Node:
         return tracker.output() if tracker else self.planned_total(run)
 
     def planned_total(self, run: Run) -> Total | None:
-        """Is `total` for a node that has no stage of its own, or none yet. By default a node gives as many rows as its first input."""
+        """Is `total` for a node that has no stage of its own, or none yet.
+
+        By default a node gives as many rows as its first input.
+        """
         return self.inputs[0].total(run) if self.inputs else None
 
     def schema(self) -> pa.Schema | None:
@@ -86,7 +92,14 @@ class Producer(Node):
         return self.work(run)
 
     def parts(self, run: Run) -> Iterator[Part]:
-        return run_stage(run, self.name, bundled(self.work(run), 0), (), self.compute, Forecast(self, partial(self.planned_total, run)))
+        return run_stage(
+            run,
+            self.name,
+            bundled(self.work(run), 0),
+            (),
+            self.compute,
+            Forecast(self, partial(self.planned_total, run)),
+        )
 
 
 def loading(parts: Sequence[Part]) -> Work:
@@ -95,7 +108,10 @@ def loading(parts: Sequence[Part]) -> Work:
 
 
 def bundled(work: Iterable[Work], rows: int) -> Iterable[list[Work]]:
-    """Returns work in portions of at least so many rows, as far as their number is known. A list gives a list, which tells the number of tasks."""
+    """Returns work in portions of at least so many rows, as far as their number is known.
+
+    A list gives a list, which tells the number of tasks.
+    """
     return list(_bundles(work, rows)) if isinstance(work, list) else _bundles(work, rows)
 
 
@@ -135,7 +151,10 @@ class Stored(Node):
 
 
 class Map(Node):
-    """Steps that run in one task. With ``whole``, each task gets the work of the input as it is, whatever the resources."""
+    """Steps that run in one task.
+
+    With ``whole``, each task gets the work of the input as it is, whatever the resources.
+    """
 
     def __init__(self, source: Node, steps: Sequence[Step], compute: Compute = DEFAULT, *, whole: bool = False) -> None:
         self.name = "->".join(step.name for step in steps if step.name)
@@ -147,14 +166,20 @@ class Map(Node):
     def parts(self, run: Run) -> Iterator[Part]:
         source = self.inputs[0]
         name = self.name
-        work = source.offer(run, self.steps) if self.whole or (self.compute == source.compute and not self.compute.pool) else None
+        work = (
+            source.offer(run, self.steps)
+            if self.whole or (self.compute == source.compute and not self.compute.pool)
+            else None
+        )
         if work is None:
             loads = (loading([part]) for part in source.parts(run))
             work = list(loads) if isinstance(source, Stored) else loads
         else:
             name = f"{source.name}->{name}".removesuffix("->")
         forecast = Forecast(self, partial(source.total, run))
-        return run_stage(run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute, forecast)
+        return run_stage(
+            run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute, forecast
+        )
 
     def planned_total(self, run: Run) -> Total | None:
         return self.inputs[0].total(run) if all(step.keeps_rows for step in self.steps) else None
@@ -165,11 +190,16 @@ class Map(Node):
             at -= 1
         if at == 0:
             return Map(Limit(self.inputs[0], rows), self.steps, self.compute)
-        return Map(self.inputs[0], [*self.steps[:at], first_rows(rows), *self.steps[at:]], self.compute, whole=self.whole)
+        return Map(
+            self.inputs[0], [*self.steps[:at], first_rows(rows), *self.steps[at:]], self.compute, whole=self.whole
+        )
 
 
 def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
-    """Returns the node that applies steps after another: in the same tasks, unless they need other resources or more rows."""
+    """Returns the node that applies steps after another.
+
+    They run in the same tasks, unless they need other resources or more rows.
+    """
     if isinstance(node, Map):
         rides_along = steps[0].light and compute == DEFAULT
         alike = compute == node.compute and not compute.pool
@@ -219,7 +249,9 @@ class Union(Node):
     name = "Union"
 
     def __init__(self, sources: Sequence[Node]) -> None:
-        self.inputs = [node for source in sources for node in (source.inputs if isinstance(source, Union) else [source])]
+        self.inputs = [
+            node for source in sources for node in (source.inputs if isinstance(source, Union) else [source])
+        ]
 
     def parts(self, run: Run) -> Iterator[Part]:
         for source in self.inputs:

@@ -16,7 +16,8 @@ class Position(NamedTuple):
 
     Attributes:
         input_rows: all output for this many input rows has been given.
-        input_checksum: of the input that was read, if its source may give other rows when it is read again, and of each `Layout` in it.
+        input_checksum: of the input that was read, if its source may give other rows when it is read again, and of each
+            `Layout` in it.
         output_rows: how many rows were given for those input rows, if the task has a row limit.
         partial_checksum: of the output that was given beyond those input rows, or None if there is none.
     """
@@ -40,7 +41,10 @@ class Origin(NamedTuple):
 
 
 class Output(NamedTuple):
-    """A block as a task stores it. Lineage reconstruction may store another block under the same ref, which the origin reveals."""
+    """A block as a task stores it.
+
+    Lineage reconstruction may store another block under the same ref, which the origin reveals.
+    """
 
     origin: Origin
     block: Block
@@ -48,9 +52,12 @@ class Output(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """A checksum of what decides which rows stand where in the next blocks of a task's input, such as the keys that they were sorted by.
+    """A checksum of what decides which rows stand where in the next blocks of a task's input.
 
-    Those blocks come from stored blocks, which lineage reconstruction may replace. Attempts with different layouts cannot continue each other.
+    An example is the keys that they were sorted by.
+
+    Those blocks come from stored blocks, which lineage reconstruction may replace. Attempts with different layouts
+    cannot continue each other.
     """
 
     checksum: int

@@ -34,7 +34,9 @@ _BLOCK_BYTES_MIN = 256 << 10
 _PATIENCE_S = 60.0
 _ELASTIC_INTERVAL_S = 0.2
 _PLANNED_WIDTH_MAX = 64
-"""Input is divided for at most this many workers on nodes that have not joined, so that a small dataset does not get tiny blocks."""
+"""Input is divided for at most this many workers on nodes that have not joined, so that a small dataset does not get
+tiny blocks.
+"""
 
 
 class Run:
@@ -65,13 +67,23 @@ class Run:
         fitting = max(_BLOCK_BYTES_MIN, self.stats.budget_bytes // (4 * self.cpus))
         self.block_bytes = min(fitting, int(context.target_max_block_size or fitting))
 
-        self.widest = max([self.cpus, min(growth.possible.cpus, _PLANNED_WIDTH_MAX), *(self.width(compute) for _, compute in operators)])
-        pooled = sum(compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool)
+        self.widest = max(
+            [
+                self.cpus,
+                min(growth.possible.cpus, _PLANNED_WIDTH_MAX),
+                *(self.width(compute) for _, compute in operators),
+            ]
+        )
+        pooled = sum(
+            compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool
+        )
         self._cpu_policy = CpuPolicy(pooled, has_cpus=any(node.room({"CPU": 1}) for node in growth.capacity.present))
 
     def _budget_bytes(self) -> int:
         options = self._context.execution_options
-        stores = self._session.limits.store_bytes * len(self._growth.capacity.present) - (options.exclude_resources.object_store_memory or 0)
+        stores = self._session.limits.store_bytes * len(self._growth.capacity.present) - (
+            options.exclude_resources.object_store_memory or 0
+        )
         return int(min(stores / _STORE_SHARE, options.resource_limits.object_store_memory or math.inf))
 
     def width(self, compute: Compute) -> int:
@@ -85,7 +97,13 @@ class Run:
         steps = steps if self.allows_pickles else list(map(refusing_pickles, steps))
         if compute.pool:
             if most < compute.pool.min_size:
-                self._warn("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
+                self._warn(
+                    "%s runs in %d actors, not %d: there is no room for more with %s",
+                    name,
+                    most,
+                    compute.pool.min_size,
+                    compute.needs(),
+                )
             return Pool(name, steps, compute.options, compute.pool, width)
         return Tasks(name, steps, compute.options, width, cpus)
 
@@ -100,13 +118,20 @@ class Run:
     def wait(self, waiting: Stage, blocked: bool) -> None:
         """Waits until a task of any stage has something that its stage would take, and has it taken.
 
-        If the waiting stage is ``blocked``, it has input for which no worker is free. The wait then also ends when it gets another worker.
+        If the waiting stage is ``blocked``, it has input for which no worker is free. The wait then also ends when it
+        gets another worker.
         """
-        awaited = [stream for stage in self.stages for stream in stage.awaited()] + (waiting.workers.awaited() if blocked else [])
+        awaited = [stream for stage in self.stages for stream in stage.awaited()] + (
+            waiting.workers.awaited() if blocked else []
+        )
         if not self._arrives(awaited, waiting if blocked else None) and not self._warned:
             self._warned = True
-            free = {name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)}
-            message = "%s has produced no output for %.0f s: it is slow, or waits for resources (it asks for %s; free: %s)"
+            free = {
+                name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)
+            }
+            message = (
+                "%s has produced no output for %.0f s: it is slow, or waits for resources (it asks for %s; free: %s)"
+            )
             self._warn(message, waiting.stats.name, _PATIENCE_S, waiting.needs or "a CPU", free or "none")
         for stage in self.stages:
             stage.collect()

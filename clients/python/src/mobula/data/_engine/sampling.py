@@ -1,7 +1,7 @@
 """The nodes of a plan that draw lots.
 
-The lot of a row depends only on the seed and the row's number. So a seed gives the same rows in the same order however they are cut into blocks,
-on any cluster. Without a seed, each run draws one.
+The lot of a row depends only on the seed and the row's number. So a seed gives the same rows in the same order however
+they are cut into blocks, on any cluster. Without a seed, each run draws one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ class RandomSeedConfig:
 
     Attributes:
         seed: without one, each run is different.
-        reseed_after_execution: each run, such as an epoch, gets another seed. The sequence of seeds is the same each time the program runs.
+        reseed_after_execution: each run, such as an epoch, gets another seed. The sequence of seeds is the same each
+            time the program runs.
     """
 
     seed: int | None = None

@@ -1,12 +1,14 @@
 """Applies the steps of a task so that a retry can resume at a position in the task's input.
 
-A function may give other rows, or rows of another size, each time it runs. So the number of a block does not say which input it came from.
+A function may give other rows, or rows of another size, each time it runs. So the number of a block does not say which
+input it came from.
 
-A task therefore passes its input through the steps in segments. At the end of a segment no step holds a row back, and the task's position is
-the number of input rows so far. A segment ends when some step has given half a block. Its length is a power of two, so that a function whose
-output varies a little is usually cut at the same rows.
+A task therefore passes its input through the steps in segments. At the end of a segment no step holds a row back, and
+the task's position is the number of input rows so far. A segment ends when some step has given half a block. Its length
+is a power of two, so that a function whose output varies a little is usually cut at the same rows.
 
-A segment can give more than one block. The positions between these blocks are not resumable, unless each input row gives one output row.
+A segment can give more than one block. The positions between these blocks are not resumable, unless each input row
+gives one output row.
 """
 
 from __future__ import annotations
@@ -42,13 +44,16 @@ class _Input:
         self.exhausted = False
         self._blocks = chain.from_iterable(each.make() for each in work)
         self._rest: Block | None = None
-        self._layouts: list[Layout] = []  # they count once a row follows, so that the checksum depends only on the position
+        # they count once a row follows, so that the checksum depends only on the position
+        self._layouts: list[Layout] = []
         while self.rows < start.input_rows and not self.exhausted:
             self.take(start.input_rows - self.rows)
         if (self.rows, self.checksum) != (start.input_rows, start.input_checksum):
             raise RecomputationError(
-                "a task failed, and its source gave other rows when it was read again, so the task cannot resume without losing or repeating rows. "
-                "Run the dataset again. Make the source return its rows in a fixed order (in SQL, with ORDER BY), and draw no keys or rows at random"
+                "a task failed, and its source gave other rows when it was read again, "
+                "so the task cannot resume without losing or repeating rows. "
+                "Run the dataset again. Make the source return its rows in a fixed order (in SQL, with ORDER BY), "
+                "and draw no keys or rows at random"
             )
 
     def take(self, rows_max: int | None) -> Block | None:
@@ -86,7 +91,9 @@ class Segments:
         self._input = _Input(work, start)
         units = [step.unit for step in steps]
         self._is_one_segment = "task" in units
-        self._row_for_row = all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not self._input.verified
+        self._row_for_row = (
+            all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not self._input.verified
+        )
         first = next((step for step in steps if step.unit != "any"), None)
         self._rows_min = None if first is None else _ROWS_MIN if first.unit == "row" else first.batch_rows or None
         self._limit = min((step.rows_max for step in steps if step.rows_max is not None), default=None)

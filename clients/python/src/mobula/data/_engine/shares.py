@@ -14,14 +14,20 @@ from mobula.data.context import DataContext
 class Shares:
     """What each operator may use of some nodes. ``cpus`` is how many CPUs the run may keep busy."""
 
-    def __init__(self, nodes: Sequence[Machine], context: DataContext, operators: Sequence[tuple[str, Compute]]) -> None:
+    def __init__(
+        self, nodes: Sequence[Machine], context: DataContext, operators: Sequence[tuple[str, Compute]]
+    ) -> None:
         self._nodes = nodes
         self._operators = operators
         self._total = total(nodes)
         limits = context.execution_options.resource_limits
         excluded = context.execution_options.exclude_resources
         self._usable = dict(self._total)
-        for name, limit, less in ("CPU", limits.cpu, excluded.cpu), ("GPU", limits.gpu, excluded.gpu), ("memory", limits.memory, excluded.memory):
+        for name, limit, less in (
+            ("CPU", limits.cpu, excluded.cpu),
+            ("GPU", limits.gpu, excluded.gpu),
+            ("memory", limits.memory, excluded.memory),
+        ):
             self._usable[name] = min(self._total.get(name, 0) - (less or 0), math.inf if limit is None else limit)
         self.cpus = max(1, int(self._usable["CPU"]))
 
@@ -35,7 +41,8 @@ class Shares:
             for resource, amount in needs.items():
                 if held[resource] + amount > self._total[resource] + 1e-9:
                     return (
-                        f"{name} asks for {amount:g} {resource}, but actors of the same dataset hold {held[resource]:g} of the cluster's "
+                        f"{name} asks for {amount:g} {resource}, but actors of the same dataset hold "
+                        f"{held[resource]:g} of the cluster's "
                         f"{self._total[resource]:g}: ask for less, or call materialize() between the operators"
                     )
             if compute.pool:
@@ -52,7 +59,10 @@ class Shares:
         return max(1, min(limits))
 
     def _room(self, compute: Compute, resource: str) -> float:
-        """Returns how much of a resource a stage may use. Actors keep what they have, so pools share what is left once all can run."""
+        """Returns how much of a resource a stage may use.
+
+        Actors keep what they have, so pools share what is left once all can run.
+        """
         users = [other for _, other in self._operators if resource in other.needs()]
         if not compute.pool or len(users) <= 1:
             return self._usable.get(resource, 0)
@@ -61,5 +71,7 @@ class Shares:
         own = compute.needs()[resource]
         spare = self._usable.get(resource, 0) - task - sum(amount * pool.min_size for amount, pool in pools)
         if spare >= 0:
-            return own * compute.pool.min_size + spare / max(1, sum(pool.max_size != pool.min_size for _, pool in pools))
+            return own * compute.pool.min_size + spare / max(
+                1, sum(pool.max_size != pool.min_size for _, pool in pools)
+            )
         return own + (self._usable.get(resource, 0) - task - sum(amount for amount, _ in pools)) / len(pools)

@@ -47,7 +47,10 @@ class Source:
         """Is called in each run before `pieces`. It may run a stage of its own."""
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
-        """Returns the smallest pieces that can be read by themselves, each with an estimate of its bytes. ``tasks`` is how many are wanted."""
+        """Returns the smallest pieces that can be read by themselves, each with an estimate of its bytes.
+
+        ``tasks`` is how many are wanted.
+        """
         raise NotImplementedError
 
     def rows(self) -> int | None:
@@ -102,7 +105,11 @@ class Read(Node):
         block_bytes = run.block_bytes if self._limit is None else None
         all_bytes = sum(max(1, size) for _, size in pieces)
         repeatable = self.source.repeatable
-        return [_joined(pieces[a:b], all_bytes, block_bytes, repeatable, run.allows_pickles) for a, b in pairwise(bounds) if b > a]
+        return [
+            _joined(pieces[a:b], all_bytes, block_bytes, repeatable, run.allows_pickles)
+            for a, b in pairwise(bounds)
+            if b > a
+        ]
 
     def work(self, run: Run) -> list[Work]:
         """Returns the work of each task that reads the source."""
@@ -159,11 +166,18 @@ def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[i
     return [*bounds, len(sizes)]
 
 
-def _joined(pieces: Sequence[tuple[Work, int]], all_bytes: int, block_bytes: int | None, repeatable: bool, allows_pickles: bool) -> Work:
+def _joined(
+    pieces: Sequence[tuple[Work, int]], all_bytes: int, block_bytes: int | None, repeatable: bool, allows_pickles: bool
+) -> Work:
     work = [each for each, _ in pieces]
     share = sum(max(1, size) for _, size in pieces) / all_bytes
     rows = [each.rows for each in work if each.rows is not None]
-    return Work(partial(_read, work, block_bytes, allows_pickles), sum(rows) if len(rows) == len(work) else None, repeatable=repeatable, share=share)
+    return Work(
+        partial(_read, work, block_bytes, allows_pickles),
+        sum(rows) if len(rows) == len(work) else None,
+        repeatable=repeatable,
+        share=share,
+    )
 
 
 def _read(work: Sequence[Work], block_bytes: int | None, allows_pickles: bool) -> Iterable[Block]:

@@ -25,9 +25,14 @@ T = TypeVar("T")
 
 _AHEAD_OF_READER = 1.5
 _AHEAD_OF_STRAGGLER = 32
-"""How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader and while it has none."""
+"""How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader
+and while it has none.
+"""
 _HELD_BACK_BYTES_MAX = 128 << 20
-"""How much output of one segment a stage holds back until the segment ends. With a small budget it is half of the budget."""
+"""How much output of one segment a stage holds back until the segment ends.
+
+With a small budget it is half of the budget.
+"""
 
 
 @dataclass(slots=True)
@@ -48,7 +53,12 @@ class _Task:
 
 
 def run_stage(
-    run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequence[Step], compute: Compute = DEFAULT, forecast: Forecast = NO_FORECAST
+    run: Run,
+    name: str,
+    work: Iterable[Sequence[Work]],
+    steps: Sequence[Step],
+    compute: Compute = DEFAULT,
+    forecast: Forecast = NO_FORECAST,
 ) -> Iterator[Part]:
     """Runs a task for each portion of work, and yields their blocks in the order of the work."""
     stage = Stage(run, name, steps, compute, forecast)
@@ -111,7 +121,9 @@ class Stage:
 
     def _submit(self, task: _Task, position: Position) -> None:
         task.may_await_cpu = self.cpu_policy.reserves
-        self._running[self.workers.start(task.work, task.context, position, Channel.of(task.key, self.workers.size_max))] = task
+        self._running[
+            self.workers.start(task.work, task.context, position, Channel.of(task.key, self.workers.size_max))
+        ] = task
 
     def _start(self, work: Sequence[Work], index: int) -> _Task:
         receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
@@ -228,10 +240,13 @@ class Stage:
 class UnorderedStage(Stage, Generic[T]):
     """A stage that hands on the whole output of each task as soon as the task has finished.
 
-    Its caller starts the tasks, and limits memory through their size. ``choices`` has those of earlier runs, and gets those of the tasks.
+    Its caller starts the tasks, and limits memory through their size. ``choices`` has those of earlier runs, and gets
+    those of the tasks.
     """
 
-    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute, forecast: Forecast, choices: dict[str, str]) -> None:
+    def __init__(
+        self, run: Run, name: str, steps: Sequence[Step], compute: Compute, forecast: Forecast, choices: dict[str, str]
+    ) -> None:
         super().__init__(run, name, steps, compute, forecast)
         self._choices = choices
         self._started: list[tuple[T, _Task]] = []

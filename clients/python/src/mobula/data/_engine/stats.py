@@ -26,7 +26,10 @@ class StageStats:
 
 @dataclass(slots=True)
 class RunStats:
-    """The figures of one run, of its stages in the order in which they got their first input. ``wall_s`` is None while it goes on."""
+    """The figures of one run, of its stages in the order in which they got their first input.
+
+    ``wall_s`` is None while it goes on.
+    """
 
     budget_bytes: int
     stages: list[StageStats] = field(default_factory=list)
@@ -36,7 +39,16 @@ class RunStats:
         rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]
         for s in self.stages:
             counts = f"{s.tasks:,}", f"{s.blocks:,}", f"{s.rows:,}"
-            rows.append((s.name, *counts, _size(s.output_bytes), f"{s.cpu_s:.2f} s", _size(s.held_bytes), _size(s.held_bytes_max)))
+            rows.append(
+                (
+                    s.name,
+                    *counts,
+                    _size(s.output_bytes),
+                    f"{s.cpu_s:.2f} s",
+                    _size(s.held_bytes),
+                    _size(s.held_bytes_max),
+                )
+            )
         widths = [max(map(len, cells)) for cells in zip(*rows, strict=True)]
         lines = ["  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:])]) for row in rows]
         state = "Running" if self.wall_s is None else f"Ran for {self.wall_s:.2f} s"

@@ -2,9 +2,9 @@
 
 For each block the task sends a label, the block, and the label again. Then it sends its final position.
 
-When a worker dies, the runtime runs the task again and skips as many items as the stream already has. The stage cannot see where one attempt
-ends and the next begins. It accepts a block only if both labels agree and the block starts where the previous block stopped. Otherwise it
-abandons the stream and starts a new task at the last resumable position.
+When a worker dies, the runtime runs the task again and skips as many items as the stream already has. The stage cannot
+see where one attempt ends and the next begins. It accepts a block only if both labels agree and the block starts where
+the previous block stopped. Otherwise it abandons the stream and starts a new task at the last resumable position.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ _RESUMES_MAX = 8
 class Label(NamedTuple):
     """What the stage knows of a block without fetching it.
 
-    ``choices`` are those of the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block summarizes.
+    ``choices`` are those of the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block
+    summarizes.
     """
 
     origin: Origin
@@ -48,13 +49,26 @@ class Label(NamedTuple):
 
     def matches(self, other: Label) -> bool:
         """Reports whether two labels, which may come from different attempts, describe interchangeable blocks."""
-        return (self.origin, self.rows, self.schema, self.null_columns) == (other.origin, other.rows, other.schema, other.null_columns)
+        return (self.origin, self.rows, self.schema, self.null_columns) == (
+            other.origin,
+            other.rows,
+            other.schema,
+            other.null_columns,
+        )
 
 
 def run_steps(
-    steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, channel: Channel, near: object = None
+    steps: Sequence[Step],
+    work: Sequence[Work],
+    context: TaskContext,
+    start: Position,
+    channel: Channel,
+    near: object = None,
 ) -> Iterator[Any]:
-    """Yields the items of a task's stream. ``near`` is an argument only so that the task runs where that block is stored."""
+    """Yields the items of a task's stream.
+
+    ``near`` is an argument only so that the task runs where that block is stored.
+    """
     began = time.process_time()
     summarized = 0
     segments = Segments(steps, work, context, start)
@@ -65,7 +79,17 @@ def run_steps(
             so_far = segments.meter.summarized_rows()
             counted = len(block) if so_far is None else so_far - summarized
             nulls = tables.null_columns(block)
-            label = Label(output.origin, len(block), block.nbytes, block.schema, nulls, partition, now - began, context.choices, counted)
+            label = Label(
+                output.origin,
+                len(block),
+                block.nbytes,
+                block.schema,
+                nulls,
+                partition,
+                now - began,
+                context.choices,
+                counted,
+            )
             yield label
             yield output._replace(block=tables.for_storing(block))
             yield label
@@ -82,7 +106,10 @@ class MapWorker:
         self._steps = steps
 
     def prepare(self) -> None:
-        """Makes the instance. This is not done by the constructor, so that the program gets its own exception and not a dead actor's."""
+        """Makes the instance.
+
+        This is not done by the constructor, so that the program gets its own exception and not a dead actor's.
+        """
         for step in self._steps:
             if step.prepare:
                 step.prepare()
@@ -95,8 +122,8 @@ class MapWorker:
 class Receiver:
     """Turns the items of a task's streams into parts in which each input row counts exactly once.
 
-    Parts after the last resumable position are held back, because a retry replaces them. If they exceed ``held_bytes_max`` they are handed on
-    all the same, and a retry must then give the same rows again.
+    Parts after the last resumable position are held back, because a retry replaces them. If they exceed
+    ``held_bytes_max`` they are handed on all the same, and a retry must then give the same rows again.
 
     Attributes:
         parts: those that can be handed on, in order.
@@ -135,7 +162,15 @@ class Receiver:
         elif block is None:
             self._label = item
         else:
-            part = Part(block, item.rows, item.nbytes, item.schema, partition=item.partition, origin=item.origin, null_columns=item.null_columns)
+            part = Part(
+                block,
+                item.rows,
+                item.nbytes,
+                item.schema,
+                partition=item.partition,
+                origin=item.origin,
+                null_columns=item.null_columns,
+            )
             self._accept(part, item.origin.stop)
             return item
         return None
@@ -162,15 +197,23 @@ class Receiver:
         self._held.clear()
 
     def resume(self) -> Position:
-        """Drops the parts that are held back, and returns where a new task must start. Raises RuntimeError if there is no such position."""
+        """Drops the parts that are held back, and returns where a new task must start.
+
+        Raises RuntimeError if there is no such position.
+        """
         if self._overflowed:
             raise RecomputationError(
-                f"a task of {self._name} failed after it had given more than {self._held_bytes_max / (1 << 20):.1f} MiB for one batch, and its retry "
-                "gave other rows. The run stops, because rows would be lost or repeated. Use a smaller batch_size, or make the function deterministic"
+                f"a task of {self._name} failed after it had given more than {self._held_bytes_max / (1 << 20):.1f} "
+                "MiB for one batch, and its retry "
+                "gave other rows. The run stops, because rows would be lost or repeated. Use a smaller batch_size, "
+                "or make the function deterministic"
             )
         self._resumes += 1
         if self._resumes > _RESUMES_MAX:
-            raise RuntimeError(f"a task of {self._name} failed {self._resumes} times at input row {self._resumable.input_rows} of the task")
+            raise RuntimeError(
+                f"a task of {self._name} failed {self._resumes} times at input row "
+                f"{self._resumable.input_rows} of the task"
+            )
         self._held.clear()
         self._position = self._resumable
         self._label = None

@@ -21,7 +21,8 @@ class TaskContext:
     Attributes:
         task_idx: its index among the tasks of its stage.
         block_bytes: the target size of its output blocks.
-        choices: the decisions that its steps have taken from the types in their blocks. The run fails if two blocks lead to different choices.
+        choices: the decisions that its steps have taken from the types in their blocks. The run fails if two blocks
+            lead to different choices.
     """
 
     task_idx: int
@@ -34,7 +35,8 @@ def choose(choices: dict[str, str], subject: str, choice: str) -> None:
     if choices.setdefault(subject, choice) != choice:
         first, second = sorted([choices[subject], choice])
         raise TypeError(
-            f"{subject} has {first} in some blocks and {second} in others, so its result would depend on how the rows are cut into blocks. "
+            f"{subject} has {first} in some blocks and {second} in others, "
+            "so its result would depend on how the rows are cut into blocks. "
             "Cast the column to one type, or call materialize() before this operator"
         )
 
@@ -52,7 +54,8 @@ class Step:
         unit: unless it is "task", a task calls ``apply`` once for each segment of its input.
         resizes: it joins and cuts blocks to the size that the context asks for.
         rows_max: the task ends when this step has given so many rows.
-        summarizes: it gives a summary of its input, as a write does, so the rows of its stage are those that it receives.
+        summarizes: it gives a summary of its input, as a write does, so the rows of its stage are those that it
+            receives.
     """
 
     name: str
@@ -67,7 +70,9 @@ class Step:
     summarizes: bool = False
 
     @classmethod
-    def each(cls, name: str, function: Callable[[Block], Block], *, keeps_rows: bool = False, light: bool = True) -> Step:
+    def each(
+        cls, name: str, function: Callable[[Block], Block], *, keeps_rows: bool = False, light: bool = True
+    ) -> Step:
         """Returns the step that calls a function for each block."""
         return cls(name, partial(_each, function), keeps_rows=keeps_rows, light=light, unit="any")
 

@@ -81,7 +81,9 @@ def _shared_remote_steps(name: str, imports: tuple[str, ...], /, **options: Any)
 class Tasks:
     """Workers that are tasks."""
 
-    def __init__(self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy) -> None:
+    def __init__(
+        self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy
+    ) -> None:
         self.size_max = width
         self._name = name
         self._options = options
@@ -94,12 +96,16 @@ class Tasks:
     def _function(self, reserves_cpu: bool) -> Any:
         if reserves_cpu not in self._functions:
             # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
-            defaults = {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
+            defaults = (
+                {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
+            )
             name = self._name
             imports = self._imports
             options = {**defaults, **self._options}
             plain = all(isinstance(value, str | int | float) for value in options.values())
-            self._functions[reserves_cpu] = _shared_remote_steps(name, imports, **options) if plain else _remote_steps(name, imports, options)
+            self._functions[reserves_cpu] = (
+                _shared_remote_steps(name, imports, **options) if plain else _remote_steps(name, imports, options)
+            )
         return self._functions[reserves_cpu]
 
     @property
@@ -110,7 +116,9 @@ class Tasks:
         return len(self._running) < self.width
 
     def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
-        stream: Stream = self._function(self._cpus.reserves).remote(self._steps, work, context, position, channel, work[0].near)
+        stream: Stream = self._function(self._cpus.reserves).remote(
+            self._steps, work, context, position, channel, work[0].near
+        )
         self._running.add(stream)
         return stream
 
@@ -142,7 +150,10 @@ def _silence(results: Iterable[mobula.ObjectRef[Any]]) -> None:
 
 
 def _end(tasks: Sequence[mobula.ObjectRef[int]], grace_s: float) -> None:
-    """Kills the tasks that do not end in time. To interrupt them could leave half an import of pandas in a worker that others use next."""
+    """Kills the tasks that do not end in time.
+
+    To interrupt them could leave half an import of pandas in a worker that others use next.
+    """
     # not mobula.wait, which would begin a session if this one has ended
     session = tasks[0]._session
     ids = [task._id for task in tasks]
@@ -162,9 +173,14 @@ class _Member:
 
 
 class Pool:
-    """Workers that are actors. Only those that are ready get work, so one for which the cluster has no room holds nothing up."""
+    """Workers that are actors.
 
-    def __init__(self, name: str, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
+    Only those that are ready get work, so one for which the cluster has no room holds nothing up.
+    """
+
+    def __init__(
+        self, name: str, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int
+    ) -> None:
         remote: Any = mobula.remote
         options, self._call_options = split_pool_options(options)
         self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
@@ -201,7 +217,9 @@ class Pool:
 
     def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
         member = min(self._ready(), key=lambda member: len(member.running))
-        stream: Stream = member.handle.run.options(**_AHEAD, **self._call_options).remote(work, context, position, channel)
+        stream: Stream = member.handle.run.options(**_AHEAD, **self._call_options).remote(
+            work, context, position, channel
+        )
         member.running.add(stream)
         return stream
 

@@ -1,6 +1,7 @@
 """Finds a file of the job's working_dir or py_modules on another node.
 
-The file may have changed since the snapshot, and the node may have an unrelated file at the same path. So a task checks the content.
+The file may have changed since the snapshot, and the node may have an unrelated file at the same path. So a task checks
+the content.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ class Identity(NamedTuple):
 
 def identify(path: str) -> Identity | None:
     """Describes a local file, unless it is outside the directories that the job has sent."""
-    if not process.info.get("runtime_env") or (process.node is not None and not gateway()):  # A node that the program has started is alone.
+    # A node that the program has started is alone.
+    if not process.info.get("runtime_env") or (process.node is not None and not gateway()):
         return None
     sent = copies.current()
     if not (name := sent.name_of(path)) or not os.path.isfile(path):
@@ -36,7 +38,9 @@ def identify(path: str) -> Identity | None:
     status = os.stat(path)
     copy = sent.copy_of(path)
     is_copied = copy is not None and os.path.getsize(copy) == status.st_size
-    return Identity(name, status.st_size, status.st_mtime_ns, _checksum(path, status.st_ctime_ns) if is_copied else None)
+    return Identity(
+        name, status.st_size, status.st_mtime_ns, _checksum(path, status.st_ctime_ns) if is_copied else None
+    )
 
 
 def is_sent(path: str) -> bool:
@@ -47,29 +51,43 @@ def is_sent(path: str) -> bool:
 
 def locate(path: str, identity: Identity) -> str:
     """Returns the path at which this node has the file. Raises FileNotFoundError if it has only other content."""
-    for candidate in [path] if identity.checksum is None else [path, os.path.join(copies.current().store, identity.name)]:
+    for candidate in (
+        [path] if identity.checksum is None else [path, os.path.join(copies.current().store, identity.name)]
+    ):
         with contextlib.suppress(OSError):
             status = os.stat(candidate)
             if status.st_size != identity.size:
                 continue
             if identity.checksum is None:
-                if status.st_mtime_ns // 10**9 == identity.modified_ns // 10**9:  # Network file systems agree only on whole seconds.
+                # Network file systems agree only on whole seconds.
+                if status.st_mtime_ns // 10**9 == identity.modified_ns // 10**9:
                     return candidate
-            elif (candidate, status.st_mtime_ns) == (path, identity.modified_ns) or _checksum(candidate, status.st_ctime_ns) == identity.checksum:
+            elif (candidate, status.st_mtime_ns) == (path, identity.modified_ns) or _checksum(
+                candidate, status.st_ctime_ns
+            ) == identity.checksum:
                 return candidate
     raise FileNotFoundError(
-        f"this node does not have {path}. The file was left out of the job's working_dir, or it was written after that was sent. "
+        f"this node does not have {path}. The file was left out of the job's working_dir, "
+        "or it was written after that was sent. "
         "Put it on storage that all nodes share, or read it on the driver's node with a local:// path"
     )
 
 
 def locate_unlisted(path: str) -> str:
-    """Is `locate` for a path in a column, whose content on the driver's node is not known. Raises OSError if the path can mean two contents."""
+    """Is `locate` for a path in a column, whose content on the driver's node is not known.
+
+    Raises OSError if the path can mean two contents.
+    """
     copy = copies.current().copy_of(path)
     if copy is None or not os.path.exists(path):
         return copy or path
-    if (copies.AWAY in os.environ or "MOBULA_REMOTE_DRIVER" in os.environ) and not filecmp.cmp(path, copy, shallow=False):
-        raise OSError(f"this node's {path} differs from that in the job's working_dir: use a relative path, or leave the file out of the working_dir")
+    if (copies.AWAY in os.environ or "MOBULA_REMOTE_DRIVER" in os.environ) and not filecmp.cmp(
+        path, copy, shallow=False
+    ):
+        raise OSError(
+            f"this node's {path} differs from that in the job's working_dir: use a relative path, "
+            "or leave the file out of the working_dir"
+        )
     return path
 
 

@@ -1,4 +1,7 @@
-"""Reading CSV. Arrow parses the rows. What the program has not said about the layout is taken from the first lines of each file."""
+"""Reading CSV.
+
+Arrow parses the rows. What the program has not said about the layout is taken from the first lines of each file.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,8 @@ _COLUMN_NUMBER = re.compile(r"In CSV column #(\d+): ")
 class CsvFormat:
     """The options of the program: the three kinds of Arrow, and short forms of three of their fields.
 
-    Arrow's options do not show whether a field was set, so a delimiter or a decimal mark that has Arrow's default counts as not given.
+    Arrow's options do not show whether a field was set, so a delimiter or a decimal mark that has Arrow's default
+    counts as not given.
     """
 
     read_options: Any = None
@@ -43,7 +47,9 @@ class CsvFormat:
     def no_findings(self) -> CsvFindings:
         """Returns the findings for no rows."""
         given = self.convert_options
-        return CsvFindings({}, False) if given is None else CsvFindings(dict(given.column_types), given.auto_dict_encode)
+        return (
+            CsvFindings({}, False) if given is None else CsvFindings(dict(given.column_types), given.auto_dict_encode)
+        )
 
     def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[_CsvChunk]:
         """Yields the rows of a file in chunks. A file that has only a header gives one chunk without rows."""
@@ -100,7 +106,9 @@ class _CsvFile:
             self.parse.delimiter = given.delimiter or csv_layout.delimiter(lines, hints)
         self.parse.newlines_in_values = True
         self.grammar = Grammar(self.parse)
-        self.may_have_decimal_commas = given.decimal_point is None and self.convert.decimal_point == "." and self.parse.delimiter == ";"
+        self.may_have_decimal_commas = (
+            given.decimal_point is None and self.convert.decimal_point == "." and self.parse.delimiter == ";"
+        )
         for _ in range(csv_layout.lines_to_skip(lines, self.parse.delimiter, hints)):
             records.line()
         self.names = csv_layout.distinct(read.column_names or self._first_row(records, is_header=has_header))
@@ -111,9 +119,15 @@ class _CsvFile:
             records.row(self.grammar)
 
     def needs_first_pass(self) -> bool:
-        """Reports whether the values decide the type of a column, or the decimal mark of a column whose type is given."""
+        """Reports whether the values decide the type of a column.
+
+        If the type is given, it reports whether they decide the decimal mark.
+        """
         declared = self.convert.column_types
-        return any(name not in declared or (self.may_have_decimal_commas and _has_fractions(declared[name])) for name in self.wanted)
+        return any(
+            name not in declared or (self.may_have_decimal_commas and _has_fractions(declared[name]))
+            for name in self.wanted
+        )
 
     def _first_row(self, records: Records, *, is_header: bool) -> list[str]:
         """Returns the cells of the header, or as many generated names as the first row has cells."""
@@ -126,7 +140,9 @@ class _CsvFile:
             return []
         decoded(row)
         options = csv.ReadOptions(use_threads=False, block_size=len(row) + 1)
-        names: list[str] = csv.read_csv(pa.BufferReader(records.row(self.grammar) if is_header else row), options, self.parse).column_names
+        names: list[str] = csv.read_csv(
+            pa.BufferReader(records.row(self.grammar) if is_header else row), options, self.parse
+        ).column_names
         return names if is_header else [f"f{at}" for at in range(len(names))]
 
 
@@ -156,13 +172,18 @@ class _CsvChunk:
         if not self.data or not names:
             return found
         fits = self._fits(names, self.file.convert.decimal_point)
-        if self.file.may_have_decimal_commas and (others := [name for name in names if fits[name] in (Fits.TEXT, FLOAT)]):
+        if self.file.may_have_decimal_commas and (
+            others := [name for name in names if fits[name] in (Fits.TEXT, FLOAT)]
+        ):
             with_commas = self._fits(others, ",")
             fits |= {name: (fits[name] & Fits.POINT_FLOAT) | (with_commas[name] & Fits.COMMA_FLOAT) for name in others}
         return replace(found, fits={**found.fits, **fits})
 
     def _without_declared_texts(self, known: CsvFindings) -> bytes:
-        """Returns the rows without the columns that the program has declared as text. A code such as 10.20 does not show the decimal mark."""
+        """Returns the rows without the columns that the program has declared as text.
+
+        A code such as 10.20 does not show the decimal mark.
+        """
         from pyarrow import csv
 
         others = [name for name in self.file.names if known.declared.get(name) not in (pa.string(), pa.large_string())]
@@ -170,12 +191,15 @@ class _CsvChunk:
             return self.data
         rows = io.BytesIO()
         if others:
-            cells = self._convert(lambda row: "skip", others, column_types=dict.fromkeys(others, pa.string()), check_utf8=False)
+            cells = self._convert(
+                lambda row: "skip", others, column_types=dict.fromkeys(others, pa.string()), check_utf8=False
+            )
             csv.write_csv(cells, rows, csv.WriteOptions(include_header=False, delimiter=";"))
         return rows.getvalue()
 
     def _fits(self, names: list[str], decimal_point: str) -> dict[str, Fits]:
-        # The program's handler of invalid rows is called in the second pass only, and that pass reports the rows that it does not skip.
+        # The program's handler of invalid rows is called in the second pass only, and that pass reports the rows that
+        # it does not skip.
         convert = partial(self._convert, lambda row: "skip", decimal_point=decimal_point, auto_dict_encode=False)
         return Examiner(self.data, self.file.grammar.quote, convert, names, self.file.convert).fits()
 
@@ -183,13 +207,19 @@ class _CsvChunk:
         """Returns the rows with the schema of the findings."""
         schema = findings.schema()
         if unknown := [name for name in self.file.wanted if name not in findings.fits]:
-            raise ValueError(f"it has a column {unknown[0]!r} that it did not have in the first run of the dataset: call read_csv again")
+            raise ValueError(
+                f"it has a column {unknown[0]!r} that it did not have in the first run of the dataset: "
+                "call read_csv again"
+            )
         if not self.data:
             return tables.empty(schema)
         has_commas = self.file.may_have_decimal_commas and findings.uses_decimal_commas
         try:
             table = self._convert(
-                self._handle_invalid_row, self.file.wanted, column_types=schema, decimal_point="," if has_commas else self.file.convert.decimal_point
+                self._handle_invalid_row,
+                self.file.wanted,
+                column_types=schema,
+                decimal_point="," if has_commas else self.file.convert.decimal_point,
             )
         except pa.ArrowInvalid as error:
             raise self._explained(str(error)) from None
@@ -222,7 +252,8 @@ class _CsvChunk:
         cause = _ROW_NUMBER.sub("", _COLUMN_NUMBER.sub("", error.removeprefix("CSV parse error: "), 1), 1)
         if column is None:
             return ValueError(
-                f"{where}{cause}\nThe delimiter was {self.file.parse.delimiter!r} and the header {self.file.names}. delimiter= sets another, and "
+                f"{where}{cause}\nThe delimiter was {self.file.parse.delimiter!r} and the header {self.file.names}. "
+                "delimiter= sets another, and "
                 'parse_options=pyarrow.csv.ParseOptions(invalid_row_handler=lambda row: "skip") leaves out such rows'
             )
         name = self.file.names[int(column[1])]

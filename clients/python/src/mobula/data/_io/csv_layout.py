@@ -61,7 +61,11 @@ class _Record(NamedTuple):
 def _records(lines: Sequence[str], delimiter: str, hints: Hints) -> list[_Record]:
     escape = None if hints.escape == hints.quote else hints.escape
     reader = csv.reader(
-        lines, delimiter=delimiter, quotechar=hints.quote, escapechar=escape, quoting=csv.QUOTE_MINIMAL if hints.quote else csv.QUOTE_NONE
+        lines,
+        delimiter=delimiter,
+        quotechar=hints.quote,
+        escapechar=escape,
+        quoting=csv.QUOTE_MINIMAL if hints.quote else csv.QUOTE_NONE,
     )
     found = []
     line = 0
@@ -90,20 +94,29 @@ def _is_set_apart(rows: Sequence[_Record], at: int) -> bool:
 
 
 def _is_above_two_names(rows: Sequence[_Record]) -> bool:
-    """Reports whether rows with one cell each are followed by a blank row and then by two names. Only that shows a title above two columns."""
+    """Reports whether rows with one cell each are followed by a blank row and then by two names.
+
+    Only that shows a title above two columns.
+    """
     above, row = next(((above, row) for above, row in pairwise(rows) if row.filled > 1), (rows[0], rows[0]))
     return row.line > above.line + 1 and len(row.cells) == 2 and all(map(_is_label, row.cells))
 
 
 def _header(rows: Sequence[_Record]) -> int:
-    """Returns which row names the columns. It is the first, unless titles or comments stand above a row that clearly has names."""
+    """Returns which row names the columns.
+
+    It is the first, unless titles or comments stand above a row that clearly has names.
+    """
     width = _usual_width(rows)
     for at, row in enumerate(rows[:_TITLE_ROWS_MAX]):
         fits = len(row.cells) == width
-        is_title = row.filled == 1 and bool(row.cells[0].strip()) and (width > 2 or not fits or _is_above_two_names(rows[at:]))
+        is_title = (
+            row.filled == 1 and bool(row.cells[0].strip()) and (width > 2 or not fits or _is_above_two_names(rows[at:]))
+        )
         if is_title or (row.cells[0].startswith("#") and not fits):
             continue
-        # One column of texts with commas or bars in them looks the same, but has no gap below its name and no numbers below its first row.
+        # One column of texts with commas or bars in them looks the same, but has no gap below its name and no numbers
+        # below its first row.
         numbers_below = any(cell and not _is_label(cell) for other in rows[at + 1 : at + 3] for cell in other.cells)
         all_names = all(_is_label(cell) for cell in row.cells if cell)
         return at if fits and (_is_set_apart(rows, at) or (all_names and numbers_below)) else 0
@@ -111,7 +124,10 @@ def _header(rows: Sequence[_Record]) -> int:
 
 
 def lines_to_skip(lines: Sequence[str], delimiter: str, hints: Hints) -> int:
-    """Returns how many lines stand above the header, or above the first row of a file without a header. Warns if that is a guess."""
+    """Returns how many lines stand above the header, or above the first row of a file without a header.
+
+    Warns if that is a guess.
+    """
     rows = _records(lines, delimiter, hints)
     if hints.may_have_titles and lines and _CODE_FENCE.fullmatch(lines[0]):
         raise ValueError("it is a code block of Markdown: remove the lines that begin with ```")
@@ -121,14 +137,20 @@ def lines_to_skip(lines: Sequence[str], delimiter: str, hints: Hints) -> int:
     only_first_is_apart = [line.isspace() for line in lines[rows[0].line + 1 :][:3]] == [True, False, False]
     if _usual_width(rows) == 1 and (rows[0].cells[0].startswith("# ") or only_first_is_apart):
         remedy = _SKIP_ROWS.format(rows[0].line + 1)
-        hints.warn(f"read_csv reads one column named {rows[0].cells[0]!r}. If that is a title or a comment, give {remedy}")
+        hints.warn(
+            f"read_csv reads one column named {rows[0].cells[0]!r}. If that is a title or a comment, give {remedy}"
+        )
     if at and not _is_set_apart(rows, at):
         if delimiter == "," and len(rows[0].cells) == 1 and len(rows[at].cells) == 2:
             raise ValueError(
-                f"its header is ambiguous: {rows[0].cells[0]!r} is either a title above the header {rows[at].cells}, or the name of one column "
-                f'whose values have commas. For a title give {_SKIP_ROWS.format(rows[at].line)}, and for one column give delimiter="\\t"'
+                f"its header is ambiguous: {rows[0].cells[0]!r} is either a title above the header {rows[at].cells}, "
+                "or the name of one column "
+                f"whose values have commas. For a title give {_SKIP_ROWS.format(rows[at].line)}, "
+                'and for one column give delimiter="\\t"'
             )
-        remedy = f"{_SKIP_ROWS.format(rows[at].line)} confirms this, and another number or delimiter= sets another layout"
+        remedy = (
+            f"{_SKIP_ROWS.format(rows[at].line)} confirms this, and another number or delimiter= sets another layout"
+        )
         hints.warn(f"read_csv takes {rows[at].cells} for the header, and leaves out {rows[0].cells} above it: {remedy}")
     return rows[at].line
 
@@ -137,7 +159,11 @@ def warn_of_totals(last_rows: bytes, delimiter: str, path: str) -> None:
     """Warns if the last row of a file seems to have the totals of the other rows."""
     first, cut, _ = last_rows[-4096:].rstrip().rpartition(b"\n")[2].partition(delimiter.encode())
     if cut and _TOTAL.fullmatch(first):
-        warnings.warn(f"the last row of {path} begins with {first.decode()}, and is read as data: if it has totals, filter it out", stacklevel=1)
+        warnings.warn(
+            f"the last row of {path} begins with {first.decode()}, and is read as data: if it has totals, "
+            "filter it out",
+            stacklevel=1,
+        )
 
 
 class _Reading:
@@ -162,7 +188,9 @@ class _Reading:
             return True
         d = re.escape(self.delimiter)
         q = re.escape(self._quote)
-        return self._quote not in re.sub(f"(?<![^{d}\n]){q}[^{q}]*+(?:{q}{q}[^{q}]*+)*(?:{q}(?![^{d}\n])|\\Z)", "", self._text)
+        return self._quote not in re.sub(
+            f"(?<![^{d}\n]){q}[^{q}]*+(?:{q}{q}[^{q}]*+)*(?:{q}(?![^{d}\n])|\\Z)", "", self._text
+        )
 
     def has_only_decimal_commas(self) -> bool:
         """Reports whether the rows below the first have commas, and all of these stand within numbers."""
@@ -170,11 +198,17 @@ class _Reading:
         return self.delimiter != "," and bool(with_commas) and all(map(_COMMA_NUMBER.fullmatch, with_commas))
 
     def is_tab(self) -> bool:
-        """Reports whether the delimiter is the tab, which is rare within cells, and does not merely pad another delimiter."""
+        """Reports whether the delimiter is the tab, and does not merely pad another delimiter.
+
+        A tab is rare within cells.
+        """
         return self.delimiter == "\t" and re.search(r"[^,;|\t]\t", self._text) is not None
 
     def is_not_punctuation(self) -> bool:
-        """Reports whether the delimiter is sometimes not followed by white space, as a comma or a semicolon in a sentence would be."""
+        """Reports whether the delimiter is sometimes not followed by white space.
+
+        In a sentence, a comma or a semicolon always is.
+        """
         return self.delimiter != "\t" and re.search(re.escape(self.delimiter) + r"[^ \t]", self._text) is not None
 
     def is_comma_between_numbers(self) -> bool:
@@ -184,13 +218,20 @@ class _Reading:
 
 
 def delimiter(lines: Sequence[str], hints: Hints) -> str:
-    """Returns the delimiter that cuts most rows into as many cells as the header. Raises ValueError if several fit equally well."""
+    """Returns the delimiter that cuts most rows into as many cells as the header.
+
+    Raises ValueError if several fit equally well.
+    """
     if lines and (named := _NAMED_DELIMITER.fullmatch(lines[0])):
         return named[1]
     text = "".join(lines)
     default = "\t" if has_extension(hints.path, ["tsv", "tab"]) else ","
     standard = _Reading(lines, default, hints)
-    others = [_Reading(lines, each, hints) for each in _DELIMITERS if each not in (default, hints.quote, hints.escape) and each in text]
+    others = [
+        _Reading(lines, each, hints)
+        for each in _DELIMITERS
+        if each not in (default, hints.quote, hints.escape) and each in text
+    ]
     if standard.regularity == 1 and standard.width == 1:
         others = [reading for reading in others if not _is_one_column(reading, standard, hints)]
     readings = [reading for reading in (standard, *others) if reading.width > 1 and reading.regular_rows]
@@ -211,7 +252,8 @@ def delimiter(lines: Sequence[str], hints: Hints) -> str:
     if len(readings) > 1:
         first, second = readings[:2]
         doubt = (
-            f"its delimiter is ambiguous: {first.delimiter!r} gives the cells {first.rows[0]}, and {second.delimiter!r} gives {second.rows[0]}. "
+            f"its delimiter is ambiguous: {first.delimiter!r} gives the cells {first.rows[0]}, "
+            f"and {second.delimiter!r} gives {second.rows[0]}. "
             f"Give one of them, such as delimiter={first.delimiter!r}"
         )
         if not (hints.may_mean_comma and first.delimiter == ","):
@@ -221,10 +263,13 @@ def delimiter(lines: Sequence[str], hints: Hints) -> str:
 
 
 def _is_one_column(reading: _Reading, standard: _Reading, hints: Hints) -> bool:
-    """Reports whether a file that is valid as one column stays so, although another delimiter cuts some of its lines."""
+    """Reports whether a file that is valid as one column stays so. Another delimiter may cut some of its lines."""
     if reading.guesses_title and reading.delimiter != "\t":
         remedy = _SKIP_ROWS.format(reading.lines_above)
-        hints.warn(f"read_csv reads one column named {standard.rows[0][0]!r}. If that is a title and {reading.rows[0]} is the header, give {remedy}")
+        hints.warn(
+            f"read_csv reads one column named {standard.rows[0][0]!r}. "
+            f"If that is a title and {reading.rows[0]} is the header, give {remedy}"
+        )
         return True
     return len(reading.rows) > 2 and all(len(row) == 1 for row in reading.rows[1:])
 
@@ -234,5 +279,7 @@ def distinct(names: Sequence[str]) -> list[str]:
     result: dict[str, None] = {}
     for name in names:
         others = (f"{name}.{n}" for n in count(1))
-        result[next(other for other in others if other not in result and other not in names) if name in result else name] = None
+        result[
+            next(other for other in others if other not in result and other not in names) if name in result else name
+        ] = None
     return list(result)

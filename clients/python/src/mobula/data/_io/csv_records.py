@@ -1,4 +1,7 @@
-"""Cutting the text of a CSV file between its rows. Arrow would accept a quote that is never closed, so the quotes are checked here."""
+"""Cutting the text of a CSV file between its rows.
+
+Arrow would accept a quote that is never closed, so the quotes are checked here.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +20,8 @@ _LINE = re.compile(rb"[^\r\n]*+(?:\r\n?|\n)")
 class Grammar:
     """The patterns of rows for the ParseOptions of Arrow.
 
-    A quote is special only at the start of a cell. A quoted cell that has a line break must end with its closing quote. Otherwise that quote
-    most likely opens a cell of a later row, and all rows in between would become one cell.
+    A quote is special only at the start of a cell. A quoted cell that has a line break must end with its closing quote.
+    Otherwise that quote most likely opens a cell of a later row, and all rows in between would become one cell.
     """
 
     def __init__(self, options: Any) -> None:
@@ -34,17 +37,24 @@ class Grammar:
             return b"(?>%s(?:(?:%s)%s)*)" % (plain, b"|".join(exceptions), plain) if exceptions else plain
 
         def row(quoted: list[bytes]) -> bytes:
-            cells = [b"(?<![^%s\r\n])%s(?:%s)" % (delimiter, quote, b"|".join(quoted)), b"(?<=[^%s\r\n])%s" % (delimiter, quote)]
+            cells = [
+                b"(?<![^%s\r\n])%s(?:%s)" % (delimiter, quote, b"|".join(quoted)),
+                b"(?<=[^%s\r\n])%s" % (delimiter, quote),
+            ]
             return text(quote + escape + b"\r\n", escaped + (cells if quote else [])) + b"(?>\r\n?|\n)"
 
-        in_lines, in_line = (text(quote + escape + ends, escaped + doubled) + quote for ends in (b"", b"\r\n")) if quote else (b"", b"")
+        in_lines, in_line = (
+            (text(quote + escape + ends, escaped + doubled) + quote for ends in (b"", b"\r\n")) if quote else (b"", b"")
+        )
         valid = row([in_lines + b"(?= *[%s\r\n])" % delimiter, in_line])
         self.row = re.compile(valid, re.DOTALL)
         self.row_as_arrow_reads_it = re.compile(row([in_lines]), re.DOTALL)
         self._rows = re.compile(b"(?:%s)*" % valid, re.DOTALL)
         # Most files follow RFC 4180, which has a pattern that Arrow can check.
         q, d = (rf"\x{each.hex()}" for each in (self.quote, options.delimiter.encode()))
-        self._standard_rows = rf"^(({q}([^{q}]|{q}{q})*{q}|[^{q}{d}\r\n]*)[{d}\r\n])*$" if quote and doubled and not escape else None
+        self._standard_rows = (
+            rf"^(({q}([^{q}]|{q}{q})*{q}|[^{q}{d}\r\n]*)[{d}\r\n])*$" if quote and doubled and not escape else None
+        )
 
     def end_of_rows(self, data: bytes) -> int:
         """Returns where the last whole and valid row at the start of a text ends."""
@@ -90,7 +100,11 @@ class Records:
         """Returns the next whole lines within so many bytes, or at least one, without handing them out."""
         while True:
             self._fill(size + 1)
-            end = len(self._held) if self._has_ended else max(self._held.rfind(b"\n", 0, size), self._held.rfind(b"\r", 0, size)) + 1
+            end = (
+                len(self._held)
+                if self._has_ended
+                else max(self._held.rfind(b"\n", 0, size), self._held.rfind(b"\r", 0, size)) + 1
+            )
             if end or self._has_ended:
                 return self._held[:end]
             size *= 2
@@ -121,7 +135,9 @@ class Records:
             if is_all or size >= _ROW_BYTES_MAX or grammar.row_as_arrow_reads_it.match(head.removesuffix(b"\r")):
                 start = head[:60].splitlines()[0].decode(errors="replace")
                 raise ValueError(
-                    f"line {self.lines + 1} has a quote that opens a cell and is not closed at the end of a cell: {start!r}\n"
-                    "If quotes in this file are ordinary characters, give parse_options=pyarrow.csv.ParseOptions(quote_char=False)"
+                    f"line {self.lines + 1} has a quote that opens a cell and is not closed at the end of a cell: "
+                    f"{start!r}\n"
+                    "If quotes in this file are ordinary characters, "
+                    "give parse_options=pyarrow.csv.ParseOptions(quote_char=False)"
                 )
             size *= 2

@@ -1,4 +1,7 @@
-"""The types of the columns of CSV files. A column gets the first of the types in `Fits` that all its values in all files fit."""
+"""The types of the columns of CSV files.
+
+A column gets the first of the types in `Fits` that all its values in all files fit.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ from mobula.data._lazy import pa, pc
 
 
 class Fits(enum.Flag):
-    """The types that values can be converted to without loss, in the order in which Arrow prefers them. Every value fits text."""
+    """The types that values can be converted to without loss, in the order in which Arrow prefers them.
+
+    Every value fits text.
+    """
 
     TEXT = 0
     NULL = enum.auto()
@@ -34,7 +40,11 @@ class Fits(enum.Flag):
 
 ANY = ~Fits.TEXT
 FLOAT = Fits.POINT_FLOAT | Fits.COMMA_FLOAT
-_FINER_TIMES = {Fits.DATE: Fits.SECONDS | Fits.NANOSECONDS, Fits.SECONDS: Fits.NANOSECONDS, Fits.ZONED_SECONDS: Fits.ZONED_NANOSECONDS}
+_FINER_TIMES = {
+    Fits.DATE: Fits.SECONDS | Fits.NANOSECONDS,
+    Fits.SECONDS: Fits.NANOSECONDS,
+    Fits.ZONED_SECONDS: Fits.ZONED_NANOSECONDS,
+}
 
 
 @cache
@@ -75,7 +85,12 @@ class CsvFindings:
     def merged(self, later: CsvFindings) -> CsvFindings:
         """Returns the findings for these rows and the later rows together."""
         fits = {**self.fits, **{name: self.fits.get(name, ANY) & each for name, each in later.fits.items()}}
-        return replace(self, fits=fits, has_commas=self.has_commas or later.has_commas, has_points=self.has_points or later.has_points)
+        return replace(
+            self,
+            fits=fits,
+            has_commas=self.has_commas or later.has_commas,
+            has_points=self.has_points or later.has_points,
+        )
 
     @property
     def uses_decimal_commas(self) -> bool:
@@ -84,9 +99,16 @@ class CsvFindings:
 
     def doubts(self) -> list[str]:
         """Returns a warning for each column of which all points may as well separate thousands."""
-        unsure = [name for name, fits in self.fits.items() if fits == Fits.POINT_FLOAT and not (self.has_points or self.has_commas)]
+        unsure = [
+            name
+            for name, fits in self.fits.items()
+            if fits == Fits.POINT_FLOAT and not (self.has_points or self.has_commas)
+        ]
         remedy = 'decimal_point="." confirms this, and decimal_point="," keeps them as text'
-        return [f"read_csv reads numbers like 1.500 in column {name!r} as 1.5, although the file has semicolons: {remedy}" for name in unsure]
+        return [
+            f"read_csv reads numbers like 1.500 in column {name!r} as 1.5, although the file has semicolons: {remedy}"
+            for name in unsure
+        ]
 
     def schema(self) -> pa.Schema:
         """Returns the narrowest schema that holds all the rows."""
@@ -102,7 +124,10 @@ def _cell(number: str) -> str:
 
 
 def _decimal(mark: str) -> str:
-    """Returns the pattern of numbers with a decimal mark, except those like 1,500 and 1.500, where the mark may separate thousands."""
+    """Returns the pattern of numbers with a decimal mark.
+
+    It excludes those like 1,500 and 1.500, where the mark may separate thousands.
+    """
     return rf"\d*{mark}(\d{{1,2}}|\d{{4,}}|\d+[eE][-+]?\d+)|(0\d*|\d{{4,}})?{mark}\d{{3}}"
 
 
@@ -117,9 +142,14 @@ def has_decimal_point(data: bytes) -> bool:
 
 
 class Examiner:
-    """Finds the types that some columns of one chunk fit. ``convert`` parses columns, and takes fields of ConvertOptions to change."""
+    """Finds the types that some columns of one chunk fit.
 
-    def __init__(self, data: bytes, quote: bytes, convert: Callable[..., pa.Table], names: list[str], options: Any) -> None:
+    ``convert`` parses columns, and takes fields of ConvertOptions to change.
+    """
+
+    def __init__(
+        self, data: bytes, quote: bytes, convert: Callable[..., pa.Table], names: list[str], options: Any
+    ) -> None:
         self._data = data
         self._quote = quote
         self._convert = convert
@@ -128,7 +158,10 @@ class Examiner:
 
     def fits(self) -> dict[str, Fits]:
         """Returns the types that each column fits. For floats it says FLOAT, whatever the decimal mark is."""
-        return {name: self._column_fits(name, values) for name, values in zip(self._table.column_names, self._table.columns, strict=True)}
+        return {
+            name: self._column_fits(name, values)
+            for name, values in zip(self._table.column_names, self._table.columns, strict=True)
+        }
 
     def _column_fits(self, name: str, values: Column) -> Fits:
         kind = next((fits for fits, kind in _arrow_types().items() if kind == values.type), Fits.TEXT)
@@ -137,7 +170,13 @@ class Examiner:
         if kind in (Fits.INTEGER, Fits.POINT_FLOAT):
             if self._has_quoted_leading_zero(name):
                 return Fits.TEXT
-            return self._integer_fits(name, values) if kind == Fits.INTEGER else Fits.TEXT if self._has_long_integer(name, values) else FLOAT
+            return (
+                self._integer_fits(name, values)
+                if kind == Fits.INTEGER
+                else Fits.TEXT
+                if self._has_long_integer(name, values)
+                else FLOAT
+            )
         if kind not in _FINER_TIMES:
             return kind
         seconds = _range(values.cast(pa.timestamp("s")).cast(pa.int64()))
@@ -148,17 +187,23 @@ class Examiner:
     def _integer_fits(self, name: str, values: Column) -> Fits:
         least, most = _range(values)
         if self._may_have_hexadecimals and _any(pc.match_substring(self._texts[name], "0x", ignore_case=True)):
-            wraps_around = _matching(self._texts[name], "(?i)0x[89a-f][0-9a-f]{15}")  # Arrow reads 0xFFFFFFFFFFFFFFFF as -1.
+            # Arrow reads 0xFFFFFFFFFFFFFFFF as -1.
+            wraps_around = _matching(self._texts[name], "(?i)0x[89a-f][0-9a-f]{15}")
             return Fits.TEXT if wraps_around else Fits.INTEGER
         fits = Fits.INTEGER | Fits.BOOLEAN if {least, most} <= self._bits else Fits.INTEGER
         return fits | FLOAT if max(-least, most) <= FLOAT_EXACT_MAX else fits
 
     def _has_long_integer(self, name: str, values: Column) -> bool:
-        """Reports whether a column of floats has an integer that a float may not hold exactly. Different ids would become equal."""
+        """Reports whether a column of floats has an integer that a float may not hold exactly.
+
+        Different ids would become equal.
+        """
         least, most = _range(values)
         if not max(-least, most) >= FLOAT_EXACT_MAX:
             return False
-        return any(abs(Decimal(text)) > FLOAT_EXACT_MAX for text in _matching(self._texts[name], r"^\s*[-+]?\d{16,}\s*$"))
+        return any(
+            abs(Decimal(text)) > FLOAT_EXACT_MAX for text in _matching(self._texts[name], r"^\s*[-+]?\d{16,}\s*$")
+        )
 
     def _has_quoted_leading_zero(self, name: str) -> bool:
         """Reports whether a column has a code such as "007" in quotes, which is how write_csv writes text."""

@@ -26,12 +26,20 @@ if TYPE_CHECKING:
 
 
 @refuse_attributes("resolve_compression")
-@ray_keywords(hints="meta_provider schema")  # The files are listed with their sizes, and the blocks have their own schema.
+# The files are listed with their sizes, and the blocks have their own schema.
+@ray_keywords(hints="meta_provider schema")
 class FileBasedDatasource(Datasource):
-    """The base class of file readers. A subclass defines ``_read_stream``. Pass the options of its tasks to `read_datasource`."""
+    """The base class of file readers.
 
-    def __init__(self, paths: Paths, *, open_stream_args: Mapping[str, object] | None = None, **options: Unpack[FileOptions]) -> None:
-        check_known(type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys())
+    A subclass defines ``_read_stream``. Pass the options of its tasks to `read_datasource`.
+    """
+
+    def __init__(
+        self, paths: Paths, *, open_stream_args: Mapping[str, object] | None = None, **options: Unpack[FileOptions]
+    ) -> None:
+        check_known(
+            type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys()
+        )
         options.setdefault("arrow_open_stream_args", open_stream_args)
         refuse_hooks(self, "resolve_compression")
         self._found_files = Files(paths, options)
@@ -63,12 +71,22 @@ class FileBasedDatasource(Datasource):
 @refuse_attributes("open_output_stream write_block")
 @ray_keywords(refused={"dataset_uuid": None})
 class BlockBasedFileDatasink(FileSink):
-    """The base class of file writers. A subclass defines `write_block_to_file`. Pass the options of its tasks to `Dataset.write_datasink`."""
+    """The base class of file writers.
+
+    A subclass defines `write_block_to_file`. Pass the options of its tasks to `Dataset.write_datasink`.
+    """
 
     def __init__(
-        self, path: Path, *, file_format: str = "bin", open_stream_args: Mapping[str, object] | None = None, **options: Unpack[WriteOptions]
+        self,
+        path: Path,
+        *,
+        file_format: str = "bin",
+        open_stream_args: Mapping[str, object] | None = None,
+        **options: Unpack[WriteOptions],
     ) -> None:
-        check_known(type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys())
+        check_known(
+            type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys()
+        )
         options.setdefault("arrow_open_stream_args", open_stream_args)
         refuse_hooks(self, "open_output_stream", "write_block")
         super().__init__(path, file_format, self._encode_file, options)
@@ -89,7 +107,12 @@ class RowBasedFileDatasink(BlockBasedFileDatasink):
     """The base class of writers that write one file per row. A subclass defines `write_row_to_file`."""
 
     def __init__(
-        self, path: Path, *, file_format: str = "bin", open_stream_args: Mapping[str, object] | None = None, **options: Unpack[WriteOptions]
+        self,
+        path: Path,
+        *,
+        file_format: str = "bin",
+        open_stream_args: Mapping[str, object] | None = None,
+        **options: Unpack[WriteOptions],
     ) -> None:
         super().__init__(path, file_format=file_format, open_stream_args=open_stream_args, **one_row_per_file(options))
 

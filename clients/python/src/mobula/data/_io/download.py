@@ -25,7 +25,9 @@ FILES_AT_ONCE = 16
 def contents(paths: Column, filesystem: FileSystem | None, retried: Sequence[str]) -> Column:
     """Returns the bytes of the file at each path or URI. A null and a file that does not exist give null."""
     with ThreadPoolExecutor(FILES_AT_ONCE, "mobula-data-download") as threads:
-        return pa.array(list(threads.map(partial(_read, Places(filesystem, retried)), columns.to_list(paths))), pa.binary())
+        return pa.array(
+            list(threads.map(partial(_read, Places(filesystem, retried)), columns.to_list(paths))), pa.binary()
+        )
 
 
 def _read(places: Places, given: str | None) -> bytes | None:

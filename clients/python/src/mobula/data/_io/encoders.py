@@ -30,12 +30,17 @@ def parquet(options: Mapping[str, Any], stream: pa.NativeFile, first: Block) -> 
 
     for field in first.schema:
         if columns.special(field.type) == columns.OBJECT:
-            raise ValueError(f"column {field.name!r} has Python objects or values of mixed types, which Parquet cannot hold: convert or drop it")
+            raise ValueError(
+                f"column {field.name!r} has Python objects or values of mixed types, which Parquet cannot hold: "
+                "convert or drop it"
+            )
     options = {"use_dictionary": _worth_a_dictionary(first), **options}
     if options["use_dictionary"] is not True:  # Only the dictionary stores the order of categories.
         ordered = [field.name for field in first.schema if categories.is_ordered(field.type)]
         options["use_dictionary"] = [*(options["use_dictionary"] or ()), *ordered]
-    with pq.ParquetWriter(stream, first.schema, **{name: value for name, value in options.items() if name != "row_group_size"}) as writer:
+    with pq.ParquetWriter(
+        stream, first.schema, **{name: value for name, value in options.items() if name != "row_group_size"}
+    ) as writer:
         yield lambda block: writer.write_table(block, options.get("row_group_size"))
 
 
@@ -56,11 +61,18 @@ def parquet_blocks(file: pa.NativeFile) -> Iterator[Block]:
 
 
 def _worth_a_dictionary(block: Block) -> list[str] | bool:
-    """Returns all columns but those of floats that hardly repeat. To try a dictionary on those takes five times as long as to write them."""
+    """Returns all columns but those of floats that hardly repeat.
+
+    To try a dictionary on those takes five times as long as to write them.
+    """
     if any(pa.types.is_nested(kind) or columns.special(kind) for kind in block.schema.types):
         return True  # such columns have other names in the file
     head = block.slice(0, 10_000)
-    measured = [f.name for f in head.schema if f.type in (pa.float32(), pa.float64()) and len(head[f.name].unique()) > 0.9 * len(head)]
+    measured = [
+        f.name
+        for f in head.schema
+        if f.type in (pa.float32(), pa.float64()) and len(head[f.name].unique()) > 0.9 * len(head)
+    ]
     return [name for name in head.column_names if name not in measured]
 
 
@@ -73,7 +85,10 @@ def parquet_option_names() -> set[str]:
 
 
 def with_schema(schema: pa.Schema, partition_by: Sequence[str], block: Block) -> Block:
-    """Returns a block with exactly the schema that the program has given. The schema need not have the columns that name folders."""
+    """Returns a block with exactly the schema that the program has given.
+
+    The schema need not have the columns that name folders.
+    """
     if extra := [name for name in block.column_names if name not in schema.names and name not in partition_by]:
         raise ValueError(f"the schema has no column {extra[0]!r}: add it to the schema, or call drop_columns")
     converted = unify.conform(block, schema)
@@ -88,15 +103,21 @@ def with_schema(schema: pa.Schema, partition_by: Sequence[str], block: Block) ->
 
 
 @contextmanager
-def csv(write_options: Mapping[str, Any], escape_formulas: bool, stream: pa.NativeFile, first: Block) -> Iterator[Append]:
+def csv(
+    write_options: Mapping[str, Any], escape_formulas: bool, stream: pa.NativeFile, first: Block
+) -> Iterator[Append]:
     """Writes CSV, with the fields of Arrow's WriteOptions."""
     from pyarrow.csv import WriteOptions, write_csv
 
     for field in first.schema:
         if columns.special(field.type) or pa.types.is_nested(field.type):
-            raise ValueError(f"column {field.name!r} is of type {field.type}, which CSV cannot hold: write Parquet or JSON")
+            raise ValueError(
+                f"column {field.name!r} is of type {field.type}, which CSV cannot hold: write Parquet or JSON"
+            )
     # A null that is alone in its row would be an empty line, which readers skip.
-    quotes_nulls = first.num_columns == 1 and not write_options.get("null_string") and write_options.get("quoting_style") != "none"
+    quotes_nulls = (
+        first.num_columns == 1 and not write_options.get("null_string") and write_options.get("quoting_style") != "none"
+    )
 
     def prepared(block: Block) -> Block:
         block = _without_formulas(block) if escape_formulas else block
@@ -118,11 +139,22 @@ def _without_formulas(block: Block) -> Block:
 
     def escaped(values: columns.Column) -> columns.Column:
         plain = columns.decoded(values)
-        if pa.types.is_fixed_size_binary(plain.type) or plain.type in (pa.binary(), pa.large_binary(), pa.binary_view(), pa.string_view()):
+        if pa.types.is_fixed_size_binary(plain.type) or plain.type in (
+            pa.binary(),
+            pa.large_binary(),
+            pa.binary_view(),
+            pa.string_view(),
+        ):
             plain = plain.cast(pa.large_string())
-        return pc.replace_substring_regex(plain, _FORMULA, r"'\0") if plain.type in (pa.string(), pa.large_string()) else values
+        return (
+            pc.replace_substring_regex(plain, _FORMULA, r"'\0")
+            if plain.type in (pa.string(), pa.large_string())
+            else values
+        )
 
-    return pa.Table.from_arrays(list(map(escaped, block.columns)), names=[re.sub(_FORMULA, r"'\g<0>", name) for name in block.column_names])
+    return pa.Table.from_arrays(
+        list(map(escaped, block.columns)), names=[re.sub(_FORMULA, r"'\g<0>", name) for name in block.column_names]
+    )
 
 
 @contextmanager

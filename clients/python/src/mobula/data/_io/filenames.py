@@ -32,7 +32,10 @@ def default_name(write_id: str, task: int, number: int, extension: str) -> str:
 
 
 def provided_names(provider: FilenameProvider, paths: Iterable[str], *, one_row_each: bool) -> dict[str, str]:
-    """Returns the new path for each path that ends in a `default_name`. Raises ValueError if a name is invalid or is given twice."""
+    """Returns the new path for each path that ends in a `default_name`.
+
+    Raises ValueError if a name is invalid or is given twice.
+    """
     renamed: dict[str, str] = {}
     earlier: Counter[tuple[str, str]] = Counter()  # how many files a task has in a folder
     for path in paths:
@@ -40,11 +43,18 @@ def provided_names(provider: FilenameProvider, paths: Iterable[str], *, one_row_
         write_id, task, _ = name.split("_", 2)
         given = provider.get_filename_for_task(write_id, int(task))
         if not isinstance(given, str) or "/" in given or not given.strip("."):
-            raise ValueError(f"{type(provider).__name__} must return the name of a file without a folder, not {given!r}")
-        renamed[path] = posixpath.join(folder, _numbered(given, earlier[folder, task], name.endswith(".parquet"), one_row_each))
+            raise ValueError(
+                f"{type(provider).__name__} must return the name of a file without a folder, not {given!r}"
+            )
+        renamed[path] = posixpath.join(
+            folder, _numbered(given, earlier[folder, task], name.endswith(".parquet"), one_row_each)
+        )
         earlier[folder, task] += 1
     if repeated := [path for path, count in Counter(renamed.values()).items() if count > 1]:
-        raise ValueError(f"{type(provider).__name__} gives several files the name {repeated[0]}: use task_index, or call repartition(1)")
+        raise ValueError(
+            f"{type(provider).__name__} gives several files the name {repeated[0]}: use task_index, "
+            "or call repartition(1)"
+        )
     return renamed
 
 

@@ -17,7 +17,17 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Definition, Source
-from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, Places, check_shared, find, has_extension
+from mobula.data._io.paths import (
+    COMPRESSIONS,
+    File,
+    Partitioning,
+    Path,
+    Paths,
+    Places,
+    check_shared,
+    find,
+    has_extension,
+)
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 from mobula.data._progress.tracker import Total
@@ -35,7 +45,9 @@ class Opener:
     stream_args: Mapping[str, Any]
 
     def __call__(self) -> pa.NativeFile:
-        compression = next((name for name, ending in COMPRESSIONS.items() if self.file.path.lower().endswith(ending)), None)
+        compression = next(
+            (name for name, ending in COMPRESSIONS.items() if self.file.path.lower().endswith(ending)), None
+        )
         return self.file.store.open(self.file.path_here(), **{"compression": compression, **self.stream_args})
 
 
@@ -48,7 +60,8 @@ Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
 class FileShuffleConfig:
     """Shuffles the order of the files. A seed makes the order reproducible.
 
-    With ``reseed_after_execution``, each run of the dataset gets another order. Otherwise all runs with a seed get the same order.
+    With ``reseed_after_execution``, each run of the dataset gets another order. Otherwise all runs with a seed get the
+    same order.
     """
 
     seed: int | None = None
@@ -56,7 +69,10 @@ class FileShuffleConfig:
 
 
 class ReadOptions(ComputeOptions, total=False):
-    """Where a source is read. ``override_num_blocks``, formerly ``parallelism``, is the number of its blocks, unless they would be large."""
+    """Where a source is read.
+
+    ``override_num_blocks``, formerly ``parallelism``, is the number of its blocks, unless they would be large.
+    """
 
     override_num_blocks: int | None
     parallelism: int
@@ -107,7 +123,13 @@ class Files:
     """The files of a source, which are looked for once. ``extensions`` and ``hive`` are the format's defaults."""
 
     def __init__(
-        self, paths: Paths, options: FileOptions, extensions: Sequence[str] | None = None, *, hive: bool = False, skipped: Paths = ()
+        self,
+        paths: Paths,
+        options: FileOptions,
+        extensions: Sequence[str] | None = None,
+        *,
+        hive: bool = False,
+        skipped: Paths = (),
     ) -> None:
         paths = paths if isinstance(paths, str | os.PathLike) else list(paths)
         extensions = options.get("file_extensions", extensions)
@@ -116,7 +138,11 @@ class Files:
         places = Places(options.get("filesystem"), self.retried)
         left_out = {places.resolve(path)[1] for path in _several(skipped)}
         kept = [place for place in map(places.resolve, _several(paths)) if place[1] not in left_out]
-        self.found = [file for file in find(kept, extensions, options.get("ignore_missing_paths", False)) if file.path not in left_out]
+        self.found = [
+            file
+            for file in find(kept, extensions, options.get("ignore_missing_paths", False))
+            if file.path not in left_out
+        ]
         if extensions and "file_extensions" in options:
             self.found = [file for file in self.found if has_extension(file.path, extensions)]
         if choose := options.get("partition_filter"):
@@ -173,9 +199,14 @@ def with_constants(block: Block, constants: Mapping[str, object]) -> Block:
 
 
 class FileSource(Source):
-    """Files that are each read from beginning to end. ``growth`` estimates how many bytes of blocks one byte of a file gives."""
+    """Files that are each read from beginning to end.
 
-    def __init__(self, name: str, files: Files, decode: Decoder, *, rows_per_file: int | None = None, growth: int = 1) -> None:
+    ``growth`` estimates how many bytes of blocks one byte of a file gives.
+    """
+
+    def __init__(
+        self, name: str, files: Files, decode: Decoder, *, rows_per_file: int | None = None, growth: int = 1
+    ) -> None:
         self.name = name
         self._files = files
         self._decode = decode
@@ -185,7 +216,10 @@ class FileSource(Source):
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         read = partial(_read, self._decode, self._files.stream_args, self._files.with_constant_fields(pa.schema([])))
-        return [(Work(partial(read, f, self._files.constants(f)), self._rows_per_file), f.size * self._growth) for f in self._files.in_order()]
+        return [
+            (Work(partial(read, f, self._files.constants(f)), self._rows_per_file), f.size * self._growth)
+            for f in self._files.in_order()
+        ]
 
     def total(self) -> Total | None:
         return None if (rows := self.rows()) is None else Total(rows)
@@ -200,9 +234,14 @@ class FileSource(Source):
         return [file.path for file in self._files.found]
 
 
-def _read(decode: Decoder, stream_args: Mapping[str, object], fields: pa.Schema, file: File, constants: Mapping[str, object]) -> Iterator[Block]:
+def _read(
+    decode: Decoder, stream_args: Mapping[str, object], fields: pa.Schema, file: File, constants: Mapping[str, object]
+) -> Iterator[Block]:
     # A column that only the folders of other files give is null.
-    values = {field.name: pa.nulls(1, field.type)[0] if constants.get(field.name) is None else constants[field.name] for field in fields}
+    values = {
+        field.name: pa.nulls(1, field.type)[0] if constants.get(field.name) is None else constants[field.name]
+        for field in fields
+    }
     with reading(file.path):
         for block in decode(Opener(file, stream_args)):
             yield with_constants(block, values)

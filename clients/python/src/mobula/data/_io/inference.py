@@ -1,7 +1,8 @@
 """One schema for all the files of a format that does not store its types, such as CSV or JSON.
 
-A first pass over the files collects findings about their values, and the findings give the schema. The second pass converts every chunk to
-that schema. Merging findings is associative, so the schema does not depend on where files and chunks begin.
+A first pass over the files collects findings about their values, and the findings give the schema. The second pass
+converts every chunk to that schema. Merging findings is associative, so the schema does not depend on where files and
+chunks begin.
 """
 
 from __future__ import annotations
@@ -76,13 +77,19 @@ class Format(Protocol[F]):
         ...
 
     def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[Chunk[F]]:
-        """Yields the chunks of a file. The first pass leaves out those whose types are all given. ``warns`` asks for warnings about guesses."""
+        """Yields the chunks of a file.
+
+        The first pass leaves out those whose types are all given. ``warns`` asks for warnings about guesses.
+        """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Inferred(Generic[F]):
-    """The result of the first pass. ``is_complete`` is false if the pass has not seen all rows. ``rows`` is an estimate, or 0."""
+    """The result of the first pass.
+
+    ``is_complete`` is false if the pass has not seen all rows. ``rows`` is an estimate, or 0.
+    """
 
     findings: F
     is_complete: bool = True
@@ -90,11 +97,16 @@ class Inferred(Generic[F]):
 
     def merged(self, later: Inferred[F]) -> Inferred[F]:
         """Returns the result for the files of both."""
-        return Inferred(self.findings.merged(later.findings), self.is_complete and later.is_complete, self.rows + later.rows)
+        return Inferred(
+            self.findings.merged(later.findings), self.is_complete and later.is_complete, self.rows + later.rows
+        )
 
 
 def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = math.inf) -> Inferred[F]:
-    """Makes the first pass over files, until it has seen so many bytes. The second pass reports a bad file, when it comes to that file."""
+    """Makes the first pass over files, until it has seen so many bytes.
+
+    The second pass reports a bad file, when it comes to that file.
+    """
     findings = file_format.no_findings()
     is_complete = True
     rows = 0
@@ -120,7 +132,10 @@ def _estimate_rows(text: bytes) -> int:
 
 
 def read(file_format: Format[F], inferred: Inferred[F], open_file: Opener) -> Iterator[Block]:
-    """Makes the second pass over a file. Raises ValueError for rows that the first pass has not seen and that need another schema."""
+    """Makes the second pass over a file.
+
+    Raises ValueError for rows that the first pass has not seen and that need another schema.
+    """
     findings = inferred.findings
     schema = inferred.findings.schema()
     for chunk in file_format.chunks(open_file, is_first_pass=False, warns=not inferred.is_complete):
@@ -153,7 +168,8 @@ class InferredSource(Source, Generic[F]):
         self._schema: pa.Schema | None = None
 
     def prepare(self, run: Run, compute: Compute) -> None:
-        if self._inferred is None or not (self._inferred.is_complete or self._infer_bytes):  # A file that was bad may be readable now.
+        # A file that was bad may be readable now.
+        if self._inferred is None or not (self._inferred.is_complete or self._infer_bytes):
             inferred = self._infer(run, compute)
             for doubt in inferred.findings.doubts():
                 warnings.warn(doubt, stacklevel=1)
@@ -166,7 +182,10 @@ class InferredSource(Source, Generic[F]):
             if inferred.is_complete or self._infer_bytes:  # Otherwise a file may be one that only the workers can open.
                 return inferred
         bounds = tables.even_bounds(len(files), 1 if self._infer_bytes else min(len(files), 4 * run.widest))
-        work = [[Work(partial(_infer_task, self._format, files[start:stop], self._infer_bytes or math.inf))] for start, stop in pairwise(bounds)]
+        work = [
+            [Work(partial(_infer_task, self._format, files[start:stop], self._infer_bytes or math.inf))]
+            for start, stop in pairwise(bounds)
+        ]
         parts = run_stage(run, f"{self.name}: infer types", work, (), compute)
         results: list[Inferred[F]] = [columns.to_list(part.load().column(0))[0] for part in parts]
         return reduce(Inferred.merged, results, Inferred(self._format.no_findings(), len(results) == len(work)))
@@ -177,13 +196,20 @@ class InferredSource(Source, Generic[F]):
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         assert self._inferred is not None and self._schema is not None  # A run calls prepare first.
         read_file = partial(_read_task, self._format, self._inferred, self._schema)
-        return [(Work(partial(read_file, self._opener(file), self._files.constants(file))), file.size) for file in self._files.in_order()]
+        return [
+            (Work(partial(read_file, self._opener(file), self._files.constants(file))), file.size)
+            for file in self._files.in_order()
+        ]
 
     def schema(self) -> pa.Schema | None:
         return self._schema if self._inferred and self._inferred.is_complete and self._schema else None
 
     def total(self) -> Total | None:
-        return Total(self._inferred.rows, True) if self._inferred and self._inferred.is_complete and self._inferred.rows else None
+        return (
+            Total(self._inferred.rows, True)
+            if self._inferred and self._inferred.is_complete and self._inferred.rows
+            else None
+        )
 
     def definition(self) -> Definition:
         return Definition(self._files, (self._format, self._infer_bytes))
@@ -210,4 +236,8 @@ def _filled(block: Block, name: str, value: object, kind: pa.DataType) -> column
     """Returns a column that a path gives. Where the file has a value in a column of that name, that value is kept."""
     if name == "path" or name not in block.column_names or block[name].null_count == len(block):
         return unify.convert(name, pa.repeat(value, len(block)), kind)
-    return block[name].fill_null(unify.convert(name, pa.repeat(value, 1), kind)[0]) if block[name].null_count else block[name]
+    return (
+        block[name].fill_null(unify.convert(name, pa.repeat(value, 1), kind)[0])
+        if block[name].null_count
+        else block[name]
+    )

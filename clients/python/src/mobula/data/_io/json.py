@@ -1,4 +1,7 @@
-"""Reading JSON. Arrow converts all typed values. Python parses only what Arrow cannot, and the columns that have values of mixed types."""
+"""Reading JSON.
+
+Arrow converts all typed values. Python parses only what Arrow cannot, and the columns that have values of mixed types.
+"""
 
 from __future__ import annotations
 
@@ -55,13 +58,18 @@ class JsonFormat:
             infers_times = None
             for data in _cut(read, self.read_options.block_size if self.read_options else 4 * CHUNK):
                 if infers_times is None:
-                    infers_times = _begins_with_row(data) or (self._has_rows_of_several_lines and data.lstrip().startswith(b"{"))
+                    infers_times = _begins_with_row(data) or (
+                        self._has_rows_of_several_lines and data.lstrip().startswith(b"{")
+                    )
                 yield _JsonChunk(self.on_other_fields, data, lines_above, infers_times)
                 lines_above += count_lines(data)
 
 
 def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
-    """Yields a text in pieces of at least so many bytes. A closing and an opening bracket without a comma occur only at the top level."""
+    """Yields a text in pieces of at least so many bytes.
+
+    A closing and an opening bracket without a comma occur only at the top level.
+    """
     held = bytearray()
     searched = size
     while more := read(max(size + 4096 - len(held), len(held) - size, 4096)):
@@ -100,16 +108,23 @@ class _JsonChunk:
         try:
             found = self._types(self.data, known)
         except pa.ArrowInvalid:
-            found = {name: self._column_type(name) for name in {name: None for row in self._rows for name in row} if name not in known.declared}
+            found = {
+                name: self._column_type(name)
+                for name in {name: None for row in self._rows for name in row}
+                if name not in known.declared
+            }
         if not self.infers_times:
             found = {name: json_types.replaced(kind, pa.timestamp("s"), pa.string()) for name, kind in found.items()}
         return replace(known, found=found)
 
     def _types(self, data: bytes, known: JsonFindings) -> dict[str, pa.DataType]:
-        # Only the types and the leaves are used: without a schema, Arrow misplaces the items of a list that begins with null.
+        # Only the types and the leaves are used: without a schema, Arrow misplaces the items of a list that begins with
+        # null.
         parsed = _parse(data, pa.schema([]), "infer")
         return {
-            name: json_types.marked_type(values, self._has_long_integer, (name,)) for name, values in parsed.items() if name not in known.declared
+            name: json_types.marked_type(values, self._has_long_integer, (name,))
+            for name, values in parsed.items()
+            if name not in known.declared
         }
 
     def _column_type(self, name: str) -> pa.DataType:
@@ -119,7 +134,9 @@ class _JsonChunk:
             return json_types.mixed()
 
     def _has_long_integer(self, path: tuple[str, ...]) -> bool:
-        return any(isinstance(value, int) and abs(value) > FLOAT_EXACT_MAX for value in json_types.values_at(self._rows, path))
+        return any(
+            isinstance(value, int) and abs(value) > FLOAT_EXACT_MAX for value in json_types.values_at(self._rows, path)
+        )
 
     def parse(self, findings: JsonFindings) -> Block:
         """Returns the rows with the schema of the findings."""
@@ -137,7 +154,9 @@ class _JsonChunk:
             try:
                 parsed = _parse(self._encoded(names), typed, on_other_fields) if self._rows else {}
             except pa.ArrowInvalid as error:
-                raise ValueError(f"the rows from line {self.lines_above + 1} on do not fit the schema of the dataset: {error}") from None
+                raise ValueError(
+                    f"the rows from line {self.lines_above + 1} on do not fit the schema of the dataset: {error}"
+                ) from None
             parsed |= {name: columns.pickled([row.get(name) for row in self._rows]) for name in objects}
         if not parsed or (objects and not self._rows):
             return tables.empty(schema)
@@ -145,7 +164,9 @@ class _JsonChunk:
 
     def _encoded(self, names: Collection[str]) -> bytes:
         """Returns some columns of the rows as an array that Arrow can parse."""
-        return json.dumps([{name: value for name, value in row.items() if name in names} for row in self._rows]).encode()
+        return json.dumps(
+            [{name: value for name, value in row.items() if name in names} for row in self._rows]
+        ).encode()
 
     @cached_property
     def _rows(self) -> list[dict[str, Any]]:
@@ -158,7 +179,10 @@ class _JsonChunk:
                 value, at = decoder.raw_decode(text, start.start())
             except json.JSONDecodeError as error:
                 near = text[max(0, error.pos - 20) : error.pos + 20]
-                raise ValueError(f"line {self.lines_above + error.lineno}, column {error.colno} is not valid JSON ({error.msg}): {near!r}") from None
+                raise ValueError(
+                    f"line {self.lines_above + error.lineno}, column {error.colno} is not valid JSON ({error.msg}): "
+                    f"{near!r}"
+                ) from None
             for row in value if isinstance(value, list) else [value]:
                 if not isinstance(row, dict | None):
                     line = self.lines_above + text.count("\n", 0, start.start()) + 1

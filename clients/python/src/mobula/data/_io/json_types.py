@@ -39,7 +39,10 @@ class JsonFindings:
     def schema(self) -> pa.Schema:
         """Returns the narrowest schema that holds all the rows."""
         objects = columns.pickled([]).type if mixed() in self.found.values() else None
-        found = {name: objects if kind == mixed() else replaced(kind, _long(), pa.int64()) for name, kind in self.found.items()}
+        found = {
+            name: objects if kind == mixed() else replaced(kind, _long(), pa.int64())
+            for name, kind in self.found.items()
+        }
         return pa.schema({**self.declared, **found})
 
 
@@ -77,14 +80,22 @@ def replaced(kind: pa.DataType, old: pa.DataType, new: pa.DataType) -> pa.DataTy
     return new if kind == old else kind
 
 
-def marked_type(values: Column, has_long_integer: Callable[[tuple[str, ...]], bool], path: tuple[str, ...]) -> pa.DataType:
-    """Returns the type of an array that Arrow has parsed, with markers. The function looks at the text for the values at a path of keys."""
+def marked_type(
+    values: Column, has_long_integer: Callable[[tuple[str, ...]], bool], path: tuple[str, ...]
+) -> pa.DataType:
+    """Returns the type of an array that Arrow has parsed, with markers.
+
+    The function looks at the text for the values at a path of keys.
+    """
     kind = values.type
     if pa.types.is_list(kind):
         item = marked_type(values.values, has_long_integer, path)
         return item if item == mixed() else pa.list_(item)
     if pa.types.is_struct(kind):
-        fields = {each.name: marked_type(values.field(at), has_long_integer, (*path, each.name)) for at, each in enumerate(kind)}
+        fields = {
+            each.name: marked_type(values.field(at), has_long_integer, (*path, each.name))
+            for at, each in enumerate(kind)
+        }
         return mixed() if mixed() in fields.values() else pa.struct(fields)
     if kind in (pa.int64(), pa.float64()):
         magnitude = max(abs(each.as_py() or 0) for each in pc.min_max(values).values())

@@ -15,7 +15,10 @@ from mobula.data._lazy import np
 
 
 def to_lines(block: Block, force_ascii: bool) -> bytes:
-    """Returns one line for each row. Times are written as in ISO 8601, bytes in Base64, and numbers that JSON lacks as null."""
+    """Returns one line for each row.
+
+    Times are written as in ISO 8601, bytes in Base64, and numbers that JSON lacks as null.
+    """
     encoder = json.JSONEncoder(ensure_ascii=force_ascii, allow_nan=False, separators=(",", ":"), default=_plain)
     lines = []
     for row in formats.to_rows(block):

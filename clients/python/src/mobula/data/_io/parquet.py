@@ -21,8 +21,13 @@ from mobula.data._lazy import np, pa
 from mobula.data._progress.tracker import Total
 
 
-def _batches(file: File, groups: list[int], batch_rows: int, needed: Sequence[str], metadata: Any = None) -> Iterator[pa.RecordBatch]:
-    """Yields the rows of some row groups. After a transient error it reads them again, and skips the rows that it has yielded."""
+def _batches(
+    file: File, groups: list[int], batch_rows: int, needed: Sequence[str], metadata: Any = None
+) -> Iterator[pa.RecordBatch]:
+    """Yields the rows of some row groups.
+
+    After a transient error it reads them again, and skips the rows that it has yielded.
+    """
     import pyarrow.parquet as pq
 
     attempts = Attempts(file.path, file.store.retried)
@@ -30,10 +35,14 @@ def _batches(file: File, groups: list[int], batch_rows: int, needed: Sequence[st
     while True:
         try:
             with file.store.open_once(file.path_here(), seekable=True) as stream:
-                reader = pq.ParquetFile(stream, metadata=metadata, buffer_size=1 << 20, pre_buffer=not file.store.is_local)
+                reader = pq.ParquetFile(
+                    stream, metadata=metadata, buffer_size=1 << 20, pre_buffer=not file.store.is_local
+                )
                 present = reader.schema_arrow.names
                 seen = 0
-                for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
+                for batch in reader.iter_batches(
+                    batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False
+                ):
                     if (seen := seen + len(batch)) > yielded:
                         yield batch.slice(len(batch) - (seen - yielded))
                         attempts.failures = 0
@@ -52,7 +61,9 @@ class _Reader:
     names: Sequence[str]
     condition: Any  # an Expression of Arrow, or None
 
-    def read(self, file: File, constants: Mapping[str, object], groups: list[int], batch_rows: int, metadata: Any = None) -> Iterator[Block]:
+    def read(
+        self, file: File, constants: Mapping[str, object], groups: list[int], batch_rows: int, metadata: Any = None
+    ) -> Iterator[Block]:
         needed = self.names if self.condition is None else self.schema.names
         schema = pa.schema(map(self.schema.field, needed))
         with reading(file.path):
@@ -64,7 +75,10 @@ class _Reader:
 
 @dataclass(frozen=True, slots=True)
 class _WholeFileReader:
-    """Reads a file whose footer the driver has not seen. If there is a ``sample``, the reader has only the columns and types of those files."""
+    """Reads a file whose footer the driver has not seen.
+
+    If there is a ``sample``, the reader has only the columns and types of those files.
+    """
 
     reader: _Reader
     sample: Sequence[File]
@@ -78,7 +92,9 @@ class _WholeFileReader:
             wider = widened(reader.schema, self.sample, file, schema, constants)
             reader = replace(reader, schema=wider, names=wider.names if self.has_all_columns else reader.names)
         if groups := Footer.of(schema, metadata).groups:
-            yield from reader.read(file, constants, list(range(len(groups))), _batch_rows(groups, self.block_bytes), metadata)
+            yield from reader.read(
+                file, constants, list(range(len(groups))), _batch_rows(groups, self.block_bytes), metadata
+            )
 
 
 def _batch_rows(groups: Sequence[tuple[int, int]], block_bytes: int) -> int:
@@ -91,13 +107,18 @@ def tensors_from_bytes(layouts: Mapping[str, tuple[Any, tuple[int, ...]]], block
     """Converts columns whose values are the bytes of arrays. ``layouts`` has the type and the shape for each."""
     for name, (kind, shape) in layouts.items():
         dtype = kind.to_pandas_dtype() if isinstance(kind, pa.DataType) else kind
-        arrays = [None if raw is None else np.frombuffer(raw, dtype).reshape(shape) for raw in columns.to_list(block[name])]
+        arrays = [
+            None if raw is None else np.frombuffer(raw, dtype).reshape(shape) for raw in columns.to_list(block[name])
+        ]
         block = tables.with_column(block, name, columns.to_arrow(arrays))
     return block
 
 
 class ParquetSource(Source):
-    """Parquet files. Of many remote files, a run needs only a sample of the footers. The row count and the schema need all of them."""
+    """Parquet files.
+
+    Of many remote files, a run needs only a sample of the footers. The row count and the schema need all of them.
+    """
 
     name = "ReadParquet"
 
@@ -139,20 +160,31 @@ class ParquetSource(Source):
         for file, (_, groups) in zip(files, footers, strict=True):
             constants = self._files.constants(file)
             # Small row groups are read together, since each piece reads the footer again.
-            step = math.ceil(len(groups) * min(block_bytes, total / tasks) / max(1, sum(size for _, size in groups))) or 1
+            step = (
+                math.ceil(len(groups) * min(block_bytes, total / tasks) / max(1, sum(size for _, size in groups))) or 1
+            )
             for start in range(0, len(groups), step):
                 some = groups[start : start + step]
                 rows, size = (sum(each) for each in zip(*some, strict=True))
-                read = partial(reader.read, file, constants, list(range(start, start + len(some))), _batch_rows(some, block_bytes))
+                read = partial(
+                    reader.read, file, constants, list(range(start, start + len(some))), _batch_rows(some, block_bytes)
+                )
                 pieces.append((Work(read, rows if self._condition is None else None), size))
         return pieces
 
     def _whole_files(self, block_bytes: int) -> list[tuple[Work, int]]:
         footers = self._footers
         sample = self._footers.sample
-        growth = sum(size for footer in footers.of(sample) for _, size in footer.groups) / sum(file.size for file in sample)
-        reader = _WholeFileReader(self._reader(), [] if footers.is_complete or footers.given else sample, not self._names, block_bytes)
-        return [(Work(partial(reader.read, file, self._files.constants(file))), round(file.size * growth)) for file in self._files.in_order()]
+        growth = sum(size for footer in footers.of(sample) for _, size in footer.groups) / sum(
+            file.size for file in sample
+        )
+        reader = _WholeFileReader(
+            self._reader(), [] if footers.is_complete or footers.given else sample, not self._names, block_bytes
+        )
+        return [
+            (Work(partial(reader.read, file, self._files.constants(file))), round(file.size * growth))
+            for file in self._files.in_order()
+        ]
 
     def total(self) -> Total | None:
         return Total(rows) if self._footers.is_complete and (rows := self.rows()) is not None else None

@@ -18,7 +18,10 @@ _SIZE_NEEDS_A_REQUEST = ("abfs", "gcs", "s3")
 """These file systems of Arrow ask for the size of a file when they open it."""
 _SAMPLED_ABOVE = 256
 _SAMPLE_FILES = 32
-"""Of more remote files than the first number, only so many footers are read before the rows. One round trip fetches that sample."""
+"""Of more remote files than the first number, only so many footers are read before the rows.
+
+One round trip fetches that sample.
+"""
 
 
 class Footer(NamedTuple):
@@ -43,7 +46,8 @@ def read_metadata(file: File) -> tuple[pa.Schema, Any]:
         if file.store.filesystem.type_name in _SIZE_NEEDS_A_REQUEST:
             from pyarrow.dataset import ParquetFileFormat
 
-            # Only a fragment accepts the size that the listing has returned. The schema must come from the reader that reads the rows.
+            # Only a fragment accepts the size that the listing has returned. The schema must come from the reader that
+            # reads the rows.
             metadata = ParquetFileFormat().make_fragment(file.path, file.store.filesystem, file_size=file.size).metadata
             return pq.ParquetFile(pa.BufferReader(b""), metadata=metadata).schema_arrow, metadata
         with file.store.open_once(file.path_here(), seekable=True) as stream:
@@ -58,7 +62,8 @@ class Footers:
     """The footers of a source's files, each read once. ``given`` replaces the schema of every file.
 
     Attributes:
-        sample: the files whose footers stand for all, or none. There is a sample only of many remote files, and only if it has one schema.
+        sample: the files whose footers stand for all, or none. There is a sample only of many remote files, and only if
+            it has one schema.
         schema: the columns of all files. Until ``is_complete``, they are those of the sample and of the paths.
     """
 
@@ -67,7 +72,11 @@ class Footers:
         self.given = given
         self.is_complete = False
         self._known: dict[str, Footer] = {}
-        self.sample = evenly(files.found, _SAMPLE_FILES) if sum(not file.store.is_local for file in files.found) > _SAMPLED_ABOVE else []
+        self.sample = (
+            evenly(files.found, _SAMPLE_FILES)
+            if sum(not file.store.is_local for file in files.found) > _SAMPLED_ABOVE
+            else []
+        )
         schemas = [given or footer.schema for footer in self.of(self.sample)]
         if schemas and all(schema == schemas[0] for schema in schemas):
             self.schema = self._common_schema([schemas[0]] * len(files.found))
@@ -78,7 +87,9 @@ class Footers:
     def of(self, files: Sequence[File]) -> list[Footer]:
         """Returns the footers of some files."""
         missing = {file.path: file for file in files if file.path not in self._known}
-        self._known.update(zip(missing, at_once(lambda file: Footer.of(*read_metadata(file)), list(missing.values())), strict=True))
+        self._known.update(
+            zip(missing, at_once(lambda file: Footer.of(*read_metadata(file)), list(missing.values())), strict=True)
+        )
         return [self._known[file.path] for file in files]
 
     def complete(self) -> None:
@@ -102,8 +113,13 @@ class Footers:
         return pa.schema({name: _column_type(name, kinds) for name, kinds in found.items()})
 
 
-def widened(sampled: pa.Schema, sample: Iterable[File], file: File, schema: pa.Schema, constants: Mapping[str, object]) -> pa.Schema:
-    """Returns the schema for a sample and one more file. Raises ValueError, which names that file, if the types of a column conflict."""
+def widened(
+    sampled: pa.Schema, sample: Iterable[File], file: File, schema: pa.Schema, constants: Mapping[str, object]
+) -> pa.Schema:
+    """Returns the schema for a sample and one more file.
+
+    Raises ValueError, which names that file, if the types of a column conflict.
+    """
     types = dict(zip(sampled.names, sampled.types, strict=True))
     for name, kind in _types(schema, constants).items():
         if types.setdefault(name, kind) != kind:
@@ -118,13 +134,18 @@ def with_tensors(block: Block) -> Block:
         shape = metadata.get(b"ARROW:extension:metadata", b"")
         if metadata.get(b"ARROW:extension:name", b"").startswith(b"ray.data.arrow_tensor") and shape.startswith(b"["):
             kind = pa.fixed_shape_tensor(field.type.value_type, json.loads(shape))
-            block = block.set_column(at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type)))
+            block = block.set_column(
+                at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type))
+            )
     return block
 
 
 def _types(schema: pa.Schema, constants: Mapping[str, object]) -> dict[str, pa.DataType]:
     """Returns the types of the columns that a file and its path give."""
-    return {field.name: field.type for field in with_constants(with_tensors(pa.Table.from_batches([], schema)), constants).schema}
+    return {
+        field.name: field.type
+        for field in with_constants(with_tensors(pa.Table.from_batches([], schema)), constants).schema
+    }
 
 
 def _column_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
@@ -132,7 +153,9 @@ def _column_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.Dat
         return _common_type(name, kinds)
     except ValueError:  # The type of a column without values is a guess of its writer.
         counts = at_once(lambda each: _has_values(each[0], name), kinds)
-        return _common_type(name, [each for each, does_count in zip(kinds, counts, strict=True) if does_count] or kinds[:1])
+        return _common_type(
+            name, [each for each, does_count in zip(kinds, counts, strict=True) if does_count] or kinds[:1]
+        )
 
 
 def _has_values(file: File, name: str) -> bool:
@@ -140,7 +163,10 @@ def _has_values(file: File, name: str) -> bool:
     _, footer = read_metadata(file)
     leaves = [at for at in range(footer.num_columns) if footer.schema.column(at).path == name]
     chunks = [footer.row_group(group).column(at) for group in range(footer.num_row_groups) for at in leaves]
-    return not leaves or any(chunk.num_values and (not chunk.is_stats_set or chunk.statistics.null_count != chunk.num_values) for chunk in chunks)
+    return not leaves or any(
+        chunk.num_values and (not chunk.is_stats_set or chunk.statistics.null_count != chunk.num_values)
+        for chunk in chunks
+    )
 
 
 def _common_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
@@ -151,5 +177,8 @@ def _common_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.Dat
             try:
                 known = unify.common_schema([known, pa.schema({name: kind})])
             except ValueError:
-                raise ValueError(f"column {name!r} is {kind} in {file.path}, but {known.types[0]} in the files before it: give a schema") from None
+                raise ValueError(
+                    f"column {name!r} is {kind} in {file.path}, but {known.types[0]} in the files before it: "
+                    "give a schema"
+                ) from None
     return known.types[0]

@@ -25,7 +25,10 @@ Paths: TypeAlias = Path | Sequence[Path]
 
 NULL_FOLDER = "__HIVE_DEFAULT_PARTITION__"
 COMPRESSIONS = {"gzip": ".gz", "bz2": ".bz2", "zstd": ".zst", "lz4": ".lz4", "brotli": ".br"}
-_SHARE = "A remote driver lists the files, and the nodes read them: use a URI, or a folder that this machine and all nodes mount at the same path"
+_SHARE = (
+    "A remote driver lists the files, and the nodes read them: use a URI, "
+    "or a folder that this machine and all nodes mount at the same path"
+)
 
 
 class File(NamedTuple):
@@ -47,7 +50,10 @@ class File(NamedTuple):
 
 
 class Places:
-    """Finds the stores of paths and URIs. ``filesystem`` is the one that the program has given, from Arrow or fsspec."""
+    """Finds the stores of paths and URIs.
+
+    ``filesystem`` is the one that the program has given, from Arrow or fsspec.
+    """
 
     def __init__(self, filesystem: FileSystem | None, retried: Sequence[str] = TRANSIENT_ERRORS) -> None:
         from pyarrow import fs
@@ -67,7 +73,10 @@ class Places:
         text = os.fspath(path).removeprefix("local://")
         if self._is_given or "://" not in text:
             if "://" in text and Uri.parse(text).has_settings:
-                raise ValueError(f"with a file system, give the path within it, and not a URI with a password or options: {redact(text)}")
+                raise ValueError(
+                    "with a file system, give the path within it, and not a URI with a password or options: "
+                    f"{redact(text)}"
+                )
             text = text.split("://", 1)[-1]
         elif text.startswith(("http://", "https://", "example://")):
             raise ValueError(f"{redact(text)} is not in a supported file system: download it, and give its path")
@@ -77,13 +86,17 @@ class Places:
         return store, os.path.abspath(os.path.expanduser(text)) if store.is_local else text.rstrip("/")
 
     def resolve_target(self, path: Path) -> tuple[Store, str]:
-        """Like resolve, for the folder of a write. The names of partitions have escapes, so a URI that repeats such a name would miss its folder."""
+        """Like resolve, for the folder of a write.
+
+        The names of partitions have escapes, so a URI that repeats such a name would miss its folder.
+        """
         store, folder = self.resolve(path)
         if isinstance(path, str) and "%" in path and not self._is_given and not path.startswith("local://"):
             _, literal = self.resolve(_with_literal_key(path))
             if literal != folder and store.info(literal).type.name == "Directory":
                 raise ValueError(
-                    f"{redact(path)} means the folder {folder}, but there is a folder {literal}: to write there, replace each '%' by %25"
+                    f"{redact(path)} means the folder {folder}, but there is a folder {literal}: to write there, "
+                    "replace each '%' by %25"
                 )
         return store, folder
 
@@ -114,13 +127,22 @@ def infos_of(paths: Sequence[tuple[Store, str]]) -> list[FileInfo]:
 
 def has_extension(path: str, extensions: Sequence[str]) -> bool:
     """Reports whether a name ends in one of the extensions, in any case, and perhaps that of a compression."""
-    return path.lower().endswith(tuple(f".{each.lower().lstrip('.')}{packed}" for each in extensions for packed in ("", *COMPRESSIONS.values())))
+    return path.lower().endswith(
+        tuple(f".{each.lower().lstrip('.')}{packed}" for each in extensions for packed in ("", *COMPRESSIONS.values()))
+    )
 
 
 def find(paths: Sequence[tuple[Store, str]], extensions: Sequence[str] | None, ignore_missing: bool) -> list[File]:
-    """Returns the files that are named, match a pattern or lie in a folder. Of the latter only those with the extensions, and no hidden ones."""
+    """Returns the files that are named, match a pattern or lie in a folder.
+
+    Of the latter only those with the extensions, and no hidden ones.
+    """
     infos = infos_of(paths)
-    folders = [(store, path, info.is_file) for (store, path), info in zip(paths, infos, strict=True) if _may_be_folder(store, info)]
+    folders = [
+        (store, path, info.is_file)
+        for (store, path), info in zip(paths, infos, strict=True)
+        if _may_be_folder(store, info)
+    ]
     listings = iter(at_once(lambda folder: _files_if_folder(*folder), folders))
     files = []
     for (store, path), info in zip(paths, infos, strict=True):
@@ -131,7 +153,10 @@ def find(paths: Sequence[tuple[Store, str]], extensions: Sequence[str] | None, i
             visible = [file for file in below if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
             files += [file for file in visible if extensions is None or has_extension(file.path, extensions)]
         elif store.is_local and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
-            files += {file.path: file for file in find([(store, os.path.abspath(match)) for match in matches], extensions, ignore_missing)}.values()
+            files += {
+                file.path: file
+                for file in find([(store, os.path.abspath(match)) for match in matches], extensions, ignore_missing)
+            }.values()
         elif not ignore_missing:
             where = f" on this machine. {_SHARE}" if store.is_local and gateway() else ""
             raise FileNotFoundError(f"there is no file or folder {path}{where}")
@@ -182,7 +207,9 @@ class PartitionStyle(enum.StrEnum):
 @ray_keywords(refused={"filesystem": None, "null_fallback": NULL_FOLDER})
 @dataclass(frozen=True, slots=True)
 class Partitioning:
-    """How the folders below ``base_dir`` encode columns: as ``year=2024/`` ("hive"), or as ``2024/`` with ``field_names`` ("dir").
+    """How the folders below ``base_dir`` encode columns.
+
+    A folder is named like ``year=2024/`` ("hive"), or like ``2024/`` with ``field_names`` ("dir").
 
     The values are text, unless ``field_types`` names int, float or bool.
     """
@@ -205,7 +232,10 @@ class Partitioning:
         folders = path.split("/")[:-1]
         names = self.field_names or ()
         if self.style == "hive":
-            texts = {unquote(name): unquote(text) for name, text in (folder.split("=") for folder in folders if folder.count("=") == 1)}
+            texts = {
+                unquote(name): unquote(text)
+                for name, text in (folder.split("=") for folder in folders if folder.count("=") == 1)
+            }
             if names and texts and not texts.keys() >= set(filter(None, names)):
                 raise ValueError(f"{path} has folders for {list(texts)}, but the field_names are {list(names)}")
         elif len(folders) < len(names) or (self.base_dir and len(folders) > len(names)):

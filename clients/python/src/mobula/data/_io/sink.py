@@ -1,8 +1,8 @@
 """Writing a folder of files.
 
-On a local disk, tasks write into a hidden folder, from which the files are moved when all tasks have succeeded: a write that fails adds nothing.
-Object stores have no cheap move, so there the files get their names at once, and are deleted if the write fails.
-When it succeeds, the files that only a failed attempt of a task has written are deleted.
+On a local disk, tasks write into a hidden folder, from which the files are moved when all tasks have succeeded: a write
+that fails adds nothing. Object stores have no cheap move, so there the files get their names at once, and are deleted
+if the write fails. When it succeeds, the files that only a failed attempt of a task has written are deleted.
 """
 
 from __future__ import annotations
@@ -50,7 +50,9 @@ _UNFINISHED = ".writing-"
 
 
 class SaveMode(enum.StrEnum):
-    """What a write does if its folder already has files: append, overwrite them after it has succeeded, do nothing, or raise ValueError.
+    """What a write does if its folder already has files.
+
+    It can append, overwrite them after it has succeeded, do nothing, or raise ValueError.
 
     CREATE and UPSERT are for the table formats that only Ray writes.
     """
@@ -105,10 +107,19 @@ def _differs(own: pa.Schema, common: pa.Schema) -> bool:
 
 def _check_folder_names(name: str, blocks: Iterable[unify.BlockSchema]) -> None:
     """Raises ValueError if a column has types that write equal values differently, such as 1 and 1.0."""
-    kinds = {kind.value_type if pa.types.is_dictionary(kind) else kind for block in blocks if (kind := block.known_types().get(name)) is not None}
-    if len(kinds) > 1 and not all(map(pa.types.is_integer, kinds)) and not kinds <= {pa.string(), pa.large_string(), pa.string_view()}:
+    kinds = {
+        kind.value_type if pa.types.is_dictionary(kind) else kind
+        for block in blocks
+        if (kind := block.known_types().get(name)) is not None
+    }
+    if (
+        len(kinds) > 1
+        and not all(map(pa.types.is_integer, kinds))
+        and not kinds <= {pa.string(), pa.large_string(), pa.string_view()}
+    ):
         raise ValueError(
-            f"column {name!r} of partition_cols has the types {' and '.join(sorted(map(str, kinds)))}, so the names of its folders would depend on "
+            f"column {name!r} of partition_cols has the types {' and '.join(sorted(map(str, kinds)))}, "
+            "so the names of its folders would depend on "
             "how the rows are cut into blocks. Cast the column to one type, or call materialize() before the write"
         )
 
@@ -122,10 +133,13 @@ class _OpenFile:
 
 
 class FileSink(Datasink[list[str]]):
-    """A folder to write to. Each task returns the paths of its files within the folder; their order is that of the rows.
+    """A folder to write to.
 
-    With a ``schema``, every block is converted to it. Without one, a task starts a new file when the schema of its blocks changes.
-    If the format has a ``decoder``, files that lack a column or have a narrower type than other files are rewritten before the write completes.
+    Each task returns the paths of its files within the folder; their order is that of the rows.
+
+    With a ``schema``, every block is converted to it. Without one, a task starts a new file when the schema of its
+    blocks changes. If the format has a ``decoder``, files that lack a column or have a narrower type than other files
+    are rewritten before the write completes.
     """
 
     def __init__(
@@ -160,7 +174,8 @@ class FileSink(Datasink[list[str]]):
         self._is_local = self._store.is_local
         if is_node_local(path):
             self.supports_distributed_writes = False
-        self._id = self._target = ""  # of the write that has begun: how its files' names start, and where tasks put them
+        # of the write that has begun: how its files' names start, and where tasks put them
+        self._id = self._target = ""
 
     def get_name(self) -> str:
         return f"({self._extension})"
@@ -204,7 +219,9 @@ class FileSink(Datasink[list[str]]):
             self._store.make_folder(self._target, recursive=self._create)
 
     def _has_files(self) -> bool:
-        return any(not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._store, self._folder))
+        return any(
+            not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._store, self._folder)
+        )
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> list[str]:
         return self._write_files(blocks, lambda number: default_name(self._id, ctx.task_idx, number, self._extension))
@@ -215,7 +232,9 @@ class FileSink(Datasink[list[str]]):
         with contextlib.ExitStack() as closer:
             for folder, block in itertools.chain.from_iterable(map(self._partitions, filter(len, blocks))):
                 while len(block):
-                    if folder in files and (files[folder].schema != block.schema or files[folder].rows == self._rows_max):
+                    if folder in files and (
+                        files[folder].schema != block.schema or files[folder].rows == self._rows_max
+                    ):
                         files.pop(folder).closer.close()
                     if folder not in files:
                         if len(files) == _OPEN_FILES_MAX:
@@ -240,11 +259,20 @@ class FileSink(Datasink[list[str]]):
         if not rest.num_columns:
             raise ValueError("partition_cols must leave at least one column for the files")
         for keys, rows in zip(formats.to_rows(tables.table(groups.keys())), groups.each(rest), strict=True):
-            yield "".join(f"{quote(name, '')}={NULL_FOLDER if key is None else quote(str(key), '')}/" for name, key in keys.items()), rows
+            yield (
+                "".join(
+                    f"{quote(name, '')}={NULL_FOLDER if key is None else quote(str(key), '')}/"
+                    for name, key in keys.items()
+                ),
+                rows,
+            )
 
     def _open(self, name: str, first: Block, closer: contextlib.ExitStack) -> _OpenFile:
         if self._is_local and not os.path.isdir(self._target):
-            raise FileNotFoundError(f"{self._folder} is not the same folder on this node: in a cluster, write to storage that all nodes share")
+            raise FileNotFoundError(
+                f"{self._folder} is not the same folder on this node: in a cluster, "
+                "write to storage that all nodes share"
+            )
         path = f"{self._target}/{name}"
         if self._partition_by and self._store.service != "s3":
             self._store.make_folder(posixpath.dirname(path))
@@ -252,7 +280,9 @@ class FileSink(Datasink[list[str]]):
         return _OpenFile(closer, closer.enter_context(self._encoder(stream, first)), first.schema)
 
     def rewrites(self, tasks: Sequence[tuple[Sequence[str], Sequence[unify.BlockSchema]]]) -> list[Work]:
-        """Returns the work that gives all files one schema. Each task is given as its files and the schemas of its blocks.
+        """Returns the work that gives all files one schema.
+
+        Each task is given as its files and the schemas of its blocks.
 
         Raises ValueError if the types of a column conflict, or if they would give a value several folders.
         """
@@ -307,8 +337,15 @@ class FileSink(Datasink[list[str]]):
             yield pa.PythonFile(copy, mode="r")
 
     def _finish_replacing(self, path: str) -> bool:
-        """Replaces an incomplete file, if a task was killed while it copied the replacement over it. Reports whether that was so."""
-        found = [info for info in self._store.listing(posixpath.dirname(path)) if info.path.startswith(f"{path}.") and info.path.endswith(".new")]
+        """Replaces an incomplete file, if a task was killed while it copied the replacement over it.
+
+        Reports whether that was so.
+        """
+        found = [
+            info
+            for info in self._store.listing(posixpath.dirname(path))
+            if info.path.startswith(f"{path}.") and info.path.endswith(".new")
+        ]
         if found:
             self._replace(max(found, key=lambda info: info.size).path, path)
         return bool(found)
@@ -335,22 +372,34 @@ class FileSink(Datasink[list[str]]):
         depth = len(self._partition_by) + 1
 
         def is_surplus(path: str) -> bool:  # A listing may spell the folder in another way than the program does.
-            return "/".join(path.split("/")[-depth:]) not in kept if self._is_own(path) else self._mode == SaveMode.OVERWRITE
+            return (
+                "/".join(path.split("/")[-depth:]) not in kept
+                if self._is_own(path)
+                else self._mode == SaveMode.OVERWRITE
+            )
 
         if self._mode == SaveMode.OVERWRITE or not self._is_local:
             self._delete(is_surplus)
         # This comes last, because the files of this write are known by their names.
-        at_once(lambda name: self._store.move(f"{self._folder}/{name}", f"{self._folder}/{renamed[name]}"), list(renamed))
+        at_once(
+            lambda name: self._store.move(f"{self._folder}/{name}", f"{self._folder}/{renamed[name]}"), list(renamed)
+        )
 
     def _new_names(self, names: Sequence[str]) -> dict[str, str]:
-        """Returns the names that the program has chosen. Raises ValueError if a file that must stay would be replaced."""
+        """Returns the names that the program has chosen.
+
+        Raises ValueError if a file that must stay would be replaced.
+        """
         if self._names is None:
             return {}
         renamed = provided_names(self._names, names, one_row_each=self._rows_max == 1)
         if self._mode != SaveMode.OVERWRITE:
             for info in self._store.infos([f"{self._folder}/{name}" for name in renamed.values()]):
                 if info.is_file:
-                    raise ValueError(f'{self._folder} already has a file {info.base_name}: use write_uuid in the names, or give mode="overwrite"')
+                    raise ValueError(
+                        f"{self._folder} already has a file {info.base_name}: use write_uuid in the names, "
+                        'or give mode="overwrite"'
+                    )
         return renamed
 
     def on_write_failed(self, error: BaseException) -> None:
@@ -366,11 +415,15 @@ class FileSink(Datasink[list[str]]):
     def _delete(self, is_unwanted: Callable[[str], bool]) -> None:
         """Deletes the files in the folder whose paths meet a condition."""
         if self._is_local:
-            for folder, folders, names in os.walk(self._folder, topdown=False):  # which, unlike Arrow's listing, follows no link
+            # which, unlike Arrow's listing, follows no link
+            for folder, folders, names in os.walk(self._folder, topdown=False):
                 for path in filter(is_unwanted, (os.path.join(folder, name) for name in names + folders)):
                     if os.path.islink(path) or not os.path.isdir(path):
                         os.unlink(path)
                     elif not os.listdir(path):
                         os.rmdir(path)
             return
-        at_once(self._store.delete_file, [file.path for file in files_below(self._store, self._folder) if is_unwanted(file.path)])
+        at_once(
+            self._store.delete_file,
+            [file.path for file in files_below(self._store, self._folder) if is_unwanted(file.path)],
+        )

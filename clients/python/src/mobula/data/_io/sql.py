@@ -19,7 +19,10 @@ from mobula.data.datasource import BlockMetadata, Datasink, Datasource, ReadTask
 _FETCH_ROWS = 4096
 _HELD_IN_MEMORY_BYTES = 16 << 20
 _NAMED_PLACEHOLDER = re.compile(r"""'[^']*'|"[^"]*"|--.*|/\*[\s\S]*?\*/|(?<![:@$\w])[:@$]([^\W\d]\w*)|%\(([^)]+)\)s""")
-"""Matches :name, @name, $name and %(name)s in its groups. It also matches texts and comments, so that it finds no placeholder in them."""
+"""Matches :name, @name, $name and %(name)s in its groups.
+
+It also matches texts and comments, so that it finds no placeholder in them.
+"""
 
 
 class Connection(Protocol):
@@ -50,13 +53,16 @@ class SQLDatasource(Datasource):
 
 def _batches(cursor: Any) -> Iterator[Block]:
     while rows := cursor.fetchmany(_FETCH_ROWS):
-        yield formats.from_batch(dict(zip(distinct([column[0] for column in cursor.description]), zip(*rows, strict=True), strict=True)))
+        yield formats.from_batch(
+            dict(zip(distinct([column[0] for column in cursor.description]), zip(*rows, strict=True), strict=True))
+        )
 
 
 def _with_one_schema(blocks: Iterator[Block], *, types_vary: bool) -> Iterator[Block]:
     """Holds blocks back, on disk if they are large, until the type of every column is known.
 
-    In most databases the first value of a column shows its type. In SQLite the types vary from value to value, so all rows are needed.
+    In most databases the first value of a column shows its type. In SQLite the types vary from value to value, so all
+    rows are needed.
     """
     types = _ColumnTypes()
     held = 0
@@ -85,7 +91,9 @@ class _ColumnTypes:
     def add(self, block: Block) -> None:
         """Takes the values of a block into account."""
         for name, values in zip(block.column_names, block.columns, strict=True):
-            if pa.types.is_integer(values.type) and any(abs(each.as_py() or 0) > unify.FLOAT_EXACT_MAX for each in pc.min_max(values).values()):
+            if pa.types.is_integer(values.type) and any(
+                abs(each.as_py() or 0) > unify.FLOAT_EXACT_MAX for each in pc.min_max(values).values()
+            ):
                 self._has_long_integers.add(name)
             self._types[name] = self._widened(name, values.type)
 
@@ -116,7 +124,10 @@ class _ColumnTypes:
 
 @dataclass(frozen=True)
 class SQLDatasink(Datasink[None]):
-    """Executes a statement for each row, in one transaction for each task. All blocks must have the same columns in the same order."""
+    """Executes a statement for each row, in one transaction for each task.
+
+    All blocks must have the same columns in the same order.
+    """
 
     sql: str
     connect: Callable[[], Connection]

@@ -16,9 +16,12 @@ CHUNK = 1 << 20
 """How much text is parsed at a time."""
 
 _MARKS = {
-    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16",
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
     codecs.BOM_UTF8: "utf-8-sig",
-}  # fmt: skip
+}
 _NOT_TEXT = {
     b"PK\x03\x04": "a zip archive or an Excel workbook: unpack it, or save it as text",
     b"\xd0\xcf\x11\xe0": "an Excel workbook: save it as text",
@@ -42,7 +45,9 @@ def encoding_of(open_file: Opener, given: str | None) -> str:
 
 def wrong_encoding(where: str, encoding: str) -> ValueError:
     """Returns the error for bytes that are no text."""
-    return ValueError(f'{where} is not {encoding.upper()}: give the encoding, such as encoding="cp1252" for a file from Windows')
+    return ValueError(
+        f'{where} is not {encoding.upper()}: give the encoding, such as encoding="cp1252" for a file from Windows'
+    )
 
 
 @contextmanager
@@ -62,7 +67,10 @@ def open_text(open_file: Opener, encoding: str | None) -> Iterator[io.TextIOWrap
 
 @contextmanager
 def open_utf8(open_file: Opener, encoding: str | None) -> Iterator[Callable[[int], bytes]]:
-    """Opens a text file, and gives a function that reads about so many bytes of it as UTF-8. The function returns nothing at the end."""
+    """Opens a text file, and gives a function that reads about so many bytes of it as UTF-8.
+
+    The function returns nothing at the end.
+    """
     encoding = encoding_of(open_file, encoding)
     with _decoding(), open_file() as stream:
         if encoding == "utf-8-sig":
@@ -81,7 +89,10 @@ def decoded(data: bytes) -> str:
 
 
 def has_match(data: bytes, pattern: str) -> bool:
-    """Searches bytes with a regular expression of Arrow, which is several times faster on a long text than one of Python."""
+    """Searches bytes with a regular expression of Arrow.
+
+    On a long text, that is several times faster than one of Python.
+    """
     offsets = pa.py_buffer((0).to_bytes(8, "little") + len(data).to_bytes(8, "little"))
     text = pa.Array.from_buffers(pa.large_binary(), 1, [None, offsets, pa.py_buffer(data)])
     return bool(pc.match_substring_regex(text, pattern)[0].as_py())
@@ -96,4 +107,10 @@ def read_lines(encoding: str | None, drop_empty: bool, open_file: Opener) -> Ite
     """Yields the lines of a file in the column "text"."""
     with open_text(open_file, encoding) as text:
         while lines := text.readlines(CHUNK):
-            yield tables.table({"text": pa.array([line.removesuffix("\n") for line in lines if not (drop_empty and line.isspace())], pa.string())})
+            yield tables.table(
+                {
+                    "text": pa.array(
+                        [line.removesuffix("\n") for line in lines if not (drop_empty and line.isspace())], pa.string()
+                    )
+                }
+            )

@@ -35,7 +35,8 @@ class OrderColumns(Producer):
             names = names or part.schema.names
             if added := [name for name in part.schema.names if name not in names]:
                 raise ValueError(
-                    f"{self._writer} writes values by position, but column {added[0]!r} appears only after the first rows, which have the "
+                    f"{self._writer} writes values by position, but column {added[0]!r} appears only after the first "
+                    "rows, which have the "
                     f"columns {names}: give every row the same columns"
                 )
             yield Work(partial(_ordered, part, names), part.rows, part.ref)

@@ -68,7 +68,10 @@ class Terminal:
         bar_width = max(0, min(_BAR_WIDTH, room // 4))
         name_width = min(max(len(stage.name) for stage in stages), max(_NAME_WIDTH_MIN, room - bar_width))
         glyphs = _UNICODE_BAR if (self._terminal.encoding or "").lower().startswith("utf") else _ASCII_BAR
-        lines = [f"{_fitted(_name(s), name_width)} {_bar(s, bar_width, glyphs)} {text}" for s, text in zip(stages, figures, strict=True)]
+        lines = [
+            f"{_fitted(_name(s), name_width)} {_bar(s, bar_width, glyphs)} {text}"
+            for s, text in zip(stages, figures, strict=True)
+        ]
         footer.show(self, self._terminal, lines)
 
     def hide(self) -> None:
@@ -127,7 +130,10 @@ class Notebook:
 
 
 def _cells(stage: StageStatus) -> list[str]:
-    """Returns the share, the rows, the rate and the remaining time. An unknown figure is empty, and an estimate begins with a tilde."""
+    """Returns the share, the rows, the rate and the remaining time.
+
+    An unknown figure is empty, and an estimate begins with a tilde.
+    """
     mark = "~" if stage.estimated else ""
     rate = stage.rows_per_s
     total = "" if stage.total_rows is None or stage.done else f"/{mark}{stage.total_rows:,}"
@@ -155,7 +161,10 @@ def _name(stage: StageStatus) -> str:
 
 
 def _fitted(name: str, width: int) -> str:
-    """Pads or cuts a name. It drops the operators before the first one with an argument, which is usually the program's function."""
+    """Pads or cuts a name.
+
+    It drops the operators before the first one with an argument, which is usually the program's function.
+    """
     if len(name) > width and (start := name.rfind("->", 0, max(0, name.find("(")))) > 0:
         name = f"...{name[start + 2 :]}"
     return name.ljust(width) if len(name) <= width else f"{name[: width - 3]}..."

@@ -49,7 +49,10 @@ class Tally:
 
 
 class Intake:
-    """The input of a step. A block counts as finished when the step asks for the next, unless the step counts its rows itself."""
+    """The input of a step.
+
+    A block counts as finished when the step asks for the next, unless the step counts its rows itself.
+    """
 
     def __init__(self, blocks: Iterable[Block], tally: Tally) -> None:
         self._blocks = iter(blocks)

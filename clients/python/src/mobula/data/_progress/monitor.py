@@ -30,7 +30,8 @@ class Monitor:
 
     Attributes:
         name: the dataset's label.
-        last_node: the node whose stage stands for the whole run. It is None if the run has phases, whose lengths cannot be compared.
+        last_node: the node whose stage stands for the whole run. It is None if the run has phases, whose lengths cannot
+            be compared.
     """
 
     def __init__(self, is_shown: bool) -> None:
@@ -54,7 +55,9 @@ class Monitor:
         if not self._trackers:
             with contextlib.suppress(RuntimeError):  # No thread can be started.
                 # The context tells a notebook which cell the output belongs to.
-                threading.Thread(target=contextvars.copy_context().run, args=(self._watch,), name="mobula-data-progress", daemon=True).start()
+                threading.Thread(
+                    target=contextvars.copy_context().run, args=(self._watch,), name="mobula-data-progress", daemon=True
+                ).start()
         self._trackers.append(tracker := Tracker(stats, steps, forecast))
         if forecast.node is not None:
             self._by_node[forecast.node] = tracker
@@ -95,12 +98,17 @@ class Monitor:
         self.last_node = None
 
     def _stages(self) -> list[StageStatus]:
-        begun = sorted((tracker for tracker in self._trackers.copy() if tracker.began_at), key=lambda tracker: tracker.began_at or 0)
+        begun = sorted(
+            (tracker for tracker in self._trackers.copy() if tracker.began_at),
+            key=lambda tracker: tracker.began_at or 0,
+        )
         return [tracker.status() for tracker in begun or self._trackers[-1:]]
 
     def _describe(self) -> dict[str, object]:
         last = self._by_node.get(self.last_node)
-        return data_status.describe(self.name, self._stages(), last.status() if last else None, time.monotonic() - self._began_at)
+        return data_status.describe(
+            self.name, self._stages(), last.status() if last else None, time.monotonic() - self._began_at
+        )
 
     def _running(self) -> set[str]:
         return {key for tracker in self._trackers.copy() for key in tracker.running()}
@@ -109,7 +117,8 @@ class Monitor:
         pause_s = _DELAY_S
         while not self._closed.wait(pause_s) and process.session is successor(self._session):
             pause_s = _INTERVAL_S
-            with contextlib.suppress(Exception):  # While the control plane is unavailable, the figures are those of whole blocks.
+            # While the control plane is unavailable, the figures are those of whole blocks.
+            with contextlib.suppress(Exception):
                 self._receive()
             self._status.poll()
             with self._lock, contextlib.suppress(Exception):

@@ -76,7 +76,10 @@ class _Reporter:
 
 
 class Sender:
-    """Reports for the tasks of this worker. Its thread exits when it finds no task, so a series of short tasks shares one thread."""
+    """Reports for the tasks of this worker.
+
+    Its thread exits when it finds no task, so a series of short tasks shares one thread.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()  # guards _is_running
@@ -145,7 +148,10 @@ class Inbox:
     def _sweep(self) -> None:
         """Deletes the old reports of all runs, in the order in which they were written."""
         for entry in sorted(self._ask(session_pb2.KeyValue.OP_LIST, ""), key=lambda entry: entry.version):
-            if any(time.time() - json.loads(each.value)[0] < _AGE_MAX_S for each in self._ask(session_pb2.KeyValue.OP_GET, entry.key)):
+            if any(
+                time.time() - json.loads(each.value)[0] < _AGE_MAX_S
+                for each in self._ask(session_pb2.KeyValue.OP_GET, entry.key)
+            ):
                 return
             _write(self._session, entry.key, None)
 

@@ -26,7 +26,11 @@ class Total(NamedTuple):
 def combined(totals: Sequence[Total | None]) -> Total | None:
     """Returns the sum of totals, unless one is unknown."""
     known = [total for total in totals if total is not None]
-    return Total(sum(total.rows for total in known), any(total.estimated for total in known)) if len(known) == len(totals) else None
+    return (
+        Total(sum(total.rows for total in known), any(total.estimated for total in known))
+        if len(known) == len(totals)
+        else None
+    )
 
 
 def unknown() -> Total | None:
@@ -67,7 +71,10 @@ class _Task:
 
 
 class Tracker:
-    """The progress of one stage, whose share is that of its input rows. The stage updates it, and any thread may read it."""
+    """The progress of one stage, whose share is that of its input rows.
+
+    The stage updates it, and any thread may read it.
+    """
 
     def __init__(self, stats: StageStats, steps: Sequence[Step], forecast: Forecast) -> None:
         self._stats = stats
@@ -110,13 +117,17 @@ class Tracker:
     def task_reached(self, key: str, count: Count) -> None:
         """Takes note of what a task's accepted blocks amount to."""
         with self._lock:
-            self._tasks[key].accepted = Count(count.input_rows // self._forecast.copies, count.rows // self._forecast.copies)
+            self._tasks[key].accepted = Count(
+                count.input_rows // self._forecast.copies, count.rows // self._forecast.copies
+            )
 
     def task_ended(self, key: str) -> None:
         """Counts the whole input of a task as finished."""
         with self._lock:
             task = self._tasks.pop(key)
-            self._ended = Count(self._ended.input_rows + (task.rows or task.accepted.input_rows), self._ended.rows + task.accepted.rows)
+            self._ended = Count(
+                self._ended.input_rows + (task.rows or task.accepted.input_rows), self._ended.rows + task.accepted.rows
+            )
             self._ended_share += task.share
             self._active_at = time.monotonic()
 
@@ -161,11 +172,20 @@ class Tracker:
             total = self._input(expected)
             output = self._output(total)
             ended_share = self._ended_share
-            done = self._is_done() or (self._limit is not None and self._stopped_at is not None and count.rows >= self._limit)
+            done = self._is_done() or (
+                self._limit is not None and self._stopped_at is not None and count.rows >= self._limit
+            )
         now = self._active_at if self._is_done() else self._stopped_at or time.monotonic()
         elapsed_s = max(1e-6, now - (self.began_at or now))
         stats = self._stats
-        status = StageStatus(stats.name, count.rows, stats.output_bytes, stats.blocks, len(self.running()), count.rows / elapsed_s or None)
+        status = StageStatus(
+            stats.name,
+            count.rows,
+            stats.output_bytes,
+            stats.blocks,
+            len(self.running()),
+            count.rows / elapsed_s or None,
+        )
         if done:
             return status._replace(total_rows=count.rows, share=1.0, done=True)
         share, estimated = self._share(Count(count.input_rows + skipped, count.rows), total, ended_share)
@@ -175,10 +195,15 @@ class Tracker:
             left_s = None if self._stopped_at else self._share_pace.remaining_s(share, elapsed_s, first_share)
         has_total = share is not None and not skipped_output and self._limit is None
         total_rows = max(output.rows, count.rows) if has_total and output and output.estimated == estimated else None
-        return status._replace(rows_per_s=rate, total_rows=total_rows, share=share, estimated=estimated, remaining_s=left_s)
+        return status._replace(
+            rows_per_s=rate, total_rows=total_rows, share=share, estimated=estimated, remaining_s=left_s
+        )
 
     def _share(self, count: Count, total: Total | None, ended_share: float) -> tuple[float | None, bool]:
-        """Returns the share, and whether it is an estimate. A total that the rows have already exceeded counts as unknown."""
+        """Returns the share, and whether it is an estimate.
+
+        A total that the rows have already exceeded counts as unknown.
+        """
         shares = [(min(1.0, count.rows / self._limit), False)] if self._limit else []
         if total and total.rows >= max(1, count.input_rows):
             shares.append((count.input_rows / total.rows, total.estimated))
@@ -197,9 +222,17 @@ class Tracker:
             return Total(self._planned_rows)
         if expected and not expected.estimated:
             return expected
-        if self._has_all_tasks and not self._forecast.skipped() and (rows := _rows(list(self._tasks.values()))) is not None:
+        if (
+            self._has_all_tasks
+            and not self._forecast.skipped()
+            and (rows := _rows(list(self._tasks.values()))) is not None
+        ):
             return Total(self._ended.input_rows + rows)
-        return Total(round(self._ended.input_rows / self._ended_share), True) if self._ended_share and self._ended.input_rows else expected
+        return (
+            Total(round(self._ended.input_rows / self._ended_share), True)
+            if self._ended_share and self._ended.input_rows
+            else expected
+        )
 
     def _output(self, total: Total | None) -> Total | None:
         if self._is_done() and not self._forecast.skipped():

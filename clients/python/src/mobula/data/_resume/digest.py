@@ -33,14 +33,14 @@ from mobula.data.expressions import Expr
 RULES = 2
 """The version of the rules for digests. Stored digests need the rules that made them.
 
-Version 1 lacks those of the module `volatile`. It also misses generated classes and modules, the texts in a class's special attributes, and
-the methods of a subclass of set.
+Version 1 lacks those of the module `volatile`. It also misses generated classes and modules, the texts in a class's
+special attributes, and the methods of a subclass of set.
 """
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str})
 _PACKAGES_OF_VALUES = (
-    "argparse", "array", "builtins", "collections", "datetime", "decimal", "fractions", "functools", "ipaddress", "operator", "pandas", "pathlib",
-    "pyarrow", "re", "string", "types", "zoneinfo",
+    "argparse", "array", "builtins", "collections", "datetime", "decimal", "fractions", "functools", "ipaddress",
+    "operator", "pandas", "pathlib", "pyarrow", "re", "string", "types", "zoneinfo",
 )  # fmt: skip
 _MARSHAL_VERSION = 2
 """Later versions depend on reference counts, and on whether a string is interned."""
@@ -70,9 +70,16 @@ def _is_importable(value: Any) -> bool:
 
 
 def _is_generated(cls: type) -> bool:
-    """Reports whether a class comes from a factory such as ``make_dataclass``, or from a file that was loaded by its path."""
+    """Reports whether a class comes from a factory, or from a file that was loaded by its path.
+
+    ``make_dataclass`` is such a factory.
+    """
     module = vars(cls).get("__module__")
-    return isinstance(module, str) and (module in ("abc", "types") or _is_outside_packages(module)) and not _is_importable(cls)
+    return (
+        isinstance(module, str)
+        and (module in ("abc", "types") or _is_outside_packages(module))
+        and not _is_importable(cls)
+    )
 
 
 def _is_outside_packages(module: str) -> bool:
@@ -80,9 +87,14 @@ def _is_outside_packages(module: str) -> bool:
 
 
 def _special_texts(cls: type) -> dict[str, object]:
-    """Returns attributes such as ``__tablename__`` and the docstring, which may be a prompt. A generated docstring may contain a set."""
+    """Returns attributes such as ``__tablename__`` and the docstring, which may be a prompt.
+
+    A generated docstring may contain a set.
+    """
     texts = {name: value for name, value in sorted(vars(cls).items()) if name.startswith("__") and type(value) is str}
-    return {name: text for name, text in texts.items() if name != "__module__" and not text.startswith(f"{cls.__name__}(")}
+    return {
+        name: text for name, text in texts.items() if name != "__module__" and not text.startswith(f"{cls.__name__}(")
+    }
 
 
 def _codes(code: types.CodeType) -> Iterator[types.CodeType]:
@@ -95,7 +107,8 @@ def _codes(code: types.CodeType) -> Iterator[types.CodeType]:
 def _module_variable(value: object) -> object:
     """Returns what counts of a variable of an imported module.
 
-    Each worker creates such variables itself. An object of an installed class, such as a client, may differ in each process.
+    Each worker creates such variables itself. An object of an installed class, such as a client, may differ in each
+    process.
     """
     kind = type(value)
     is_plain = kind.__module__.partition(".")[0] in _PACKAGES_OF_VALUES
@@ -108,7 +121,8 @@ class Hasher:
 
     Attributes:
         details: the digests of the program's functions and variables that were reached, by their descriptions.
-        imported: the values that those functions import in their bodies. No digest includes them, because their modules may not be loaded.
+        imported: the values that those functions import in their bodies. No digest includes them, because their modules
+            may not be loaded.
     """
 
     def __init__(self, directories: Sequence[str], rules: int = RULES) -> None:
@@ -139,7 +153,10 @@ class Hasher:
             items = value if kind in (list, tuple) else [value]
             items = [self._directories.sub("\0", item) if type(item) is str and "/" in item else item for item in items]
             if self._drops_volatile:
-                items = [volatile.without_addresses(item) if type(item) is str and " at 0x" in item else item for item in items]
+                items = [
+                    volatile.without_addresses(item) if type(item) is str and " at 0x" in item else item
+                    for item in items
+                ]
             return _hash(kind.__name__.encode(), marshal.dumps(items, _MARSHAL_VERSION))
         if id(value) in self._open:
             return _hash(b"cycle", b"%d" % (len(self._open) - self._open[id(value)]))
@@ -154,8 +171,14 @@ class Hasher:
         if type(value) in (bytes, bytearray):
             return [value]
         if isinstance(value, set | frozenset):
-            members = volatile.in_fixed_order(value) if self._drops_volatile and not _SCALARS.issuperset(map(type, value)) else value
-            subclass = [self._of(type(value))] if self._reads_definitions and type(value) not in (set, frozenset) else []
+            members = (
+                volatile.in_fixed_order(value)
+                if self._drops_volatile and not _SCALARS.issuperset(map(type, value))
+                else value
+            )
+            subclass = (
+                [self._of(type(value))] if self._reads_definitions and type(value) not in (set, frozenset) else []
+            )
             return [*sorted(map(self._of, members)), self._of(getattr(value, "__dict__", None)), *subclass]
         if type(value) in (np.ndarray, np.memmap) and not value.dtype.hasobject and not value.dtype.names:
             return [self._of((value.dtype.str, *value.shape)), np.ascontiguousarray(value).reshape(-1).view(np.uint8)]
@@ -182,7 +205,8 @@ class Hasher:
         if isinstance(value, types.CodeType):
             arguments = value.co_argcount, value.co_kwonlyargcount, value.co_flags, value.co_varnames
             return value.co_code, value.co_consts, value.co_names, value.co_exceptiontable, arguments
-        if self._reads_definitions and type(value) is types.ModuleType and _is_outside_packages(value.__name__):  # A task gets its variables.
+        # A task gets its variables.
+        if self._reads_definitions and type(value) is types.ModuleType and _is_outside_packages(value.__name__):
             return [{name: each for name, each in vars(value).items() if not name.startswith("__")}]
         if isinstance(value, types.ModuleType | TypeVar):
             return [value.__name__]
@@ -193,7 +217,9 @@ class Hasher:
         if isinstance(value, pathlib.PurePath):
             return [str(value)]
         if type(value) in (np.ndarray, np.memmap):  # The padding between the fields of a record is not initialized.
-            return value.shape, {name: value[name] for name in value.dtype.names} if value.dtype.names else value.ravel().tolist()
+            return value.shape, {
+                name: value[name] for name in value.dtype.names
+            } if value.dtype.names else value.ravel().tolist()
         if is_instance(value, "torch", "Tensor"):  # Its pickle has the address of its storage.
             return _tensor(value)
         return () if _is_state_of_a_process(value) else _reduced(value, self._drops_volatile)
@@ -207,18 +233,25 @@ class Hasher:
         defaults = function.__defaults__, function.__kwdefaults__
         if module in sys.modules and not _is_own_module(module):  # The version of its package stands for its code.
             is_fixed = _is_importable(function) and not _is_own_module(function.__module__)
-            return (function.__module__, function.__qualname__) if is_fixed else (module, name, code, variables, defaults)
+            return (
+                (function.__module__, function.__qualname__) if is_fixed else (module, name, code, variables, defaults)
+            )
         is_imported = module != "__main__" and "<" not in name  # A decorator may have replaced it in its module.
         for each in _codes(code):
             for instruction in dis.get_instructions(each):
-                if instruction.opname in ("LOAD_GLOBAL", "LOAD_NAME") and (variable := instruction.argval) in function.__globals__:
+                if (
+                    instruction.opname in ("LOAD_GLOBAL", "LOAD_NAME")
+                    and (variable := instruction.argval) in function.__globals__
+                ):
                     value = function.__globals__[variable]
                     variables[variable] = _module_variable(value) if is_imported else value
         attributes = sorted({attribute for each in _codes(code) for attribute in each.co_names})
         variables |= _attributes_of_modules(variables, attributes)
         self.imported |= _attributes_of_modules(_imported_modules(function), attributes)
         self.details[f"the code of {name}"] = self.digest(code)
-        self.details.update({f"the variable {variable} of {name}": self.digest(value) for variable, value in variables.items()})
+        self.details.update(
+            {f"the variable {variable} of {name}": self.digest(value) for variable, value in variables.items()}
+        )
         return code, variables, defaults, vars(function)
 
     def _class(self, cls: type) -> Iterable[object]:
@@ -227,7 +260,9 @@ class Hasher:
         members = _special_texts(cls) if self._reads_definitions else {}
         for name, value in sorted(vars(cls).items()):
             # Python and packages keep caches, addresses and line numbers in special attributes.
-            if not name.startswith(("__", "_abc_")) or ((callable(value) or isinstance(value, classmethod)) and not name.startswith("__annotate")):
+            if not name.startswith(("__", "_abc_")) or (
+                (callable(value) or isinstance(value, classmethod)) and not name.startswith("__annotate")
+            ):
                 members[name] = _module_variable(value) if _is_importable(cls) else value
         for name, settings in _pydantic_fields(cls).items():
             members[f"field {name}"] = list(map(_module_variable, settings)) if _is_importable(cls) else settings
@@ -236,20 +271,38 @@ class Hasher:
 
 def _pydantic_fields(cls: type) -> dict[str, list[object]]:
     """Returns the settings of each field of a Pydantic model, which are not ordinary attributes of its class."""
-    fields = {name: field for key in ("__pydantic_fields__", "__private_attributes__") for name, field in vars(cls).get(key, {}).items()}
-    settings = "default", "default_factory", "annotation", "metadata", "validation_alias", "serialization_alias", "exclude", "description"
+    fields = {
+        name: field
+        for key in ("__pydantic_fields__", "__private_attributes__")
+        for name, field in vars(cls).get(key, {}).items()
+    }
+    settings = (
+        "default",
+        "default_factory",
+        "annotation",
+        "metadata",
+        "validation_alias",
+        "serialization_alias",
+        "exclude",
+        "description",
+    )
     return {name: [getattr(field, setting, None) for setting in settings] for name, field in fields.items()}
 
 
 def _imported_modules(function: types.FunctionType) -> dict[str, object]:
-    """Returns the loaded modules that a function imports in its body. Loading the others could run code that only a worker can run."""
+    """Returns the loaded modules that a function imports in its body.
+
+    Loading the others could run code that only a worker can run.
+    """
     modules: dict[str, object] = {}
     for code in _codes(function.__code__):
         instructions = [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
         for level, instruction in zip(instructions, instructions[2:], strict=False):
             if instruction.opname == "IMPORT_NAME":
                 with contextlib.suppress(ImportError, KeyError):
-                    name = importlib.util.resolve_name("." * level.argval + instruction.argval, function.__globals__.get("__package__"))
+                    name = importlib.util.resolve_name(
+                        "." * level.argval + instruction.argval, function.__globals__.get("__package__")
+                    )
                     modules[name] = sys.modules[name]
     return modules
 
@@ -262,7 +315,10 @@ def _contents(cell: types.CellType) -> list[object]:
 
 
 def _attributes_of_modules(variables: dict[str, object], names: Sequence[str]) -> dict[str, object]:
-    """Returns the attributes with these names of the program's modules among some variables, and of the modules among those attributes."""
+    """Returns the attributes with these names of the program's modules among some variables.
+
+    It also returns those of the modules among those attributes.
+    """
     found: dict[str, object] = {}
     pending = list(variables.values())
     while pending:
@@ -288,7 +344,9 @@ def _tensor(tensor: Any) -> Iterable[object]:
 
 def _is_state_of_a_process(value: object) -> bool:
     """Reports whether a value is expected to differ in each run. A file system has credentials, which expire."""
-    generators = [getattr(getattr(sys.modules.get(name), "random", None), "__self__", None) for name in ("random", "numpy.random")]
+    generators = [
+        getattr(getattr(sys.modules.get(name), "random", None), "__self__", None) for name in ("random", "numpy.random")
+    ]
     is_client = isinstance(value, ActorHandle) or is_instance(value, "pyarrow.fs", "FileSystem")
     return is_client or any(value is each for each in (os.environ, *generators))
 
@@ -298,7 +356,8 @@ def _reduced(value: Any, drops_volatile: bool) -> Iterable[object]:
     try:
         reducer = Pickler.dispatch_table.get(type(value))
         reduced = reducer(value) if reducer else value.__reduce_ex__(4)
-    except Exception:  # It is the program's code. An object that cannot be pickled, such as a lock, is never sent to a task.
+    except Exception:
+        # It is the program's code. An object that cannot be pickled, such as a lock, is never sent to a task.
         return [type(value)]
     if isinstance(reduced, str):
         return getattr(value, "__module__", None), reduced, getattr(value, "__wrapped__", None)

@@ -36,7 +36,9 @@ def location(store: Store, path: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Fingerprint:
-    """What decides the output of a write. Most keys are phrases for an error message. Arguments and values are stored only as digests.
+    """What decides the output of a write.
+
+    Most keys are phrases for an error message. Arguments and values are stored only as digests.
 
     Attributes:
         fixed: the settings that no ``checkpoint_version`` can change.
@@ -46,7 +48,8 @@ class Fingerprint:
         arguments: the digests of the command's arguments and of the packages in its runtime environment.
         sources: the digests of the program's files.
         packages: the version of each installed package.
-        imported: the digests of the values that functions import in their bodies, if the driver has loaded their modules.
+        imported: the digests of the values that functions import in their bodies, if the driver has loaded their
+            modules.
         rules: the version of the rules for its digests. Format 1 of a checkpoint does not store it.
     """
 
@@ -62,7 +65,15 @@ class Fingerprint:
     rules: int = 1
 
     @classmethod
-    def of(cls, destination: str, fixed: dict[str, str], reader: Definition, steps: Sequence[Step], writer: object, rules: int) -> Fingerprint:
+    def of(
+        cls,
+        destination: str,
+        fixed: dict[str, str],
+        reader: Definition,
+        steps: Sequence[Step],
+        writer: object,
+        rules: int,
+    ) -> Fingerprint:
         """Describes a write of the running program."""
         script = getattr(sys.modules.get("__main__"), "__file__", None)
         homes = [os.path.dirname(form(script)) for form in (os.path.abspath, os.path.realpath)] if script else []
@@ -70,31 +81,51 @@ class Fingerprint:
         hasher = Hasher([home for home in homes if home != "/"], rules)
         try:
             named = enumerate((step for step in steps if step.name), 1)
-            plan = {f"operator {number} ({step.name.partition('(')[0]})": hasher.digest(step.apply) for number, step in named}
+            plan = {
+                f"operator {number} ({step.name.partition('(')[0]})": hasher.digest(step.apply)
+                for number, step in named
+            }
             plan["the writer"] = hasher.digest(writer)
             inputs = _inputs(reader, hasher)
             imported = hasher.digest_imported()
         except RecursionError:
             raise InvalidCheckpointingOperators(
-                "a function captures a value that is nested too deeply for a checkpoint: create the value in the constructor of a class"
+                "a function captures a value that is nested too deeply for a checkpoint: "
+                "create the value in the constructor of a class"
             ) from None
         # The arguments of a notebook or a worker are not the user's.
         is_command = process.worker is None and (script or sys.argv[:1] == ["-c"])
-        arguments = {f"argument {number} of the command": hasher.digest(text) for number, text in enumerate(sys.argv[1:] if is_command else (), 1)}
+        arguments = {
+            f"argument {number} of the command": hasher.digest(text)
+            for number, text in enumerate(sys.argv[1:] if is_command else (), 1)
+        }
         environment = mobula.get_runtime_context().runtime_env
-        arguments |= {f"{name} in the runtime_env": hasher.digest(environment[name]) for name in ("pip", "uv", "conda") if environment.get(name)}
-        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages(), imported, rules)
+        arguments |= {
+            f"{name} in the runtime_env": hasher.digest(environment[name])
+            for name in ("pip", "uv", "conda")
+            if environment.get(name)
+        }
+        return cls(
+            destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages(), imported, rules
+        )
 
     def fixed_changes(self, earlier: Fingerprint) -> list[str]:
         """Describes the differences that can never be accepted."""
-        return [f"{name} has changed from {old} to {self.fixed[name]}" for name, old in earlier.fixed.items() if self.fixed[name] != old]
+        return [
+            f"{name} has changed from {old} to {self.fixed[name]}"
+            for name, old in earlier.fixed.items()
+            if self.fixed[name] != old
+        ]
 
     def input_changes(self, earlier: Fingerprint) -> list[str]:
         """Describes the differences of the input."""
         return list(_changes(earlier.inputs, self.inputs))
 
     def program_changes(self, earlier: Fingerprint) -> list[str]:
-        """Describes the differences of the program. A file or a package that only one run has cannot matter unless other code differs too."""
+        """Describes the differences of the program.
+
+        A file or a package that only one run has cannot matter unless other code differs too.
+        """
         changes = [f"the source file {name} has changed" for name in _differing(earlier.sources, self.sources)]
         changes += [f"the imported value {name} has changed" for name in _differing(earlier.imported, self.imported)]
         changes += _changes(earlier.arguments, self.arguments)
@@ -121,7 +152,11 @@ def _inputs(reader: Definition, hasher: Hasher) -> dict[str, str]:
     if files is None:
         return {"the reader": hasher.digest(reader.options)}
     found = list(zip(files.found, infos_of([(file.store, file.path) for file in files.found]), strict=True))
-    states = [_state(*each) for each in found] if all(file.store.is_local for file in files.found) else at_once(lambda each: _state(*each), found)
+    states = (
+        [_state(*each) for each in found]
+        if all(file.store.is_local for file in files.found)
+        else at_once(lambda each: _state(*each), found)
+    )
     inputs = {"the reader": hasher.digest((reader.options, files.stream_args))}
     for file, (name, state) in zip(files.found, states, strict=True):
         constants = [each for pair in files.constants(file).items() for each in pair]
@@ -130,11 +165,15 @@ def _inputs(reader: Definition, hasher: Hasher) -> dict[str, str]:
 
 
 def _state(file: File, info: FileInfo) -> tuple[str, str]:
-    """Returns a file's name and what shows a change of it. A file of a submission has another path and time in each attempt."""
+    """Returns a file's name and what shows a change of it.
+
+    A file of a submission has another path and time in each attempt.
+    """
     root = temporary_root(file.path) if file.store.is_local else None
     name = os.path.relpath(file.path, root) if root else location(file.store, file.path)
     if info.mtime_ns is not None and not root:
-        unit_ns = 10**9 if file.store.service == "s3" else 1  # A listing of S3 has milliseconds, but the answer for one object has only seconds.
+        # A listing of S3 has milliseconds, but the answer for one object has only seconds.
+        unit_ns = 10**9 if file.store.service == "s3" else 1
         return name, f"{info.size} {info.mtime_ns // unit_ns * unit_ns}"
     digest = hashlib.sha256()
     with file.store.open(file.path) as stream:
@@ -149,7 +188,9 @@ def _sources() -> dict[str, str]:
     for path in [Path(path) for path in digests if path.endswith(".py")]:
         text = path.read_bytes()
         if b"import_module(" in text or b"__import__(" in text:  # It may import any module near it.
-            for other in islice(filter(Path.is_file, sorted([*path.parent.glob("*.py"), *path.parent.glob("*/*.py")])), _NEIGHBOURS_MAX):
+            for other in islice(
+                filter(Path.is_file, sorted([*path.parent.glob("*.py"), *path.parent.glob("*/*.py")])), _NEIGHBOURS_MAX
+            ):
                 if str(other) not in digests and os.access(other, os.R_OK):
                     digests[str(other)] = hashlib.sha256(other.read_bytes()).hexdigest()
     roots = sorted((os.path.join(os.path.abspath(entry), "") for entry in sys.path), key=len, reverse=True)
@@ -161,7 +202,10 @@ def _sources() -> dict[str, str]:
 
 
 def _packages() -> dict[str, str]:
-    """Returns the versions of Python and the installed packages. The names of their folders are much faster to read than their metadata."""
+    """Returns the versions of Python and the installed packages.
+
+    The names of their folders are much faster to read than their metadata.
+    """
     versions = {"python": f"{sys.version_info.major}.{sys.version_info.minor}"}
     for entry in sys.path:
         for folder in sorted(Path(entry).glob("*-*.*-info")):

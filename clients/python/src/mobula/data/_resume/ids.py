@@ -28,8 +28,15 @@ def keys_of(name: str, block: Block) -> Array:
     if pa.types.is_integer(values.type):
         values = values.cast(pa.int64(), safe=False)
         return np.frombuffer(values.buffers()[1], _INTEGER_TYPE, len(values), 8 * values.offset)
-    if values.type not in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary()) and not pa.types.is_fixed_size_binary(values.type):
-        raise InvalidCheckpointingConfig(f"the id column {name!r} must have integers, strings or bytes, but its type is {values.type}")
+    if values.type not in (
+        pa.string(),
+        pa.large_string(),
+        pa.binary(),
+        pa.large_binary(),
+    ) and not pa.types.is_fixed_size_binary(values.type):
+        raise InvalidCheckpointingConfig(
+            f"the id column {name!r} must have integers, strings or bytes, but its type is {values.type}"
+        )
     hashes = bytearray()
     for start in range(0, len(values), _HASHED_AT_ONCE):
         texts = values.slice(start, _HASHED_AT_ONCE).cast(pa.large_binary()).to_pylist()
@@ -39,7 +46,9 @@ def keys_of(name: str, block: Block) -> Array:
 
 def to_block(keys: Array) -> Block:
     """Returns keys in the form in which a task sends them."""
-    return tables.table({"key": pa.Array.from_buffers(pa.binary(keys.itemsize), len(keys), [None, pa.py_buffer(keys.tobytes())])})
+    return tables.table(
+        {"key": pa.Array.from_buffers(pa.binary(keys.itemsize), len(keys), [None, pa.py_buffer(keys.tobytes())])}
+    )
 
 
 def from_block(block: Block) -> Array:
@@ -55,7 +64,10 @@ def from_bytes(data: bytes | bytearray, key_bytes: int) -> Array:
 
 
 def _words(keys: Array) -> list[Array]:
-    """Returns keys as one or two columns of integers, which NumPy sorts and searches several times faster than bytes."""
+    """Returns keys as one or two columns of integers.
+
+    NumPy sorts and searches those several times faster than bytes.
+    """
     return list(keys.view(_INTEGER_TYPE).reshape(-1, keys.itemsize // 8).T)
 
 

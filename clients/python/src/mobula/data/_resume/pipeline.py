@@ -1,4 +1,7 @@
-"""Passes portions through the stages of a write. They finish in any order, so a slow portion does not delay the commit of others."""
+"""Passes portions through the stages of a write.
+
+They finish in any order, so a slow portion does not delay the commit of others.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ _LOST_SHARE = 1 / 30
 """The part of all rows that is in progress, and that a crash can lose. A smaller share costs more tasks and files."""
 _FIRST_ROWS = 8
 _GROWTH = 4
-"""A function may turn a URL into a video. So if its output is stored, portions start small, and grow while their output fits a block."""
+"""A function may turn a URL into a video.
+
+So if its output is stored, portions start small, and grow while their output fits a block.
+"""
 
 
 @dataclass(slots=True)
@@ -62,22 +68,33 @@ class Pipeline:
     The input has ``rows`` rows, of which earlier runs have finished ``written``.
     """
 
-    def __init__(self, run: Run, nodes: Sequence[Map], rows: int, written: int, file_rows_min: int, choices: dict[str, str]) -> None:
+    def __init__(
+        self, run: Run, nodes: Sequence[Map], rows: int, written: int, file_rows_min: int, choices: dict[str, str]
+    ) -> None:
         self._run = run
         self._rows = rows
         forecasts = [Forecast(nodes[0], partial(Total, rows), lambda: written)]
-        forecasts += [Forecast(node, partial(node.inputs[0].total, run), partial(_skipped_output, run, node.inputs[0])) for node in nodes[1:]]
+        forecasts += [
+            Forecast(node, partial(node.inputs[0].total, run), partial(_skipped_output, run, node.inputs[0]))
+            for node in nodes[1:]
+        ]
         # Later stages get their actors first, as in other runs.
         planned = zip(reversed(nodes), reversed(forecasts), strict=True)
-        self._operators = [_Operator(UnorderedStage(run, node.name, node.steps, node.compute, each, choices)) for node, each in planned][::-1]
+        self._operators = [
+            _Operator(UnorderedStage(run, node.name, node.steps, node.compute, each, choices)) for node, each in planned
+        ][::-1]
         self._operators[-1].rows_min = file_rows_min
         self._batch_rows = max([1, *[step.batch_rows for node in nodes for step in node.steps][:-1]])
 
     def portion_rows(self, like: Part) -> int:
         """Returns the length of the next portion, whose rows are about as large as those of a part."""
         first, *later = (operator.stage.workers.size_max for operator in self._operators)
-        in_progress = first + 2 * sum(later)  # Each worker runs a portion, and in later stages another portion waits for it.
-        limits = [math.ceil(self._rows * _LOST_SHARE / in_progress), like.rows * self._run.block_bytes // max(1, like.nbytes)]
+        # Each worker runs a portion, and in later stages another portion waits for it.
+        in_progress = first + 2 * sum(later)
+        limits = [
+            math.ceil(self._rows * _LOST_SHARE / in_progress),
+            like.rows * self._run.block_bytes // max(1, like.nbytes),
+        ]
         limits += [operator.input_rows_max for operator in self._operators[:-1]]
         return max(1, min(limits) // self._batch_rows) * self._batch_rows
 
@@ -132,6 +149,8 @@ class Pipeline:
                     blocked = blocked or operator
                     break
                 portion = operator.waiting.popleft()
-                operator.stage.start(replace(portion, parts=[]), [loading([part]) for part in portion.parts], portion.first_row)
+                operator.stage.start(
+                    replace(portion, parts=[]), [loading([part]) for part in portion.parts], portion.first_row
+                )
             is_wanted = operator.wants_input()
         return blocked

@@ -41,11 +41,20 @@ class Portion:
     def joined(cls, portions: Sequence[Portion]) -> Portion:
         """Returns one portion with the rows of several."""
         portions = sorted(portions, key=lambda each: each.first_row)
-        return cls(portions[0].first_row, [keys for each in portions for keys in each.keys], [part for each in portions for part in each.parts])
+        return cls(
+            portions[0].first_row,
+            [keys for each in portions for keys in each.keys],
+            [part for each in portions for part in each.parts],
+        )
 
 
-def _read(run: Run, name: str, read: Read, convert: Callable[[Block], list[Block]], forecast: Forecast) -> Iterator[Part]:
-    """Yields the blocks that a function gives for each block of the input. A stage without steps neither joins nor cuts them."""
+def _read(
+    run: Run, name: str, read: Read, convert: Callable[[Block], list[Block]], forecast: Forecast
+) -> Iterator[Part]:
+    """Yields the blocks that a function gives for each block of the input.
+
+    A stage without steps neither joins nor cuts them.
+    """
     work = [replace(each, make=partial(_converted, each.make, convert)) for each in read.work(run)]
     try:
         yield from run_stage(run, name, bundled(work, 0), (), read.compute, forecast)
@@ -78,16 +87,28 @@ def _scan(run: Run, read: Read, id_column: str, convert: Callable[[str, Block], 
     if isinstance(source, FileSource) and source.rows() == len(source.paths()) and id_column == "path":
         files = source.definition().files
         if files is not None and "path" in files.constants(files.found[0]):
-            yield from convert(id_column, tables.table({"path": columns.to_arrow([files.constants(file)["path"] for file in files.found])}))
+            yield from convert(
+                id_column,
+                tables.table({"path": columns.to_arrow([files.constants(file)["path"] for file in files.found])}),
+            )
             return
     if (schema := source.schema()) is not None and id_column in schema.names:
         source = source.narrowed([id_column])
-    for part in _read(run, f"{read.name}: check ids", Read(source, read.compute), partial(convert, id_column), Forecast(total=source.total)):
+    for part in _read(
+        run,
+        f"{read.name}: check ids",
+        Read(source, read.compute),
+        partial(convert, id_column),
+        Forecast(total=source.total),
+    ):
         yield part.load()
 
 
 def check_ids(run: Run, read: Read, id_column: str, written: KeySet) -> int:
-    """Returns the number of input rows. Raises an error unless their ids are unique and include those that are written."""
+    """Returns the number of input rows.
+
+    Raises an error unless their ids are unique and include those that are written.
+    """
     found = 0
 
     def counted(block: Block) -> Array:
@@ -99,8 +120,14 @@ def check_ids(run: Run, read: Read, id_column: str, written: KeySet) -> int:
     keys = KeySet(map(counted, _scan(run, read, id_column, _keys)))
     if repeated := keys.repeated():
         blocks = _scan(run, read, id_column, _ids)
-        examples = (block[id_column][int(at)].as_py() for block in blocks for at in np.flatnonzero(repeated.contains(ids.keys_of(id_column, block))))
-        raise InvalidCheckpointingConfig(f"the id column {id_column!r} must be unique, but several rows have the id {next(examples, None)!r}")
+        examples = (
+            block[id_column][int(at)].as_py()
+            for block in blocks
+            for at in np.flatnonzero(repeated.contains(ids.keys_of(id_column, block)))
+        )
+        raise InvalidCheckpointingConfig(
+            f"the id column {id_column!r} must be unique, but several rows have the id {next(examples, None)!r}"
+        )
     _check_all_found(found, len(written))
     return len(keys)
 
@@ -116,8 +143,8 @@ def _check_all_found(found: int, written: int) -> None:
 def unwritten(run: Run, read: Read, id_column: str, written: KeySet, rows: int) -> Iterator[tuple[int, Array, Part]]:
     """Yields each range of rows that are not written: the number of its first row, its keys and its rows.
 
-    The input must have ``rows`` rows, and must have passed `check_ids`. Its ids are then unique, so ``written`` is cleared as soon as all
-    its rows have been found. That is usually before the later stages need their memory.
+    The input must have ``rows`` rows, and must have passed `check_ids`. Its ids are then unique, so ``written`` is
+    cleared as soon as all its rows have been found. That is usually before the later stages need their memory.
     """
     written_rows = len(written)
     forecast = Forecast(total=partial(Total, rows), copies=2)
@@ -135,14 +162,18 @@ def unwritten(run: Run, read: Read, id_column: str, written: KeySet, rows: int) 
         first_row += part.rows
     _check_all_found(found, written_rows)
     if first_row != rows:
-        raise CheckpointMismatchError(f"the input has changed: it had {rows:,} rows when its ids were checked, and now it has {first_row:,}")
+        raise CheckpointMismatchError(
+            f"the input has changed: it had {rows:,} rows when its ids were checked, and now it has {first_row:,}"
+        )
 
 
-def cut(ranges: Iterable[tuple[int, Array, Part]], rows_wanted: Callable[[Part], int], gaps_max: int) -> Iterator[Portion]:
+def cut(
+    ranges: Iterable[tuple[int, Array, Part]], rows_wanted: Callable[[Part], int], gaps_max: int
+) -> Iterator[Portion]:
     """Yields the rows in portions. ``rows_wanted`` gives the length of a portion that has rows like those of a part.
 
-    A portion stops before written rows, so that the files keep the order of the input. If the input was reordered, that would give tiny
-    files, so it is done at most ``gaps_max`` times.
+    A portion stops before written rows, so that the files keep the order of the input. If the input was reordered, that
+    would give tiny files, so it is done at most ``gaps_max`` times.
     """
     portion = Portion(0)
     rows = 0

@@ -79,7 +79,9 @@ class ResumableSink(FileSink):
         # An earlier attempt of this task may still run, and must not write to the same files.
         prefix = f"{self._id}_{context.task_idx:012}_{os.urandom(6).hex()}"
         resized = Intake.regrouped(blocks, RESIZE.apply(blocks, context))
-        names = self._write_files(map(noted, filter(len, resized)), lambda number: f"{prefix}_{number:06}.{self._extension}")
+        names = self._write_files(
+            map(noted, filter(len, resized)), lambda number: f"{prefix}_{number:06}.{self._extension}"
+        )
         paths = [f"{self._target}/{name}" for name in names]
         if self._is_local:
             sync(paths)
@@ -106,7 +108,10 @@ class ResumableSink(FileSink):
         return {file.path[len(folder) + 1 :]: file.size for file in files_below(self._store, folder)}
 
     def verify(self, expected: Mapping[str, int | None], *, published: bool = False) -> dict[str, int]:
-        """Returns the sizes of files. Raises CheckpointCorruptError if one is missing, or differs from a size that is given."""
+        """Returns the sizes of files.
+
+        Raises CheckpointCorruptError if one is missing, or differs from a size that is given.
+        """
         folder = self._folder if published else self._target
         found = self._sizes(folder)
         for name, size in expected.items():
@@ -131,7 +136,10 @@ class ResumableSink(FileSink):
         return {name: chosen.get(new_name, new_name) for name, new_name in usual.items()}
 
     def publish(self, final_names: Mapping[str, str], sizes: Mapping[str, int]) -> None:
-        """Gives the files their final names. Then it deletes the other files of this write, and those that the mode overwrites."""
+        """Gives the files their final names.
+
+        Then it deletes the other files of this write, and those that the mode overwrites.
+        """
         for name, final_name in final_names.items():
             source = f"{self._target}/{name}"
             path = f"{self._folder}/{final_name}"

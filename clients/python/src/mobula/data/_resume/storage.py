@@ -1,6 +1,7 @@
 """Files that are replaced atomically, survive a power cut, and have a version and a checksum.
 
-A file has a line with the name and the version of the format, a line with the SHA-256 of the rest, a line of JSON, and any further bytes.
+A file has a line with the name and the version of the format, a line with the SHA-256 of the rest, a line of JSON, and
+any further bytes.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ _HEADINGS = [b"%s %d" % (_FORMAT_NAME, version) for version in range(1, FORMAT_V
 def corrupt(path: str, problem: str) -> CheckpointCorruptError:
     """Returns the error for a file on which a checkpoint relies."""
     return CheckpointCorruptError(
-        f"the checkpoint is damaged: {path} {problem}. Restore the file, or start again with a new checkpoint_path and an empty destination"
+        f"the checkpoint is damaged: {path} {problem}. Restore the file, "
+        "or start again with a new checkpoint_path and an empty destination"
     )
 
 
@@ -55,15 +57,23 @@ class Folder:
             sync_folders([self.path])
 
     def read(self, name: str) -> tuple[Any, bytes]:
-        """Returns the JSON value and the further bytes of a file. Raises CheckpointError if it is missing, corrupt or of a later version."""
+        """Returns the JSON value and the further bytes of a file.
+
+        Raises CheckpointError if it is missing, corrupt or of a later version.
+        """
         path = f"{self.path}/{name}"
         try:
             heading, _, rest = whole.read(self._store, path).partition(b"\n")
         except FileNotFoundError:
             raise corrupt(path, "is missing") from None
-        if (version := heading.removeprefix(_FORMAT_NAME + b" ")).isdigit() and len(version) < 10 and int(version) > FORMAT_VERSION:
+        if (
+            (version := heading.removeprefix(_FORMAT_NAME + b" ")).isdigit()
+            and len(version) < 10
+            and int(version) > FORMAT_VERSION
+        ):
             raise CheckpointError(
-                f"{path} has format {int(version)}, but this version of Mobula reads formats up to {FORMAT_VERSION}: upgrade Mobula"
+                f"{path} has format {int(version)}, but this version of Mobula reads formats up to {FORMAT_VERSION}: "
+                "upgrade Mobula"
             )
         checksum, _, body = rest.partition(b"\n")
         if heading not in _HEADINGS or checksum != hashlib.sha256(body).hexdigest().encode():
@@ -75,7 +85,11 @@ class Folder:
         """Creates or replaces a file."""
         body = json.dumps(value).encode() + b"\n" + data
         path = f"{self.path}/{name}"
-        whole.write(self._store, path, b"%s %d\n%s\n%s" % (_FORMAT_NAME, FORMAT_VERSION, hashlib.sha256(body).hexdigest().encode(), body))
+        whole.write(
+            self._store,
+            path,
+            b"%s %d\n%s\n%s" % (_FORMAT_NAME, FORMAT_VERSION, hashlib.sha256(body).hexdigest().encode(), body),
+        )
 
     def delete(self, last: str) -> None:
         """Deletes the folder. The file ``last`` exists as long as any other does."""

@@ -70,7 +70,10 @@ class Manifest:
 
     def has_overwritten(self) -> bool:
         """Reports whether this write may have deleted the files of earlier writes."""
-        return self.fingerprint.fixed["the output"].endswith('mode="overwrite"') and self.phase not in (Phase.WRITING, Phase.CONVERTING)
+        return self.fingerprint.fixed["the output"].endswith('mode="overwrite"') and self.phase not in (
+            Phase.WRITING,
+            Phase.CONVERTING,
+        )
 
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> Manifest:
@@ -103,15 +106,25 @@ class Checkpoint:
     def manifest(self) -> Manifest | None:
         """Returns the manifest, or None if no write has begun."""
         folder = self._folder
-        if folder.has("manifest") or any(name.endswith(".record") for name in folder.names()) or (folder.has("count") and folder.read("count")[0]):
+        if (
+            folder.has("manifest")
+            or any(name.endswith(".record") for name in folder.names())
+            or (folder.has("count") and folder.read("count")[0])
+        ):
             return Manifest.from_json(folder.read("manifest")[0])
         return None
 
     def all_manifests(self) -> list[Manifest]:
-        """Returns the manifests of all destinations. Raises CheckpointError if the path seems to hold a checkpoint of Ray."""
+        """Returns the manifests of all destinations.
+
+        Raises CheckpointError if the path seems to hold a checkpoint of Ray.
+        """
         names = self._root.names()
         if any(name.endswith(".parquet") for name in names):
-            raise CheckpointError(f"{self._root.path} has Parquet files, like a checkpoint of Ray, which Mobula cannot resume: use another path")
+            raise CheckpointError(
+                f"{self._root.path} has Parquet files, like a checkpoint of Ray, which Mobula cannot resume: "
+                "use another path"
+            )
         manifests = []
         for folder in (self._root.child(name) for name in names if name.startswith("write-")):
             try:
@@ -123,7 +136,10 @@ class Checkpoint:
         return manifests
 
     def take_over(self, expected: Manifest | None) -> None:
-        """Makes this run the owner, so that an earlier run fails at its next commit. A lock could outlast a host that has lost power."""
+        """Makes this run the owner, so that an earlier run fails at its next commit.
+
+        A lock could outlast a host that has lost power.
+        """
         self._folder.create()
         self._folder.write("owner", self._token)
         if self.manifest() != expected:
@@ -137,7 +153,10 @@ class Checkpoint:
             raise self._taken_over()
 
     def _taken_over(self) -> CheckpointError:
-        return CheckpointError(f"another run has taken over or deleted the checkpoint {self._folder.path}. Only one run may use it at a time")
+        return CheckpointError(
+            f"another run has taken over or deleted the checkpoint {self._folder.path}. "
+            "Only one run may use it at a time"
+        )
 
     def save(self, manifest: Manifest) -> None:
         """Creates or replaces the manifest."""
@@ -145,7 +164,10 @@ class Checkpoint:
         self._folder.write("manifest", asdict(manifest))
 
     def load(self) -> ids.KeySet:
-        """Reads the records into the attributes, and returns the keys of the rows that are written. It is called once."""
+        """Reads the records into the attributes, and returns the keys of the rows that are written.
+
+        It is called once.
+        """
         self._records = self._folder.read("count")[0]
         while self._folder.has(f"{self._records:08}.record"):  # The driver was killed before it updated the count.
             self._records += 1
@@ -159,7 +181,10 @@ class Checkpoint:
 
         for number in range(self._records):
             record, data = self._folder.read(f"{number:08}.record")
-            self.tasks += [Written(task["first_row"], task["sizes"], list(map(_decode_schema, task["schemas"]))) for task in record["tasks"]]
+            self.tasks += [
+                Written(task["first_row"], task["sizes"], list(map(_decode_schema, task["schemas"])))
+                for task in record["tasks"]
+            ]
             self.portions += record["portions"]
             self.choices.update(record["choices"])
             yield ids.from_bytes(zlib.decompress(data), record["key_bytes"])
@@ -182,7 +207,10 @@ class Checkpoint:
 
 
 def _encode_schema(block: BlockSchema) -> dict[str, Any]:
-    return {"arrow": base64.b64encode(block.schema.serialize().to_pybytes()).decode(), "null_columns": block.null_columns}
+    return {
+        "arrow": base64.b64encode(block.schema.serialize().to_pybytes()).decode(),
+        "null_columns": block.null_columns,
+    }
 
 
 def _decode_schema(value: dict[str, Any]) -> BlockSchema:
@@ -190,10 +218,13 @@ def _decode_schema(value: dict[str, Any]) -> BlockSchema:
 
 
 class CompletionMarker:
-    """Tells a later attempt of a submission that a write is complete, even if its checkpoint is deleted. Other programs have no markers.
+    """Tells a later attempt of a submission that a write is complete, even if its checkpoint is deleted.
 
-    A submission may append to one destination several times. So the markers are numbered, and each attempt uses each marker once, in order.
-    Tasks have no fixed order and may be retried, so a worker may only make the first write to a destination.
+    Other programs have no markers.
+
+    A submission may append to one destination several times. So the markers are numbered, and each attempt uses each
+    marker once, in order. Tasks have no fixed order and may be retried, so a worker may only make the first write to a
+    destination.
 
     Attributes:
         completed: the manifest of this write, if an earlier attempt has completed it.
@@ -213,11 +244,15 @@ class CompletionMarker:
             return
         count = sum(name.endswith(".marker") for name in self._folder.names())
         markers = [self._folder.read(f"{number:08}.marker")[0] for number in range(count)]
-        self.position = next((number for number, marker in enumerate(markers) if marker["attempt"] != self._attempt), count)
+        self.position = next(
+            (number for number, marker in enumerate(markers) if marker["attempt"] != self._attempt), count
+        )
         if self.position and process.worker is not None:
             raise self._ambiguous()
         if self.position < count:
-            self.completed, *self.later = (Manifest.from_json(marker["manifest"]) for marker in markers[self.position :])
+            self.completed, *self.later = (
+                Manifest.from_json(marker["manifest"]) for marker in markers[self.position :]
+            )
 
     def save(self, manifest: Manifest) -> None:
         """Records that this attempt has completed or skipped the write."""
@@ -233,6 +268,7 @@ class CompletionMarker:
 
     def _ambiguous(self) -> CheckpointError:
         return CheckpointError(
-            f"this submission has already written to {self._destination}, and a task or an actor cannot tell a retry of that write from a new one. "
+            f"this submission has already written to {self._destination}, "
+            "and a task or an actor cannot tell a retry of that write from a new one. "
             "Give each write its own checkpoint_path, or write in the driver"
         )

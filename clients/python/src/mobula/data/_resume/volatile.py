@@ -1,4 +1,6 @@
-"""Removes what differs between two processes that build the same object: addresses, process ids, timings, and orders that come from hashes.
+"""Removes what differs between two processes that build the same object.
+
+These are addresses, process ids, timings, and orders that come from hashes.
 
 Each rule is narrow, because a change that goes unnoticed mixes the results of two programs in one output.
 """
@@ -24,7 +26,10 @@ def without_addresses(text: str) -> str:
 
 
 def keys_and_values(mapping: dict[Any, Any]) -> tuple[list[object], list[object]]:
-    """Returns the entries of a dict in their order. A vocabulary, which tokenizers return in a random order, is sorted by its numbers."""
+    """Returns the entries of a dict in their order.
+
+    A vocabulary, which tokenizers return in a random order, is sorted by its numbers.
+    """
     values = list(mapping.values())
     has_tokens = len(values) >= _VOCABULARY_MIN and set(map(type, mapping)) <= {str, bytes}
     if has_tokens and set(map(type, values)) == {int} and (numbers := sorted(values)) == list(range(len(values))):
@@ -33,7 +38,10 @@ def keys_and_values(mapping: dict[Any, Any]) -> tuple[list[object], list[object]
 
 
 def in_fixed_order(members: Iterable[object]) -> list[object]:
-    """Sorts the members of a set by their plain attributes. If they refer to each other, their digests depend on which is hashed first."""
+    """Sorts the members of a set by their plain attributes.
+
+    If they refer to each other, their digests depend on which is hashed first.
+    """
 
     def plain_attributes(member: object) -> str:
         attributes = state_of(member, getattr(member, "__dict__", None))
@@ -49,7 +57,8 @@ def state_of(value: object, state: object) -> object:
         return tuple(state_of(value, part) for part in state)
     if type(state) is not dict or not all(type(name) is str for name in state):
         return state
-    is_ordered = isinstance(value, types.SimpleNamespace | argparse.Namespace)  # Programs iterate over these, as over a dict.
+    # Programs iterate over these, as over a dict.
+    is_ordered = isinstance(value, types.SimpleNamespace | argparse.Namespace)
     names = sorted(state) if not is_ordered and state.keys() <= getattr(value, "__dict__", {}).keys() else list(state)
     addresses = {id(state[name]): name for name in names} | {id(value): ""}
     kept = {name: _attribute(name, state[name], addresses) for name in names}
@@ -76,11 +85,20 @@ def _clean_estimator(state: dict[str, Any]) -> None:
     for name in "_stop_words_id", "refit_time_":
         state.pop(name, None)
     if isinstance(results := state.get("cv_results_"), dict):
-        state["cv_results_"] = {name: column for name, column in results.items() if not name.endswith(("_fit_time", "_score_time"))}
+        state["cv_results_"] = {
+            name: column for name, column in results.items() if not name.endswith(("_fit_time", "_score_time"))
+        }
 
 
 def _clean_hooks(state: dict[str, Any]) -> None:
     """Numbers the hooks of a module from 0. Their keys come from a counter of the whole process."""
-    tables = {name: table for name, table in state.items() if name.startswith("_") and "_hooks" in name and isinstance(table, dict)}
-    numbers = {key: at for at, key in enumerate(sorted({key for table in tables.values() for key in table if type(key) is int}))}
+    tables = {
+        name: table
+        for name, table in state.items()
+        if name.startswith("_") and "_hooks" in name and isinstance(table, dict)
+    }
+    numbers = {
+        key: at
+        for at, key in enumerate(sorted({key for table in tables.values() for key in table if type(key) is int}))
+    }
     state.update({name: {numbers.get(key, key): hook for key, hook in table.items()} for name, table in tables.items()})

@@ -53,19 +53,27 @@ def _summary(fingerprint: Fingerprint) -> tuple[int, int]:
 
 def _cannot_resume(what: str) -> InvalidCheckpointingOperators:
     return InvalidCheckpointingOperators(
-        f"a write with checkpoint_config cannot have {what}. It supports a reader of files, operators on rows or batches, and a writer of files. "
+        f"a write with checkpoint_config cannot have {what}. It supports a reader of files, "
+        "operators on rows or batches, and a writer of files. "
         "To write this dataset without a checkpoint, set its context.checkpoint_config to None"
     )
 
 
 def _split(plan: Node) -> tuple[Read, Definition, list[Map]]:
-    """Returns the reader of a plan, and the stages after it. Raises InvalidCheckpointingOperators if the plan cannot resume."""
+    """Returns the reader of a plan, and the stages after it.
+
+    Raises InvalidCheckpointingOperators if the plan cannot resume.
+    """
     stages: list[Map] = []
     while isinstance(plan, Map):
         stages.insert(0, plan)
         plan = plan.inputs[0]
     if not isinstance(plan, Read) or (definition := plan.source.definition()) is None:
-        described = {"Blocks": "rows from memory", "NumberRows": "random or numbering expressions", "OrderColumns": "CSV without a header"}
+        described = {
+            "Blocks": "rows from memory",
+            "NumberRows": "random or numbering expressions",
+            "OrderColumns": "CSV without a header",
+        }
         raise _cannot_resume(described.get(plan.name, f"the operator {plan.name}"))
     if plan.varies:
         raise _cannot_resume("shuffled files")
@@ -76,12 +84,19 @@ class CheckpointedWrite:
     """One run of a write. ``running`` opens a run for a plan."""
 
     def __init__(
-        self, context: DataContext, plan: Node, sink: Datasink[Any], compute: Compute, running: Callable[[Node], AbstractContextManager[Run]]
+        self,
+        context: DataContext,
+        plan: Node,
+        sink: Datasink[Any],
+        compute: Compute,
+        running: Callable[[Node], AbstractContextManager[Run]],
     ) -> None:
         assert context.checkpoint_config is not None
         self._config = config = replace(context.checkpoint_config)  # which checks the fields again
         assert config.id_column and config.checkpoint_path
-        if not isinstance(sink, FileSink) or any(getattr(type(sink), hook) is not getattr(FileSink, hook) for hook in _HOOKS):
+        if not isinstance(sink, FileSink) or any(
+            getattr(type(sink), hook) is not getattr(FileSink, hook) for hook in _HOOKS
+        ):
             raise _cannot_resume(f"the writer {type(sink).__name__}")
         if context.max_errored_blocks:
             raise _cannot_resume("max_errored_blocks")
@@ -90,24 +105,39 @@ class CheckpointedWrite:
         self._sink = ResumableSink(sink)
         self._compute = compute
         self._running = running
-        step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink, summarizes=True)
+        step = Step(
+            f"Write{sink.get_name()}",
+            self._sink.write_portion,
+            sink.min_rows_per_write or 0,
+            light=type(sink) is FileSink,
+            summarizes=True,
+        )
         self._read, reader, self._stages = _split(then(plan, [step], compute))
 
         store, path = Places(config.override_filesystem, context.retried_io_errors).resolve(config.checkpoint_path)
         self._path, destination = location(store, path), self._sink.destination
-        for other in [self._path, *(location(file.store, file.path) for file in (reader.files.found if reader.files else ()))]:
+        for other in [
+            self._path,
+            *(location(file.store, file.path) for file in (reader.files.found if reader.files else ())),
+        ]:
             if f"{other}/".startswith(f"{destination}/"):
-                raise InvalidCheckpointingConfig(f"the checkpoint and the input must be outside the destination {destination}, but {other} is not")
+                raise InvalidCheckpointingConfig(
+                    f"the checkpoint and the input must be outside the destination {destination}, but {other} is not"
+                )
         warn_if_temporary(path)
         session()  # The fingerprint includes the job's runtime environment.
         fixed = {"id_column": repr(config.id_column), "the output": self._sink.layout()}
         steps = [each for stage in self._stages for each in stage.steps][:-1]
-        self._fingerprint_by = cache(partial(Fingerprint.of, destination, fixed, reader, steps, self._sink.definition()))
+        self._fingerprint_by = cache(
+            partial(Fingerprint.of, destination, fixed, reader, steps, self._sink.definition())
+        )
         self._fingerprint = self._fingerprint_by(RULES)
         root = Folder(store, path)
         self._checkpoint = Checkpoint(root, destination)
         self._marker = CompletionMarker(root, destination)
-        self._earlier = _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
+        self._earlier = (
+            _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
+        )
         self._position = self._marker.position or len(self._earlier)
 
     def run(self) -> None:
@@ -116,9 +146,15 @@ class CheckpointedWrite:
         completed = self._marker.completed
         if completed is not None:
             self._check_unchanged(completed)
-            others = [*self._marker.later, *([stored] if stored is not None and stored.write_id != completed.write_id else [])]
+            others = [
+                *self._marker.later,
+                *([stored] if stored is not None and stored.write_id != completed.write_id else []),
+            ]
             if any(other.has_overwritten() for other in others):
-                logger.warning("the write to %s is skipped, because an earlier attempt has completed and overwritten it", self._sink.destination)
+                logger.warning(
+                    "the write to %s is skipped, because an earlier attempt has completed and overwritten it",
+                    self._sink.destination,
+                )
             else:
                 self._skip(completed)
             if stored is not None and stored.write_id == completed.write_id:
@@ -129,7 +165,9 @@ class CheckpointedWrite:
         elif stored is not None:
             self._check_position(stored)
             self._check_unchanged(stored)
-            self._continue(stored, replace(stored, fingerprint=self._fingerprint, version=self._config.checkpoint_version))
+            self._continue(
+                stored, replace(stored, fingerprint=self._fingerprint, version=self._config.checkpoint_version)
+            )
         elif self._sink.may_begin():
             self._check_destination()
             version = self._config.checkpoint_version
@@ -144,14 +182,25 @@ class CheckpointedWrite:
         position = self._position
         now = _summary(self._fingerprint)
         saved = _summary(stored.fingerprint)
-        comparable = _summary(self._fingerprint_by(stored.fingerprint.rules))  # It differs from `now` only under earlier rules.
+        # It differs from `now` only under earlier rules.
+        comparable = _summary(self._fingerprint_by(stored.fingerprint.rules))
         saved = (now[0] if saved[0] == comparable[0] else saved[0], now[1] if saved[1] == comparable[1] else saved[1])
         if position == stored.position and now != saved:  # The program may have started again within this process.
-            repeated = (at for at, earlier in enumerate(self._earlier.values()) if earlier == now or earlier[0] == now[0] != saved[0])
+            repeated = (
+                at
+                for at, earlier in enumerate(self._earlier.values())
+                if earlier == now or earlier[0] == now[0] != saved[0]
+            )
             position = next(repeated, position)
         if position != stored.position:
-            change = f"this is write {position + 1} to {self._sink.destination}, but the checkpoint belongs to write {stored.position + 1}"
-            advice = "To resume several writes to one destination, give each its own checkpoint_path and set delete_checkpoint_on_success=False"
+            change = (
+                f"this is write {position + 1} to {self._sink.destination}, "
+                f"but the checkpoint belongs to write {stored.position + 1}"
+            )
+            advice = (
+                "To resume several writes to one destination, give each its own checkpoint_path and set "
+                "delete_checkpoint_on_success=False"
+            )
             raise self._mismatch([change], f"{_START_AGAIN}. {advice}")
 
     def _check_unchanged(self, stored: Manifest) -> None:
@@ -161,28 +210,47 @@ class CheckpointedWrite:
         acceptable = now.program_changes(earlier)
         (acceptable if stored.phase == Phase.WRITING else final).extend(now.input_changes(earlier))
         if final:
-            raise self._mismatch(final, _START_AGAIN if stored.phase == Phase.WRITING else f"All its rows are written. {_START_AGAIN}")
+            raise self._mismatch(
+                final, _START_AGAIN if stored.phase == Phase.WRITING else f"All its rows are written. {_START_AGAIN}"
+            )
         if acceptable and (process.worker is not None or stored.write_id in self._earlier):
-            advice = "It may be another write, so no checkpoint_version accepts this. Give each write its own checkpoint_path"
+            advice = (
+                "It may be another write, so no checkpoint_version accepts this. "
+                "Give each write its own checkpoint_path"
+            )
             raise self._mismatch(acceptable, f"{advice}. {_START_AGAIN}")
         if acceptable and stored.version == self._config.checkpoint_version:
-            keep = f"To accept the change and keep the rows that are written, set a checkpoint_version other than {stored.version!r}"
+            keep = (
+                "To accept the change and keep the rows that are written, "
+                f"set a checkpoint_version other than {stored.version!r}"
+            )
             raise self._mismatch(acceptable, f"{keep}. {_START_AGAIN}")
 
     def _check_destination(self) -> None:
-        """Raises an error if this write has begun with another destination. Other writes may share the checkpoint's path."""
+        """Raises an error if this write has begun with another destination.
+
+        Other writes may share the checkpoint's path.
+        """
         for other in self._checkpoint.all_manifests():
             now = self._fingerprint_by(other.fingerprint.rules)
             earlier = other.fingerprint
-            is_same = (other.number, earlier.plan, earlier.inputs) == (_completed_writes[self._path], now.plan, now.inputs)
+            is_same = (other.number, earlier.plan, earlier.inputs) == (
+                _completed_writes[self._path],
+                now.plan,
+                now.inputs,
+            )
             # The count of a worker depends on the tasks that it has happened to run.
             if is_same and process.worker is None and other.phase not in (Phase.COMPLETE, Phase.DELETING):
-                raise self._mismatch([f"the destination has changed from {earlier.destination} to {now.destination}"], _START_AGAIN)
+                raise self._mismatch(
+                    [f"the destination has changed from {earlier.destination} to {now.destination}"], _START_AGAIN
+                )
 
     def _mismatch(self, changes: Sequence[str], advice: str) -> CheckpointMismatchError:
         lines = [f"- {change}" for change in changes[:_CHANGES_SHOWN]]
         lines += [f"- and {len(changes) - len(lines):,} more"] if len(changes) > len(lines) else []
-        return CheckpointMismatchError("\n".join([f"this write differs from the write in the checkpoint {self._path}:", *lines, advice]))
+        return CheckpointMismatchError(
+            "\n".join([f"this write differs from the write in the checkpoint {self._path}:", *lines, advice])
+        )
 
     def _continue(self, stored: Manifest | None, manifest: Manifest) -> None:
         self._checkpoint.take_over(stored)
@@ -203,9 +271,16 @@ class CheckpointedWrite:
         self._finish(manifest)
 
     def _skip(self, manifest: Manifest) -> None:
-        """Checks that the files of a complete write still exist. A program may clear its destination each time it starts."""
+        """Checks that the files of a complete write still exist.
+
+        A program may clear its destination each time it starts.
+        """
         self._sink.verify({manifest.final_names[name]: size for name, size in manifest.sizes.items()}, published=True)
-        logger.warning("the write to %s is skipped, because the checkpoint %s shows that it is complete", self._sink.destination, self._path)
+        logger.warning(
+            "the write to %s is skipped, because the checkpoint %s shows that it is complete",
+            self._sink.destination,
+            self._path,
+        )
 
     def _committed_files(self) -> dict[str, int]:
         return {name: size for task in self._checkpoint.tasks for name, size in task.sizes.items()}
@@ -219,11 +294,26 @@ class CheckpointedWrite:
             self._checkpoint.check_owner()
             self._sink.prepare(committed)
             if written:
-                logger.warning("the write to %s resumes: %d of %d input rows are done", self._sink.destination, len(written), manifest.rows)
-            pipeline = Pipeline(run, self._stages, manifest.rows, len(written), self._sink.min_rows_per_write or 1, self._checkpoint.choices)
+                logger.warning(
+                    "the write to %s resumes: %d of %d input rows are done",
+                    self._sink.destination,
+                    len(written),
+                    manifest.rows,
+                )
+            pipeline = Pipeline(
+                run,
+                self._stages,
+                manifest.rows,
+                len(written),
+                self._sink.min_rows_per_write or 1,
+                self._checkpoint.choices,
+            )
             ranges = portions.unwritten(run, self._read, self._id_column, written, manifest.rows)
-            if any(step.unit == "block" and not step.batch_rows for stage in self._stages for step in stage.steps):  # Each block is a batch.
-                pipeline.run((portions.Portion(first_row, [keys], [part]) for first_row, keys, part in ranges), self._commit)
+            # Each block is a batch.
+            if any(step.unit == "block" and not step.batch_rows for stage in self._stages for step in stage.steps):
+                pipeline.run(
+                    (portions.Portion(first_row, [keys], [part]) for first_row, keys, part in ranges), self._commit
+                )
             else:
                 pipeline.run(portions.cut(ranges, pipeline.portion_rows, self._checkpoint.portions), self._commit)
         self._checkpoint.check_owner()
@@ -245,7 +335,11 @@ class CheckpointedWrite:
             plan = Rewrite(work, self._compute)
             with self._running(plan) as run:
                 list(plan.parts(run))
-        manifest.phase, manifest.sizes, manifest.final_names = Phase.PUBLISHING, self._sink.verify(names), self._sink.final_names(tasks)
+        manifest.phase, manifest.sizes, manifest.final_names = (
+            Phase.PUBLISHING,
+            self._sink.verify(names),
+            self._sink.final_names(tasks),
+        )
         self._checkpoint.save(manifest)
 
     def _finish(self, manifest: Manifest) -> None:

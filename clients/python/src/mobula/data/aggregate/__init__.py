@@ -1,7 +1,7 @@
 """Aggregations, for `Dataset.aggregate` and `GroupedData.aggregate`.
 
-An aggregation has two phases. In the task that produces a block, `Aggregation.states` reduces each group to one row of state. Then
-`Aggregation.results` merges the rows of state that belong to the same group.
+An aggregation has two phases. In the task that produces a block, `Aggregation.states` reduces each group to one row of
+state. Then `Aggregation.results` merges the rows of state that belong to the same group.
 """
 
 from mobula.data.aggregate._columns import (

@@ -68,8 +68,14 @@ class _OnColumn(Aggregation):
         values = self._values(block)
         if values.null_count == len(values):
             return pa.nulls(len(values), pa.int64())
-        if not any(test(values.type) for test in (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)):
-            raise TypeError(f"{self.name} needs numbers, but column {self._on!r} is of type {values.type} and has {_no_number(values)}")
+        if not any(
+            test(values.type)
+            for test in (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)
+        ):
+            raise TypeError(
+                f"{self.name} needs numbers, but column {self._on!r} is of type {values.type} and has "
+                f"{_no_number(values)}"
+            )
         return values.cast(pa.float32()) if pa.types.is_float16(values.type) else values
 
     def _reduce(self, groups: Groups, values: Column, function: str) -> Column:
@@ -115,7 +121,8 @@ class _Associative(_OnColumn):
         return [self._extreme(groups, categories.decoded_unless_ordered(tables.column(block, self._on or "")))]
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        if pa.types.is_dictionary(states[0].type) and not states[0].type.ordered:  # They lost their order when they were joined.
+        # They lost their order when they were joined.
+        if pa.types.is_dictionary(states[0].type) and not states[0].type.ordered:
             raise ValueError(categories.conflict(self._on or ""))
         return self._extreme(groups, states[0])
 
@@ -123,7 +130,9 @@ class _Associative(_OnColumn):
         if not categories.is_ordered(values.type):
             return self._reduce(groups, values, self._FUNCTION)
         ranks, labels = categories.ranks(self._on or "", values)
-        return pa.DictionaryArray.from_arrays(columns.whole(self._reduce(groups, ranks, self._FUNCTION)), labels, ordered=True)
+        return pa.DictionaryArray.from_arrays(
+            columns.whole(self._reduce(groups, ranks, self._FUNCTION)), labels, ordered=True
+        )
 
 
 @ray_keywords(refused={"zero_factory": None})
@@ -146,13 +155,20 @@ class Sum(_OnColumn):
     _LABEL = "sum"
 
     def _halves(self, groups: Groups, values: Column) -> list[Column]:
-        """Returns ``low`` and ``high``, such that each sum is ``low + high * 2**32``. Arrow's own sum of integers wraps around."""
-        if pa.types.is_integer(values.type) and max(abs(end or 0) for end in pc.min_max(values).as_py().values()) * len(values) >= 2**63:
+        """Returns ``low`` and ``high``, such that each sum is ``low + high * 2**32``.
+
+        Arrow's own sum of integers wraps around.
+        """
+        if (
+            pa.types.is_integer(values.type)
+            and max(abs(end or 0) for end in pc.min_max(values).as_py().values()) * len(values) >= 2**63
+        ):
             values = values.cast(pa.int64()) if values.type.bit_width < 64 else values
             low = pc.bit_wise_and(values, pa.scalar(2**32 - 1, values.type))
             high = pc.shift_right(values, pa.scalar(32, values.type))
             return [self._reduce(groups, low, "sum"), groups.reduce(high.cast(pa.int64()).fill_null(0), "sum")]
-        return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int8))]  # narrow, because states are stored
+        # narrow, because states are stored
+        return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int8))]
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         return self._halves(groups, self._numbers(block))
@@ -162,11 +178,16 @@ class Sum(_OnColumn):
         high = columns.to_numpy(high) + columns.to_numpy(groups.reduce(states[1], "sum"))
         if not high.any():
             return low
-        sums = [None if part is None else part + (rest << 32) for part, rest in zip(columns.to_list(low), high.tolist(), strict=True)]
+        sums = [
+            None if part is None else part + (rest << 32)
+            for part, rest in zip(columns.to_list(low), high.tolist(), strict=True)
+        ]
         try:
             return pa.array(sums, low.type)
         except OverflowError:
-            raise OverflowError(f"{self.name} does not fit {low.type}: cast column {self._on!r} to float64, or to decimal128(38, 0)") from None
+            raise OverflowError(
+                f"{self.name} does not fit {low.type}: cast column {self._on!r} to float64, or to decimal128(38, 0)"
+            ) from None
 
 
 @ray_keywords(refused={"zero_factory": None})
@@ -178,7 +199,13 @@ class AbsMax(_Associative):
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         values = self._numbers(block)
-        return [self._reduce(groups, pc.abs_checked(values.cast(pa.int64()) if pa.types.is_signed_integer(values.type) else values), "max")]
+        return [
+            self._reduce(
+                groups,
+                pc.abs_checked(values.cast(pa.int64()) if pa.types.is_signed_integer(values.type) else values),
+                "max",
+            )
+        ]
 
 
 class Mean(_OnColumn):
@@ -224,7 +251,9 @@ class Std(Mean):
 
     _LABEL = "std"
 
-    def __init__(self, on: str | None = None, ddof: int = 1, ignore_nulls: bool = True, alias_name: str | None = None) -> None:
+    def __init__(
+        self, on: str | None = None, ddof: int = 1, ignore_nulls: bool = True, alias_name: str | None = None
+    ) -> None:
         super().__init__(on, ignore_nulls, alias_name)
         self._ddof = ddof
 
@@ -260,7 +289,9 @@ class _Collecting(_OnColumn):
         return [pa.LargeListArray.from_arrays(np.cumsum([0, *map(len, kept)]), pa.concat_arrays(kept))]
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return columns.to_arrow([self._result(self._kept(each.flatten())) for each in groups.each(columns.whole(states[0]))])
+        return columns.to_arrow(
+            [self._result(self._kept(each.flatten())) for each in groups.each(columns.whole(states[0]))]
+        )
 
 
 class AsList(_Collecting):
@@ -284,7 +315,11 @@ class Unique(_Collecting):
         HASH = "HASH"
 
     def __init__(
-        self, on: str | None = None, ignore_nulls: bool = False, alias_name: str | None = None, encode_lists: bool | ListEncodingMode | None = None
+        self,
+        on: str | None = None,
+        ignore_nulls: bool = False,
+        alias_name: str | None = None,
+        encode_lists: bool | ListEncodingMode | None = None,
     ) -> None:
         if encode_lists not in (None, False, True, self.ListEncodingMode.FLATTEN):
             raise unsupported(f"encode_lists={encode_lists}")
@@ -315,7 +350,9 @@ class Quantile(_Collecting):
 
     _LABEL = "quantile"
 
-    def __init__(self, on: str | None = None, q: float = 0.5, ignore_nulls: bool = True, alias_name: str | None = None) -> None:
+    def __init__(
+        self, on: str | None = None, q: float = 0.5, ignore_nulls: bool = True, alias_name: str | None = None
+    ) -> None:
         if not 0 <= q <= 1:
             raise ValueError(f"q must be between 0 and 1, not {q}")
         super().__init__(on, ignore_nulls, alias_name)
@@ -326,14 +363,19 @@ class Quantile(_Collecting):
 
 
 class ApproximateQuantile(_OnColumn):
-    """For each of the ``quantiles``, the least value that has more than that fraction of the values at or below it. Null and NaN are left out.
+    """For each of the ``quantiles``, the least value that has more than that fraction of the values at or below it.
 
-    Each block contributes at most ``quantile_precision`` values of a group. So the rank of a result is wrong by at most ``1 / quantile_precision``.
+    Null and NaN are left out.
+
+    Each block contributes at most ``quantile_precision`` values of a group. So the rank of a result is wrong by at most
+    ``1 / quantile_precision``.
     """
 
     _LABEL = "approx_quantile"
 
-    def __init__(self, on: str, quantiles: Sequence[float], quantile_precision: int = 800, alias_name: str | None = None) -> None:
+    def __init__(
+        self, on: str, quantiles: Sequence[float], quantile_precision: int = 800, alias_name: str | None = None
+    ) -> None:
         if not all(0 <= q <= 1 for q in quantiles):
             raise ValueError(f"quantiles must be between 0 and 1, not {quantiles}")
         check_count("quantile_precision", quantile_precision, 2)
@@ -342,7 +384,14 @@ class ApproximateQuantile(_OnColumn):
         self._precision = quantile_precision
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [columns.pickled([self._sample(columns.to_numpy(each.drop_null())) for each in groups.each(_floats(self._numbers(block)))])]
+        return [
+            columns.pickled(
+                [
+                    self._sample(columns.to_numpy(each.drop_null()))
+                    for each in groups.each(_floats(self._numbers(block)))
+                ]
+            )
+        ]
 
     def _sample(self, values: Array) -> Array:
         """Returns two rows: values at evenly spaced ranks, and how many values each stands for."""
@@ -352,12 +401,16 @@ class ApproximateQuantile(_OnColumn):
         return np.stack([values[ranks], np.full(count, len(values) / max(1, count))])
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return pa.array([self._chosen(*np.hstack(columns.to_list(each))) for each in groups.each(states[0])], pa.list_(pa.float64()))
+        return pa.array(
+            [self._chosen(*np.hstack(columns.to_list(each))) for each in groups.each(states[0])], pa.list_(pa.float64())
+        )
 
     def _chosen(self, values: Array, weights: Array) -> Array | None:
         if not len(values):
             return None
         order = np.argsort(values)
         totals = np.cumsum(weights[order])
-        chosen: Array = values[order].take(np.searchsorted(totals, np.multiply(self._quantiles, totals[-1]), side="right"), mode="clip")
+        chosen: Array = values[order].take(
+            np.searchsorted(totals, np.multiply(self._quantiles, totals[-1]), side="right"), mode="clip"
+        )
         return chosen

@@ -20,8 +20,8 @@ Result = TypeVar("Result")
 class AggregateFn(Aggregation, Generic[State]):
     """An aggregation that is defined by functions.
 
-    ``init(key)`` returns a new state. Either ``accumulate_row`` or ``accumulate_block`` adds to a state. ``merge`` combines two states, and
-    ``finalize`` converts a state to the result.
+    ``init(key)`` returns a new state. Either ``accumulate_row`` or ``accumulate_block`` adds to a state. ``merge``
+    combines two states, and ``finalize`` converts a state to the result.
     """
 
     def __init__(
@@ -47,7 +47,11 @@ class AggregateFn(Aggregation, Generic[State]):
     def states(self, groups: Groups, block: Block) -> list[Column]:
         values = [columns.to_list(key) for key in groups.keys().values()] or [[None]]
         keys = values[0] if len(values) == 1 else zip(*values, strict=True)
-        return [columns.pickled([self._accumulate(self._init(key), rows) for key, rows in zip(keys, groups.each(block), strict=True)])]
+        return [
+            columns.pickled(
+                [self._accumulate(self._init(key), rows) for key, rows in zip(keys, groups.each(block), strict=True)]
+            )
+        ]
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
         merged = [functools.reduce(self._merge, columns.to_list(each)) for each in groups.each(states[0])]
@@ -65,7 +69,10 @@ def _exactly(results: list[Any]) -> Column:
 
 
 class AggregateFnV2(Aggregation, Generic[State, Result]):
-    """The base class of custom aggregations. A subclass defines `aggregate_block` and `combine`, and `finalize` if the state is not the result."""
+    """The base class of custom aggregations.
+
+    A subclass defines `aggregate_block` and `combine`, and `finalize` if the state is not the result.
+    """
 
     def __init__(self, name: str, zero_factory: Callable[[], State], *, on: str | None, ignore_nulls: bool) -> None:
         self.name = name

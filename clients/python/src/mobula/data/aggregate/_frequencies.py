@@ -30,7 +30,8 @@ class ValueCounter(AggregateFnV2[Counter[object], dict[str, list[object]]]):
     @ray_keywords(refused={"new_accumulator": None})
     def combine(self, current_accumulator: Counter[object], new: Counter[object]) -> Counter[object]:
         for value, count in new.items():
-            current_accumulator[math.nan if value != value else value] += count  # a NaN is found only as the same object
+            # a NaN is found only as the same object
+            current_accumulator[math.nan if value != value else value] += count
         return current_accumulator
 
     def finalize(self, accumulator: Counter[object]) -> dict[str, list[object]]:
@@ -46,7 +47,13 @@ def _hashable(value: Any) -> Any:
 
 def _sort_key(value: Any) -> tuple[int, Any]:
     """Orders values with NaN and then null last."""
-    return (2, 0) if value is None else (1, 0) if value != value else (0, tuple(map(_sort_key, value)) if isinstance(value, tuple) else value)
+    return (
+        (2, 0)
+        if value is None
+        else (1, 0)
+        if value != value
+        else (0, tuple(map(_sort_key, value)) if isinstance(value, tuple) else value)
+    )
 
 
 class _MostFrequent(AggregateFnV2[Counter[object], list[object]]):
@@ -80,9 +87,14 @@ class _MostFrequent(AggregateFnV2[Counter[object], list[object]]):
 
 
 class TopKUnique(_MostFrequent):
-    """The ``k`` most frequent values, as a list. With ``encode_lists``, the elements of lists are counted instead of whole lists."""
+    """The ``k`` most frequent values, as a list.
 
-    def __init__(self, on: str, k: int, ignore_nulls: bool = False, alias_name: str | None = None, encode_lists: bool = False) -> None:
+    With ``encode_lists``, the elements of lists are counted instead of whole lists.
+    """
+
+    def __init__(
+        self, on: str, k: int, ignore_nulls: bool = False, alias_name: str | None = None, encode_lists: bool = False
+    ) -> None:
         super().__init__(alias_name or f"topk_unique({on})", on, k, ignore_nulls, encode_lists)
 
     def finalize(self, accumulator: Counter[object]) -> list[object]:
@@ -92,11 +104,13 @@ class TopKUnique(_MostFrequent):
 class ApproximateTopK(_MostFrequent):
     """The ``k`` most frequent values other than null, each as ``{on: value, "count": count}``.
 
-    Only the ``2**log_capacity`` most frequent values of each block are counted. So among n values, a count is too low by at most
-    ``n / 2**log_capacity``.
+    Only the ``2**log_capacity`` most frequent values of each block are counted. So among n values, a count is too low
+    by at most ``n / 2**log_capacity``.
     """
 
-    def __init__(self, on: str, k: int, log_capacity: int = 15, alias_name: str | None = None, encode_lists: bool = False) -> None:
+    def __init__(
+        self, on: str, k: int, log_capacity: int = 15, alias_name: str | None = None, encode_lists: bool = False
+    ) -> None:
         check_count("log_capacity", log_capacity)
         super().__init__(alias_name or f"approx_topk({on})", on, k, True, encode_lists)
         self._capacity = 1 << log_capacity

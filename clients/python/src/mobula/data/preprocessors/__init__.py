@@ -1,7 +1,13 @@
 """Preprocessors: transformations of columns that learn from one dataset and apply to others, or to single batches."""
 
 from mobula.data.preprocessors._base import Chain, Preprocessor, PreprocessorNotFittedException
-from mobula.data.preprocessors._categories import Categorizer, LabelEncoder, MultiHotEncoder, OneHotEncoder, OrdinalEncoder
+from mobula.data.preprocessors._categories import (
+    Categorizer,
+    LabelEncoder,
+    MultiHotEncoder,
+    OneHotEncoder,
+    OrdinalEncoder,
+)
 from mobula.data.preprocessors._features import Concatenator, SimpleImputer, Tokenizer, TorchVisionPreprocessor
 from mobula.data.preprocessors._numbers import (
     CustomKBinsDiscretizer,

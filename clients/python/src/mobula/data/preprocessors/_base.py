@@ -28,13 +28,15 @@ class PreprocessorNotFittedException(RuntimeError):
 
 
 @refuse_attributes(
-    "MAGIC_CLOUDPICKLE SERIALIZER_FORMAT_VERSION SerializationFormat get_preprocessor_class_id get_version set_preprocessor_class_id "
+    "MAGIC_CLOUDPICKLE SERIALIZER_FORMAT_VERSION SerializationFormat get_preprocessor_class_id get_version "
+    "set_preprocessor_class_id "
     "set_version stat_computation_plan"
 )
 class Preprocessor:
     """A transformation of batches that may first learn from a dataset.
 
-    A subclass defines ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``, and either ``_fit``, which sets ``stats_``, or
+    A subclass defines
+    ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``, and either ``_fit``, which sets ``stats_``, or
     ``_is_fittable = False``.
     """
 
@@ -66,7 +68,11 @@ class Preprocessor:
             return frozen._transform_arrow(block)
 
         transform.__name__ = type(self).__name__
-        chosen = {**self._get_transform_config(), **options, **({} if batch_size is None else {"batch_size": batch_size})}
+        chosen = {
+            **self._get_transform_config(),
+            **options,
+            **({} if batch_size is None else {"batch_size": batch_size}),
+        }
         return ds.map_batches(transform, batch_format="pyarrow", **chosen)
 
     def fit_transform(
@@ -120,7 +126,10 @@ class Preprocessor:
 
     @staticmethod
     def deserialize(serialized: str) -> Preprocessor:
-        """Restores a preprocessor from the result of `serialize`. Like any pickle, the data can run code, so it must be trusted."""
+        """Restores a preprocessor from the result of `serialize`.
+
+        Like any pickle, the data can run code, so it must be trusted.
+        """
         preprocessor: Preprocessor = pickle.loads(base64.b64decode(serialized))
         return preprocessor
 
@@ -135,7 +144,9 @@ class Preprocessor:
 
     def _check_fitted(self) -> None:
         if self.fit_status() == self.FitStatus.NOT_FITTED:
-            raise PreprocessorNotFittedException(f"{type(self).__name__} has not been fitted: call fit or fit_transform")
+            raise PreprocessorNotFittedException(
+                f"{type(self).__name__} has not been fitted: call fit or fit_transform"
+            )
 
     def _fit(self, ds: Dataset) -> object:
         raise NotImplementedError(f"{type(self).__name__} must define _fit, or set _is_fittable = False")
@@ -146,7 +157,9 @@ class Preprocessor:
             if transform := getattr(self, f"_transform_{batch_format}", None):
                 trip = RoundTrip(block, batch_format)
                 return trip.result(transform(trip.batch))
-        raise NotImplementedError(f"{type(self).__name__} must define _transform_pandas, _transform_numpy or _transform_arrow")
+        raise NotImplementedError(
+            f"{type(self).__name__} must define _transform_pandas, _transform_numpy or _transform_arrow"
+        )
 
     def __repr__(self) -> str:
         fields = (f"{name}={value!r}" for name, value in vars(self).items() if name == name.strip("_"))

@@ -19,14 +19,25 @@ from mobula.data.preprocessors._statistics import frequencies, is_list
 class _Encoder(ByColumn):
     """``max_categories`` keeps only so many of the most frequent categories of a column."""
 
-    def __init__(self, columns: Sequence[str], *, max_categories: Mapping[str, int] | None = None, output_columns: Sequence[str] | None = None):
+    def __init__(
+        self,
+        columns: Sequence[str],
+        *,
+        max_categories: Mapping[str, int] | None = None,
+        output_columns: Sequence[str] | None = None,
+    ):
         super().__init__(columns, output_columns)
         self.max_categories = max_categories or {}
         tables.check_columns(self.columns, self.max_categories)
 
     def _fit(self, ds: Dataset) -> None:
-        kept = {name: sorted(values[: self.max_categories.get(name)]) for name, values in frequencies(ds, self.columns).items()}
-        self.stats_ = {f"unique_values({name})": {value: at for at, value in enumerate(values)} for name, values in kept.items()}
+        kept = {
+            name: sorted(values[: self.max_categories.get(name)])
+            for name, values in frequencies(ds, self.columns).items()
+        }
+        self.stats_ = {
+            f"unique_values({name})": {value: at for at, value in enumerate(values)} for name, values in kept.items()
+        }
 
     def _numbers(self, name: str) -> dict[Value, int]:
         numbers: dict[Value, int] = self.stats_[f"unique_values({name})"]
@@ -37,7 +48,10 @@ class _Encoder(ByColumn):
         values = present(block, name)
         numbers = self._numbers(name)
         if is_list(values):
-            return pa.array([None if row is None else [numbers.get(item) for item in row] for row in arrays.to_list(values)], pa.list_(pa.int64()))
+            return pa.array(
+                [None if row is None else [numbers.get(item) for item in row] for row in arrays.to_list(values)],
+                pa.list_(pa.int64()),
+            )
         if values.null_count == len(values):
             return pa.nulls(len(values), pa.int64())
         return arrays.whole(pc.index_in(values, pa.array(list(numbers))).cast(pa.int64()))
@@ -66,7 +80,9 @@ class LabelEncoder(OrdinalEncoder):
         self._check_fitted()
         labels = pa.array(list(self._numbers(self.label_column)))
         numbers = self.output_column
-        return ds.add_column(self.label_column, lambda block: labels.take(present(block, numbers).cast("int64")), batch_format="pyarrow")
+        return ds.add_column(
+            self.label_column, lambda block: labels.take(present(block, numbers).cast("int64")), batch_format="pyarrow"
+        )
 
 
 @refuse_attributes("safe_get")
@@ -98,7 +114,10 @@ def _counted(height: int, width: int, rows: Array, codes: Column, dtype: str) ->
 
 
 class Categorizer(_Encoder):
-    """Makes columns categorical for pandas, with the same categories in every batch. ``dtypes`` gives the categories of some columns."""
+    """Makes columns categorical for pandas, with the same categories in every batch.
+
+    ``dtypes`` gives the categories of some columns.
+    """
 
     dtypes: Mapping[str, pd.CategoricalDtype] = {}  # for instances that earlier versions have serialized
 
@@ -122,4 +141,6 @@ class Categorizer(_Encoder):
 
     def _values(self, block: Block, name: str) -> Column:
         ordered = name in self.dtypes and bool(self.dtypes[name].ordered)
-        return pa.DictionaryArray.from_arrays(self._codes(block, name), pa.array(list(self._numbers(name))), ordered=ordered)
+        return pa.DictionaryArray.from_arrays(
+            self._codes(block, name), pa.array(list(self._numbers(name))), ordered=ordered
+        )

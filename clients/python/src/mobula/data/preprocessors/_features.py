@@ -33,7 +33,9 @@ class SimpleImputer(ByColumn):
         *,
         output_columns: Sequence[str] | None = None,
     ) -> None:
-        if strategy not in ("mean", "most_frequent", "constant") or (strategy == "constant") != (fill_value is not None):
+        if strategy not in ("mean", "most_frequent", "constant") or (strategy == "constant") != (
+            fill_value is not None
+        ):
             raise ValueError('strategy must be "mean", "most_frequent", or "constant" with a fill_value')
         super().__init__(columns, output_columns)
         self.strategy = strategy
@@ -44,7 +46,10 @@ class SimpleImputer(ByColumn):
         if self.strategy == "mean":
             self.stats_ = aggregates(ds, self.columns, Mean)
         else:
-            self.stats_ = {f"most_frequent({name})": next(iter(values), None) for name, values in frequencies(ds, self.columns).items()}
+            self.stats_ = {
+                f"most_frequent({name})": next(iter(values), None)
+                for name, values in frequencies(ds, self.columns).items()
+            }
 
     def _values(self, block: Block, name: str) -> Column:
         fill = self.stats_[f"{self.strategy}({name})"] if self._is_fittable else self.fill_value
@@ -54,7 +59,9 @@ class SimpleImputer(ByColumn):
             ranks, labels = categories.ranks(name, block[name])
             if fill not in (known := labels.to_pylist()):  # It has no place in their order.
                 return pc.coalesce(present(block, name), fill)
-            return pa.DictionaryArray.from_arrays(arrays.whole(ranks.fill_null(known.index(fill))), labels, ordered=True)
+            return pa.DictionaryArray.from_arrays(
+                arrays.whole(ranks.fill_null(known.index(fill))), labels, ordered=True
+            )
         values = present(block, name)
         if pa.types.is_floating(values.type) and isinstance(fill, int | float):
             return values.fill_null(fill)
@@ -67,7 +74,10 @@ class Tokenizer(ByColumn):
     _is_fittable = False
 
     def __init__(
-        self, columns: Sequence[str], tokenization_fn: Callable[[str], list[str]] | None = None, output_columns: Sequence[str] | None = None
+        self,
+        columns: Sequence[str],
+        tokenization_fn: Callable[[str], list[str]] | None = None,
+        output_columns: Sequence[str] | None = None,
     ):
         super().__init__(columns, output_columns)
         self.tokenization_fn = tokenization_fn
@@ -78,11 +88,20 @@ class Tokenizer(ByColumn):
 
 
 class TorchVisionPreprocessor(ByColumn):
-    """Applies a transform to each image or, with ``batched``, to a whole batch. The transform gets a tensor, or an array if it rejects tensors."""
+    """Applies a transform to each image or, with ``batched``, to a whole batch.
+
+    The transform gets a tensor, or an array if it rejects tensors.
+    """
 
     _is_fittable = False
 
-    def __init__(self, columns: Sequence[str], transform: Callable[..., object], output_columns: Sequence[str] | None = None, batched: bool = False):
+    def __init__(
+        self,
+        columns: Sequence[str],
+        transform: Callable[..., object],
+        output_columns: Sequence[str] | None = None,
+        batched: bool = False,
+    ):
         super().__init__(columns, output_columns)
         self._function = transform
         self.batched = batched
@@ -106,7 +125,10 @@ class TorchVisionPreprocessor(ByColumn):
 
 
 class Concatenator(Preprocessor):
-    """Concatenates columns into one column of vectors. Columns of lists or tensors need ``flatten``, and then contribute all their elements."""
+    """Concatenates columns into one column of vectors.
+
+    Columns of lists or tensors need ``flatten``, and then contribute all their elements.
+    """
 
     _is_fittable = False
 

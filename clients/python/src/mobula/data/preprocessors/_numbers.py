@@ -71,7 +71,12 @@ class MaxAbsScaler(_Scaler):
 class RobustScaler(_Scaler):
     """Subtracts the median, and divides by the distance between two exact quantiles."""
 
-    def __init__(self, columns: Sequence[str], quantile_range: tuple[float, float] = (0.25, 0.75), output_columns: Sequence[str] | None = None):
+    def __init__(
+        self,
+        columns: Sequence[str],
+        quantile_range: tuple[float, float] = (0.25, 0.75),
+        output_columns: Sequence[str] | None = None,
+    ):
         super().__init__(columns, output_columns)
         self.quantile_range = quantile_range
 
@@ -93,7 +98,13 @@ class Normalizer(ByColumn):
 
     _is_fittable = False
 
-    def __init__(self, columns: Sequence[str], norm: Literal["l1", "l2", "max"] = "l2", *, output_columns: Sequence[str] | None = None) -> None:
+    def __init__(
+        self,
+        columns: Sequence[str],
+        norm: Literal["l1", "l2", "max"] = "l2",
+        *,
+        output_columns: Sequence[str] | None = None,
+    ) -> None:
         if norm not in ("l1", "l2", "max"):
             raise ValueError(f'norm must be "l1", "l2" or "max", not {norm!r}')
         super().__init__(columns, output_columns)
@@ -108,7 +119,10 @@ class Normalizer(ByColumn):
 
 
 class PowerTransformer(ByColumn):
-    """Applies the Yeo-Johnson transformation, or for positive numbers the Box-Cox transformation, with a given power."""
+    """Applies the Yeo-Johnson transformation or the Box-Cox transformation, with a given power.
+
+    The latter is for positive numbers.
+    """
 
     _is_fittable = False
 
@@ -138,7 +152,10 @@ def _box_cox(values: Array, power: float) -> Array:
 
 
 class _Discretizer(ByColumn, Generic[Bins]):
-    """The options are those of ``pandas.cut``. With a categorical type in ``dtypes``, its categories label the bins of that column."""
+    """The options are those of ``pandas.cut``.
+
+    With a categorical type in ``dtypes``, its categories label the bins of that column.
+    """
 
     # These defaults are for instances that earlier versions have serialized.
     include_lowest = False
@@ -172,7 +189,10 @@ class _Discretizer(ByColumn, Generic[Bins]):
 
 
 class CustomKBinsDiscretizer(_Discretizer[Sequence[float]]):
-    """Replaces each number by the index of its bin, as ``pandas.cut`` does. ``bins`` are the edges, for all columns or by column."""
+    """Replaces each number by the index of its bin, as ``pandas.cut`` does.
+
+    ``bins`` are the edges, for all columns or by column.
+    """
 
     _is_fittable = False
 
@@ -181,12 +201,18 @@ class CustomKBinsDiscretizer(_Discretizer[Sequence[float]]):
 
 
 class UniformKBinsDiscretizer(_Discretizer[int]):
-    """Replaces each number by the index of its bin. There are ``bins`` bins of equal width between the column's minimum and maximum."""
+    """Replaces each number by the index of its bin.
+
+    There are ``bins`` bins of equal width between the column's minimum and maximum.
+    """
 
     def _fit(self, ds: Dataset) -> None:
         ends = aggregates(ds, self.columns, Min, Max)
         bins = self.bins if isinstance(self.bins, Mapping) else dict.fromkeys(self.columns, self.bins)
-        self.stats_ = {name: pd.cut([ends[f"min({name})"], ends[f"max({name})"]], bins[name], self.right, retbins=True)[1] for name in self.columns}
+        self.stats_ = {
+            name: pd.cut([ends[f"min({name})"], ends[f"max({name})"]], bins[name], self.right, retbins=True)[1]
+            for name in self.columns
+        }
 
     def _values(self, block: Block, name: str) -> object:
         return self._cut(block, name, self.stats_[name])

@@ -47,5 +47,10 @@ def value_counts(ds: Dataset, names: Sequence[str]) -> dict[str, Counter[Value]]
 
 
 def frequencies(ds: Dataset, names: Sequence[str]) -> dict[str, list[Value]]:
-    """Returns the values of each column, or the elements of its lists: the most frequent first, and of equally frequent ones the least."""
-    return {name: sorted(sorted(each), key=each.__getitem__, reverse=True) for name, each in value_counts(ds, names).items()}
+    """Returns the values of each column, or the elements of its lists.
+
+    The most frequent come first, and equally frequent ones are in ascending order.
+    """
+    return {
+        name: sorted(sorted(each), key=each.__getitem__, reverse=True) for name, each in value_counts(ds, names).items()
+    }

@@ -38,7 +38,10 @@ class _Vectorizer(ByColumn):
 
 
 class CountVectorizer(_Vectorizer):
-    """Replaces each text by a list that counts each known token. The most frequent token comes first, and ``max_features`` limits their number."""
+    """Replaces each text by a list that counts each known token.
+
+    The most frequent token comes first, and ``max_features`` limits their number.
+    """
 
     def __init__(
         self,
@@ -55,7 +58,10 @@ class CountVectorizer(_Vectorizer):
 
     def _fit(self, ds: Dataset) -> None:
         found = value_counts(Tokenizer(self.columns, self.tokenization_fn).transform(ds), self.columns)
-        self.stats_ = {f"token_counts({name})": Counter(dict(counts.most_common(self.max_features))) for name, counts in found.items()}
+        self.stats_ = {
+            f"token_counts({name})": Counter(dict(counts.most_common(self.max_features)))
+            for name, counts in found.items()
+        }
 
     def _values(self, block: Block, name: str) -> Column:
         positions = {token: at for at, token in enumerate(self.stats_[f"token_counts({name})"])}
@@ -85,7 +91,10 @@ class HashingVectorizer(_Vectorizer):
 
 
 class FeatureHasher(Preprocessor):
-    """Adds a column of vectors with ``num_features`` elements. Each column of counts is added at the position that the hash of its name chooses."""
+    """Adds a column of vectors with ``num_features`` elements.
+
+    Each column of counts is added at the position that the hash of its name chooses.
+    """
 
     _is_fittable = False
 

@@ -1,7 +1,9 @@
-"""The bridge: Ray's own libraries, untouched from its wheel, on Mobula's core (``python -m mobula.ray --libraries=ray``).
+"""The bridge, which runs Ray's own libraries, unchanged from its wheel, on Mobula's core.
 
-The libraries are pure Python. They use Ray's public core API, which Mobula has, and some dozens of private names, which the bridge adds.
-Ray's compiled core is never loaded.
+Use ``python -m mobula.ray --libraries=ray``.
+
+The libraries are pure Python. They use Ray's public core API, which Mobula has, and some dozens of private names, which
+the bridge adds. Ray's compiled core is never loaded.
 
 | File | Job |
 |---|---|
@@ -11,6 +13,6 @@ Ray's compiled core is never loaded.
 | serve_status, train_status, tune_status | show those libraries on the dashboard |
 | serve_routes | answers a node's HTTP routes for Ray's Serve |
 
-To support another release of Ray, add it to ``_wheel.SUPPORTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the
-errors name.
+To support another release of Ray, add it to
+``_wheel.SUPPORTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the errors name.
 """

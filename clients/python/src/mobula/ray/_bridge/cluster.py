@@ -20,7 +20,9 @@ class GlobalState(state.GlobalState, Partial):
     def get_draining_nodes(self) -> dict[str, int]:
         """Returns the nodes that are being drained, each with its deadline, which is 0 for none."""
         records = (node.record for node in ask_state("ListNodes", state_pb2.ListNodesRequest()).nodes)
-        return {record.ref.node_id.hex(): 0 for record in records if record.status == controlplane_pb2.NODE_STATUS_DRAINING}
+        return {
+            record.ref.node_id.hex(): 0 for record in records if record.status == controlplane_pb2.NODE_STATUS_DRAINING
+        }
 
     def get_cluster_config(self) -> None:
         """Returns None, as in a cluster without Ray's autoscaler."""
@@ -38,11 +40,20 @@ class GcsClient(Partial):
         """Returns the value of a key."""
         return internal_kv._internal_kv_get(key, namespace=namespace)
 
-    def internal_kv_put(self, key: bytes, value: bytes, overwrite: bool = False, namespace: bytes | None = None, timeout: float | None = None) -> int:
+    def internal_kv_put(
+        self,
+        key: bytes,
+        value: bytes,
+        overwrite: bool = False,
+        namespace: bytes | None = None,
+        timeout: float | None = None,
+    ) -> int:
         """Writes a value, and returns the number of keys that are new."""
         return int(not internal_kv._internal_kv_put(key, value, overwrite, namespace=namespace))
 
-    def internal_kv_del(self, key: bytes, del_by_prefix: bool, namespace: bytes | None = None, timeout: float | None = None) -> int:
+    def internal_kv_del(
+        self, key: bytes, del_by_prefix: bool, namespace: bytes | None = None, timeout: float | None = None
+    ) -> int:
         """Deletes keys, and returns their number."""
         return internal_kv._internal_kv_del(key, del_by_prefix=del_by_prefix, namespace=namespace)
 
@@ -63,7 +74,10 @@ class GcsClient(Partial):
     def get_all_resource_usage(self, timeout: float | None = None) -> SimpleNamespace:
         """Returns what is free on each node."""
         free = state.available_resources_per_node()
-        batch = [SimpleNamespace(node_id=bytes.fromhex(node), resources_available=resources) for node, resources in free.items()]
+        batch = [
+            SimpleNamespace(node_id=bytes.fromhex(node), resources_available=resources)
+            for node, resources in free.items()
+        ]
         return SimpleNamespace(resource_usage_data=SimpleNamespace(batch=batch))
 
     def get_draining_nodes(self, timeout: float | None = None) -> dict[str, int]:

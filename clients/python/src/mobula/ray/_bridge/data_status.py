@@ -21,7 +21,9 @@ def add_callback(module: Any) -> None:
     execute = module.StreamingExecutor.execute
 
     @functools.wraps(execute)
-    def execute_and_publish(self: Any, dag: Any, initial_stats: Any = None, callbacks: list[Any] | None = None, *args: Any, **kwargs: Any) -> Any:
+    def execute_and_publish(
+        self: Any, dag: Any, initial_stats: Any = None, callbacks: list[Any] | None = None, *args: Any, **kwargs: Any
+    ) -> Any:
         return execute(self, dag, initial_stats, [*(callbacks or ()), _Callback()], *args, **kwargs)
 
     module.StreamingExecutor.execute = execute_and_publish
@@ -124,7 +126,9 @@ class _Operator:
         elapsed_s = now - (self._began_at or now)
         running = operator.num_active_tasks() if is_running else 0
         rate = rows / elapsed_s if rows and elapsed_s > 0.001 else None
-        status = StageStatus(operator.name, rows, metrics.bytes_outputs_taken, metrics.block_outputs_taken, running, rate)
+        status = StageStatus(
+            operator.name, rows, metrics.bytes_outputs_taken, metrics.block_outputs_taken, running, rate
+        )
         if self._done_at is not None:
             return status._replace(total_rows=rows, share=1.0, done=True)
         if not given or (total := operator.num_output_rows_total() or 0) < given:
@@ -135,7 +139,10 @@ class _Operator:
 
 
 class _Callback:
-    """An ExecutionCallback of Ray. It never fails the run, and does not keep the executor, whose finalizer stops the run."""
+    """An ExecutionCallback of Ray.
+
+    It never fails the run, and does not keep the executor, whose finalizer stops the run.
+    """
 
     def __init__(self) -> None:
         self._operators: list[_Operator] = []

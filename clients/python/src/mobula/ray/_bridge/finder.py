@@ -52,7 +52,10 @@ def _is_mobulas(name: str) -> bool:
     parts = name.split(".")[1:]
     if parts[0] in _hook.LIBRARIES or name in _HELPERS:
         return False
-    return name in _frameworks.ALIASES or PathFinder.find_spec(f"mobula.{name}", [os.path.join(_DROP_IN, *parts[:-1])]) is not None
+    return (
+        name in _frameworks.ALIASES
+        or PathFinder.find_spec(f"mobula.{name}", [os.path.join(_DROP_IN, *parts[:-1])]) is not None
+    )
 
 
 class _Finder(MetaPathFinder):
@@ -61,7 +64,9 @@ class _Finder(MetaPathFinder):
     def __init__(self, found: _wheel.Wheel) -> None:
         self._wheel = found
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         if fullname in _hook.NATIVE_MODULES:
             raise _mixture(fullname)
         name = fullname.removeprefix("mobula.")
@@ -72,7 +77,9 @@ class _Finder(MetaPathFinder):
             return _hook.refuse(name)
         if name != fullname:  # `from ray import tune` asks for mobula.ray.tune, since that package is called mobula.ray
             return ModuleSpec(fullname, _hook.Alias(name), is_package=spec.submodule_search_locations is not None)
-        if spec.origin and (name in names.CHANGED or name in names.ADAPTED or name.removeprefix("ray.") in _hook.LIBRARIES):
+        if spec.origin and (
+            name in names.CHANGED or name in names.ADAPTED or name.removeprefix("ray.") in _hook.LIBRARIES
+        ):
             spec.loader = _Source(name, spec.origin)
         return spec
 
@@ -80,13 +87,19 @@ class _Finder(MetaPathFinder):
         """Has ``importlib.metadata`` tell the wheel's version instead of the drop-in's."""
         if context.name != "ray":
             return ()
-        from importlib.metadata import MetadataPathFinder  # The backport importlib_metadata may delete the method of PathFinder.
+        # The backport importlib_metadata may delete the method of PathFinder.
+        from importlib.metadata import MetadataPathFinder
 
-        return MetadataPathFinder().find_distributions(type(context)(name="ray", path=[os.path.dirname(self._wheel.root)]))
+        return MetadataPathFinder().find_distributions(
+            type(context)(name="ray", path=[os.path.dirname(self._wheel.root)])
+        )
 
 
 class _WithoutWheel(MetaPathFinder):
-    """Refuses the libraries in a worker that has no Ray, although its driver has. A program that uses only the core still works there."""
+    """Refuses the libraries in a worker that has no Ray, although its driver has.
+
+    A program that uses only the core still works there.
+    """
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> None:
         package, _, name = fullname.rpartition(".")
@@ -107,15 +120,18 @@ class _Source(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         try:
-            importlib.import_module("ray._private.log").generate_logging_config()  # as `import ray` does; only the first call acts
+            # as `import ray` does; only the first call acts
+            importlib.import_module("ray._private.log").generate_logging_config()
             super().exec_module(module)
         except ImportError as error:
-            if (error.name or "").startswith("mobula") and not hasattr(error, "__notes__"):  # Python's own "cannot import name"
+            # Python's own "cannot import name"
+            if (error.name or "").startswith("mobula") and not hasattr(error, "__notes__"):
                 error.add_note(_wheel.installed().lacks("That name"))
             raise
         for path, value in names.CHANGED.get(self.name, {}).items():
             owner, _, name = path.rpartition(".")
             setattr(getattr(module, owner) if owner else module, name, value)
         if self.name in names.ADAPTED:
-            with contextlib.suppress(AttributeError):  # A release that lacks a private name still runs, but is not shown.
+            # A release that lacks a private name still runs, but is not shown.
+            with contextlib.suppress(AttributeError):
                 names.ADAPTED[self.name](module)

@@ -1,4 +1,7 @@
-"""Serve's gRPC servers and channels. They run what callers send, and have none of Ray's tokens or certificates, so they keep to loopback."""
+"""Serve's gRPC servers and channels.
+
+They run what callers send, and have none of Ray's tokens or certificates, so they keep to loopback.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +35,19 @@ def add_port(server: Any, address: str) -> int:
 
 
 class _RefusingChannel:
-    """Stands for a channel to another machine. Serve opens a channel to every replica, even if it then calls the replica as an actor."""
+    """Stands for a channel to another machine.
+
+    Serve opens a channel to every replica, even if it then calls the replica as an actor.
+    """
 
     def __init__(self, address: str) -> None:
         self._address = address
 
     def _refuse(self, *args: object, **kwargs: object) -> NoReturn:
-        raise ConnectionError(f"the replica at {self._address} listens on loopback only: call it as an actor, which is Serve's default, not by gRPC")
+        raise ConnectionError(
+            f"the replica at {self._address} listens on loopback only: call it as an actor, which is Serve's default, "
+            "not by gRPC"
+        )
 
     def unary_unary(self, *args: object, **kwargs: object) -> Callable[..., NoReturn]:
         return self._refuse
@@ -50,11 +59,16 @@ class _RefusingChannel:
 
 
 def channel(address: str, options: object = None, asynchronous: bool = False) -> Any:
-    """Returns a channel to such a server. If the server is on another machine, calls on the channel raise ConnectionError."""
+    """Returns a channel to such a server.
+
+    If the server is on another machine, calls on the channel raise ConnectionError.
+    """
     host, _, port = address.rpartition(":")
     if host not in (HOST, get_node_ip_address()):
         return _RefusingChannel(address)
-    return importlib.import_module("grpc.aio" if asynchronous else "grpc").insecure_channel(f"{HOST}:{port}", options=options)
+    return importlib.import_module("grpc.aio" if asynchronous else "grpc").insecure_channel(
+        f"{HOST}:{port}", options=options
+    )
 
 
 class _Overlay:
@@ -70,5 +84,7 @@ class _Overlay:
         return getattr(importlib.import_module(self._module), name)
 
 
-GRPC = _Overlay("grpc", aio=_Overlay("grpc.aio", server=server, insecure_channel=functools.partial(channel, asynchronous=True)))
+GRPC = _Overlay(
+    "grpc", aio=_Overlay("grpc.aio", server=server, insecure_channel=functools.partial(channel, asynchronous=True))
+)
 """Replaces the module ``grpc`` where older releases of Serve create a replica's server and its channels directly."""

@@ -12,7 +12,17 @@ from mobula._calls.options import UNITS
 from mobula._debug import hooks
 from mobula._session.process import process
 from mobula.ray import _commands, _frameworks, _hook
-from mobula.ray._bridge import cluster, data_status, loopback, series, serve_status, streams, train_status, tune_status, worker
+from mobula.ray._bridge import (
+    cluster,
+    data_status,
+    loopback,
+    series,
+    serve_status,
+    streams,
+    train_status,
+    tune_status,
+    worker,
+)
 
 Names = Mapping[str, object]
 
@@ -55,7 +65,10 @@ def _fits(resources: Mapping[str, float], bundles: Sequence[Mapping[str, float]]
 def _refuse_replica_limit(config: Any) -> None:
     # Serve would wait for ever for a resource that Ray's nodes make up when they are asked for it.
     if config.max_replicas_per_node is not None:
-        raise ValueError("max_replicas_per_node is not supported on Mobula: give each node a custom resource, and each replica a part of it")
+        raise ValueError(
+            "max_replicas_per_node is not supported on Mobula: give each node a custom resource, "
+            "and each replica a part of it"
+        )
 
 
 def _public_api(*args: object, **kwargs: object) -> object:
@@ -70,7 +83,10 @@ REPLACED: dict[str, Names] = {
         "record_library_usage": _always(None),
         "usage_stats_enabled": _always(False),
     },
-    "ray._private.grpc_utils": {"create_grpc_server_with_interceptors": loopback.server, "init_grpc_channel": loopback.channel},
+    "ray._private.grpc_utils": {
+        "create_grpc_server_with_interceptors": loopback.server,
+        "init_grpc_channel": loopback.channel,
+    },
     "ray.scripts.scripts": _frameworks.MODULES["ray.scripts.scripts"],
     "ray.util.client": _frameworks.MODULES["ray.util.client"],
     "ray.util.client.common": {"ClientObjectRef": _unusable("ray.util.client.common.ClientObjectRef")},
@@ -86,7 +102,9 @@ CHANGED: dict[str, Names] = {
     "ray.serve._private.request_router.replica_wrapper": {"grpc": loopback.GRPC},
     "ray.serve.scripts": {"cli": _commands.serve},
 }
-"""Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
+"""Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this
+machine unasked.
+"""
 
 ADAPTED: dict[str, Callable[[Any], None]] = {
     "ray.data._internal.execution.operators.actor_pool_map_operator": data_status.name_actors,
@@ -101,13 +119,18 @@ ADAPTED: dict[str, Callable[[Any], None]] = {
     "ray.tune.execution.class_cache": tune_status.name_trials,
     "ray.tune.utils.callback": tune_status.add_callback,
 }
-"""Functions that are called with a loaded module of the wheel, so that its work appears on the dashboard and under the user's names."""
+"""Functions that are called with a loaded module of the wheel, so that its work appears on the dashboard and under the
+user's names.
+"""
 
 _DEBUGGER = {"_is_ray_debugger_post_mortem_enabled": hooks.wants_post_mortem, "_post_mortem": hooks.post_mortem}
 _ADDED: dict[str, Names] = {
     "ray": {"get": streams.get},
     "ray._common": {"__getattr__": lambda name: _hook.fall_back(f"ray._common.{name}")},
-    "ray._common.network_utils": {"get_all_interfaces_ip": _always(loopback.HOST), "node_ip_address_from_perspective": _always(loopback.HOST)},
+    "ray._common.network_utils": {
+        "get_all_interfaces_ip": _always(loopback.HOST),
+        "node_ip_address_from_perspective": _always(loopback.HOST),
+    },
     "ray._private.internal_api": {
         "free": _always(None),  # Before 2.59, Data may free a block early. Dropping its last ref frees it too.
         "get_local_ongoing_lineage_reconstruction_tasks": list,
@@ -147,7 +170,8 @@ _ADDED: dict[str, Names] = {
     "ray.experimental.tqdm_ray": {"RAY_TQDM_MAGIC": "__ray_tqdm_magic_token__"},
     "ray.util": {"PublicAPI": _public_api},
     "ray.util.pdb": _DEBUGGER,
-    "ray.util.placement_group": {"_valid_resource_shape": _fits, "validate_placement_group": _always(True)},  # it is checked when it is made
+    # it is checked when it is made
+    "ray.util.placement_group": {"_valid_resource_shape": _fits, "validate_placement_group": _always(True)},
     "ray.util.rpdb": _DEBUGGER,
     "ray.util.scheduling_strategies": {"LabelMatchExpressionsT": dict},
     "ray.util.serialization": {"StandaloneSerializationContext": worker.SerializationContext},

@@ -1,4 +1,7 @@
-"""The arithmetic of Serve's autoscaler, which is compiled into Ray's core. A series is a step function: a value holds until the next."""
+"""The arithmetic of Serve's autoscaler, which is compiled into Ray's core.
+
+A series is a step function: a value holds until the next.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +21,19 @@ def total(series: Sequence[Sequence[Point]]) -> list[tuple[float, float]]:
     """Returns the steps of the sum of several series, at most one in 10 ms."""
     current = [0.0] * len(series)
     steps: dict[float, float] = {}
-    for point, index in sorted(((point, index) for index, one in enumerate(series) for point in one), key=lambda event: event[0].timestamp):
+    for point, index in sorted(
+        ((point, index) for index, one in enumerate(series) for point in one), key=lambda event: event[0].timestamp
+    ):
         current[index] = point.value
         steps[round(point.timestamp, 2)] = sum(current)
     return list(steps.items())
 
 
 def average(series: Sequence[Point], start: float, end: float, last_window_s: float) -> float | None:
-    """Returns the mean over a window, or None if that is empty. Infinite bounds mean the first point, and last_window_s after the last."""
+    """Returns the mean over a window, or None if that is empty.
+
+    Infinite bounds mean the first point, and last_window_s after the last.
+    """
     if not series:
         return None
     start = series[0].timestamp if math.isinf(start) else start
@@ -33,5 +41,8 @@ def average(series: Sequence[Point], start: float, end: float, last_window_s: fl
     if end <= start:
         return None
     ends = [*(point.timestamp for point in series[1:]), end]
-    area = sum(point.value * max(0.0, min(until, end) - max(point.timestamp, start)) for point, until in zip(series, ends, strict=True))
+    area = sum(
+        point.value * max(0.0, min(until, end) - max(point.timestamp, start))
+        for point, until in zip(series, ends, strict=True)
+    )
     return area / (end - start)

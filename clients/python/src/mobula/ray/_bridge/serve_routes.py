@@ -15,7 +15,8 @@ from mobula.exceptions import RayError
 Answer = dict[str, Any]
 
 _NAMESPACE = "serve"
-_OWN_JOBS = "mobula.dev/serve"  # Lists of jobs hide this namespace, which is for the commands that run no code of the user.
+# Lists of jobs hide this namespace, which is for the commands that run no code of the user.
+_OWN_JOBS = "mobula.dev/serve"
 _CONTROLLER = "SERVE_CONTROLLER_ACTOR"
 # The keys of a file that are also parameters of serve.start. Older releases lack the last two.
 _START_OPTIONS = ("proxy_location", "logging_config", "tracing_config", "controller_options")
@@ -31,7 +32,9 @@ def _deploy(address: str) -> Iterator[Answer]:
     if sys.stdin.readline():
         _connect(address, _NAMESPACE)
         options = {name: value for name in _START_OPTIONS if (value := getattr(config, name, None)) is not None}
-        import_module("ray.serve").start(http_options=dict(config.http_options), grpc_options=dict(config.grpc_options), **options)
+        import_module("ray.serve").start(
+            http_options=dict(config.http_options), grpc_options=dict(config.grpc_options), **options
+        )
         client = import_module("ray.serve.context")._get_global_client()
         if "logging_config" in options:  # If Serve was running, start has ignored it.
             client.update_global_logging_config(options["logging_config"])

@@ -1,4 +1,7 @@
-"""Shows the applications of Ray's Serve on the dashboard. Each replica counts its requests, and the controller publishes the sums."""
+"""Shows the applications of Ray's Serve on the dashboard.
+
+Each replica counts its requests, and the controller publishes the sums.
+"""
 
 from __future__ import annotations
 
@@ -34,20 +37,36 @@ class _ReplicaReporter:
         self._error: tuple[Exception, TracebackType | None] | None = None
         self._sending: asyncio.Task[None] | None = None
 
-    def note(self, user_exception: BaseException | None, status_code: object, latency_ms: float, *args: object, **kwargs: object) -> None:
+    def note(
+        self,
+        user_exception: BaseException | None,
+        status_code: object,
+        latency_ms: float,
+        *args: object,
+        **kwargs: object,
+    ) -> None:
         """Counts a request. The parameters are those of Ray's ``_record_errors_and_metrics``."""
         if isinstance(user_exception, Exception):
             self._error = user_exception, user_exception.__traceback__  # Ray replaces the traceback afterwards.
-        self._meter.add(time.time(), latency_ms / 1000, failed=isinstance(user_exception, Exception) or str(status_code).startswith("5"))
+        self._meter.add(
+            time.time(),
+            latency_ms / 1000,
+            failed=isinstance(user_exception, Exception) or str(status_code).startswith("5"),
+        )
         self._unsent = True
         if self._sending is None or self._sending.done():
             self._sending = asyncio.get_running_loop().create_task(self._send(), context=contextvars.Context())
 
     async def _send(self) -> None:
-        with contextlib.suppress(RayError, ValueError, TimeoutError, AttributeError):  # The controller is gone, or is of an earlier version.
+        # The controller is gone, or is of an earlier version.
+        with contextlib.suppress(RayError, ValueError, TimeoutError, AttributeError):
             controller = await asyncio.to_thread(mobula.get_actor, "SERVE_CONTROLLER_ACTOR", "serve")
             while self._unsent:
-                error, self._error, self._unsent = None if self._error is None else last_error.describe(*self._error), None, False
+                error, self._error, self._unsent = (
+                    None if self._error is None else last_error.describe(*self._error),
+                    None,
+                    False,
+                )
                 await controller.note_traffic.remote(self._id, self._key, self._meter.recent(time.time()), error)
                 await asyncio.sleep(traffic.REPORT_EVERY_S)
 
@@ -70,19 +89,40 @@ def _deployments(controller: Any) -> dict[str, tuple[Document, list[Document]]]:
     listed: dict[str, tuple[Document, list[Document]]] = {}
     manager = controller.application_state_manager
     for application, status in manager.list_app_statuses().items():
-        common = {"application": application, "route": manager.get_route_prefix(application), "application_status": status.status.value}
+        common = {
+            "application": application,
+            "route": manager.get_route_prefix(application),
+            "application_status": status.status.value,
+        }
         details = manager.list_deployment_details(application)
         if not details:  # It is being imported, or its import has failed.
-            listed[_key(application, "")] = {**common, "name": "", "status": status.status.value, "message": status.message[-500:]}, []
+            listed[_key(application, "")] = (
+                {**common, "name": "", "status": status.status.value, "message": status.message[-500:]},
+                [],
+            )
         for name, row in details.items():
-            replicas: list[Document] = [{"id": r.replica_id, "state": r.state.value, "actor": r.actor_id, "node": r.node_id} for r in row.replicas]
-            own = {"name": name, "status": row.status.value, "message": _cause_first(row.message), "target_replicas": row.target_num_replicas}
-            listed[_key(application, name)] = {**common, **own, "replicas": Counter(r["state"] for r in replicas)}, replicas
+            replicas: list[Document] = [
+                {"id": r.replica_id, "state": r.state.value, "actor": r.actor_id, "node": r.node_id}
+                for r in row.replicas
+            ]
+            own = {
+                "name": name,
+                "status": row.status.value,
+                "message": _cause_first(row.message),
+                "target_replicas": row.target_num_replicas,
+            }
+            listed[_key(application, name)] = (
+                {**common, **own, "replicas": Counter(r["state"] for r in replicas)},
+                replicas,
+            )
     return listed
 
 
 def _cause_first(message: str) -> str:
-    """Returns the last and the first line of a message. Ray puts the user's exception at the end of a long traceback."""
+    """Returns the last and the first line of a message.
+
+    Ray puts the user's exception at the end of a long traceback.
+    """
     lines = message.strip().splitlines()
     return "\n".join([lines[-1], lines[0]] if len(lines) > 1 else lines)[:1000]
 
@@ -102,7 +142,13 @@ def publish_from_controller(module: Any) -> None:
         publisher(controller).poll()
         return await step(controller, *args, **kwargs)
 
-    def note_traffic(controller: object, sender: str, key: str, samples: dict[int, traffic.Sample], error: last_error.LastError | None) -> None:
+    def note_traffic(
+        controller: object,
+        sender: str,
+        key: str,
+        samples: dict[int, traffic.Sample],
+        error: last_error.LastError | None,
+    ) -> None:
         history.note(sender, {key: samples}, time.time())
         if error is not None:
             history.errors[key] = error
@@ -114,4 +160,6 @@ def publish_from_controller(module: Any) -> None:
 def name_replicas(module: Any) -> None:
     """Names the tasks of replicas "application:deployment.method"."""
     actor_def = module.DeploymentInfo.actor_def.fget
-    module.DeploymentInfo.actor_def = property(lambda info: named_class(actor_def(info), info.actor_name.partition(":")[2], only_tasks=True))
+    module.DeploymentInfo.actor_def = property(
+        lambda info: named_class(actor_def(info), info.actor_name.partition(":")[2], only_tasks=True)
+    )

@@ -1,4 +1,7 @@
-"""What Data and Serve need of streams: the time that storing an item took, and the ref of an item that is still to come."""
+"""What Data and Serve need of streams.
+
+They need the time that storing an item took, and the ref of an item that is still to come.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,11 @@ class Stats:
 
 def _adapt(items: Iterable[object]) -> Iterable[object]:
     # Others get no value, since `yield from` a list cannot take one.
-    if isinstance(items, GeneratorType) and items.gi_frame and items.gi_frame.f_globals.get("__name__", "").startswith("ray.data"):
+    if (
+        isinstance(items, GeneratorType)
+        and items.gi_frame
+        and items.gi_frame.f_globals.get("__name__", "").startswith("ray.data")
+    ):
         return _timed(items)
     return items
 
@@ -55,8 +62,9 @@ def _forward(ended: object, item: bytes) -> object:
 class LastItem(ObjectRef[Any]):
     """The ref of the one item that a stream has yet to yield: the answer of a replica that has accepted a request.
 
-    Which object it stands for is open until then, because the error of a stream is not among its items. Waiting for it waits for the
-    stream. If it is passed on before, a task that depends on the end of the stream gives it an id, so that nobody is blocked.
+    Which object it stands for is open until then, because the error of a stream is not among its items. Waiting for it
+    waits for the stream. If it is passed on before, a task that depends on the end of the stream gives it an id, so
+    that nobody is blocked.
     """
 
     def __init__(self, generator: ObjectRefGenerator[Any]) -> None:
@@ -103,7 +111,10 @@ class LastItem(ObjectRef[Any]):
         return self._ref()
 
     def _on_ready(self, callback: Callable[[None], None]) -> Callable[[], None]:
-        """Serve asks to be called so that it can take the item from the stream, which ``_ref`` does. Returns how to withdraw that."""
+        """Serve asks to be called so that it can take the item from the stream, which ``_ref`` does.
+
+        Returns how to withdraw that.
+        """
         return lambda: None
 
 
@@ -111,17 +122,27 @@ async def _ready(ref: ObjectRef[Any]) -> ObjectRef[Any]:
     """Returns a ref when its value is there, without reading that."""
     import asyncio
 
-    await run._told(asyncio.get_running_loop(), lambda tell: ref._session.on_ready(ref._id, lambda _: cast(None, tell())))
+    await run._told(
+        asyncio.get_running_loop(), lambda tell: ref._session.on_ready(ref._id, lambda _: cast(None, tell()))
+    )
     return ref
 
 
 def get(object_refs: Any, *, timeout: float | None = None, **options: Any) -> Any:
-    """Is ``mobula.get``, but spares a LastItem its task, and has a call of a dead actor fail at once, which is how Serve tests for death."""
+    """Is ``mobula.get``, but spares a LastItem its task, and has a call of a dead actor fail at once.
+
+    Serve tests for death in that way.
+    """
     if isinstance(object_refs, LastItem):
         if not mobula.wait([object_refs._generator.completed()], timeout=timeout)[0]:
             raise GetTimeoutError(f"Get timed out: some object(s) not ready after {timeout} seconds.")
         return mobula.get(object_refs._ref())
-    if timeout == 0 and isinstance(object_refs, ObjectRef) and object_refs._method and not mobula.wait([object_refs], timeout=0)[0]:
+    if (
+        timeout == 0
+        and isinstance(object_refs, ObjectRef)
+        and object_refs._method
+        and not mobula.wait([object_refs], timeout=0)[0]
+    ):
         ask(resources=session_pb2.ResourcesQuery())  # any answer of the node comes after its refusal of an earlier call
     return mobula.get(object_refs, timeout=timeout, **options)
 

@@ -13,7 +13,9 @@ _EXECUTION = "ray.train.v2._internal.execution"
 
 
 class _StatusCallback:
-    """The methods of a callback that publishes the run. It runs in the run's controller, which has a process of its own.
+    """The methods of a callback that publishes the run.
+
+    It runs in the run's controller, which has a process of its own.
 
     If a release of Ray lacks an attribute that it reads, the run continues with an incomplete status.
     """
@@ -53,10 +55,15 @@ class _StatusCallback:
 
 def _callback(name: str) -> object:
     rays = importlib.import_module(f"{_EXECUTION}.callback")
-    return type("StatusCallback", (_StatusCallback, rays.ControllerCallback, rays.WorkerGroupCallback, rays.ReportCallback), {})(name)
+    return type(
+        "StatusCallback", (_StatusCallback, rays.ControllerCallback, rays.WorkerGroupCallback, rays.ReportCallback), {}
+    )(name)
 
 
 def add_callback(module: Any) -> None:
     """Adds the callback to those of every trainer."""
     create = module.DataParallelTrainer._create_default_callbacks
-    module.DataParallelTrainer._create_default_callbacks = lambda trainer: [*create(trainer), _callback(label(training_name(trainer)))]
+    module.DataParallelTrainer._create_default_callbacks = lambda trainer: [
+        *create(trainer),
+        _callback(label(training_name(trainer))),
+    ]

@@ -34,7 +34,12 @@ class _StatusCallback:
     def __init__(self, metric: str | None, mode: str | None) -> None:
         self._metric = metric
         self._mode = mode
-        self._automatic = {*importlib.import_module("ray.tune.result").AUTO_RESULT_KEYS, "config", "done", "should_checkpoint"}
+        self._automatic = {
+            *importlib.import_module("ray.tune.result").AUTO_RESULT_KEYS,
+            "config",
+            "done",
+            "should_checkpoint",
+        }
         self._total: object = None
         self._trials: list[Any] = []
         self._seen: dict[str, _Seen] = defaultdict(lambda: _Seen(Curves(metric)))
@@ -69,7 +74,13 @@ class _StatusCallback:
             if trial.trial_id not in self._seen and trial.run_metadata.last_result:  # It was restored.
                 self.on_trial_result(trial, trial.run_metadata.last_result)
         storage = self._trials[0].storage
-        listed = describe(self._trials, self._metric, self._mode, lambda trial: self._seen[trial.trial_id].numbers.get(self._metric or ""), self._row)
+        listed = describe(
+            self._trials,
+            self._metric,
+            self._mode,
+            lambda trial: self._seen[trial.trial_id].numbers.get(self._metric or ""),
+            self._row,
+        )
         return {"name": storage.experiment_dir_name, "path": storage.experiment_fs_path, "total": self._total, **listed}
 
     def _row(self, trial: Any) -> Row:
@@ -78,7 +89,13 @@ class _StatusCallback:
             seen.error = ""
             with contextlib.suppress(OSError):  # The copy in the storage is written only later.
                 seen.error = Path(trial.local_path, "error.txt").read_text(errors="replace").strip().rpartition("\n")[2]
-        fields = {"id": trial.trial_id, "name": str(trial), "actor": seen.actor, "iterations": seen.iterations, "config": trial.evaluated_params}
+        fields = {
+            "id": trial.trial_id,
+            "name": str(trial),
+            "actor": seen.actor,
+            "iterations": seen.iterations,
+            "config": trial.evaluated_params,
+        }
         return Row({**fields, "error": seen.error or ""}, seen.numbers, seen.curves)
 
 

@@ -33,7 +33,9 @@ class SerializationContext(Partial):
     def _unregister_cloudpickle_reducer(self, cls: type) -> None:
         _reducers.pop(cls, None)
 
-    def _register_cloudpickle_serializer(self, cls: type, custom_serializer: Callable[[Any], Any], custom_deserializer: Callable[[Any], Any]) -> None:
+    def _register_cloudpickle_serializer(
+        self, cls: type, custom_serializer: Callable[[Any], Any], custom_deserializer: Callable[[Any], Any]
+    ) -> None:
         self._register_cloudpickle_reducer(cls, lambda value: (custom_deserializer, (custom_serializer(value),)))
         _values.register_serializer(cls, serializer=custom_serializer, deserializer=custom_deserializer)
 
@@ -46,7 +48,10 @@ class CoreWorker(Partial):
     """What Data asks of the compiled half of a process."""
 
     def add_object_out_of_scope_callback(self, ref: mobula.ObjectRef[Any], callback: Callable[[bytes], None]) -> bool:
-        """Calls back when this ref is dropped. By that Data counts the memory of each operator, and holds back those that have too much."""
+        """Calls back when this ref is dropped.
+
+        By that Data counts the memory of each operator, and holds back those that have too much.
+        """
         # The callback takes a lock, so it cannot run in a finaliser. Nor can its thread be started there.
         _deliver(lambda: None)
         weakref.finalize(ref, _deliver, partial(callback, ref.binary())).atexit = False
@@ -112,7 +117,11 @@ global_worker = Worker()
 def _state_of(actor: mobula.ActorHandle[Any]) -> int | None:
     """Returns the state of an actor by the wheel's number for it; None if the node does not know the actor."""
     name = state.actors(actor._actor_id.hex()).get("State")
-    return None if name is None else int(getattr(importlib.import_module("ray.core.generated.gcs_pb2").ActorTableData, name))
+    return (
+        None
+        if name is None
+        else int(getattr(importlib.import_module("ray.core.generated.gcs_pb2").ActorTableData, name))
+    )
 
 
 _on_completed = mobula.ObjectRef._on_completed

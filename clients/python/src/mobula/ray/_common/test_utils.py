@@ -15,8 +15,8 @@ from typing import Any
 import mobula
 
 __all__ = [
-    "Semaphore", "SignalActor", "async_wait_for_condition", "run_string_as_driver", "run_string_as_driver_nonblocking", "wait_for_condition",
-    "wait_for_pid_to_exit",
+    "Semaphore", "SignalActor", "async_wait_for_condition", "run_string_as_driver", "run_string_as_driver_nonblocking",
+    "wait_for_condition", "wait_for_pid_to_exit",
 ]  # fmt: skip
 
 
@@ -81,7 +81,10 @@ def wait_for_condition(
     raise_exceptions: bool = False,
     **kwargs: Any,
 ) -> None:
-    """Calls the condition with kwargs until it is true. Raises RuntimeError after timeout seconds, with the last error that it raised."""
+    """Calls the condition with kwargs until it is true.
+
+    Raises RuntimeError after timeout seconds, with the last error that it raised.
+    """
     last: BaseException | None = None
     for _ in _attempts(timeout):
         try:
@@ -116,8 +119,13 @@ async def async_wait_for_condition(
     raise RuntimeError(f"The condition wasn't met before the timeout expired. Last exception: {last!r}") from last
 
 
-def run_string_as_driver(driver_script: str, env: Mapping[str, str] | None = None, encode: str = "utf-8", timeout: float | None = 300) -> str:
-    """Runs a Ray program on Mobula, and returns its output. Raises CalledProcessError if it fails, and TimeoutExpired after ``timeout`` seconds."""
+def run_string_as_driver(
+    driver_script: str, env: Mapping[str, str] | None = None, encode: str = "utf-8", timeout: float | None = 300
+) -> str:
+    """Runs a Ray program on Mobula, and returns its output.
+
+    Raises CalledProcessError if it fails, and TimeoutExpired after ``timeout`` seconds.
+    """
     process = run_string_as_driver_nonblocking(driver_script, env, stderr=subprocess.STDOUT)
     try:
         output, _ = process.communicate(timeout=timeout)
@@ -137,7 +145,13 @@ def run_string_as_driver_nonblocking(
     """Starts a Ray program on Mobula, and returns its process."""
     with tempfile.NamedTemporaryFile("w", suffix=".py", delete=False) as file:
         file.write(driver_script)
-    return subprocess.Popen([sys.executable, "-m", "mobula.ray", file.name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, env=env)
+    return subprocess.Popen(
+        [sys.executable, "-m", "mobula.ray", file.name],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=stderr,
+        env=env,
+    )
 
 
 def wait_for_pid_to_exit(pid: int, timeout: float = 20) -> None:

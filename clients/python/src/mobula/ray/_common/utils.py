@@ -11,8 +11,8 @@ from mobula.ray._private.ray_constants import env_bool, env_float, env_integer
 from mobula.ray._private.utils import binary_to_hex, get_or_create_event_loop, get_system_memory, hex_to_binary
 
 __all__ = [
-    "binary_to_hex", "env_bool", "env_float", "env_integer", "get_or_create_event_loop", "get_system_memory", "hex_to_binary", "import_attr",
-    "load_class", "run_background_task",
+    "binary_to_hex", "env_bool", "env_float", "env_integer", "get_or_create_event_loop", "get_system_memory",
+    "hex_to_binary", "import_attr", "load_class", "run_background_task",
 ]  # fmt: skip
 
 _running: set[asyncio.Task[Any]] = set()

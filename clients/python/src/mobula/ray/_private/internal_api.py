@@ -47,7 +47,9 @@ def memory_summary(
     """
     check_address(address)
     if group_by not in _GROUPS or sort_by not in _ORDERS or units not in _UNITS:
-        raise ValueError(f"group_by must be one of {list(_GROUPS)}, sort_by one of {list(_ORDERS)}, and units one of {list(_UNITS)}")
+        raise ValueError(
+            f"group_by must be one of {list(_GROUPS)}, sort_by one of {list(_ORDERS)}, and units one of {list(_UNITS)}"
+        )
     del line_wrap
     return ("" if stats_only else _tables(group_by, sort_by, units, num_entries)) + _store()
 
@@ -59,22 +61,34 @@ def _tables(group_by: str, sort_by: str, units: str, most: int | None) -> str:
     groups: dict[str, list[tuple[Any, Any]]] = {}
     for o in Listing(None, None, LIMIT_MAX, 30).ask("ListObjects", "objects"):
         groups.setdefault(group_of(o, addresses), []).extend((o, holder) for holder in (o.holders or [None]))
-    out = f"Grouping by {group_name}...        Sorting by {order_name}...        Display {most or 'all'} entries per group...\n\n\n"
+    out = (
+        f"Grouping by {group_name}...        Sorting by {order_name}... "
+        f"       Display {most or 'all'} entries per group...\n\n\n"
+    )
     for name, rows in groups.items():
         size = sum({o.object_id: o.size_bytes for o, _ in rows}.values())
         kinds = [_kind(*row) for row in rows]
         summary = {"Mem Used by Objects": f"{size / _UNITS[units]:g} {units}"} | {
             title: str(kinds.count(kind))
-            for title, kind in (("Local References", "LOCAL_REFERENCE"), ("Pinned", "PINNED_IN_MEMORY"), ("Used by task", "USED_BY_PENDING_TASK"))
+            for title, kind in (
+                ("Local References", "LOCAL_REFERENCE"),
+                ("Pinned", "PINNED_IN_MEMORY"),
+                ("Used by task", "USED_BY_PENDING_TASK"),
+            )
         }
         lines = [
             (
-                addresses.of(o.node_id), str(h.pid) if h else "-", ("Worker" if h.worker else "Driver") if h else "Node", o.call_site or "-",
+                addresses.of(o.node_id),
+                str(h.pid) if h else "-",
+                ("Worker" if h.worker else "Driver") if h else "Node",
+                o.call_site or "-",
                 state_pb2.ObjectState.Name(o.state).removeprefix("OBJECT_STATE_"),
-                f"{o.size_bytes / _UNITS[units]:g} {units}" if o.state != state_pb2.OBJECT_STATE_PENDING else "?", _kind(o, h), o.object_id.hex(),
+                f"{o.size_bytes / _UNITS[units]:g} {units}" if o.state != state_pb2.OBJECT_STATE_PENDING else "?",
+                _kind(o, h),
+                o.object_id.hex(),
             )
             for o, h in sorted(rows, key=order)[:most]
-        ]  # fmt: skip
+        ]
         out += f"--- Summary for {group_name}: {name} ---\n{_table(tuple(summary), [tuple(summary.values())])}\n"
         out += f"--- Object references for {group_name}: {name} ---\n{_table(_COLUMNS, lines)}\n"
     return out
@@ -89,7 +103,10 @@ def _kind(o: Any, holder: Any) -> str:
 
 def _table(titles: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> str:
     widths = [max(map(len, column)) for column in zip(titles, *rows, strict=True)]
-    return "".join("  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip() + "\n" for row in (titles, *rows))
+    return "".join(
+        "  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip() + "\n"
+        for row in (titles, *rows)
+    )
 
 
 def _store() -> str:

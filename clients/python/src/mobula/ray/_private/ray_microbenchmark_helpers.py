@@ -17,8 +17,13 @@ filter_pattern = os.environ.get("TESTS_TO_RUN", "")
 skip_pattern = os.environ.get("TESTS_TO_SKIP", "")
 
 
-def timeit(name: str, fn: Callable[[], Any], multiplier: float = 1, warmup_time_sec: float = 10) -> list[tuple[str, float, float] | None]:
-    """Runs one benchmark as Ray does, prints its result, and returns [(name, mean, sd)]. Returns [None] for a skipped benchmark."""
+def timeit(
+    name: str, fn: Callable[[], Any], multiplier: float = 1, warmup_time_sec: float = 10
+) -> list[tuple[str, float, float] | None]:
+    """Runs one benchmark as Ray does, prints its result, and returns [(name, mean, sd)].
+
+    Returns [None] for a skipped benchmark.
+    """
     if filter_pattern not in name or (skip_pattern and skip_pattern in name):
         return [None]
     line = bench.measure(name, fn, multiplier, pause_s=warmup_time_sec)

@@ -9,8 +9,8 @@ from mobula import available_resources, cluster_resources, nodes, timeline
 from mobula._program.cluster import Addresses, available_resources_per_node, total_resources_per_node
 
 __all__ = [
-    "GlobalState", "actors", "available_resources", "available_resources_per_node", "cluster_resources", "jobs", "node_ids", "nodes",
-    "placement_group_table", "state", "timeline", "total_resources_per_node", "workers",
+    "GlobalState", "actors", "available_resources", "available_resources_per_node", "cluster_resources", "jobs",
+    "node_ids", "nodes", "placement_group_table", "state", "timeline", "total_resources_per_node", "workers",
 ]  # fmt: skip
 
 _STATES = ("DEPENDENCIES_UNREADY", "PENDING_CREATION", "ALIVE", "RESTARTING", "DEAD")
@@ -18,12 +18,18 @@ _LIMIT = 10_000  # rows of a listing, and as many actors as one node remembers
 
 
 def actors(actor_id: str | None = None, job_id: Any = None, actor_state_name: str | None = None) -> dict[str, Any]:
-    """Returns one actor, or all actors by id, optionally filtered by job and state. Raises ValueError for an unknown state."""
+    """Returns one actor, or all actors by id, optionally filtered by job and state.
+
+    Raises ValueError for an unknown state.
+    """
     from mobula.util.state import list_actors
 
     if actor_state_name is not None and actor_state_name not in _STATES:
         names = ", ".join(f'"{name}"' for name in _STATES[:-1])
-        raise ValueError(f'"{actor_state_name}" is not a valid actor state name, it must be one of the following: {names}, or "{_STATES[-1]}"')
+        raise ValueError(
+            f'"{actor_state_name}" is not a valid actor state name, it must be one of the following: {names}, '
+            f'or "{_STATES[-1]}"'
+        )
     addresses = Addresses()
 
     def address(node_id: str | None) -> dict[str, Any]:
@@ -79,7 +85,11 @@ def workers() -> dict[str, dict[str, str]]:
     """Returns the processes of drivers and workers by id."""
     from mobula.util.state import list_workers
 
-    return {w.worker_id: {"node_ip_address": w.ip, "plasma_store_socket": ""} for w in list_workers(limit=_LIMIT) if w.is_alive}
+    return {
+        w.worker_id: {"node_ip_address": w.ip, "plasma_store_socket": ""}
+        for w in list_workers(limit=_LIMIT)
+        if w.is_alive
+    }
 
 
 def placement_group_table(placement_group_id: mobula.PlacementGroupID | None = None) -> dict[str, Any]:

@@ -103,7 +103,10 @@ def wait_until_succeeded_without_exception(
     retry_interval_ms: int = 100,
     raise_last_ex: bool = False,
 ) -> bool:
-    """Calls the function until it raises none of the exceptions, and reports whether it succeeded within ``timeout_ms``."""
+    """Calls the function until it raises none of the exceptions.
+
+    It reports whether it succeeded within ``timeout_ms``.
+    """
     end = time.monotonic() + timeout_ms / 1000
     while True:
         try:

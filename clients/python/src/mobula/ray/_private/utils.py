@@ -7,7 +7,14 @@ from typing import Any
 
 from mobula._machine import Machine
 
-__all__ = ["binary_to_hex", "get_num_cpus", "get_or_create_event_loop", "get_system_memory", "get_used_memory", "hex_to_binary"]
+__all__ = [
+    "binary_to_hex",
+    "get_num_cpus",
+    "get_or_create_event_loop",
+    "get_system_memory",
+    "get_used_memory",
+    "hex_to_binary",
+]
 
 
 def hex_to_binary(hex_identifier: str) -> bytes:
@@ -21,7 +28,10 @@ def binary_to_hex(identifier: bytes) -> str:
 
 
 def get_num_cpus(*_: Any, truncate: bool = True, **__: Any) -> Any:
-    """Returns how many CPUs a node on this machine, or in this container, has by default. The result is an int unless ``truncate`` is false."""
+    """Returns how many CPUs a node on this machine, or in this container, has by default.
+
+    The result is an int unless ``truncate`` is false.
+    """
     cpus = Machine().cpus()
     return int(cpus) if truncate else cpus
 

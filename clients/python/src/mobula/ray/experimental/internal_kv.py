@@ -42,8 +42,13 @@ def _internal_kv_exists(key: str | bytes, *, namespace: str | bytes | None = Non
     return bool(_ask(session_pb2.KeyValue.OP_GET, key, namespace))
 
 
-def _internal_kv_put(key: str | bytes, value: str | bytes, overwrite: bool = True, *, namespace: str | bytes | None = None) -> bool:
-    """Writes a key, and reports whether it already existed. If ``overwrite`` is false, an existing key keeps its value."""
+def _internal_kv_put(
+    key: str | bytes, value: str | bytes, overwrite: bool = True, *, namespace: str | bytes | None = None
+) -> bool:
+    """Writes a key, and reports whether it already existed.
+
+    If ``overwrite`` is false, an existing key keeps its value.
+    """
     assert isinstance(value, (str, bytes)), f"a value must be text or bytes, not {type(value)}"
     data = value.encode() if isinstance(value, str) else value
     if _ask(session_pb2.KeyValue.OP_PUT_IF_ABSENT, key, namespace, data):
@@ -56,7 +61,11 @@ def _internal_kv_put(key: str | bytes, value: str | bytes, overwrite: bool = Tru
 def _internal_kv_del(key: str | bytes, *, del_by_prefix: bool = False, namespace: str | bytes | None = None) -> int:
     """Deletes a key, or all keys with that prefix, and returns the number of deleted keys."""
     if not del_by_prefix:
-        return len(_ask(session_pb2.KeyValue.OP_DELETE, key, namespace)) if _internal_kv_exists(key, namespace=namespace) else 0
+        return (
+            len(_ask(session_pb2.KeyValue.OP_DELETE, key, namespace))
+            if _internal_kv_exists(key, namespace=namespace)
+            else 0
+        )
     return sum(_internal_kv_del(k, namespace=namespace) for k in _internal_kv_list(key, namespace=namespace))
 
 

@@ -1,7 +1,7 @@
 """Ray's ``ray.experimental.tqdm_ray``: progress bars for tasks and actors on any node.
 
-A bar prints a line of text periodically, and once more when it is closed. The lines go to standard output, so the driver shows them like other worker
-output. Any number of bars can be active at the same time.
+A bar prints a line of text periodically, and once more when it is closed. The lines go to standard output, so the
+driver shows them like other worker output. Any number of bars can be active at the same time.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ class tqdm:
         position: int | None = None,
         flush_interval_s: float | None = None,
     ) -> None:
-        """Creates a bar that prints at most one line per ``flush_interval_s``, which is one second by default. ``position`` has no effect."""
+        """Creates a bar that prints at most one line per ``flush_interval_s``, which is one second by default.
+
+        ``position`` has no effect.
+        """
         if total is None and hasattr(iterable, "__len__"):
             total = len(iterable)  # type: ignore[arg-type]
         self.total = total

@@ -4,7 +4,10 @@ from mobula import rl
 from mobula.rl._settings import ALIASES
 from mobula.rl._types import Settings
 
-_OLD_NAMES = {ALIASES[old]: old for old in ("num_workers", "num_envs_per_worker", "num_cpus_per_worker", "num_sgd_iter", "sgd_minibatch_size")}
+_OLD_NAMES = {
+    ALIASES[old]: old
+    for old in ("num_workers", "num_envs_per_worker", "num_cpus_per_worker", "num_sgd_iter", "sgd_minibatch_size")
+}
 
 
 def _first_generation(config: rl.AlgorithmConfig) -> Settings:

@@ -14,8 +14,9 @@ if TYPE_CHECKING:
     from mobula.util import *  # noqa: F403
 
 _SUBMODULES = frozenset({
-    "accelerators", "actor_pool", "annotations", "check_serialize", "collective", "dask", "debug", "helpers", "joblib", "metrics",
-    "multiprocessing", "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "sgd", "state", "tracing",
+    "accelerators", "actor_pool", "annotations", "check_serialize", "collective", "dask", "debug", "helpers", "joblib",
+    "metrics", "multiprocessing", "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "sgd", "state",
+    "tracing",
 })  # fmt: skip
 _ELSEWHERE = {
     "as_completed": "mobula.ray.util.helpers",
@@ -34,7 +35,10 @@ _lookup = _alias.attributes(__name__, "mobula.util", _SUBMODULES, _ELSEWHERE)
 
 
 class _Util(ModuleType):
-    """The class of this package. As in Ray, its attribute ``placement_group`` is always the function, and never the module."""
+    """The class of this package.
+
+    As in Ray, its attribute ``placement_group`` is always the function, and never the module.
+    """
 
     def __getattr__(self, name: str) -> object:
         if name == "__all__":
@@ -51,7 +55,8 @@ class _Util(ModuleType):
         super().__setattr__(name, value)
 
     def __reduce__(self) -> tuple[Callable[[str], ModuleType], tuple[str]]:
-        # A function that is sent by value may have the package among its globals, and cloudpickle only knows plain modules.
+        # A function that is sent by value may have the package among its globals, and cloudpickle only knows plain
+        # modules.
         return importlib.import_module, (self.__name__,)
 
 

@@ -1,6 +1,7 @@
 """Asynchronous Advantage Actor-Critic (Mnih et al., 2016).
 
-Runners compute gradients from a few steps each. The algorithm applies each gradient as it comes, and sends the new weights to that runner only.
+Runners compute gradients from a few steps each. The algorithm applies each gradient as it comes, and sends the new
+weights to that runner only.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ _FRAGMENT = 10
 
 @dataclass(kw_only=True)
 class A3CConfig(ActorCriticConfig):
-    """The settings of A3C. A gradient is computed from ``rollout_fragment_length`` steps in each environment of a runner."""
+    """The settings of A3C.
+
+    A gradient is computed from ``rollout_fragment_length`` steps in each environment of a runner.
+    """
 
     algorithm_name: ClassVar[str] = "A3C"
 
@@ -76,12 +80,17 @@ def _compute_gradients(runner: EnvRunner, losses: dict[PolicyID, Loss]) -> tuple
         if own := [trajectory for trajectory in rollout.trajectories if trajectory.policy == name]:
             policy = runner.policies[name]
             steps = assess(own, policy, loss.gamma, loss.lambda_)
-            by_policy[name] = _Gradients(*loss.gradient(policy, steps), policy.measure([steps.observations]), policy.network.get_buffers())
+            by_policy[name] = _Gradients(
+                *loss.gradient(policy, steps), policy.measure([steps.observations]), policy.network.get_buffers()
+            )
     return by_policy, rollout.report
 
 
 class A3C(Algorithm):
-    """Asynchronous Advantage Actor-Critic. With several runners the order of gradients varies, so a seed does not fix the result."""
+    """Asynchronous Advantage Actor-Critic.
+
+    With several runners the order of gradients varies, so a seed does not fix the result.
+    """
 
     config_class = A3CConfig
 

@@ -50,13 +50,17 @@ class Steps:
         return len(self.actions)
 
     def __getitem__(self, rows: Array) -> Steps:
-        return Steps(self.observations[rows], self.actions[rows], self.outputs[rows], self.advantages[rows], self.targets[rows])
+        return Steps(
+            self.observations[rows], self.actions[rows], self.outputs[rows], self.advantages[rows], self.targets[rows]
+        )
 
 
 def assess(trajectories: Sequence[Trajectory], policy: Policy, gamma: float, lambda_: float) -> Steps:
     """Returns the steps of trajectories with their advantages."""
     seen = np.concatenate([t.observations for t in trajectories])
-    values = np.concatenate([policy.forward(seen[start : start + _ROWS_MAX])[1] for start in range(0, len(seen), _ROWS_MAX)])
+    values = np.concatenate(
+        [policy.forward(seen[start : start + _ROWS_MAX])[1] for start in range(0, len(seen), _ROWS_MAX)]
+    )
     ends = np.cumsum([len(t.observations) for t in trajectories])
     pieces = zip(trajectories, np.split(values, ends[:-1]), strict=True)
     advantages = np.concatenate([advantages_of(trajectory, own, gamma, lambda_) for trajectory, own in pieces])

@@ -1,4 +1,7 @@
-"""Deep Q-Networks (Mnih et al., 2015), with double Q-learning, a dueling head, n-step returns and prioritised replay."""
+"""Deep Q-Networks (Mnih et al., 2015).
+
+It has double Q-learning, a dueling head, n-step returns and prioritised replay.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,20 @@ from mobula.rl._settings import canonical, check_choice, check_schedule, number,
 from mobula.rl._types import Array, Schedule, Settings, State
 
 _REPLAY = {"type": "PrioritizedEpisodeReplayBuffer", "capacity": 50_000, "alpha": 0.6, "beta": 0.4, "eps": 1e-6}
-_REPLAY_ALIASES = {"buffer_size": "capacity", "prioritized_replay_alpha": "alpha", "prioritized_replay_beta": "beta", "prioritized_replay_eps": "eps"}
-_REPLAY_FIXED = {"_enable_replay_buffer_api": (False, True), "replay_sequence_length": (1,), "storage_unit": ("timesteps",)}
-_REPLAY_TYPES = [f"{a}{b}{c}ReplayBuffer" for a in ("", "MultiAgent") for b in ("", "Prioritized") for c in ("", "Episode")]
+_REPLAY_ALIASES = {
+    "buffer_size": "capacity",
+    "prioritized_replay_alpha": "alpha",
+    "prioritized_replay_beta": "beta",
+    "prioritized_replay_eps": "eps",
+}
+_REPLAY_FIXED = {
+    "_enable_replay_buffer_api": (False, True),
+    "replay_sequence_length": (1,),
+    "storage_unit": ("timesteps",),
+}
+_REPLAY_TYPES = [
+    f"{a}{b}{c}ReplayBuffer" for a in ("", "MultiAgent") for b in ("", "Prioritized") for c in ("", "Episode")
+]
 _EXPLORATION = {"initial_epsilon": 1.0, "final_epsilon": 0.02, "warmup_timesteps": 0, "epsilon_timesteps": 10_000}
 
 
@@ -44,7 +58,10 @@ class DQNConfig(AlgorithmConfig):
     """The fraction of random actions. The older ``exploration_config`` replaces it."""
     num_steps_sampled_before_learning_starts: int = 1000
     training_intensity: float | None = None
-    """The number of transitions that are trained on per sampled step. With None, there is one update after each round of sampling."""
+    """The number of transitions that are trained on per sampled step.
+
+    With None, there is one update after each round of sampling.
+    """
     target_network_update_freq: int = 500
     """The number of sampled steps between updates of the target network."""
     tau: float = 1.0
@@ -60,7 +77,10 @@ class DQNConfig(AlgorithmConfig):
     store_buffer_in_checkpoints: bool = False
 
     def update_from_dict(self, config_dict: Mapping[str, Any]) -> Self:
-        """Changes settings. The replay buffer's settings may also be given at the top level, as in early versions of RLlib."""
+        """Changes settings.
+
+        The replay buffer's settings may also be given at the top level, as in early versions of RLlib.
+        """
         settings = dict(config_dict)
         replay = {new: settings.pop(old) for old, new in _REPLAY_ALIASES.items() if old in settings}
         super().update_from_dict(settings)
@@ -87,12 +107,19 @@ class DQNConfig(AlgorithmConfig):
 def _epsilon(config: DQNConfig) -> Schedule:
     if not config.exploration_config:
         return config.epsilon
-    own = _EXPLORATION | canonical("exploration_config", config.exploration_config, _EXPLORATION, aliases={}, fixed={"type": ("EpsilonGreedy",)})
-    return (own["warmup_timesteps"], own["initial_epsilon"]), (own["warmup_timesteps"] + own["epsilon_timesteps"], own["final_epsilon"])
+    own = _EXPLORATION | canonical(
+        "exploration_config", config.exploration_config, _EXPLORATION, aliases={}, fixed={"type": ("EpsilonGreedy",)}
+    )
+    return (own["warmup_timesteps"], own["initial_epsilon"]), (
+        own["warmup_timesteps"] + own["epsilon_timesteps"],
+        own["final_epsilon"],
+    )
 
 
 def _replay(config: DQNConfig) -> Replay:
-    own = _REPLAY | canonical("replay_buffer_config", config.replay_buffer_config, _REPLAY, aliases=_REPLAY_ALIASES, fixed=_REPLAY_FIXED)
+    own = _REPLAY | canonical(
+        "replay_buffer_config", config.replay_buffer_config, _REPLAY, aliases=_REPLAY_ALIASES, fixed=_REPLAY_FIXED
+    )
     check_choice("the type of the replay buffer", own["type"], *_REPLAY_TYPES)
     alpha = number("alpha", own["alpha"]) if config.prioritized_replay and "Prioritized" in str(own["type"]) else 0.0
     return Replay(whole("capacity", own["capacity"], 1), alpha, number("beta", own["beta"]), number("eps", own["eps"]))
@@ -118,7 +145,10 @@ class DQNLearner(Learner[DQNConfig]):
         self.policy.noise = scheduled(self._epsilon, sampled)
 
     def learn(self, trajectories: list[Trajectory], played: int, sampled: int) -> None:
-        """Stores the trajectories of ``played`` new steps, and runs the updates that are due. ``sampled`` is the total number of steps."""
+        """Stores the trajectories of ``played`` new steps, and runs the updates that are due.
+
+        ``sampled`` is the total number of steps.
+        """
         config = self.config
         policy = self.policy
         for trajectory in trajectories:
@@ -205,25 +235,42 @@ class DQN(Algorithm):
 
     def _blueprint(self, config: DQNConfig) -> Blueprint:
         if not isinstance(config.action_space, spaces.Discrete):
-            raise ValueError(f"DQN needs actions of a Discrete space, not of {config.action_space}: PPO, A3C and ES take any")
+            raise ValueError(
+                f"DQN needs actions of a Discrete space, not of {config.action_space}: PPO, A3C and ES take any"
+            )
         blueprint = blueprint_of(config, "q")
         if blueprint.model_class is not None:  # it gives the Q-values itself
             return blueprint
         heads = blueprint.model["head_fcnet_hiddens"] or config.hiddens
-        return replace(blueprint, kind="dueling_q" if config.dueling else "q", model=blueprint.model | {"head_fcnet_hiddens": heads})
+        return replace(
+            blueprint,
+            kind="dueling_q" if config.dueling else "q",
+            model=blueprint.model | {"head_fcnet_hiddens": heads},
+        )
 
     def _check_training(self) -> None:
         super()._check_training()
         has_built_in = any(policy.blueprint.model_class is None for policy in self._policies.values())
         if not has_built_in and list(self.config.hiddens or ()) not in ([], DQNConfig().hiddens):
-            raise unsupported("hiddens with a network of your own", "that network returns the Q-values, so add the layers to it")
+            raise unsupported(
+                "hiddens with a network of your own", "that network returns the Q-values, so add the layers to it"
+            )
         own = [(learner.config, learner.policy.blueprint) for learner in self._learners.values()]
-        heads = [(list(config.hiddens or ()), list(built.model["head_fcnet_hiddens"] or ())) for config, built in own if built.model_class is None]
+        heads = [
+            (list(config.hiddens or ()), list(built.model["head_fcnet_hiddens"] or ()))
+            for config, built in own
+            if built.model_class is None
+        ]
         if heads and all(hiddens not in ([], DQNConfig().hiddens, used) for hiddens, used in heads):
-            raise unsupported("hiddens together with other head_fcnet_hiddens", "both set the layers of the head, so give only one")
+            raise unsupported(
+                "hiddens together with other head_fcnet_hiddens", "both set the layers of the head, so give only one"
+            )
         if any(config.dueling and built.model_class is not None for config, built in own):
             # It is not refused, because it is the default.
-            message = "dueling adds no head to a network of your own, whose outputs are the Q-values; dueling=False turns this warning off"
+            message = (
+                "dueling adds no head to a network of your own, whose outputs are the Q-values; "
+                "dueling=False turns this warning off"
+            )
             logging.getLogger("mobula.rl").warning(message)
 
     def training_step(self) -> None:
@@ -234,5 +281,7 @@ class DQN(Algorithm):
         trajectories = self._sample(config.n_step if length == "auto" else length, overlap=config.n_step - 1)
         for name, learner in self._learners.items():
             learner.learn(
-                [trajectory for trajectory in trajectories if trajectory.policy == name], self._aggregator.steps - before, self._aggregator.steps
+                [trajectory for trajectory in trajectories if trajectory.policy == name],
+                self._aggregator.steps - before,
+                self._aggregator.steps,
             )

@@ -1,4 +1,6 @@
-"""Evolution Strategies (Salimans et al., 2017), which evaluates random perturbations of the weights and moves towards the best.
+"""Evolution Strategies (Salimans et al., 2017).
+
+It evaluates random perturbations of the weights and moves towards the best.
 
 A perturbation is a slice of a noise table that each node keeps in shared memory, so its offset identifies it. An
 iteration passes through a tree of runners twice. The first pass sends offsets and collects returns. The second pass
@@ -112,7 +114,10 @@ class _Rollouts:
 
 
 def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Rollouts:
-    """Evaluates the perturbations at the offsets, which also seed their episodes. It evaluates the unperturbed weights with the other seeds."""
+    """Evaluates the perturbations at the offsets, which also seed their episodes.
+
+    It evaluates the unperturbed weights with the other seeds.
+    """
     (policy,) = runner.policies.values()
     (offsets, seeds) = share
     noise = table.read(runner)
@@ -152,7 +157,9 @@ def _add(parts: list[Array]) -> Array:
 def centered_ranks(values: Array) -> Array:
     """Returns the ranks of values, from -0.5 to 0.5. Equal values have equal ranks, so that a tie moves nothing."""
     ordered = np.sort(values, axis=None)
-    return (ordered.searchsorted(values, "left") + ordered.searchsorted(values, "right") - 1) / (2 * (values.size - 1)) - 0.5
+    return (ordered.searchsorted(values, "left") + ordered.searchsorted(values, "right") - 1) / (
+        2 * (values.size - 1)
+    ) - 0.5
 
 
 class ESLearner(Learner[ESConfig]):
@@ -163,7 +170,8 @@ class ESLearner(Learner[ESConfig]):
         policy.noise = config.action_noise_std
         if config.noise_size < 2 * len(policy.network.weights):
             raise ValueError(
-                f"noise_size is {config.noise_size}, and must be at least twice the {len(policy.network.weights)} weights of the network"
+                f"noise_size is {config.noise_size}, and must be at least twice the {len(policy.network.weights)} "
+                "weights of the network"
             )
 
 
@@ -197,8 +205,13 @@ class ES(Algorithm):
         self._aggregator.add(rollouts.report)
         ranks = centered_ranks(np.array(rollouts.returns))
         shares = self._shares(offsets, (ranks[:, 0] - ranks[:, 1]) / ranks.size)
-        ascent = self.env_runner_group.tree(functools.partial(_sum_changes, self._table, len(weights)), shares, _add, config.tree_fan_out)
-        figures = {"weights_norm": float(np.linalg.norm(weights)), "noisy_return_mean": float(np.mean(rollouts.returns))}
+        ascent = self.env_runner_group.tree(
+            functools.partial(_sum_changes, self._table, len(weights)), shares, _add, config.tree_fan_out
+        )
+        figures = {
+            "weights_norm": float(np.linalg.norm(weights)),
+            "noisy_return_mean": float(np.mean(rollouts.returns)),
+        }
         learner.descend(config.l2_coeff * weights - ascent, self._aggregator.steps, figures)
         learner.policy.moments += rollouts.moments
 

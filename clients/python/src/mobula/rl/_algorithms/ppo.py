@@ -1,4 +1,7 @@
-"""Proximal Policy Optimization (Schulman et al., 2017). The runners sample a batch, and the learner trains on it for several epochs."""
+"""Proximal Policy Optimization (Schulman et al., 2017).
+
+The runners sample a batch, and the learner trains on it for several epochs.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,10 @@ class PPOConfig(ActorCriticConfig):
     shuffle_batch_per_epoch: bool = True
     clip_param: float = 0.3
     vf_clip_param: float = 10.0
-    """The limit of the value function's squared error. A sample above it contributes no gradient. Raise it if returns are large."""
+    """The limit of the value function's squared error.
+
+    A sample above it contributes no gradient. Raise it if returns are large.
+    """
     use_kl_loss: bool = True
     kl_coeff: float = 0.2
     """The initial coefficient of the KL penalty. It is adjusted so that the KL divergence stays near ``kl_target``."""
@@ -88,11 +94,15 @@ class PPOLearner(Learner[PPOConfig]):
         entropy = distribution.entropy(outputs)
         kl = distribution.kl(steps.outputs, outputs)
 
-        ratio = np.exp(np.minimum(log_prob.value - distribution.log_prob(steps.outputs, steps.actions).value, _LOG_RATIO_MAX))
+        ratio = np.exp(
+            np.minimum(log_prob.value - distribution.log_prob(steps.outputs, steps.actions).value, _LOG_RATIO_MAX)
+        )
         gain = steps.advantages * ratio
         clipped_gain = steps.advantages * ratio.clip(1 - config.clip_param, 1 + config.clip_param)
         by_log_prob = -gain * (gain <= clipped_gain)
-        by_outputs = by_log_prob[:, None] * log_prob.gradient + kl_coeff * kl.gradient - entropy_coeff * entropy.gradient
+        by_outputs = (
+            by_log_prob[:, None] * log_prob.gradient + kl_coeff * kl.gradient - entropy_coeff * entropy.gradient
+        )
 
         error = values - steps.targets
         by_values = 2 * config.vf_loss_coeff * error * (error**2 <= config.vf_clip_param)
@@ -100,7 +110,10 @@ class PPOLearner(Learner[PPOConfig]):
         parts = [-np.minimum(gain, clipped_gain), np.minimum(error**2, config.vf_clip_param), entropy.value, kl.value]
         policy_loss, vf_loss, mean_entropy, mean_kl = np.mean(parts, axis=1).tolist()
         return self.policy.backward(by_outputs / len(steps), by_values / len(steps)), {
-            "total_loss": policy_loss + config.vf_loss_coeff * vf_loss + kl_coeff * mean_kl - entropy_coeff * mean_entropy,
+            "total_loss": policy_loss
+            + config.vf_loss_coeff * vf_loss
+            + kl_coeff * mean_kl
+            - entropy_coeff * mean_entropy,
             "policy_loss": policy_loss,
             "vf_loss": vf_loss,
             "entropy": mean_entropy,

@@ -12,7 +12,10 @@ from mobula.rl._types import Array, State
 
 
 class Transitions(NamedTuple):
-    """One transition in each row. The target of an action is its reward plus the discounted value of a later observation."""
+    """One transition in each row.
+
+    The target of an action is its reward plus the discounted value of a later observation.
+    """
 
     observations: Array
     actions: Array
@@ -22,13 +25,24 @@ class Transitions(NamedTuple):
 
     @classmethod
     def of(cls, trajectory: Trajectory, gamma: float, n_step: int) -> Transitions:
-        """Returns transitions over ``n_step`` steps, or to the agent's end. Unless it has ended, the last steps are left to the next trajectory."""
+        """Returns transitions over ``n_step`` steps, or to the agent's end.
+
+        Unless it has ended, the last steps are left to the next trajectory.
+        """
         length = len(trajectory.rewards)
         starts = np.arange(length if trajectory.ended else length - n_step + 1)
         stops = np.minimum(starts + n_step, length)
-        rewards = np.correlate(np.concatenate([trajectory.rewards, np.zeros(n_step - 1)]), gamma ** np.arange(n_step))[starts]
+        rewards = np.correlate(np.concatenate([trajectory.rewards, np.zeros(n_step - 1)]), gamma ** np.arange(n_step))[
+            starts
+        ]
         discounts = np.where((stops == length) & trajectory.terminated, 0.0, gamma ** (stops - starts))
-        return cls(trajectory.observations[starts], trajectory.actions[starts, 0].astype(int), rewards, discounts, trajectory.observations[stops])
+        return cls(
+            trajectory.observations[starts],
+            trajectory.actions[starts, 0].astype(int),
+            rewards,
+            discounts,
+            trajectory.observations[stops],
+        )
 
 
 class Replay:
@@ -42,7 +56,8 @@ class Replay:
         self._columns: list[Array] = []
         self._added = 0
         self._highest = 1.0
-        # The priorities form a square matrix with row sums. Sampling then needs fewer vector operations than with a sum tree.
+        # The priorities form a square matrix with row sums. Sampling then needs fewer vector operations than with a sum
+        # tree.
         self._side = math.isqrt(capacity - 1) + 1
         self._priorities, self._sums = np.zeros((self._side, self._side)), np.zeros(self._side)
 
@@ -50,7 +65,10 @@ class Replay:
         return min(self._added, self._capacity)
 
     def add(self, transitions: Transitions) -> Array:
-        """Overwrites the oldest transitions, gives the new ones the highest priority so far, and returns their indices."""
+        """Overwrites the oldest transitions, and returns the indices of the new ones.
+
+        The new ones get the highest priority so far.
+        """
         if not self._columns:
             self._columns = [np.zeros((self._capacity, *column.shape[1:]), column.dtype) for column in transitions]
         places: Array = (self._added + np.arange(min(len(transitions.actions), self._capacity))) % self._capacity
@@ -81,19 +99,28 @@ class Replay:
         """Returns the contents, the oldest first."""
         places: Array = np.arange(self._added - len(self), self._added) % self._capacity
         columns = [column[places] for column in self._columns]
-        return {"columns": columns, "priorities": self._priorities.take(places), "added": self._added, "highest": self._highest}
+        return {
+            "columns": columns,
+            "priorities": self._priorities.take(places),
+            "added": self._added,
+            "highest": self._highest,
+        }
 
     def set_state(self, state: State) -> None:
         """Replaces the contents."""
         count = len(state["priorities"])
         self._priorities[:], self._sums[:], self._highest = 0, 0, state.get("highest", 1.0)
-        # In a full buffer of the same capacity each transition returns to its place, so that the same random numbers draw it.
+        # In a full buffer of the same capacity each transition returns to its place, so that the same random numbers
+        # draw it.
         self._added = state.get("added", count) - count if count == self._capacity else 0
         if count:
             self._prioritize(self.add(Transitions(*state["columns"])), state["priorities"][-self._capacity :])
 
 
 def _draw(weights: Array, count: int, rng: np.random.Generator) -> Array:
-    """Draws columns in proportion to their weights, from one row for all draws or one for each. A column of weight 0 is never drawn."""
+    """Draws columns in proportion to their weights, from one row for all draws or one for each.
+
+    A column of weight 0 is never drawn.
+    """
     bounds = weights.cumsum(1)
     return (bounds >= (1 - rng.random((count, 1))) * bounds[:, -1:]).argmax(1)

@@ -21,7 +21,9 @@ from mobula.rl._types import Array, Settings, Space
 Kind: TypeAlias = Literal["actor_critic", "q", "dueling_q", "direct"]
 """The meaning of the outputs: an action distribution (PPO, A3C), Q-values (DQN), or the action itself (ES)."""
 InputForm: TypeAlias = Literal["raw", "one_hot", "flat"]
-"""How a network gets an observation: as the environment gave it, in that structure but with one-hot discrete parts, or as one vector."""
+"""How a network gets an observation: as the environment gave it, in that structure but with one-hot discrete parts, or
+as one vector.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -42,18 +44,23 @@ class Blueprint:
     action_mask_key: str = "action_mask"
 
     def build(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> tuple[Blueprint, Network]:
-        """Returns a new network with the given number of outputs, and the blueprint with the ``input_form`` that this network uses."""
+        """Returns a new network with the given number of outputs, and its blueprint.
+
+        The blueprint has the ``input_form`` that this network uses.
+        """
         if self.model_class is None:
             return self, self._built_in_network(outputs, rng, on_gpu)
         if not hasattr(self.model_class, "_mobula_make"):
             raise unsupported(
-                f"the network {self.model_class!r}", "a module_class or custom_model must be a subclass of TorchRLModule or TorchModelV2"
+                f"the network {self.model_class!r}",
+                "a module_class or custom_model must be a subclass of TorchRLModule or TorchModelV2",
             )
         seed = int(rng.integers(1 << 31))
         try:
             return self, self._users_network(outputs, seed, on_gpu)
         except Exception as error:
-            # Modules that were written for earlier versions of Mobula, and their checkpoints, expect the form "one_hot".
+            # Modules that were written for earlier versions of Mobula, and their checkpoints, expect the form
+            # "one_hot".
             if not self._differs_from_one_hot():
                 raise
             older = replace(self, input_form="one_hot")
@@ -62,7 +69,10 @@ class Blueprint:
             except Exception:
                 raise error from error.__cause__
             given = "flattened observations" if self.input_form == "flat" else "discrete observations as integers"
-            message = "%s fails with %s (%s), so it gets observations in the structure of their space, with one-hot discrete parts"
+            message = (
+                "%s fails with %s (%s), so it gets observations in the structure of their space, "
+                "with one-hot discrete parts"
+            )
             logging.getLogger("mobula.rl").warning(message, self.model_class.__name__, given, error)
             return older, network
 
@@ -77,7 +87,9 @@ class Blueprint:
         return spaces.Box(-np.inf, np.inf, (spaces.flatdim(self.observation_space),), np.float32)
 
     def _differs_from_one_hot(self) -> bool:
-        return self.input_form == "flat" or (self.input_form == "raw" and bool(one_hot_columns(self.observation_space).any()))
+        return self.input_form == "flat" or (
+            self.input_form == "raw" and bool(one_hot_columns(self.observation_space).any())
+        )
 
     def _built_in_network(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> Network:
         if self.model["free_log_std"] and not isinstance(self.action_space, spaces.Box):
@@ -89,7 +101,9 @@ class Blueprint:
             raise ModuleNotFoundError("learning from images or on a GPU needs torch: pip install torch", name="torch")
         from mobula.rl._models.torch_network import BuiltIn, TorchNetwork
 
-        module = BuiltIn(layout, rng, scale=1 / 255 if self.observation_space.dtype == np.uint8 and not self.filters else 1.0)
+        module = BuiltIn(
+            layout, rng, scale=1 / 255 if self.observation_space.dtype == np.uint8 and not self.filters else 1.0
+        )
         return TorchNetwork(module, module, has_value=self._has_value, on_gpu=on_gpu)
 
     def _users_network(self, outputs: int, seed: int, on_gpu: bool) -> Network:
@@ -125,8 +139,11 @@ class Blueprint:
                     continue
                 if shape != (2, outputs):
                     needed = f"{self.action_space} needs {(2, outputs)}"
-                    raise ValueError(f"{self.model_class.__name__} gives the shape {shape} for two observations; {needed}")
-            if self._has_value and (self._differs_from_one_hot() or dtype is np.float64):  # only the value function may read the integers
+                    raise ValueError(
+                        f"{self.model_class.__name__} gives the shape {shape} for two observations; {needed}"
+                    )
+            # only the value function may read the integers
+            if self._has_value and (self._differs_from_one_hot() or dtype is np.float64):
                 with torch.no_grad(), contextlib.suppress(NotImplementedError):
                     run(torch.tensor(zeros, device="cuda" if on_gpu else "cpu"), True)
         network.set_buffers(buffers)  # a running mean must not include the observations of the check

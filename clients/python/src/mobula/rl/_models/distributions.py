@@ -66,16 +66,22 @@ def for_space(space: Space, *, normalize: bool, clip: bool) -> Distribution:
         case spaces.Box():
             return _Gaussian(space, normalize, clip)
         case spaces.MultiDiscrete():
-            choices = (_Categorical(int(n), int(start)) for n, start in zip(space.nvec.flat, space.start.flat, strict=True))
+            choices = (
+                _Categorical(int(n), int(start)) for n, start in zip(space.nvec.flat, space.start.flat, strict=True)
+            )
             return _Product(choices, lambda parts: np.array(parts, space.dtype).reshape(space.shape))
         case spaces.MultiBinary():
-            return for_space(spaces.MultiDiscrete(np.full(space.shape, 2), dtype=np.int8), normalize=normalize, clip=clip)
+            return for_space(
+                spaces.MultiDiscrete(np.full(space.shape, 2), dtype=np.int8), normalize=normalize, clip=clip
+            )
         case spaces.Tuple():
             return _Product((for_space(part, normalize=normalize, clip=clip) for part in space), tuple)
         case spaces.Dict():
             named = {key: for_space(part, normalize=normalize, clip=clip) for key, part in space.items()}
             return _Product(named.values(), lambda parts: dict(zip(named, parts, strict=True)))
-    raise ValueError(f"actions must be of Gymnasium's Discrete, Box, MultiDiscrete, MultiBinary, Tuple or Dict, not of {space!r}")
+    raise ValueError(
+        f"actions must be of Gymnasium's Discrete, Box, MultiDiscrete, MultiBinary, Tuple or Dict, not of {space!r}"
+    )
 
 
 def _log_softmax(logits: Array) -> Array:
@@ -121,7 +127,10 @@ class _Categorical:
 
 
 class _Gaussian:
-    """A diagonal Gaussian distribution. The inputs are the means, followed by the logarithms of the standard deviations."""
+    """A diagonal Gaussian distribution.
+
+    The inputs are the means, followed by the logarithms of the standard deviations.
+    """
 
     def __init__(self, space: Space, normalize: bool, clip: bool) -> None:
         self.action_size = math.prod(space.shape)
@@ -159,7 +168,9 @@ class _Gaussian:
         (mean, log_std) = self._split(inputs)
         variance = np.exp(2 * log_std)
         spread = (np.exp(2 * old_log_std) + (mean - old_mean) ** 2) / variance
-        return Term((log_std - old_log_std + 0.5 * spread - 0.5).sum(1), np.hstack([(mean - old_mean) / variance, 1 - spread]))
+        return Term(
+            (log_std - old_log_std + 0.5 * spread - 0.5).sum(1), np.hstack([(mean - old_mean) / variance, 1 - spread])
+        )
 
     def decode(self, action: Array) -> Action:
         space = self._space

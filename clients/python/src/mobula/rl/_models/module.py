@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class RLModule:
-    """A view of a policy. It takes observations as the environment gives them, and applies the policy's filter itself."""
+    """A view of a policy.
+
+    It takes observations as the environment gives them, and applies the policy's filter itself.
+    """
 
     def __init__(self, policy: Policy) -> None:
         self.policy = policy
@@ -28,7 +31,10 @@ class RLModule:
         self.action_space = policy.action_space
 
     def forward_inference(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
-        """Returns "action_dist_inputs" and the best "actions" for ``batch["obs"]``: tensors if the program has imported torch, else arrays."""
+        """Returns "action_dist_inputs" and the best "actions" for ``batch["obs"]``.
+
+        They are tensors if the program has imported torch, and otherwise arrays.
+        """
         return self._forward(batch["obs"], explore=False)
 
     def forward_exploration(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
@@ -39,14 +45,19 @@ class RLModule:
         chosen, outputs = self.policy.act(_rows(self.observation_space, observations), explore)
         actions = [self.policy.distribution.decode(row) for row in chosen]
         convert = sys.modules["torch"].from_numpy if "torch" in sys.modules else np.asarray
-        return {"action_dist_inputs": convert(outputs), "actions": actions if self.action_space.shape is None else convert(np.array(actions))}
+        return {
+            "action_dist_inputs": convert(outputs),
+            "actions": actions if self.action_space.shape is None else convert(np.array(actions)),
+        }
 
     def get_inference_action_dist_cls(self) -> type:
         """Returns the class whose ``from_logits`` creates a torch distribution from "action_dist_inputs"."""
         from mobula.rl._models.torch_distributions import TorchCategorical, TorchDiagGaussian
 
         if not isinstance(self.action_space, spaces.Discrete | spaces.Box):
-            raise unsupported(f"an action_dist_cls for {self.action_space}", 'take the "actions" that forward_inference returns')
+            raise unsupported(
+                f"an action_dist_cls for {self.action_space}", 'take the "actions" that forward_inference returns'
+            )
         return TorchDiagGaussian if isinstance(self.action_space, spaces.Box) else TorchCategorical
 
     get_exploration_action_dist_cls = get_inference_action_dist_cls

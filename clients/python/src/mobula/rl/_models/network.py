@@ -48,7 +48,10 @@ class Network(Protocol):
         ...
 
     def set_buffers(self, buffers: Mapping[str, Array]) -> None:
-        """Replaces some buffers. Raises ValueError, before it changes any, for a buffer that the network does not have."""
+        """Replaces some buffers.
+
+        Raises ValueError, before it changes any, for a buffer that the network does not have.
+        """
         ...
 
     def infer(self, rows: Array) -> Array:
@@ -64,7 +67,10 @@ class Network(Protocol):
         ...
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
-        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights. The result is valid until the next call."""
+        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights.
+
+        The result is valid until the next call.
+        """
         ...
 
     def as_torch(self) -> nn.Module:
@@ -92,7 +98,10 @@ class Layer:
 
 
 class Layout:
-    """The built-in network: "trunk" reads the observation, "pi" makes outputs of its result, and "vf" the value. A stack may be empty."""
+    """The built-in network: "trunk" reads the observation, "pi" makes outputs of its result, and "vf" the value.
+
+    A stack may be empty.
+    """
 
     def __init__(self, model: Settings, space: Space, outputs: int, *, has_value: bool) -> None:
         self.image: tuple[int, ...] | None = None
@@ -113,7 +122,8 @@ class Layout:
         trunk, own = (body, head) if model["vf_share_layers"] else ([], body + head)
         self.stacks = {
             "trunk": trunk,
-            "pi": [*own, Layer(width, outputs - self.free_outputs, gain=0.01)],  # all actions are about equally likely at first
+            # all actions are about equally likely at first
+            "pi": [*own, Layer(width, outputs - self.free_outputs, gain=0.01)],
             "vf": [*own, Layer(width, 1, gain=0.01)] if has_value else [],
         }
 
@@ -126,7 +136,8 @@ class Layout:
                 matrix *= layer.gain / np.linalg.norm(matrix, axis=1, keepdims=True)
                 weights[f"{stack}.{i}.weight"] = matrix.reshape(layer.outputs, layer.inputs, *layer.kernel)
                 bias = weights[f"{stack}.{i}.bias"] = np.zeros(layer.outputs, np.float32)
-                # Without biases the outputs of rectifiers grow with the size of the observation, and DQN learns to seek extreme states.
+                # Without biases the outputs of rectifiers grow with the size of the observation, and DQN learns to seek
+                # extreme states.
                 if layer.activation not in ("tanh", "linear"):
                     bias += rng.uniform(-1, 1, layer.outputs) / math.sqrt(matrix.shape[1])
         return weights

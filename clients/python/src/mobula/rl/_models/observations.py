@@ -14,7 +14,10 @@ _FLOAT32_EXACT_MAX = 1 << 24
 
 
 class Encoder:
-    """Encodes an observation as a vector. Boxes are flattened, discrete values become one-hot, and the parts are concatenated."""
+    """Encodes an observation as a vector.
+
+    Boxes are flattened, discrete values become one-hot, and the parts are concatenated.
+    """
 
     def __init__(self, space: Space, dtype: type = np.float32) -> None:
         if not isinstance(space, spaces.Space) or not space.is_np_flattenable:
@@ -25,9 +28,14 @@ class Encoder:
         self._dtype = np.uint8 if space.dtype == np.uint8 else dtype  # pixels stay small until a network reads them
 
     def encode(self, observation: Observation) -> Array:
-        """Returns a new vector, because an environment may reuse its array. Raises ValueError if the observation does not fit the space."""
+        """Returns a new vector, because an environment may reuse its array.
+
+        Raises ValueError if the observation does not fit the space.
+        """
         try:
-            return np.array(observation if self._is_box else spaces.flatten(self.space, observation), self._dtype).reshape(self.size)
+            return np.array(
+                observation if self._is_box else spaces.flatten(self.space, observation), self._dtype
+            ).reshape(self.size)
         except (ValueError, TypeError, LookupError) as e:
             raise ValueError(f"the observation {observation!r} does not fit {self.space}") from e
 
@@ -83,8 +91,14 @@ class Moments:
         count = self.count + other.count
         share = other.count / count
         gap = other.mean - self.mean
-        return Moments(count, self.mean + share * gap, (1 - share) * self.variance + share * other.variance + share * (1 - share) * gap**2)
+        return Moments(
+            count,
+            self.mean + share * gap,
+            (1 - share) * self.variance + share * other.variance + share * (1 - share) * gap**2,
+        )
 
     def normalize(self, rows: Array) -> Array:
         """Returns by how many standard deviations each number is above its mean."""
-        return np.maximum(np.minimum((rows - self.mean) / np.sqrt(self.variance + 1e-8), _DEVIATIONS_MAX), -_DEVIATIONS_MAX)
+        return np.maximum(
+            np.minimum((rows - self.mean) / np.sqrt(self.variance + 1e-8), _DEVIATIONS_MAX), -_DEVIATIONS_MAX
+        )

@@ -38,14 +38,19 @@ class Snapshot:
 
 
 class Policy:
-    """A network with the encoding, filter and action mask that it was trained with. It needs no cluster and no environment, and can be pickled."""
+    """A network with the encoding, filter and action mask that it was trained with.
+
+    It needs no cluster and no environment, and can be pickled.
+    """
 
     def __init__(self, blueprint: Blueprint, rng: np.random.Generator | None = None, *, on_gpu: bool = False) -> None:
         self.rng = np.random.default_rng(rng)
         self.observation_space = blueprint.observation_space
         self.action_space = blueprint.action_space
         self.encoder = Encoder(self.observation_space)
-        self.distribution = distributions.for_space(self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions)
+        self.distribution = distributions.for_space(
+            self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions
+        )
         self.blueprint, self.network = blueprint.build(self.distribution.input_size, self.rng, on_gpu)
         if self.network.input_dtype is not np.float32:
             self.encoder = Encoder(self.observation_space, self.network.input_dtype)
@@ -54,22 +59,40 @@ class Policy:
         self.moments = Moments()
         """The moments of the observations so far, if the policy has a filter."""
         self.noise = 0.0
-        """The amount of exploration. For DQN it is the fraction of random actions, and for ES the standard deviation of continuous actions."""
-        maskable = isinstance(self.observation_space, spaces.Dict) and isinstance(self.action_space, spaces.Discrete | spaces.MultiDiscrete)
+        """The amount of exploration.
+
+        For DQN it is the fraction of random actions, and for ES the standard deviation of continuous actions.
+        """
+        maskable = isinstance(self.observation_space, spaces.Dict) and isinstance(
+            self.action_space, spaces.Discrete | spaces.MultiDiscrete
+        )
         self._mask = columns(self.observation_space).get(blueprint.action_mask_key) if maskable else None
         if self._mask and self._mask.stop - self._mask.start != self.distribution.input_size:
-            raise ValueError(f"the {blueprint.action_mask_key} of an observation must have a number for each choice of {self.action_space}")
+            raise ValueError(
+                f"the {blueprint.action_mask_key} of an observation must have a number for each choice of "
+                f"{self.action_space}"
+            )
 
-    def compute_single_action(self, obs: Observation, *, explore: bool | None = None) -> tuple[Action, list[Array], dict[str, Array]]:
-        """Returns an action, an empty recurrent state, and details such as "action_dist_inputs". Without exploration, the action is greedy."""
+    def compute_single_action(
+        self, obs: Observation, *, explore: bool | None = None
+    ) -> tuple[Action, list[Array], dict[str, Array]]:
+        """Returns an action, an empty recurrent state, and details such as "action_dist_inputs".
+
+        Without exploration, the action is greedy.
+        """
         actions, state, details = self.compute_actions([obs], explore=explore)
         return actions[0], state, {name: rows[0] for name, rows in details.items()}
 
     def compute_actions(
         self, obs_batch: Sequence[Observation] | Array, *, explore: bool | None = None
     ) -> tuple[Action, list[Array], dict[str, Array]]:
-        """Like ``compute_single_action``, for many observations. The actions are an array, or a list if they are tuples or dicts."""
-        chosen, outputs = self.act(self.encoder.encode_batch(obs_batch), self.blueprint.explore if explore is None else explore)
+        """Like ``compute_single_action``, for many observations.
+
+        The actions are an array, or a list if they are tuples or dicts.
+        """
+        chosen, outputs = self.act(
+            self.encoder.encode_batch(obs_batch), self.blueprint.explore if explore is None else explore
+        )
         details = {"action_dist_inputs": outputs}
         if self.blueprint.kind == "actor_critic":
             details["action_logp"] = self.distribution.log_prob(outputs, chosen).value
@@ -107,7 +130,10 @@ class Policy:
         return self._masked(outputs, rows), values
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
-        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights. The result is valid until the next call."""
+        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights.
+
+        The result is valid until the next call.
+        """
         if self.blueprint.kind == "dueling_q":
             by_outputs, by_values = by_outputs - by_outputs.mean(1, keepdims=True), by_values + by_outputs.sum(1)
         return self.network.backward(np.asarray(by_outputs, np.float32), np.asarray(by_values, np.float32))
@@ -122,7 +148,10 @@ class Policy:
         return np.where(rows[:, self._mask] > 0, outputs, _FORBIDDEN) if self._mask else outputs
 
     def measure(self, batches: Sequence[Array]) -> Moments:
-        """Returns the moments of encoded observations, for the observation filter. They are empty if this policy has no filter."""
+        """Returns the moments of encoded observations, for the observation filter.
+
+        They are empty if this policy has no filter.
+        """
         return Moments.of(np.concatenate(batches)) if self.blueprint.filters and batches else Moments()
 
     def snapshot(self) -> Snapshot:
@@ -149,17 +178,31 @@ class Policy:
         """Replaces the weights and the buffers. Raises ValueError if they belong to a different network."""
         shapes = {name: tuple(np.shape(part)) for name, part in weights.items()}
         if any(shapes.get(name) != shape for name, shape in self.network.shapes.items()):
-            raise ValueError(f"the weights belong to another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
-        missing = [name for name in self.network.get_buffers() if name not in weights and not name.endswith("num_batches_tracked")]
+            raise ValueError(
+                f"the weights belong to another network: they have the shapes {shapes}, "
+                f"and this one has {self.network.shapes}"
+            )
+        missing = [
+            name
+            for name in self.network.get_buffers()
+            if name not in weights and not name.endswith("num_batches_tracked")
+        ]
         self.network.set_buffers({name: part for name, part in weights.items() if name not in self.network.shapes})
         if missing:  # checkpoints of format 1 have no buffers of integers
-            logging.getLogger("mobula.rl").warning("the weights lack the buffers %s, which keep their present values", ", ".join(missing))
+            logging.getLogger("mobula.rl").warning(
+                "the weights lack the buffers %s, which keep their present values", ", ".join(missing)
+            )
         for name, part in views(self.network.weights, self.network.shapes).items():
             part[...] = weights[name]
 
     def get_state(self) -> State:
         """Returns the complete state of the policy."""
-        return {"blueprint": dict(vars(self.blueprint)), "weights": self.get_weights(), "moments": asdict(self.moments), "noise": self.noise}
+        return {
+            "blueprint": dict(vars(self.blueprint)),
+            "weights": self.get_weights(),
+            "moments": asdict(self.moments),
+            "noise": self.noise,
+        }
 
     def set_state(self, state: State) -> None:
         """Restores the weights and the filter from a state."""

@@ -20,11 +20,17 @@ from mobula.rl._types import Array, Space
 Run = Callable[[Tensor, bool], tuple[Tensor, Tensor | None]]
 """Returns the outputs for rows of observations and, if the flag asks for them, their values."""
 Act = Callable[[Tensor, bool], tuple[Tensor, Tensor | None]]
-"""Returns the outputs for rows of observations, and the actions if the module chooses them. The flag asks for exploration."""
+"""Returns the outputs for rows of observations, and the actions if the module chooses them.
+
+The flag asks for exploration.
+"""
 
 
 class TorchNetwork:
-    """A Network around a module, whose parameters become views of one vector. Buffers stay in the module, which may replace them."""
+    """A Network around a module, whose parameters become views of one vector.
+
+    Buffers stay in the module, which may replace them.
+    """
 
     input_dtype: type = np.float32
 
@@ -39,8 +45,13 @@ class TorchNetwork:
         named = {name: tensor for name, tensor in module.named_parameters() if tensor.is_floating_point()}
         self.shapes = {name: tuple(tensor.shape) for name, tensor in named.items()}
         self._tensors = list(named.values())
-        self._vector = torch.cat([torch.zeros(0, device=self._device), *(tensor.detach().flatten() for tensor in self._tensors)])
-        self._places = [slice(*ends) for ends in itertools.pairwise(itertools.accumulate(map(torch.numel, self._tensors), initial=0))]
+        self._vector = torch.cat(
+            [torch.zeros(0, device=self._device), *(tensor.detach().flatten() for tensor in self._tensors)]
+        )
+        self._places = [
+            slice(*ends)
+            for ends in itertools.pairwise(itertools.accumulate(map(torch.numel, self._tensors), initial=0))
+        ]
         nn.utils.vector_to_parameters(self._vector, self._tensors)
         self._addresses = [tensor.data_ptr() for tensor in self._tensors]
         self._host = self._vector.cpu()  # Without a GPU, both are the same tensor, and copies between them do nothing.
@@ -62,7 +73,9 @@ class TorchNetwork:
         return [place for tensor, place in zip(self._tensors, self._places, strict=True) if not tensor.requires_grad]
 
     def _buffers(self) -> dict[str, Tensor]:
-        integer_parameters = {name: tensor for name, tensor in self.module.named_parameters() if not tensor.is_floating_point()}
+        integer_parameters = {
+            name: tensor for name, tensor in self.module.named_parameters() if not tensor.is_floating_point()
+        }
         return dict(self.module.named_buffers()) | integer_parameters
 
     def get_buffers(self) -> dict[str, Array]:
@@ -75,7 +88,11 @@ class TorchNetwork:
         modules = dict(self.module.named_modules())
         places = {name: (modules.get(name.rpartition(".")[0]), name.rpartition(".")[2]) for name in buffers}
         # A buffer that was registered as None is not among those present.
-        if unknown := [name for name, (owner, key) in places.items() if name not in present and key not in getattr(owner, "_buffers", ())]:
+        if unknown := [
+            name
+            for name, (owner, key) in places.items()
+            if name not in present and key not in getattr(owner, "_buffers", ())
+        ]:
             raise ValueError(f"the weights belong to another network: this one has no {', '.join(unknown)}")
         for name, array in buffers.items():
             new = torch.tensor(np.asarray(array), device=self._device)
@@ -104,8 +121,19 @@ class TorchNetwork:
         self.module.zero_grad()
         outputs, values = self._results
         with torch.enable_grad():
-            ((outputs * outputs.new_tensor(by_outputs)).sum() + (values * values.new_tensor(by_values)).sum()).backward()
-        return torch.cat([(torch.zeros_like(tensor) if tensor.grad is None else tensor.grad).flatten() for tensor in self._tensors]).cpu().numpy()
+            (
+                (outputs * outputs.new_tensor(by_outputs)).sum() + (values * values.new_tensor(by_values)).sum()
+            ).backward()
+        return (
+            torch.cat(
+                [
+                    (torch.zeros_like(tensor) if tensor.grad is None else tensor.grad).flatten()
+                    for tensor in self._tensors
+                ]
+            )
+            .cpu()
+            .numpy()
+        )
 
     def as_torch(self) -> nn.Module:
         return self.module
@@ -119,7 +147,10 @@ class TorchNetwork:
 
 
 class BuiltIn(nn.Module):
-    """The network of a Layout. Its weights have the same order as in DenseNetwork, so learners and runners may use different classes."""
+    """The network of a Layout.
+
+    Its weights have the same order as in DenseNetwork, so learners and runners may use different classes.
+    """
 
     def __init__(self, layout: Layout, rng: np.random.Generator, scale: float = 1.0) -> None:
         super().__init__()
@@ -130,7 +161,11 @@ class BuiltIn(nn.Module):
             modules = nn.ModuleList()
             for layer in layers:
                 window: Any = (layer.kernel, layer.stride, [side // 2 for side in layer.kernel])
-                modules.append(nn.Conv2d(layer.inputs, layer.outputs, *window) if layer.kernel else nn.Linear(layer.inputs, layer.outputs))
+                modules.append(
+                    nn.Conv2d(layer.inputs, layer.outputs, *window)
+                    if layer.kernel
+                    else nn.Linear(layer.inputs, layer.outputs)
+                )
             self.add_module(stack, modules)
         self.load_state_dict({name: torch.from_numpy(part) for name, part in layout.initial_weights(rng).items()})
 
@@ -162,20 +197,28 @@ def check_trainable(module: Any) -> None:
     """Raises ValueError for a network of the user's that has methods that training would not call."""
     refuse_hooks(type(module), module._mobula_uncalled)
     if any(type(part).get_extra_state is not nn.Module.get_extra_state for part in module.modules()):
-        raise unsupported(f"get_extra_state in {type(module).__name__}", "keep that state in buffers, which reach the runners and the checkpoints")
+        raise unsupported(
+            f"get_extra_state in {type(module).__name__}",
+            "keep that state in buffers, which reach the runners and the checkpoints",
+        )
 
 
 def structured(space: Space, rows: Tensor, one_hot: bool) -> Any:
-    """Returns rows of observations in the structure of their space. Discrete parts stay one-hot, or become integers again.
+    """Returns rows of observations in the structure of their space.
 
-    If the rows are float64, the Boxes of large integers become int64. Raises ValueError for an integer that float64 may have rounded.
+    Discrete parts stay one-hot, or become integers again.
+
+    If the rows are float64, the Boxes of large integers become int64. Raises ValueError for an integer that float64 may
+    have rounded.
     """
     if isinstance(space, spaces.Dict | spaces.Tuple):
         parts = {key: structured(space[key], rows[:, place], one_hot) for key, place in columns(space).items()}
         return parts if isinstance(space, spaces.Dict) else tuple(parts.values())
     if rows.dtype == torch.float64 and has_large_integers(space):
         if (rows.abs() >= 2**53).any():
-            raise unsupported("integers of 2**53 or more in observations", "split them into smaller integers, or use a Box of floats")
+            raise unsupported(
+                "integers of 2**53 or more in observations", "split them into smaller integers, or use a Box of floats"
+            )
         return rows.long().reshape(-1, *space.shape)
     rows = rows.float()
     if isinstance(space, spaces.Box) or (isinstance(space, spaces.MultiBinary) and not one_hot):

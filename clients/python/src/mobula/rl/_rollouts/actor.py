@@ -37,7 +37,10 @@ class Update(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TreeCall(Generic[S, T]):
-    """A call of a tree of runners. Each runner forwards the call to its children, and combines their results with its own."""
+    """A call of a tree of runners.
+
+    Each runner forwards the call to its children, and combines their results with its own.
+    """
 
     work: Callable[[EnvRunner, S], T]
     combine: Callable[[list[T]], T]
@@ -45,7 +48,10 @@ class TreeCall(Generic[S, T]):
     update: mobula.ObjectRef[Update]
 
     def send(self, shares: Sequence[tuple[Handle, S]]) -> list[mobula.ObjectRef[T]]:
-        """Divides runners into branches, and calls the first of each with the rest of it. Results keep the order of the shares."""
+        """Divides runners into branches, and calls the first of each with the rest of it.
+
+        Results keep the order of the shares.
+        """
         size = max(1, -(-len(shares) // self.fan_out))
         branches = [shares[start : start + size] for start in range(0, len(shares), size)]
         return [head.branch.remote(self, share, below) for (head, share), *below in branches]
@@ -54,7 +60,14 @@ class TreeCall(Generic[S, T]):
 class RunnerActor:
     """The class of the actors."""
 
-    def __init__(self, config: AlgorithmConfig, creator: EnvCreator, blueprints: Mapping[PolicyID, Blueprint], index: int, seed: int) -> None:
+    def __init__(
+        self,
+        config: AlgorithmConfig,
+        creator: EnvCreator,
+        blueprints: Mapping[PolicyID, Blueprint],
+        index: int,
+        seed: int,
+    ) -> None:
         self._config = config
         self._creator = creator
         self._blueprints = blueprints
@@ -65,7 +78,8 @@ class RunnerActor:
 
     @functools.cached_property
     def _runner(self) -> EnvRunner:
-        # Not made by the constructor, so that an environment's exception reaches the caller as itself and not as the death of an actor.
+        # Not made by the constructor, so that an environment's exception reaches the caller as itself and not as the
+        # death of an actor.
         again = mobula.get_runtime_context().was_current_actor_reconstructed
         rng = np.random.default_rng(None if again else self._seed)  # the same seed could lead to the same crash
         seed_globals(rng)
@@ -79,7 +93,8 @@ class RunnerActor:
     def call(self, update: Update, work: Callable[..., T], *args: Any) -> T:
         """Returns ``work(runner, *args)``."""
         for setting, (version, value) in update.settings.items():
-            if self._versions.get(setting) != version:  # only once, so that a later change of this runner's own settings stays
+            # only once, so that a later change of this runner's own settings stays
+            if self._versions.get(setting) != version:
                 self._config[setting] = value
                 self._versions[setting] = version
         for name, snapshot in update.snapshots.items():

@@ -14,9 +14,18 @@ from mobula.rl._types import EnvCreator
 
 
 class EnvContext(dict[str, Any]):
-    """The ``env_config``, with the indices of the environment that is being created. Runners count from 1, and 0 is the algorithm's own runner."""
+    """The ``env_config``, with the indices of the environment that is being created.
 
-    def __init__(self, env_config: Mapping[str, object] | None, worker_index: int = 0, vector_index: int = 0, num_workers: int = 0) -> None:
+    Runners count from 1, and 0 is the algorithm's own runner.
+    """
+
+    def __init__(
+        self,
+        env_config: Mapping[str, object] | None,
+        worker_index: int = 0,
+        vector_index: int = 0,
+        num_workers: int = 0,
+    ) -> None:
         super().__init__(env_config or {})
         self.worker_index = worker_index
         self.vector_index = vector_index
@@ -24,13 +33,18 @@ class EnvContext(dict[str, Any]):
 
 
 def creator_of(env: object) -> EnvCreator:
-    """Returns a function that makes the environment of a setting in any process. Raises ValueError if the setting names none."""
+    """Returns a function that makes the environment of a setting in any process.
+
+    Raises ValueError if the setting names none.
+    """
     if env is None:
         return _missing
     if callable(env):
         return _from_callable(env)
     if not isinstance(env, str):
-        raise ValueError(f'env must be a name such as "CartPole-v1", or a class or function that makes an environment, not {env!r}')
+        raise ValueError(
+            f'env must be a name such as "CartPole-v1", or a class or function that makes an environment, not {env!r}'
+        )
     registered = registry.find("environment", env)
     if registered is not None:
         return _from_callable(registered)
@@ -40,9 +54,12 @@ def creator_of(env: object) -> EnvCreator:
 
     def make(context: EnvContext) -> object:
         try:
-            return gymnasium.make(spec or env, **context)  # The spec is sent too, because other processes may not have registered the id.
+            # The spec is sent too, because other processes may not have registered the id.
+            return gymnasium.make(spec or env, **context)
         except (gymnasium.error.UnregisteredEnv, gymnasium.error.DeprecatedEnv) as e:
-            raise ValueError(f"the environment {env!r} was not given to register_env, and Gymnasium says: {e}") from None
+            raise ValueError(
+                f"the environment {env!r} was not given to register_env, and Gymnasium says: {e}"
+            ) from None
 
     return make
 

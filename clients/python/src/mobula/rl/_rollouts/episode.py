@@ -93,7 +93,11 @@ class Episode:
 
     def _recall(self, name: str, indices: Indices) -> Any:
         def pick(values: list[Any]) -> Any:
-            return [values[i] for i in indices] if isinstance(indices, list) else values[slice(None) if indices is None else indices]
+            return (
+                [values[i] for i in indices]
+                if isinstance(indices, list)
+                else values[slice(None) if indices is None else indices]
+            )
 
         if DEFAULT_AGENT_ID in self.policies:
             return pick(self._history[name].get(DEFAULT_AGENT_ID, []))

@@ -22,7 +22,11 @@ def seed_globals(rng: np.random.Generator) -> None:
 def get_globals() -> State:
     """Returns the states of those generators."""
     torch = sys.modules.get("torch")
-    return {"python": random.getstate(), "numpy": np.random.get_state(), "torch": torch and torch.get_rng_state().numpy()}
+    return {
+        "python": random.getstate(),
+        "numpy": np.random.get_state(),
+        "torch": torch and torch.get_rng_state().numpy(),
+    }
 
 
 def set_globals(state: State) -> None:

@@ -38,13 +38,18 @@ _GENERATORS_S = 30.0
 
 def runner_resources(config: AlgorithmConfig) -> dict[str, float]:
     """Returns the resources of one runner."""
-    return {"CPU": config.num_cpus_per_env_runner, "GPU": config.num_gpus_per_env_runner, **config.custom_resources_per_env_runner}
+    return {
+        "CPU": config.num_cpus_per_env_runner,
+        "GPU": config.num_gpus_per_env_runner,
+        **config.custom_resources_per_env_runner,
+    }
 
 
 class EnvRunnerGroup:
     """The env runners: actors, or one runner in this process. They always sample with the algorithm's current weights.
 
-    Actors start when they are first needed, so an algorithm that was restored only to compute actions holds no resources.
+    Actors start when they are first needed, so an algorithm that was restored only to compute actions holds no
+    resources.
     """
 
     def __init__(
@@ -82,7 +87,9 @@ class EnvRunnerGroup:
             runners = [self._local.get_generators()]
         elif not runners and self._actors and mobula.is_initialized():
             with contextlib.suppress(RayError):  # a checkpoint matters most when runners fail
-                refs = [None if actor in self._running.values() else actor.get_generators.remote() for actor in self._actors]
+                refs = [
+                    None if actor in self._running.values() else actor.get_generators.remote() for actor in self._actors
+                ]
                 asked = [ref for ref in refs if ref is not None]
                 ready = mobula.wait(asked, num_returns=len(asked), timeout=_GENERATORS_S)[0] if asked else []
                 runners = [mobula.get(ref) if ref is not None and ref in ready else None for ref in refs]
@@ -99,10 +106,15 @@ class EnvRunnerGroup:
             return [work(self.local_env_runner, shares[0])]
         actors = self._prepared()
         update = mobula.put(self._update())
-        return self._results([actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)])
+        return self._results(
+            [actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)]
+        )
 
     def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
-        """Starts every idle runner, and returns the first result. The other runners continue, and later calls return their results."""
+        """Starts every idle runner, and returns the first result.
+
+        The other runners continue, and later calls return their results.
+        """
         if not self.config.num_env_runners:
             return work(self.local_env_runner, argument)
         for actor in set(self._prepared()).difference(self._running.values()):
@@ -112,8 +124,13 @@ class EnvRunnerGroup:
         result: T = mobula.get(ready)
         return result
 
-    def tree(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S], combine: Callable[[list[T]], T], fan_out: int) -> T:
-        """Like ``each``, but merges the results with ``combine`` in a tree, in which no process calls more than ``fan_out`` runners."""
+    def tree(
+        self, work: Callable[[EnvRunner, S], T], shares: Sequence[S], combine: Callable[[list[T]], T], fan_out: int
+    ) -> T:
+        """Like ``each``, but merges the results with ``combine`` in a tree.
+
+        In that tree, no process calls more than ``fan_out`` runners.
+        """
         if not self.config.num_env_runners:
             return work(self.local_env_runner, shares[0])
         assigned = list(zip(self._prepared(), shares, strict=True))
@@ -144,7 +161,9 @@ class EnvRunnerGroup:
         """
         local = [func(self.local_env_runner)] if local_env_runner else []
         self.reconfigure({})  # the function may have changed the local runner's settings, which are those of the group
-        return local + (self.each(lambda runner, _: func(runner), range(self.size)) if self.config.num_env_runners else [])
+        return local + (
+            self.each(lambda runner, _: func(runner), range(self.size)) if self.config.num_env_runners else []
+        )
 
     foreach_worker = foreach_env_runner
 
@@ -195,13 +214,16 @@ class EnvRunnerGroup:
         blueprints = {name: policy.blueprint for name, policy in self._policies.items()}
         # The algorithm's random numbers must not depend on the number of runners.
         seeds = copy.deepcopy(self._rng).integers(1 << 63, size=self.size).tolist()
-        self._actors = [actors.remote(config, self._creator, blueprints, index, seed) for index, seed in enumerate(seeds, start=1)]
+        self._actors = [
+            actors.remote(config, self._creator, blueprints, index, seed) for index, seed in enumerate(seeds, start=1)
+        ]
         patience = config.env_runner_health_probe_timeout_s
         _, late = mobula.wait([actor.ready.remote() for actor in self._actors], num_returns=self.size, timeout=patience)
         if late:
             self._end_actors(0)
             raise TimeoutError(
-                f"{len(late)} of {self.size} runners did not get {runner_resources(config)} in {patience:g} s (env_runner_health_probe_timeout_s): "
+                f"{len(late)} of {self.size} runners did not get {runner_resources(config)} in {patience:g} s "
+                "(env_runner_health_probe_timeout_s): "
                 "stop() the algorithms that are no longer trained, or lower num_env_runners"
             )
         return self._actors
@@ -220,7 +242,8 @@ class EnvRunnerGroup:
         if not ready:
             self._end_actors(0)
             raise TimeoutError(
-                f"no runner has answered for {self.config.sample_timeout_s:g} s: the environment hangs, or sample_timeout_s is too low"
+                f"no runner has answered for {self.config.sample_timeout_s:g} s: the environment hangs, "
+                "or sample_timeout_s is too low"
             )
         return ready, pending
 
@@ -247,14 +270,20 @@ def _await_nodes(each: Mapping[str, float], count: int) -> None:
 
     def must_wait(capacity: Capacity) -> bool:
         addable = sum(node.room(each) for node in capacity.addable)
-        return addable > 0 and 0 < count - sum(Machine(free).room(each) for free in available_resources_per_node().values()) <= addable
+        return (
+            addable > 0
+            and 0 < count - sum(Machine(free).room(each) for free in available_resources_per_node().values()) <= addable
+        )
 
     if any(each.values()) and _trial_resources() is None:
         NodeDemand("rl").wait([Need([each], count)], must_wait)
 
 
 def check_room(configs: Sequence[AlgorithmConfig]) -> None:
-    """Raises ValueError if the runners of these configurations need more than the cluster can have, or than their placement group has."""
+    """Raises ValueError if the runners of these configurations need more than the cluster can have.
+
+    It also does so if they need more than their placement group has.
+    """
     runners = [runner_resources(config) for config in configs for _ in range(config.num_env_runners)]
     if not runners:
         return
@@ -269,6 +298,8 @@ def check_room(configs: Sequence[AlgorithmConfig]) -> None:
     for name, needed in PlacementGroupFactory(runners).required_resources.items():
         if round(needed, 4) > room.get(name, 0):
             raise ValueError(
-                f"{len(runners)} runners need {needed:g} {name}, and {place} has {room.get(name, 0):g}: lower num_env_runners or "
-                "evaluation_num_env_runners (0 samples in this process), or the resources of each runner, such as num_cpus_per_env_runner"
+                f"{len(runners)} runners need {needed:g} {name}, and {place} has {room.get(name, 0):g}: "
+                "lower num_env_runners or "
+                "evaluation_num_env_runners (0 samples in this process), or the resources of each runner, "
+                "such as num_cpus_per_env_runner"
             )

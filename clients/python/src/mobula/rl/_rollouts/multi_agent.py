@@ -14,8 +14,9 @@ from mobula.rl._types import AgentID, Env, EnvCreator, MultiAgentDict, MultiAgen
 class MultiAgentEnv(gymnasium.Env):
     """An environment whose observations, actions, rewards and flags are dicts by agent.
 
-    The agents that got an observation act next, so agents may act together or in turns. Any agent may be rewarded at any step. The
-    flag "__all__" ends the episode. A subclass sets ``possible_agents`` and either ``observation_spaces`` and ``action_spaces``, or one
+    The agents that got an observation act next, so agents may act together or in turns. Any agent may be rewarded at
+    any step. The flag "__all__" ends the episode. A subclass sets
+    ``possible_agents`` and either ``observation_spaces`` and ``action_spaces``, or one
     ``observation_space`` and ``action_space`` for all.
     """
 
@@ -68,14 +69,20 @@ class _Copies(MultiAgentEnv):
         self.observation_space = envs[0].observation_space
         self.action_space = envs[0].action_space
 
-    def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
+    def reset(
+        self, *, seed: int | None = None, options: Settings | None = None
+    ) -> tuple[MultiAgentDict, MultiAgentDict]:
         self.agents = list(self.possible_agents)
-        results = [env.reset(seed=None if seed is None else seed + i, options=options) for i, env in enumerate(self.envs)]
+        results = [
+            env.reset(seed=None if seed is None else seed + i, options=options) for i, env in enumerate(self.envs)
+        ]
         return {i: result[0] for i, result in enumerate(results)}, {i: result[1] for i, result in enumerate(results)}
 
     def step(self, action_dict: MultiAgentDict) -> MultiAgentStep:
         results = {agent: self.envs[agent].step(action) for agent, action in action_dict.items()}
-        observations, rewards, terminated, truncated, infos = ({agent: result[i] for agent, result in results.items()} for i in range(5))
+        observations, rewards, terminated, truncated, infos = (
+            {agent: result[i] for agent, result in results.items()} for i in range(5)
+        )
         self.agents = [agent for agent in self.agents if not (terminated.get(agent) or truncated.get(agent))]
         return observations, rewards, *_with_all(terminated, truncated, over=not self.agents), infos
 
@@ -84,7 +91,9 @@ class _Copies(MultiAgentEnv):
             env.close()
 
 
-def _with_all(terminated: MultiAgentDict, truncated: MultiAgentDict, over: bool) -> tuple[MultiAgentDict, MultiAgentDict]:
+def _with_all(
+    terminated: MultiAgentDict, truncated: MultiAgentDict, over: bool
+) -> tuple[MultiAgentDict, MultiAgentDict]:
     cut = over and any(truncated.values())
     return {**terminated, "__all__": over and not cut}, {**truncated, "__all__": cut}
 
@@ -93,7 +102,9 @@ class _PettingZoo(MultiAgentEnv):
     def __init__(self, env: Env) -> None:
         self.env = env
         self.agents = self.possible_agents = list(env.possible_agents)
-        self.observation_space = gymnasium.spaces.Dict({agent: env.observation_space(agent) for agent in env.possible_agents})
+        self.observation_space = gymnasium.spaces.Dict(
+            {agent: env.observation_space(agent) for agent in env.possible_agents}
+        )
         self.action_space = gymnasium.spaces.Dict({agent: env.action_space(agent) for agent in env.possible_agents})
 
     def render(self) -> object:
@@ -106,7 +117,9 @@ class _PettingZoo(MultiAgentEnv):
 class ParallelPettingZooEnv(_PettingZoo):
     """A PettingZoo environment whose agents act together."""
 
-    def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
+    def reset(
+        self, *, seed: int | None = None, options: Settings | None = None
+    ) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode."""
         observations, infos = self.env.reset(seed=seed, options=options)
         return observations, infos
@@ -120,7 +133,9 @@ class ParallelPettingZooEnv(_PettingZoo):
 class PettingZooEnv(_PettingZoo):
     """A PettingZoo environment whose agents act in turns."""
 
-    def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
+    def reset(
+        self, *, seed: int | None = None, options: Settings | None = None
+    ) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode."""
         self.env.reset(seed=seed, options=options)
         return {self.env.agent_selection: self.env.observe(self.env.agent_selection)}, {}

@@ -49,7 +49,14 @@ def make_envs(config: AlgorithmConfig, creator: EnvCreator, runner: int, count: 
 class EnvRunner:
     """Environments and the policies that act in them. Episodes continue from one ``sample`` to the next."""
 
-    def __init__(self, config: AlgorithmConfig, env: VectorEnv, policies: Mapping[PolicyID, Policy], index: int, rng: np.random.Generator) -> None:
+    def __init__(
+        self,
+        config: AlgorithmConfig,
+        env: VectorEnv,
+        policies: Mapping[PolicyID, Policy],
+        index: int,
+        rng: np.random.Generator,
+    ) -> None:
         self.config = config
         self.env = env
         self.policies = policies
@@ -68,7 +75,13 @@ class EnvRunner:
         if config.seed is not None:  # otherwise an environment keeps the seed that it gave itself
             self.seed(rng)
         context = EnvContext(config.env_config, index, 0, config.num_env_runners)
-        self._hooks.call("on_environment_created", env_runner=self, env=env, env_context=context, metrics_logger=self._played.report.logged)
+        self._hooks.call(
+            "on_environment_created",
+            env_runner=self,
+            env=env,
+            env_context=context,
+            metrics_logger=self._played.report.logged,
+        )
 
     def seed(self, rng: np.random.Generator) -> None:
         """Makes the next episode of each environment start with a seed from this generator."""
@@ -84,7 +97,10 @@ class EnvRunner:
         return {"envs": envs, "unseeded": sorted(self._unseeded), **own}
 
     def set_generators(self, state: State | None) -> None:
-        """Drops unfinished episodes and continues from these states, unless they come from a runner with other settings."""
+        """Drops unfinished episodes and continues from these states.
+
+        It ignores states that come from a runner with other settings.
+        """
         if state is None or len(state["envs"]) != len(self.env.envs) or ("rng" in state) != bool(self.worker_index):
             return
         self.forget()
@@ -92,11 +108,16 @@ class EnvRunner:
             self._rng.bit_generator.state = state["rng"]
             set_globals(state["globals"])
         seeds = copy.deepcopy(self._rng).integers(1 << 31, size=len(self.env.envs)).tolist()
-        self._restart_seeds = {index: seeds[index] for index, env in enumerate(state["envs"]) if not self.env.set_generator(index, env)}
+        self._restart_seeds = {
+            index: seeds[index] for index, env in enumerate(state["envs"]) if not self.env.set_generator(index, env)
+        }
         self._unseeded = set(state["unseeded"])
 
     def sample(self, steps: int, overlap: int = 0) -> Rollout:
-        """Samples ``steps`` steps in each environment, or at least that many with "complete_episodes". See ``Track.cut`` for ``overlap``."""
+        """Samples ``steps`` steps in each environment, or at least that many with "complete_episodes".
+
+        See ``Track.cut`` for ``overlap``.
+        """
         for _ in range(steps):
             self._step(range(len(self.env.envs)))
         while self.config.batch_mode == "complete_episodes" and self._episodes:
@@ -107,7 +128,10 @@ class EnvRunner:
         return self._hand_over()
 
     def play(self, episodes: int) -> Rollout:
-        """Runs this many new episodes. Every started episode is finished, because keeping only the first to finish would favour short ones."""
+        """Runs this many new episodes.
+
+        Every started episode is finished, because keeping only the first to finish would favour short ones.
+        """
         self.forget()
         while (missing := episodes - self._played.report.episodes) > 0:
             idle = [index for index in range(len(self.env.envs)) if index not in self._episodes]
@@ -140,7 +164,10 @@ class EnvRunner:
     def _step_to_end(self, indices: Sequence[int]) -> None:
         self._step(indices)
         if not self.config.horizon and any(episode.length >= EPISODE_STEPS_MAX for episode in self._episodes.values()):
-            raise RuntimeError(f"an episode has not ended after {EPISODE_STEPS_MAX:,} steps: set horizon, or have the environment truncate it")
+            raise RuntimeError(
+                f"an episode has not ended after {EPISODE_STEPS_MAX:,} steps: set horizon, "
+                "or have the environment truncate it"
+            )
 
     def _step(self, indices: Sequence[int]) -> None:
         try:
@@ -156,7 +183,9 @@ class EnvRunner:
     def _begin(self, index: int) -> None:
         restart_seed = self._restart_seeds.pop(index, None)
         try:
-            observations, infos = self.env.reset(index, int(self._rng.integers(1 << 31)) if index in self._unseeded else restart_seed)
+            observations, infos = self.env.reset(
+                index, int(self._rng.integers(1 << 31)) if index in self._unseeded else restart_seed
+            )
         except Exception as error:
             self._recover(index, error)
             return
@@ -177,7 +206,9 @@ class EnvRunner:
         decided: dict[int, MultiAgentDict] = {index: {} for index in indices}
         for name, agents in waiting.items():
             policy = self.policies[name]
-            actions, outputs = policy.act(np.array([track.observations[-1] for _, _, track in agents]), self.config.explore)
+            actions, outputs = policy.act(
+                np.array([track.observations[-1] for _, _, track in agents]), self.config.explore
+            )
             for row, (index, agent, track) in enumerate(agents):
                 track.act(actions[row], outputs[row])
                 decided[index][agent] = policy.distribution.decode(actions[row])
@@ -233,7 +264,10 @@ class EnvRunner:
                     self._read_mapping()
                 name = episode.policies[agent] = self._choose_policy(agent, episode, worker=self)
                 if name not in self.policies:
-                    raise ValueError(f"policy_mapping_fn gave {name!r} for the agent {agent!r}, and the policies are {list(self.policies)}")
+                    raise ValueError(
+                        f"policy_mapping_fn gave {name!r} for the agent {agent!r}, "
+                        f"and the policies are {list(self.policies)}"
+                    )
                 episode.tracks[agent] = Track(name)
             if (track := episode.tracks.get(agent)) is not None:
                 track.observations.append(self.policies[track.policy].encoder.encode(observation))
@@ -255,5 +289,18 @@ class EnvRunner:
 
     def _announce(self, event: str, index: int) -> None:
         if event in self._hooks:
-            today = {"env_runner": self, "env": self.env, "rl_module": self.module, "metrics_logger": self._played.report.logged}
-            self._hooks.call(event, episode=self._episodes[index], env_index=index, worker=self, base_env=self.env, policies=self.policies, **today)
+            today = {
+                "env_runner": self,
+                "env": self.env,
+                "rl_module": self.module,
+                "metrics_logger": self._played.report.logged,
+            }
+            self._hooks.call(
+                event,
+                episode=self._episodes[index],
+                env_index=index,
+                worker=self,
+                base_env=self.env,
+                policies=self.policies,
+                **today,
+            )

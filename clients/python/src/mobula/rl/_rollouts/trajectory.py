@@ -27,7 +27,10 @@ class Trajectory:
 
 @dataclass(slots=True)
 class Track:
-    """An unfinished trajectory. A step is complete when the agent has its next observation, and includes all rewards until then."""
+    """An unfinished trajectory.
+
+    A step is complete when the agent has its next observation, and includes all rewards until then.
+    """
 
     policy: PolicyID
     observations: list[Array] = field(default_factory=list)
@@ -47,7 +50,10 @@ class Track:
         self.rewards.append(0.0)
 
     def cut(self, overlap: int) -> list[Trajectory]:
-        """Removes and returns the complete steps, if there are more than ``overlap``. The last ``overlap`` steps also begin the next trajectory."""
+        """Removes and returns the complete steps, if there are more than ``overlap``.
+
+        The last ``overlap`` steps also begin the next trajectory.
+        """
         leaving = len(self.observations) - 1 - overlap
         if leaving <= 0:
             return []
@@ -63,5 +69,7 @@ class Track:
 
     def _complete(self, ended: bool, terminated: bool) -> Trajectory:
         steps = len(self.observations) - 1
-        actions, outputs, rewards = (np.array(column[:steps], np.float32) for column in (self.actions, self.outputs, self.rewards))
+        actions, outputs, rewards = (
+            np.array(column[:steps], np.float32) for column in (self.actions, self.outputs, self.rewards)
+        )
         return Trajectory(self.policy, np.array(self.observations), actions, outputs, rewards, ended, terminated)

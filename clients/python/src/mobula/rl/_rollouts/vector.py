@@ -17,14 +17,20 @@ _TIME_LIMIT = "TimeLimit.truncated"
 
 
 class VectorEnv:
-    """Copies of an environment, by index. They may have Gymnasium's methods or the older ones, whose ``step`` returns four values."""
+    """Copies of an environment, by index.
+
+    They may have Gymnasium's methods or the older ones, whose ``step`` returns four values.
+    """
 
     def __init__(self, make: Callable[[int], Env], count: int) -> None:
         self._make = make
         self.envs = [make(index) for index in range(count)]
         first = self.envs[0]
         if isinstance(first, gymnasium.vector.VectorEnv):
-            raise ValueError("env must make one environment, not a vector of them: num_envs_per_env_runner says how many a runner has")
+            raise ValueError(
+                "env must make one environment, not a vector of them: "
+                "num_envs_per_env_runner says how many a runner has"
+            )
         if not (hasattr(first, "reset") and hasattr(first, "step")):
             raise ValueError(f"env has created {first!r}, which is not an environment: it has no reset() or no step()")
         self._inner = getattr(first, "unwrapped", first)
@@ -41,20 +47,37 @@ class VectorEnv:
         return self.envs
 
     def spaces(self) -> dict[AgentID, tuple[Space, Space]]:
-        """Returns the spaces of each agent's observations and actions; None for those that the environment does not declare."""
+        """Returns the spaces of each agent's observations and actions.
+
+        It returns None for those that the environment does not declare.
+        """
         if not self.is_multi_agent:
-            return {DEFAULT_AGENT_ID: (getattr(self.envs[0], "observation_space", None), getattr(self.envs[0], "action_space", None))}
+            return {
+                DEFAULT_AGENT_ID: (
+                    getattr(self.envs[0], "observation_space", None),
+                    getattr(self.envs[0], "action_space", None),
+                )
+            }
         agents = self._inner.get_agent_ids() or self.reset(0, None)[0]
-        return {agent: (self._inner.get_observation_space(agent), self._inner.get_action_space(agent)) for agent in sorted(agents, key=str)}
+        return {
+            agent: (self._inner.get_observation_space(agent), self._inner.get_action_space(agent))
+            for agent in sorted(agents, key=str)
+        }
 
     def reset(self, index: int, seed: int | None) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode, and returns observations and infos."""
         env = self.envs[index]
-        if seed is not None and callable(getattr(env, "seed", None)) and "seed" not in read_signature(env.reset).parameters:
+        if (
+            seed is not None
+            and callable(getattr(env, "seed", None))
+            and "seed" not in read_signature(env.reset).parameters
+        ):
             env.seed(seed)  # the older form
         result = self._resets[index](seed=seed, options=None)
         observation, info = result if _has_info(result) else (result, {})
-        return (observation, info) if self.is_multi_agent else ({DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: info})
+        return (
+            (observation, info) if self.is_multi_agent else ({DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: info})
+        )
 
     def step(self, index: int, actions: MultiAgentDict) -> MultiAgentStep:
         """Takes a step."""
@@ -67,7 +90,13 @@ class VectorEnv:
         observation, reward, terminated, truncated, info = result
         if self.is_multi_agent:
             return observation, reward, terminated, truncated, info
-        return {DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: reward}, {"__all__": terminated}, {"__all__": truncated}, {DEFAULT_AGENT_ID: info}
+        return (
+            {DEFAULT_AGENT_ID: observation},
+            {DEFAULT_AGENT_ID: reward},
+            {"__all__": terminated},
+            {"__all__": truncated},
+            {DEFAULT_AGENT_ID: info},
+        )
 
     def get_generator(self, index: int) -> State | None:
         """Returns the state of an environment's ``np_random``, or None if it has not used one."""
@@ -78,7 +107,11 @@ class VectorEnv:
     def set_generator(self, index: int, state: State | None) -> bool:
         """Sets the state of an environment's ``np_random``, and reports whether it could."""
         generator = state and getattr(self.envs[index], "np_random", None)
-        if not (state and isinstance(generator, np.random.Generator) and type(generator.bit_generator).__name__ == state["bit_generator"]):
+        if not (
+            state
+            and isinstance(generator, np.random.Generator)
+            and type(generator.bit_generator).__name__ == state["bit_generator"]
+        ):
             return False
         generator.bit_generator.state = state
         return True
@@ -98,7 +131,10 @@ class VectorEnv:
 
 
 def _split_done(done: object, info: object) -> tuple[bool, bool]:
-    """Returns "terminated" and "truncated" for the ``done`` of the older ``step``. The info says whether a time limit was the reason."""
+    """Returns "terminated" and "truncated" for the ``done`` of the older ``step``.
+
+    The info says whether a time limit was the reason.
+    """
     truncated = bool(done) and isinstance(info, Mapping) and bool(info.get(_TIME_LIMIT))
     return bool(done) and not truncated, truncated
 
@@ -110,7 +146,9 @@ def _split_dones(dones: MultiAgentDict, infos: MultiAgentDict) -> tuple[MultiAge
     terminated = {}
     truncated = {}
     for agent in {*dones, *infos} - {"__all__", _TIME_LIMIT}:
-        own, truncated[agent] = _split_done(over or dones.get(agent), infos if infos.get(_TIME_LIMIT) else infos.get(agent))
+        own, truncated[agent] = _split_done(
+            over or dones.get(agent), infos if infos.get(_TIME_LIMIT) else infos.get(agent)
+        )
         terminated[agent] = own and bool(dones.get(agent))
     truncated["__all__"] = over and (any(truncated.values()) or bool(infos.get(_TIME_LIMIT)))
     terminated["__all__"] = over and not truncated["__all__"]
@@ -118,5 +156,8 @@ def _split_dones(dones: MultiAgentDict, infos: MultiAgentDict) -> tuple[MultiAge
 
 
 def _has_info(result: object) -> bool:
-    """Reports whether ``reset`` has returned an observation and an info. The older one returns the observation alone."""
+    """Reports whether ``reset`` has returned an observation and an info.
+
+    The older one returns the observation alone.
+    """
     return isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], dict)

@@ -30,7 +30,10 @@ class Settings:
 
 
 def mean(rows: list[Metrics]) -> Metrics:
-    """Returns the mean of each number, weighted by ``num_samples``, and the sum of those. Of other values the first counts."""
+    """Returns the mean of each number, weighted by ``num_samples``, and the sum of those.
+
+    Of other values the first counts.
+    """
     means: Metrics = {}
     for name in dict.fromkeys(name for row in rows for name in row):
         values = [(row[name], row.get(NUM_SAMPLES, 1)) for row in rows if name in row]
@@ -51,7 +54,11 @@ def _listed(things: Any) -> list[Any]:
 
 
 class TrainingOperator:
-    """A subclass defines ``setup``, which calls ``register`` and ``register_data``, and may override what is done for a batch or an epoch."""
+    """The base class of training operators.
+
+    A subclass defines ``setup``, which calls ``register`` and ``register_data``, and may override what is done for a
+    batch or an epoch.
+    """
 
     def __init__(self, config: Metrics, settings: Settings) -> None:
         self.config = config
@@ -66,7 +73,8 @@ class TrainingOperator:
         self.scheduler: Any = None
         self._settings = settings
         self._epochs = 0
-        self._parts: dict[str, list[Any]] = {}  # what has a state: the models without their wrappers, optimizers, schedulers
+        # what has a state: the models without their wrappers, optimizers, schedulers
+        self._parts: dict[str, list[Any]] = {}
         self._loaders: dict[str, Any] = {}
         self.setup(config)
         if not self._parts:
@@ -84,9 +92,9 @@ class TrainingOperator:
     ) -> type[TrainingOperator]:
         """Returns an operator that is set up by functions of the config.
 
-        ``data_creator`` returns a training loader, or a training loader and a validation loader. With ``serialize_data_creation``, the first worker
-        on each node calls it before the other workers, so that only one worker downloads the data. ``loss_creator`` may also be a loss class from
-        ``torch.nn``.
+        ``data_creator`` returns a training loader, or a training loader and a validation loader. With
+        ``serialize_data_creation``, the first worker on each node calls it before the other workers, so that only one
+        worker downloads the data. ``loss_creator`` may also be a loss class from ``torch.nn``.
         """
 
         def setup(self: TrainingOperator, config: Metrics) -> None:
@@ -109,26 +117,53 @@ class TrainingOperator:
         """Creates and registers the model, the optimizer and the loaders."""
 
     def register(
-        self, *, models: object, optimizers: object, criterion: object = None, schedulers: object = None, ddp_args: Metrics | None = None
+        self,
+        *,
+        models: object,
+        optimizers: object,
+        criterion: object = None,
+        schedulers: object = None,
+        ddp_args: Metrics | None = None,
     ) -> tuple[Any, ...]:
-        """Prepares models, optimizers, a criterion and schedulers for distributed training, and returns those that were given, in this order."""
+        """Prepares models, optimizers, a criterion and schedulers for distributed training.
+
+        It returns those that were given, in this order.
+        """
         self._parts = {"models": _listed(models), "optimizers": _listed(optimizers), "schedulers": _listed(schedulers)}
-        self.models = [prepare_model(model, True, "ddp" if self._settings.wrap_ddp else None, ddp_args) for model in _listed(models)]
+        self.models = [
+            prepare_model(model, True, "ddp" if self._settings.wrap_ddp else None, ddp_args)
+            for model in _listed(models)
+        ]
         self.optimizers, self.schedulers = _listed(optimizers), _listed(schedulers)
-        self.model, self.optimizer, self.scheduler = self.models[0], self.optimizers[0], next(iter(self.schedulers), None)
+        self.model, self.optimizer, self.scheduler = (
+            self.models[0],
+            self.optimizers[0],
+            next(iter(self.schedulers), None),
+        )
         self.criterion = moved(criterion, self.device)
         if self.schedulers and self._settings.scheduler_step_freq is None:
             raise ValueError('a scheduler needs the trainer\'s scheduler_step_freq: "batch", "epoch" or "manual"')
-        prepared = (self.models if isinstance(models, list | tuple) else self.model, optimizers, self.criterion, schedulers)
+        prepared = (
+            self.models if isinstance(models, list | tuple) else self.model,
+            optimizers,
+            self.criterion,
+            schedulers,
+        )
         return tuple(part for part in prepared if part is not None)
 
-    def register_data(self, *, train_loader: Iterable[object] | None = None, validation_loader: Iterable[object] | None = None) -> None:
+    def register_data(
+        self, *, train_loader: Iterable[object] | None = None, validation_loader: Iterable[object] | None = None
+    ) -> None:
         """Takes the loaders, and divides them among the workers."""
         from torch.utils.data import DataLoader
 
         for name, loader in (("train_loader", train_loader), ("validation_loader", validation_loader)):
             if loader is not None:
-                self._loaders[name] = prepare_data_loader(loader, self._settings.add_dist_sampler) if isinstance(loader, DataLoader) else loader
+                self._loaders[name] = (
+                    prepare_data_loader(loader, self._settings.add_dist_sampler)
+                    if isinstance(loader, DataLoader)
+                    else loader
+                )
 
     def train_epoch(self, iterator: Iterator[Any], info: Metrics) -> Metrics:
         """Trains on every batch, and returns the means of their metrics."""
@@ -149,13 +184,19 @@ class TrainingOperator:
 
     def _forward(self, batch: Any) -> tuple[Any, Any, Any]:
         if self.criterion is None or len(self.models) > 1:
-            raise RuntimeError("the default batch needs one model and a criterion: register them, or override train_batch and validate_batch")
+            raise RuntimeError(
+                "the default batch needs one model and a criterion: register them, "
+                "or override train_batch and validate_batch"
+            )
         *features, target = moved(batch, self.device)
         output = self.model(*features)
         return output, target, self.criterion(output, target)
 
     def train_batch(self, batch: Any, batch_info: Metrics) -> Metrics:
-        """Runs one training step. The last element of the batch is the targets, and the other elements are the features."""
+        """Runs one training step.
+
+        The last element of the batch is the targets, and the other elements are the features.
+        """
         _, target, loss = self._forward(batch)
         self.optimizer.zero_grad()
         loss.backward()
@@ -169,12 +210,16 @@ class TrainingOperator:
         for model in self.models:
             model.eval()
         with torch.no_grad():
-            return _summary([self.validate_batch(batch, {"batch_idx": index, **info}) for index, batch in enumerate(val_iterator)])
+            return _summary(
+                [self.validate_batch(batch, {"batch_idx": index, **info}) for index, batch in enumerate(val_iterator)]
+            )
 
     def validate_batch(self, batch: Any, batch_info: Metrics) -> Metrics:
         """Returns the loss and the accuracy on a batch. The accuracy is NaN unless the targets are classes."""
         output, target, loss = self._forward(batch)
-        accuracy = (output.argmax(1) == target).float().mean().item() if output.ndim == target.ndim + 1 else float("nan")
+        accuracy = (
+            (output.argmax(1) == target).float().mean().item() if output.ndim == target.ndim + 1 else float("nan")
+        )
         return {"val_loss": loss.item(), "val_accuracy": accuracy, NUM_SAMPLES: len(target)}
 
     def state_dict(self) -> Metrics | None:
@@ -205,7 +250,12 @@ class TrainingOperator:
         import torch
 
         parts = {name: [part.state_dict() for part in same] for name, same in self._parts.items()}
-        return dict(moved({"epoch": self._epochs, "global_step": self.global_step, "operator": self.state_dict(), **parts}, torch.device("cpu")))
+        return dict(
+            moved(
+                {"epoch": self._epochs, "global_step": self.global_step, "operator": self.state_dict(), **parts},
+                torch.device("cpu"),
+            )
+        )
 
     def _load(self, state: Metrics) -> None:
         self._epochs, self.global_step = state["epoch"], state.get("global_step", 0)

@@ -45,7 +45,8 @@ class TorchTrainer:
     """Starts workers, each with an operator, and keeps them until ``shutdown``.
 
     Args:
-        training_operator_cls: a subclass of TrainingOperator. The arguments of its ``from_creators`` may be given here instead.
+        training_operator_cls: a subclass of TrainingOperator. The arguments of its ``from_creators`` may be given here
+            instead.
         initialization_hook: is called on each worker first.
         config: is given to the operator.
         use_gpu: "auto" takes GPUs if the cluster has any.
@@ -83,7 +84,13 @@ class TorchTrainer:
         self._demand.check()
         self.config = config or {}
         divided = {BATCH_SIZE: max(1, self.config[BATCH_SIZE] // num_workers)} if BATCH_SIZE in self.config else {}
-        self._make = WritableCopy(partial(operator, {**self.config, **divided}, Settings(wrap_ddp, add_dist_sampler, use_tqdm, scheduler_step_freq)))
+        self._make = WritableCopy(
+            partial(
+                operator,
+                {**self.config, **divided},
+                Settings(wrap_ddp, add_dist_sampler, use_tqdm, scheduler_step_freq),
+            )
+        )
         self._reservation = _reservation  # of a trial of Tune
         self._hook = initialization_hook
         self._torch = TorchConfig(None if backend == "auto" else backend, timeout_s=timeout_s)
@@ -91,7 +98,8 @@ class TorchTrainer:
         self._group: WorkerGroup | None = None
         self._ended = False
         self._held = contextlib.ExitStack()
-        # A finaliser may run while this thread is within a call of the session, so another thread gives the resources back.
+        # A finaliser may run while this thread is within a call of the session, so another thread gives the resources
+        # back.
         _deliver(lambda: None)
         weakref.finalize(self, _deliver, self._held.close).atexit = False
         self._on_workers(len)
@@ -107,7 +115,10 @@ class TorchTrainer:
         return group
 
     def _on_workers(self, action: Callable[[WorkerGroup], T]) -> T:
-        """Acts on the group. After any failure some ranks may be stuck in a collective, so the next action gets a new group."""
+        """Acts on the group.
+
+        After any failure some ranks may be stuck in a collective, so the next action gets a new group.
+        """
         if self._ended:
             raise RuntimeError("this trainer was shut down")
         try:
@@ -118,8 +129,17 @@ class TorchTrainer:
             self._held.close()
             raise
 
-    def train(self, num_steps: int | None = None, *, reduce_results: bool = True, max_retries: int = 3, info: Metrics | None = None) -> Any:
-        """Trains for an epoch, or num_steps batches. Returns the mean metrics, or without reduce_results a list of each worker's.
+    def train(
+        self,
+        num_steps: int | None = None,
+        *,
+        reduce_results: bool = True,
+        max_retries: int = 3,
+        info: Metrics | None = None,
+    ) -> Any:
+        """Trains for an epoch, or num_steps batches.
+
+        Returns the mean metrics, or without reduce_results a list of each worker's.
 
         If a worker dies, a new group repeats the epoch, up to max_retries times. Raises WorkerGroupError.
         """
@@ -130,13 +150,19 @@ class TorchTrainer:
                 return mean(rows) if reduce_results else rows
             except WorkerGroupError as error:
                 max_retries -= 1
-                if max_retries < 0 or not any(isinstance(failure, RayActorError) for failure in error.worker_failures.values()):
+                if max_retries < 0 or not any(
+                    isinstance(failure, RayActorError) for failure in error.worker_failures.values()
+                ):
                     raise
                 say(f"the epoch is repeated: {str(error).splitlines()[0]}")
 
-    def validate(self, num_steps: int | None = None, *, reduce_results: bool = True, info: Metrics | None = None) -> Any:
+    def validate(
+        self, num_steps: int | None = None, *, reduce_results: bool = True, info: Metrics | None = None
+    ) -> Any:
         """Evaluates the model on the validation data, and returns metrics as ``train`` does."""
-        rows = self.apply_all_operators(lambda operator: operator.validate(operator._batches("validation_loader", num_steps), info or {}))
+        rows = self.apply_all_operators(
+            lambda operator: operator.validate(operator._batches("validation_loader", num_steps), info or {})
+        )
         return mean(rows) if reduce_results else rows
 
     def update_scheduler(self, metric: float) -> None:
@@ -153,7 +179,9 @@ class TorchTrainer:
         return self._on_workers(lambda group: group.execute(_apply, fn))
 
     def _of_first(self, function: Callable[[TrainingOperator], object]) -> Any:
-        return self._on_workers(lambda group: group.execute_single(0, _apply, lambda operator: WritableCopy(function(operator))))
+        return self._on_workers(
+            lambda group: group.execute_single(0, _apply, lambda operator: WritableCopy(function(operator)))
+        )
 
     def get_model(self) -> Any:
         """Returns a copy of the model on the CPU, or a list if there are several."""
@@ -195,7 +223,10 @@ class TorchTrainer:
 
     @classmethod
     def as_trainable(cls, **options: Any) -> type:
-        """Returns a class for Tune, whose step is an epoch and a validation. The config of a trial is added to the given one."""
+        """Returns a class for Tune, whose step is an epoch and a validation.
+
+        The config of a trial is added to the given one.
+        """
         from mobula.train.sgd import _trial
 
         return _trial.trainable(cls, options)

@@ -12,7 +12,9 @@ from mobula.util.placement_group import get_current_placement_group
 
 def trainable(trainer: type[TorchTrainer], options: Metrics) -> type[Trainable]:
     """Returns the class of trials that each make a trainer with these options."""
-    scaling = ScalingConfig(options.get("num_workers", 1), options.get("use_gpu") is True, {"CPU": options.get("num_cpus_per_worker", 1)})
+    scaling = ScalingConfig(
+        options.get("num_workers", 1), options.get("use_gpu") is True, {"CPU": options.get("num_cpus_per_worker", 1)}
+    )
 
     class TorchTrainable(Trainable):
         @classmethod
@@ -23,7 +25,9 @@ def trainable(trainer: type[TorchTrainer], options: Metrics) -> type[Trainable]:
             group = get_current_placement_group()
             own = {**options, "use_gpu": scaling.use_gpu, "config": {**(options.get("config") or {}), **config}}
             self.trainer = trainer(**own, _reservation=Reservation(group, scaling.max_workers) if group else None)
-            self._validates = all(self.trainer.apply_all_operators(lambda operator: "validation_loader" in operator._loaders))
+            self._validates = all(
+                self.trainer.apply_all_operators(lambda operator: "validation_loader" in operator._loaders)
+            )
 
         def step(self) -> Metrics:
             return {**self.trainer.train(), **(self.trainer.validate() if self._validates else {})}

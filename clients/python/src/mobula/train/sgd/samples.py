@@ -27,7 +27,9 @@ class _Residual(nn.Module):
     def __init__(self, inputs: int, outputs: int) -> None:
         super().__init__()
         stride = outputs // inputs
-        self.body = nn.Sequential(_convolution(inputs, outputs, 3, stride), nn.ReLU(), _convolution(outputs, outputs, 3))
+        self.body = nn.Sequential(
+            _convolution(inputs, outputs, 3, stride), nn.ReLU(), _convolution(outputs, outputs, 3)
+        )
         self.shortcut = nn.Identity() if stride == 1 else _convolution(inputs, outputs, 1, stride)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
@@ -35,7 +37,12 @@ class _Residual(nn.Module):
 
 
 def ResNet18(config: object = None) -> nn.Module:
-    """Returns a residual network of 18 layers for small colour pictures of ten classes. It serves as a model_creator."""
+    """Returns a residual network of 18 layers for small colour pictures of ten classes.
+
+    It serves as a model_creator.
+    """
     widths = [64, 64, 64, 128, 128, 256, 256, 512, 512]
     blocks = map(_Residual, widths, widths[1:])
-    return nn.Sequential(_convolution(3, 64, 3), nn.ReLU(), *blocks, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(512, 10))
+    return nn.Sequential(
+        _convolution(3, 64, 3), nn.ReLU(), *blocks, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(512, 10)
+    )

@@ -19,7 +19,9 @@ def get_devices() -> list[torch.device]:
 
     gpus = [str(gpu) for gpu in mobula.get_gpu_ids()] if mobula.is_initialized() else []
     visible = visible_gpus()
-    return [torch.device("cuda", visible.index(gpu) if gpu in visible else int(gpu)) for gpu in gpus] or [torch.device("cpu")]
+    return [torch.device("cuda", visible.index(gpu) if gpu in visible else int(gpu)) for gpu in gpus] or [
+        torch.device("cpu")
+    ]
 
 
 def get_device() -> torch.device:

@@ -51,16 +51,19 @@ def prepare_data_loader(
 ) -> DataLoader[T]:
     """Returns a loader of this rank's share of the data, whose batches are on this worker's device.
 
-    The batch size is per rank. A shuffling loader reshuffles after ``loader.sampler.set_epoch(epoch)``. A loader is not sharded if it reads an
-    IterableDataset, or if its sampler already gives each rank its own rows. With auto_transfer, copies from pinned memory do not block.
+    The batch size is per rank. A shuffling loader reshuffles after ``loader.sampler.set_epoch(epoch)``. A loader is not
+    sharded if it reads an IterableDataset, or if its sampler already gives each rank its own rows. With auto_transfer,
+    copies from pinned memory do not block.
 
     A custom sampler is iterated once, and the ranks compare their sequences.
 
-    If the sequences are equal, each rank reads every n-th item. If they differ in a later epoch, the loader raises RuntimeError. A rank waits for
-    that comparison only if there is no torch process group, and then every rank must iterate over the loader.
+    If the sequences are equal, each rank reads every n-th item. If they differ in a later epoch, the loader raises
+    RuntimeError. A rank waits for that comparison only if there is no torch process group, and then every rank must
+    iterate over the loader.
 
-    If only their order differs, each rank reads every n-th item of rank 0's sequence. That sequence is broadcast in each epoch, so every rank must
-    iterate over the loader. If most rows differ in a later epoch, the loader raises RuntimeError.
+    If only their order differs, each rank reads every n-th item of rank 0's sequence. That sequence is broadcast in
+    each epoch, so every rank must iterate over the loader. If most rows differ in a later epoch, the loader raises
+    RuntimeError.
 
     If their rows differ, each rank reads all of its own. Train warns if they add up to much more than the dataset.
     """
@@ -74,7 +77,9 @@ def _divided(loader: DataLoader[T]) -> DataLoader[T]:
     from torch.utils import data
 
     batches: Any = loader.batch_sampler
-    if isinstance(loader.dataset, data.IterableDataset) or isinstance(getattr(batches, "sampler", loader.sampler), data.DistributedSampler):
+    if isinstance(loader.dataset, data.IterableDataset) or isinstance(
+        getattr(batches, "sampler", loader.sampler), data.DistributedSampler
+    ):
         return loader
     size = get_context().world_size
     rank = get_context().world_rank
@@ -82,9 +87,17 @@ def _divided(loader: DataLoader[T]) -> DataLoader[T]:
     if batches is not None and loader.batch_size is None:  # the user's own batch_sampler
         sampler = batches = Share(batches, loader, size, rank)
     else:
-        shuffles = type(sampler) is data.RandomSampler and not sampler.replacement and sampler.num_samples == len(sampler.data_source)
+        shuffles = (
+            type(sampler) is data.RandomSampler
+            and not sampler.replacement
+            and sampler.num_samples == len(sampler.data_source)
+        )
         plain = (shuffles or type(sampler) is data.SequentialSampler) and sampler.data_source is loader.dataset
-        sampler = data.DistributedSampler(loader.dataset, size, rank, shuffle=shuffles) if plain else Share(sampler, loader, size, rank)
+        sampler = (
+            data.DistributedSampler(loader.dataset, size, rank, shuffle=shuffles)
+            if plain
+            else Share(sampler, loader, size, rank)
+        )
         batches = None if loader.batch_size is None else data.BatchSampler(sampler, loader.batch_size, loader.drop_last)
     # A copy keeps the class and every other option, which a call of the constructor would have to know.
     divided = copy.copy(loader)

@@ -16,9 +16,12 @@ _published: collections.Counter[str] = collections.Counter()
 
 
 def publish(topic: str, value: Any) -> Callable[[], list[Any]]:
-    """Offers a JSON value to the other ranks. Returns a function that waits for the value that each rank offers on the topic.
+    """Offers a JSON value to the other ranks.
 
-    With a process group, publishing does not wait. Programs therefore may let the ranks prepare their data one after another.
+    Returns a function that waits for the value that each rank offers on the topic.
+
+    With a process group, publishing does not wait. Programs therefore may let the ranks prepare their data one after
+    another.
     """
     from torch import distributed
 
@@ -34,7 +37,10 @@ def publish(topic: str, value: Any) -> Callable[[], list[Any]]:
     def collect() -> list[Any]:
         deadline = _deadline.Deadline(_deadline.MEETING, quiet_s=60)
         while not store.check(keys):
-            deadline.check(f"all ranks to prepare the loader with the {topic}; pass add_dist_sampler=False for a loader of one rank")
+            deadline.check(
+                f"all ranks to prepare the loader with the {topic}; "
+                "pass add_dist_sampler=False for a loader of one rank"
+            )
             time.sleep(_POLL_S)
         return [json.loads(store.get(key)) for key in keys]
 
@@ -50,13 +56,17 @@ def unique_topic(name: str) -> str:
 def agrees(topic: str, text: str) -> bool:
     """Reports whether the other ranks have the same text on a topic. If they do not, it is false on at least one rank.
 
-    With a process group it does not wait, and compares with the rank that came first. Without one, every rank must call it.
+    With a process group it does not wait, and compares with the rank that came first. Without one, every rank must call
+    it.
     """
     from torch import distributed
 
     if not distributed.is_initialized():
         return set(_session.all_gather(text)) == {text}
-    return bool(distributed.distributed_c10d._get_default_store().compare_set(f"mobula/agreed/{topic}", "", text) == text.encode())
+    return bool(
+        distributed.distributed_c10d._get_default_store().compare_set(f"mobula/agreed/{topic}", "", text)
+        == text.encode()
+    )
 
 
 def from_rank_zero(items: list[Any]) -> list[Any]:

@@ -1,14 +1,16 @@
 """One rank's share of any sampler.
 
-A sampler does not say whether it knows its rank. Each rank therefore makes a trial pass, and the ranks compare what they got:
+A sampler does not say whether it knows its rank. Each rank therefore makes a trial pass, and the ranks compare what
+they got:
 
 | The ranks got | Reason | Each rank's share |
 |---|---|---|
 | the same sequence | the sampler is the same on all ranks | every n-th item |
-| the same rows in different orders | the sampler has its own random generator | every n-th item of the sequence of rank 0 |
+| the same rows in different orders | the sampler has its own random generator | every n-th item of rank 0's sequence |
 | different rows | the sampler has divided the data | all of its own items |
 
-A sampler may behave differently in a later epoch. In the first two cases rows would then be skipped, so each pass is compared too.
+A sampler may behave differently in a later epoch. In the first two cases rows would then be skipped, so each pass is
+compared too.
 """
 
 from __future__ import annotations
@@ -31,7 +33,10 @@ from mobula.train._deadline import say
 from mobula.train.torch import _ranks
 
 _CHUNK = 1 << 16
-"""A sampler may never end, even if it has a length. It is read in chunks of at least this many items, and the ranks compare the first chunk."""
+"""A sampler may never end, even if it has a length.
+
+It is read in chunks of at least this many items, and the ranks compare the first chunk.
+"""
 
 
 @contextlib.contextmanager
@@ -57,7 +62,8 @@ class _Chunk(NamedTuple):
 def _chunks(sampler: Iterable[Any], epoch: int, size: int) -> Iterator[_Chunk]:
     """Yields one pass of a sampler, drawn with global random generators that are the same on all ranks.
 
-    A sampler that ends at about its length is one chunk. Full chunks divide evenly among the ranks, which then ask for the next at the same step.
+    A sampler that ends at about its length is one chunk. Full chunks divide evenly among the ranks, which then ask for
+    the next at the same step.
     """
     with _seeded(epoch):
         items = iter(sampler)
@@ -115,7 +121,8 @@ class _Agreement(enum.Enum):
 class Share:
     """The items of a sampler, or of a batch sampler, that one rank reads. Other attributes are those of the sampler.
 
-    All ranks must take the same number of steps, so a rank that has too few items repeats some from the beginning of the pass.
+    All ranks must take the same number of steps, so a rank that has too few items repeats some from the beginning of
+    the pass.
     """
 
     def __init__(self, sampler: Any, loader: Any, size: int, rank: int) -> None:
@@ -153,7 +160,8 @@ class Share:
         rows = sum(one.row_count for one in self._passes)
         if self._rank == 0 and self._dataset_size and rows > 1.5 * self._dataset_size:
             say(
-                f"{self._name} gives each rank different rows, so it is not divided, and an epoch has {rows} rows from a dataset of "
+                f"{self._name} gives each rank different rows, so it is not divided, "
+                f"and an epoch has {rows} rows from a dataset of "
                 f"{self._dataset_size}. To divide it, give its random generator the same seed on every rank."
             )
         return _Agreement.DIFFERENT_ROWS
@@ -178,7 +186,8 @@ class Share:
 
     def _padded(self, count: int) -> int:
         """Returns how many items a rank needs to have as many batches as the rank with the most."""
-        if len({one.item_count for one in self._passes}) == 1:  # the sampler sees to that itself, and its length may change between epochs
+        # the sampler sees to that itself, and its length may change between epochs
+        if len({one.item_count for one in self._passes}) == 1:
             return count
         batches, rest = divmod(max(one.item_count for one in self._passes), self._batch_size)
         needed = batches * self._batch_size
@@ -208,16 +217,22 @@ class Share:
     def _compared(self, chunks: Iterator[_Chunk], epoch: int) -> Iterator[_Chunk]:
         """Yields the chunks of a pass. Raises RuntimeError if another rank has drawn other ones for the same pass."""
         self._passes_begun[epoch] += 1
-        # If the program sets the epoch on the sampler itself, a rank that has made an extra pass is at the same epoch as the others.
+        # If the program sets the epoch on the sampler itself, a rank that has made an extra pass is at the same epoch
+        # as the others.
         own_epoch = getattr(self._sampler, "epoch", None)
         topic = f"{self._topic}/{epoch}/{self._passes_begun[epoch]}/{own_epoch if isinstance(own_epoch, int) else ''}"
         for number, chunk in enumerate(chunks):
-            if not _ranks.agrees(f"{topic}/{number}", _digest([str(len(chunk.items)), *_row_ids(chunk.items, self._batched)])):
+            if not _ranks.agrees(
+                f"{topic}/{number}", _digest([str(len(chunk.items)), *_row_ids(chunk.items, self._batched)])
+            ):
                 raise self._changed("the same sequence", "different sequences", epoch)
             yield chunk
 
     def _of_rank_zero(self, chunks: Iterator[_Chunk], epoch: int) -> Iterator[_Chunk]:
-        """Yields the chunks of rank 0. Raises RuntimeError if the sampler has begun to divide the rows among the ranks."""
+        """Yields the chunks of rank 0.
+
+        Raises RuntimeError if the sampler has begun to divide the rows among the ranks.
+        """
         for number in itertools.count():
             own = next(chunks, None)
             chunk = _Chunk(*_ranks.from_rank_zero(list(own or ())))
@@ -232,13 +247,18 @@ class Share:
 
     def _changed(self, at_first: str, now: str, epoch: int) -> RuntimeError:
         return RuntimeError(
-            f"{self._name} gave all ranks {at_first} when the loader was prepared, but gives them {now} in epoch {epoch}, so rows would be "
-            "skipped. Give its random generator the same seed on every rank, or pass add_dist_sampler=False if it divides the rows itself"
+            f"{self._name} gave all ranks {at_first} when the loader was prepared, "
+            f"but gives them {now} in epoch {epoch}, so rows would be "
+            "skipped. Give its random generator the same seed on every rank, "
+            "or pass add_dist_sampler=False if it divides the rows itself"
         )
 
 
 def _copy_for_trial(sampler: Any, dataset: object) -> Any:
-    """Returns a copy of a sampler that has its own position, random generators and inner samplers. It shares the data with the original."""
+    """Returns a copy of a sampler that has its own position, random generators and inner samplers.
+
+    It shares the data with the original.
+    """
     import torch
 
     trial = copy.copy(sampler)
@@ -255,7 +275,10 @@ def _copy_for_trial(sampler: Any, dataset: object) -> Any:
 
 
 def _copy_containers(value: Any, depth: int) -> Any:
-    """Copies containers, such as a dict of lists of indices, that a sampler may shuffle in place or empty during a pass."""
+    """Copies containers that a sampler may shuffle in place or empty during a pass.
+
+    An example is a dict of lists of indices.
+    """
     if type(value) not in (list, set, dict, collections.deque, collections.defaultdict, collections.OrderedDict):
         return value
     copied = copy.copy(value)

@@ -69,7 +69,10 @@ class _TorchBackend(Backend):
 
 
 def _listen() -> tuple[int, int]:
-    """Returns the port and the descriptor of the socket where ranks meet. Torch's own would be on all interfaces, and race for its port."""
+    """Returns the port and the descriptor of the socket where ranks meet.
+
+    Torch's own would be on all interfaces, and race for its port.
+    """
     listener = listen(os.environ["MASTER_ADDR"])
     return listener.getsockname()[1], listener.detach()
 
@@ -84,7 +87,8 @@ def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     if device.type == "cpu":
         os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # or Accelerate trains a model of its own on each rank
     if interface := interface_of(os.environ["NODE_ADDR"]):
-        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)  # gloo would go by the host's name, which often means loopback
+        # gloo would go by the host's name, which often means loopback
+        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
     timeout = datetime.timedelta(seconds=config.timeout_s)
     listening = listening_on(descriptor) if rank == 0 else {}
     store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, **listening)
@@ -146,7 +150,10 @@ class TorchTrainer(DataParallelTrainer):
 
 
 class TorchCheckpoint(ModelCheckpoint):
-    """A checkpoint that consists of one ``torch.save`` file. A new file lasts only as long as the object, so pass the object to ``report``."""
+    """A checkpoint that consists of one ``torch.save`` file.
+
+    A new file lasts only as long as the object, so pass the object to ``report``.
+    """
 
     MODEL_FILENAME = "model.pt"
 
@@ -171,7 +178,10 @@ class TorchCheckpoint(ModelCheckpoint):
         return cls._create(lambda file: torch.save(value, file, pickle_module=_cloudpickle), preprocessor)
 
     def get_model(self, model: torch.nn.Module | None = None) -> torch.nn.Module:
-        """Returns the stored model, or the given one with the stored weights. Like any pickle, the file must be trusted."""
+        """Returns the stored model, or the given one with the stored weights.
+
+        Like any pickle, the file must be trusted.
+        """
         import torch
 
         with self.as_directory() as directory:

@@ -34,7 +34,10 @@ def report_with_file(metrics: Metrics, filename: str, save: Callable[[str], obje
 
 
 class BoosterReporter:
-    """Reports each round of boosting, with metrics named as "eval-logloss". It saves the model every frequency rounds, and after the last."""
+    """Reports each round of boosting, with metrics named as "eval-logloss".
+
+    It saves the model every frequency rounds, and after the last.
+    """
 
     CHECKPOINT_NAME = ""
     _warned = False
@@ -48,7 +51,11 @@ class BoosterReporter:
         checkpoint_at_end: bool = True,
         results_postprocessing_fn: Callable[[Metrics], Metrics] | None = None,
     ) -> None:
-        self._names, self._filename, self._postprocess = metrics, filename or self.CHECKPOINT_NAME, results_postprocessing_fn or dict
+        self._names, self._filename, self._postprocess = (
+            metrics,
+            filename or self.CHECKPOINT_NAME,
+            results_postprocessing_fn or dict,
+        )
         self._frequency = frequency
         self._at_end = checkpoint_at_end
 
@@ -62,4 +69,6 @@ class BoosterReporter:
             self._warned = True
             warn(f"{', '.join(missing)} cannot be reported: the model has logged {', '.join(logged) or 'nothing'}")
         # In a distributed training every rank has the same model, so rank 0 saves it.
-        report_with_file(self._postprocess(chosen(logged, self._names)), self._filename, None if get_context().world_rank else save)
+        report_with_file(
+            self._postprocess(chosen(logged, self._names)), self._filename, None if get_context().world_rank else save
+        )

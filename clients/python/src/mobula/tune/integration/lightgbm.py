@@ -31,7 +31,8 @@ class TuneReportCheckpointCallback(BoosterReporter):
         due = self._due(rounds) or (self._at_end and rounds == env.end_iteration)
         logged = {}
         for data, metric, value, _, *spread in env.evaluation_result_list or ():
-            name = metric.replace(" ", "-", 1) if data == "cv_agg" else f"{data}-{metric}"  # before version 4.6, the metric names its data
+            # before version 4.6, the metric names its data
+            name = metric.replace(" ", "-", 1) if data == "cv_agg" else f"{data}-{metric}"
             logged[name] = value
             if spread and spread[0] is not None:
                 logged.update({f"{name}-mean": value, f"{name}-stdv": spread[0]})

@@ -35,7 +35,10 @@ def _params(config: Mapping[str, object]) -> dict[str, str]:
 
 
 def _experiment_id(client: Any, name: str | None, create: bool, artifact_location: str | None = None) -> str:
-    """Returns the id of the experiment with a name. Without a name, MLflow's environment variables choose it, as they do for MLflow itself."""
+    """Returns the id of the experiment with a name.
+
+    Without a name, MLflow's environment variables choose it, as they do for MLflow itself.
+    """
     name = name or os.environ.get("MLFLOW_EXPERIMENT_NAME")
     if not name:
         return os.environ.get("MLFLOW_EXPERIMENT_ID", "0")
@@ -46,7 +49,9 @@ def _experiment_id(client: Any, name: str | None, create: bool, artifact_locatio
             if client.get_experiment_by_name(name) is None:  # otherwise another trial has created it meanwhile
                 raise
     if (experiment := client.get_experiment_by_name(name)) is None:
-        raise ValueError(f"MLflow has no experiment named {name!r}: create it, or pass create_experiment_if_not_exists=True")
+        raise ValueError(
+            f"MLflow has no experiment named {name!r}: create it, or pass create_experiment_if_not_exists=True"
+        )
     return str(experiment.experiment_id)
 
 
@@ -60,7 +65,8 @@ class MLflowLoggerCallback(LoggerCallback):
         tags: are set on every run.
         tracking_token: authenticates with the tracking server.
         save_artifact: the directory of a trial is logged when the trial ends.
-        log_params_on_trial_end: the configuration is logged at the end and not at the start, for schedulers that change it.
+        log_params_on_trial_end: the configuration is logged at the end and not at the start, for schedulers that change
+            it.
     """
 
     def __init__(
@@ -89,7 +95,9 @@ class MLflowLoggerCallback(LoggerCallback):
     def __getstate__(self) -> Metrics:
         return {**vars(self), "_client": None, "_runs": {}}
 
-    def setup(self, stop: object = None, num_samples: int | None = None, total_num_samples: int | None = None, **info: object) -> None:
+    def setup(
+        self, stop: object = None, num_samples: int | None = None, total_num_samples: int | None = None, **info: object
+    ) -> None:
         """Connects to MLflow, and finds or creates the experiment."""
         self._client = _mlflow().MlflowClient(self.tracking_uri, self.registry_uri)
         self._experiment = _experiment_id(self._client, self.experiment_name, create=True)
@@ -104,28 +112,37 @@ class MLflowLoggerCallback(LoggerCallback):
             self._client.update_run(self._runs[trial.trial_id], "RUNNING")
             return
         tags = {**self.tags, "trial_name": str(trial), "tune_trial": unique}
-        self._runs[trial.trial_id] = self._client.create_run(self._experiment, tags=tags, run_name=str(trial)).info.run_id
+        self._runs[trial.trial_id] = self._client.create_run(
+            self._experiment, tags=tags, run_name=str(trial)
+        ).info.run_id
         if not self._params_at_end:
             self._log_params(trial)
 
     def _log_params(self, trial: Trial) -> None:
         param = importlib.import_module("mlflow.entities").Param
-        self._client.log_batch(self._runs[trial.trial_id], params=[param(*item) for item in _params(trial.config).items()])
+        self._client.log_batch(
+            self._runs[trial.trial_id], params=[param(*item) for item in _params(trial.config).items()]
+        )
 
     def log_trial_result(self, iteration: int, trial: Trial, result: Metrics) -> None:
         """Logs the numbers of a result, at its timesteps_total or else its training_iteration."""
         metric = importlib.import_module("mlflow.entities").Metric
         now = int(time.time() * 1000)
         step = int(result.get("timesteps_total") or result["training_iteration"])
-        numbers = {name: value for name, value in flatten({**result, "config": {}}).items() if isinstance(value, int | float)}
-        self._client.log_batch(self._runs[trial.trial_id], [metric(_key(name), float(value), now, step) for name, value in numbers.items()])
+        numbers = {
+            name: value for name, value in flatten({**result, "config": {}}).items() if isinstance(value, int | float)
+        }
+        self._client.log_batch(
+            self._runs[trial.trial_id], [metric(_key(name), float(value), now, step) for name, value in numbers.items()]
+        )
 
     def log_trial_end(self, trial: Trial, failed: bool = False) -> None:
         """Ends the trial's run."""
         if trial.trial_id not in self._runs:
             return
         run_id = self._runs[trial.trial_id]
-        if self._params_at_end and not self._client.get_run(run_id).data.params:  # a resumed trial has ended before, and parameters cannot change
+        # a resumed trial has ended before, and parameters cannot change
+        if self._params_at_end and not self._client.get_run(run_id).data.params:
             self._log_params(trial)
         if self._save_artifact:
             self._client.log_artifacts(run_id, trial.local_path)
@@ -163,9 +180,12 @@ def setup_mlflow(
     tags: Mapping[str, object] | None = None,
     rank_zero_only: bool = True,
 ) -> Any:
-    """Starts an MLflow run in a trial or a training function, logs config as its parameters, and returns the module mlflow.
+    """Starts an MLflow run in a trial or a training function, and returns the module mlflow.
 
-    The experiment and the run are by default named after those of Tune or Train. With rank_zero_only, other ranks get an object that logs nothing.
+    It logs config as the run's parameters.
+
+    The experiment and the run are by default named after those of Tune or Train. With rank_zero_only, other ranks get
+    an object that logs nothing.
     """
     context = get_context()
     if rank_zero_only and context.world_rank:
@@ -178,7 +198,9 @@ def setup_mlflow(
     if registry_uri:
         mlflow.set_registry_uri(registry_uri)
     if experiment_id is None:
-        name = experiment_name or (None if {"MLFLOW_EXPERIMENT_NAME", "MLFLOW_EXPERIMENT_ID"} & set(os.environ) else context.experiment_name)
+        name = experiment_name or (
+            None if {"MLFLOW_EXPERIMENT_NAME", "MLFLOW_EXPERIMENT_ID"} & set(os.environ) else context.experiment_name
+        )
         experiment_id = _experiment_id(mlflow.MlflowClient(), name, create_experiment_if_not_exists, artifact_location)
     if mlflow.active_run():  # of the previous trial in this process
         mlflow.end_run()

@@ -13,16 +13,26 @@ from mobula.tune.integration._reporting import Names, chosen, report_with_file
 
 __all__ = ["TuneReportCallback", "TuneReportCheckpointCallback"]
 
-# Lightning comes as two packages, whose Trainers each want their own Callback: the one that the program has imported is meant.
-_OLDER = "lightning.pytorch" not in sys.modules and ("pytorch_lightning" in sys.modules or importlib.util.find_spec("lightning") is None)
+# Lightning comes as two packages, whose Trainers each want their own Callback: the one that the program has imported is
+# meant.
+_OLDER = "lightning.pytorch" not in sys.modules and (
+    "pytorch_lightning" in sys.modules or importlib.util.find_spec("lightning") is None
+)
 _Callback: Any = importlib.import_module("pytorch_lightning" if _OLDER else "lightning.pytorch").Callback
 
 
 class TuneReportCheckpointCallback(_Callback):  # type: ignore[misc]
-    """Reports the model's logged metrics and a checkpoint at each hook in ``on``, such as "validation_end" or "train_epoch_end"."""
+    """Reports the model's logged metrics and a checkpoint at each hook in ``on``.
+
+    Examples of hooks are "validation_end" and "train_epoch_end".
+    """
 
     def __init__(
-        self, metrics: Names = None, filename: str = "checkpoint", save_checkpoints: bool = True, on: str | Sequence[str] = "validation_end"
+        self,
+        metrics: Names = None,
+        filename: str = "checkpoint",
+        save_checkpoints: bool = True,
+        on: str | Sequence[str] = "validation_end",
     ) -> None:
         self._names = metrics
         self._filename = filename
@@ -40,7 +50,10 @@ class TuneReportCheckpointCallback(_Callback):  # type: ignore[misc]
             report_with_file(metrics, self._filename, trainer.save_checkpoint if self._save else None)
         elif not self._warned:
             self._warned = True
-            warn(f"nothing is reported: the model has logged {list(trainer.callback_metrics)}, and {self._names or 'any'} is asked for")
+            warn(
+                f"nothing is reported: the model has logged {list(trainer.callback_metrics)}, "
+                f"and {self._names or 'any'} is asked for"
+            )
 
 
 class TuneReportCallback(TuneReportCheckpointCallback):

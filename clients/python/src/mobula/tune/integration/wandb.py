@@ -18,7 +18,10 @@ __all__ = ["WandbLoggerCallback"]
 
 @refuse_attributes("AUTO_CONFIG_KEYS")
 class WandbLoggerCallback(LoggerCallback):
-    """Logs each trial as a run, from the driver. It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``."""
+    """Logs each trial as a run, from the driver.
+
+    It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``.
+    """
 
     # upload_timeout would only give up a slow upload.
     @ray_keywords(hints="upload_timeout", refused={"image_kwargs": {}, "save_checkpoints": False, "video_kwargs": {}})
@@ -46,13 +49,28 @@ class WandbLoggerCallback(LoggerCallback):
         if trial.trial_id not in self._runs:
             group = self._group or os.path.basename(os.path.dirname(trial.path))
             config = {name: value for name, value in trial.config.items() if name not in self._excludes}
-            options = {"id": trial.trial_id, "name": str(trial), "group": group, "config": config, "dir": trial.local_path, "resume": "allow"}
-            self._runs[trial.trial_id] = importlib.import_module("wandb").init(**{**options, **self._options, "reinit": "create_new"})
+            options = {
+                "id": trial.trial_id,
+                "name": str(trial),
+                "group": group,
+                "config": config,
+                "dir": trial.local_path,
+                "resume": "allow",
+            }
+            self._runs[trial.trial_id] = importlib.import_module("wandb").init(
+                **{**options, **self._options, "reinit": "create_new"}
+            )
 
     def log_trial_result(self, iteration: int, trial: Trial, result: Metrics) -> None:
         """Logs a result."""
-        wanted = {name: value for name, value in flatten(result).items() if self._excludes.isdisjoint((name, *name.split("/")))}
-        self._runs[trial.trial_id].log({name: value for name, value in wanted.items() if value is not None and not callable(value)})
+        wanted = {
+            name: value
+            for name, value in flatten(result).items()
+            if self._excludes.isdisjoint((name, *name.split("/")))
+        }
+        self._runs[trial.trial_id].log(
+            {name: value for name, value in wanted.items() if value is not None and not callable(value)}
+        )
 
     def log_trial_save(self, trial: Trial) -> None:
         """Uploads a checkpoint, if uploads are enabled."""

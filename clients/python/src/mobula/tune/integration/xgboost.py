@@ -27,7 +27,9 @@ class TuneReportCheckpointCallback(BoosterReporter, xgboost.callback.TrainingCal
 
     def after_iteration(self, model: xgboost.Booster, epoch: int, evals_log: Metrics) -> bool:
         """Reports a round."""
-        logged = {f"{data}-{name}": values[-1] for data, metrics in evals_log.items() for name, values in metrics.items()}
+        logged = {
+            f"{data}-{name}": values[-1] for data, metrics in evals_log.items() for name, values in metrics.items()
+        }
         self._unsaved = None if self._due(epoch + 1) else logged
         self._report(logged, model.save_model if self._unsaved is None else None)
         return False

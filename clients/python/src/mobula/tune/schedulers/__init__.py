@@ -15,8 +15,8 @@ from mobula.tune.schedulers._scheduler import Controller, FIFOScheduler, TrialSc
 AsyncHyperBandScheduler = ASHAScheduler
 
 __all__ = [
-    "ASHAScheduler", "AsyncHyperBandScheduler", "Controller", "FIFOScheduler", "HyperBandScheduler", "MedianStoppingRule",
-    "PopulationBasedTraining", "TrialScheduler", "create_scheduler",
+    "ASHAScheduler", "AsyncHyperBandScheduler", "Controller", "FIFOScheduler", "HyperBandScheduler",
+    "MedianStoppingRule", "PopulationBasedTraining", "TrialScheduler", "create_scheduler",
 ]  # fmt: skip
 
 _BY_NAME: dict[str, Callable[..., TrialScheduler]] = {
@@ -31,7 +31,10 @@ _BY_NAME: dict[str, Callable[..., TrialScheduler]] = {
 
 
 def create_scheduler(scheduler: str, **options: object) -> TrialScheduler:
-    """Creates a scheduler by name, with those of the options that it accepts. An option that no scheduler accepts is an error."""
+    """Creates a scheduler by name, with those of the options that it accepts.
+
+    An option that no scheduler accepts is an error.
+    """
     kind = _BY_NAME.get(scheduler.lower().replace("_", ""))
     if kind is None:
         raise unsupported(f"the scheduler {scheduler!r}", f"there are only {', '.join(_BY_NAME)}")

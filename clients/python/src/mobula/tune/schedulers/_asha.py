@@ -14,10 +14,13 @@ from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
 
 
 class ASHAScheduler(Ranking):
-    """Asynchronous successive halving: stops a trial at a rung unless it is among the best 1/reduction_factor of the trials that reached the rung.
+    """Asynchronous successive halving.
 
-    No trial waits for another. The rungs are at grace_period times the powers of reduction_factor. Trials are assigned to the brackets in turn, and
-    each further bracket skips one more of the lowest rungs. With stop_last_trials, a trial stops at max_t.
+    It stops a trial at a rung unless it is among the best 1/reduction_factor of the trials that reached the rung.
+
+    No trial waits for another. The rungs are at grace_period times the powers of reduction_factor. Trials are assigned
+    to the brackets in turn, and each further bracket skips one more of the lowest rungs. With stop_last_trials, a trial
+    stops at max_t.
     """
 
     def __init__(
@@ -34,9 +37,13 @@ class ASHAScheduler(Ranking):
         reward_attr: str | None = None,
     ) -> None:
         if not 0 < grace_period <= max_t < math.inf:
-            raise ValueError(f"grace_period must be positive and at most max_t, which is finite; they are {grace_period} and {max_t}")
+            raise ValueError(
+                f"grace_period must be positive and at most max_t, which is finite; they are {grace_period} and {max_t}"
+            )
         if reduction_factor <= 1 or brackets < 1:
-            raise ValueError(f"reduction_factor must be above 1 and brackets at least 1; they are {reduction_factor} and {brackets}")
+            raise ValueError(
+                f"reduction_factor must be above 1 and brackets at least 1; they are {reduction_factor} and {brackets}"
+            )
         super().__init__(time_attr, metric, mode, reward_attr)
         self._max_t = max_t
         self._factor = reduction_factor

@@ -25,8 +25,8 @@ class _Bracket:
 class HyperBandScheduler(Ranking):
     """Pauses the trials of a bracket at a milestone, and lets the best 1/reduction_factor continue to the next.
 
-    The first bracket has many trials and an early milestone. The last bracket has few trials, which all run to max_t. A paused trial resumes from its
-    checkpoint.
+    The first bracket has many trials and an early milestone. The last bracket has few trials, which all run to max_t. A
+    paused trial resumes from its checkpoint.
     """
 
     def __init__(
@@ -41,7 +41,9 @@ class HyperBandScheduler(Ranking):
         reward_attr: str | None = None,
     ) -> None:
         if max_t < 1 or reduction_factor <= 1:
-            raise ValueError(f"max_t must be at least 1 and reduction_factor above 1; they are {max_t} and {reduction_factor}")
+            raise ValueError(
+                f"max_t must be at least 1 and reduction_factor above 1; they are {max_t} and {reduction_factor}"
+            )
         super().__init__(time_attr, metric, mode, reward_attr)
         self._max_t = max_t
         self._factor = reduction_factor
@@ -87,9 +89,15 @@ class HyperBandScheduler(Ranking):
         # Then no trial is coming to fill the last bracket: the samples are used up, or the searcher waits for results.
         stalled = all(map(self._waits, live))
         for bracket in self._brackets:
-            if bracket.arrived and (stalled or not bracket.room) and all(trial.is_finished() or self._waits(trial) for trial in bracket.members):
+            if (
+                bracket.arrived
+                and (stalled or not bracket.room)
+                and all(trial.is_finished() or self._waits(trial) for trial in bracket.members)
+            ):
                 self._halve(tune_controller, bracket)
-        return next((trial for trial in live if trial.status in (Trial.PENDING, Trial.PAUSED) and not self._waits(trial)), None)
+        return next(
+            (trial for trial in live if trial.status in (Trial.PENDING, Trial.PAUSED) and not self._waits(trial)), None
+        )
 
     def _waits(self, trial: Trial) -> bool:
         return trial.status == Trial.PAUSED and trial in self._bracket_of[trial].arrived

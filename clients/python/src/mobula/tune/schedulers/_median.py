@@ -22,7 +22,8 @@ class _Curve:
 
     def add(self, time: float, score: float) -> None:
         self.best = max(self.best, score)
-        if math.isfinite(score) and (not self.times or time >= self.times[-1]):  # a trial that was restarted goes back in time
+        # a trial that was restarted goes back in time
+        if math.isfinite(score) and (not self.times or time >= self.times[-1]):
             self.times.append(time)
             self.sums.append(self.sums[-1] + score)
 
@@ -34,9 +35,9 @@ class _Curve:
 class MedianStoppingRule(Ranking):
     """Stops a trial whose best result is worse than the median of the other trials' means up to the same time.
 
-    A trial is compared after grace_period, once min_samples_required other trials have run as long. Until then, if min_time_slice is set, the trial
-    pauses after each slice so that waiting trials can run. Without hard_stop, a poor trial is paused instead of stopped, and resumes when no new
-    trial is left.
+    A trial is compared after grace_period, once min_samples_required other trials have run as long. Until then, if
+    min_time_slice is set, the trial pauses after each slice so that waiting trials can run. Without hard_stop, a poor
+    trial is paused instead of stopped, and resumes when no new trial is left.
     """
 
     def __init__(
@@ -67,7 +68,11 @@ class MedianStoppingRule(Ranking):
         time, score = read
         curve = self._curves.setdefault(trial.trial_id, _Curve())
         curve.add(time, score)
-        means = sorted(mean for other in self._curves.values() if other is not curve and (mean := other.mean_until(time)) is not None)
+        means = sorted(
+            mean
+            for other in self._curves.values()
+            if other is not curve and (mean := other.mean_until(time)) is not None
+        )
         if len(means) < self._samples_min:
             if 0 < self._slice <= time - curve.paused_at and self.choose_trial_to_run(tune_controller):
                 curve.paused_at = time

@@ -34,23 +34,31 @@ def _check(mutations: Metrics) -> None:
         if isinstance(values, dict):
             _check(values)
         elif not (isinstance(values, Domain) or callable(values) or (isinstance(values, list | tuple) and values)):
-            raise TypeError(f"hyperparam_mutations[{name!r}] must be a list of values, a domain, a function or a dict of those, not {values!r}")
+            raise TypeError(
+                f"hyperparam_mutations[{name!r}] must be a list of values, a domain, a function or a dict of those, "
+                f"not {values!r}"
+            )
 
 
 @refuse_attributes("last_scores reset_stats")
 class PopulationBasedTraining(Ranking):
-    """After each interval, one of the worst trials copies the checkpoint and the configuration of one of the best, and perturbs the configuration.
+    """Population based training.
+
+    After each interval, one of the worst trials copies the checkpoint and the configuration of one of the best, and
+    perturbs the configuration.
 
     Args:
         time_attr: the metric by which intervals are measured.
         metric: what trials are compared by.
         mode: "min" or "max".
-        perturbation_interval: the length of an interval. If not all trials fit in the cluster, they take turns after each interval.
+        perturbation_interval: the length of an interval. If not all trials fit in the cluster, they take turns after
+            each interval.
         burn_in_period: the time before which no trial is compared.
-        hyperparam_mutations: a list, a domain or a function for each hyperparameter to perturb. Values that a trial lacks are drawn from them.
+        hyperparam_mutations: a list, a domain or a function for each hyperparameter to perturb. Values that a trial
+            lacks are drawn from them.
         quantile_fraction: the share of trials that count as the best, and as the worst.
-        resample_probability: the probability that a value is resampled. Otherwise it is multiplied by a factor, or moved to its neighbour in the
-            list.
+        resample_probability: the probability that a value is resampled. Otherwise it is multiplied by a factor, or
+            moved to its neighbour in the list.
         perturbation_factors: the factors by which a value is multiplied.
         custom_explore_fn: gets the perturbed configuration, and returns the one to use.
         log_config: each change is written to pbt_global.txt and pbt_policy_ID.txt.
@@ -78,7 +86,9 @@ class PopulationBasedTraining(Ranking):
         reward_attr: str | None = None,
     ) -> None:
         if not hyperparam_mutations and not custom_explore_fn:
-            raise ValueError("PopulationBasedTraining needs hyperparam_mutations or custom_explore_fn, which say what to vary")
+            raise ValueError(
+                "PopulationBasedTraining needs hyperparam_mutations or custom_explore_fn, which say what to vary"
+            )
         if not 0 <= quantile_fraction <= 0.5:
             raise ValueError(f"quantile_fraction must be between 0 and 0.5, not {quantile_fraction}")
         if perturbation_interval <= 0:
@@ -109,12 +119,18 @@ class PopulationBasedTraining(Ranking):
         read = self._read(result)
         member = self._members[trial]
         if read is None and self._require_attrs:
-            raise TuneError(f"PopulationBasedTraining needs {self._time_attr!r} and {self._metric!r} in every result, unless require_attrs is False")
+            raise TuneError(
+                f"PopulationBasedTraining needs {self._time_attr!r} and {self._metric!r} in every result, "
+                "unless require_attrs is False"
+            )
         if read is None or read[0] < max(self._burn_in, member.time + self._interval):
             return self.CONTINUE
         if not tune_controller.request_checkpoint(trial):
             if not self._warned:
-                warn(f"{trial} has no checkpoint at the end of an interval: PopulationBasedTraining leaves it as it is until it has one")
+                warn(
+                    f"{trial} has no checkpoint at the end of an interval: "
+                    "PopulationBasedTraining leaves it as it is until it has one"
+                )
             self._warned = True
             return self.CONTINUE
         member.time, member.score = read
@@ -128,7 +144,10 @@ class PopulationBasedTraining(Ranking):
         return self.PAUSE if following and self._members[following].time < member.time else self.CONTINUE
 
     def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
-        """Returns the waiting trial that is furthest behind. With synch, it compares the trials when all have arrived."""
+        """Returns the waiting trial that is furthest behind.
+
+        With synch, it compares the trials when all have arrived.
+        """
         live = tune_controller.get_live_trials()
         if self._synch and all(map(self._waits, live)):
             worst, best = self._extremes(tune_controller)
@@ -143,10 +162,14 @@ class PopulationBasedTraining(Ranking):
         return trial.status == Trial.PAUSED and self._members[trial].arrived
 
     def _extremes(self, controller: Controller) -> tuple[list[Trial], list[Trial]]:
-        scores = {trial: score for trial in controller.get_live_trials() if (score := self._members[trial].score) is not None}
+        scores = {
+            trial: score for trial in controller.get_live_trials() if (score := self._members[trial].score) is not None
+        }
         ranked = sorted(scores, key=scores.__getitem__)
         count = min(math.ceil(len(ranked) * self._fraction), len(ranked) // 2)
-        return ranked[:count], [trial for trial in ranked[len(ranked) - count :] if trial.checkpoint and math.isfinite(scores[trial])]
+        return ranked[:count], [
+            trial for trial in ranked[len(ranked) - count :] if trial.checkpoint and math.isfinite(scores[trial])
+        ]
 
     def _exploit(self, controller: Controller, trial: Trial, best: list[Trial]) -> bool:
         if not best:
@@ -160,7 +183,8 @@ class PopulationBasedTraining(Ranking):
         if self._log_config:
             _log(trial, donor, config)
         controller.clone(trial, donor, config)
-        # Its time never goes back, though the donor's may be earlier: else two trials could set each other back for ever.
+        # Its time never goes back, though the donor's may be earlier: else two trials could set each other back for
+        # ever.
         self._members[trial] = _Member(max(self._members[trial].time, self._members[donor].time))
         return True
 
@@ -194,11 +218,16 @@ class PopulationBasedTraining(Ranking):
 
 
 def _log(trial: Trial, donor: Trial, config: Metrics) -> None:
-    """Adds a change to the list of all, and to the trial's policy: the changes that its state has gone through, the donor's included."""
+    """Adds a change to the list of all, and to the trial's policy.
+
+    The policy has the changes that its state has gone through, the donor's included.
+    """
     iterations = [one.last_result.get("training_iteration") for one in (trial, donor)]
     line = to_json([trial.experiment_tag, donor.experiment_tag, *iterations, donor.config, config]) + "\n"
     directory = os.path.dirname(trial.local_path)
     with open(os.path.join(directory, "pbt_global.txt"), "a") as file:
         file.write(line)
     inherited = Path(directory, f"pbt_policy_{donor.trial_id}.txt")
-    Path(directory, f"pbt_policy_{trial.trial_id}.txt").write_text((inherited.read_text() if inherited.exists() else "") + line)
+    Path(directory, f"pbt_policy_{trial.trial_id}.txt").write_text(
+        (inherited.read_text() if inherited.exists() else "") + line
+    )

@@ -25,11 +25,17 @@ class Controller(Protocol):
         """Stops a trial: immediately if it is waiting, and otherwise at its next result."""
 
     def request_checkpoint(self, trial: Trial) -> bool:
-        """Makes a Trainable class save before its next step. Reports whether the trial has, or will then have, a checkpoint."""
+        """Makes a Trainable class save before its next step.
+
+        Reports whether the trial has, or will then have, a checkpoint.
+        """
         ...
 
     def clone(self, trial: Trial, donor: Trial, config: Metrics) -> None:
-        """Makes a paused or pausing trial resume from the latest checkpoint of another trial, with a new configuration."""
+        """Makes a paused or pausing trial resume from the latest checkpoint of another trial.
+
+        It gets a new configuration.
+        """
 
 
 @refuse_attributes("NOOP restore save")
@@ -82,7 +88,9 @@ class TrialScheduler:
     def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
         """Returns the pending or paused trial to start next, when resources are free."""
         live = tune_controller.get_live_trials()
-        return next((trial for status in (Trial.PENDING, Trial.PAUSED) for trial in live if trial.status == status), None)
+        return next(
+            (trial for status in (Trial.PENDING, Trial.PAUSED) for trial in live if trial.status == status), None
+        )
 
 
 class FIFOScheduler(TrialScheduler):
@@ -90,7 +98,10 @@ class FIFOScheduler(TrialScheduler):
 
 
 class Ranking(FIFOScheduler):
-    """A scheduler that compares trials by a metric at points of their time. reward_attr is the older way to name a metric to maximize."""
+    """A scheduler that compares trials by a metric at points of their time.
+
+    The argument reward_attr is the older way to name a metric to maximize.
+    """
 
     def __init__(self, time_attr: str, metric: str | None, mode: str | None, reward_attr: str | None) -> None:
         self._time_attr = time_attr

@@ -33,16 +33,23 @@ class Span:
                 (low, high) = sampler.bounds(domain)
                 step = sampler.q
             sampler = sampler.sampler
-        return cls(domain, low, high, step, isinstance(sampler, LogUniform), sampler if isinstance(sampler, Normal) else None)
+        return cls(
+            domain, low, high, step, isinstance(sampler, LogUniform), sampler if isinstance(sampler, Normal) else None
+        )
 
     def value(self, proposed: float) -> float:
         """Returns the value of the domain that stands for what an optimizer proposes."""
         sampler = self.domain.sampler
-        return self.domain.cast(sampler.nearest(self.domain, proposed) if self.step and isinstance(sampler, Quantized) else proposed)
+        return self.domain.cast(
+            sampler.nearest(self.domain, proposed) if self.step and isinstance(sampler, Quantized) else proposed
+        )
 
 
 def axes(space: Metrics) -> dict[str, Span | Categorical]:
-    """Returns what an optimizer chooses, by the names of paths. Functions of ``sample_from`` are left out: they are called afterwards."""
+    """Returns what an optimizer chooses, by the names of paths.
+
+    Functions of ``sample_from`` are left out: they are called afterwards.
+    """
     found: dict[str, Span | Categorical] = {}
     for path, domain in _space.variables(space).items():
         if _space.is_grid(domain):

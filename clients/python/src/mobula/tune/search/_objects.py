@@ -1,6 +1,7 @@
 """The values of a search space that may not outlive a program, such as refs, actor handles and datasets.
 
-A restored experiment is given the space again, with new objects. Each trial must get the new object that stands where its old one stood.
+A restored experiment is given the space again, with new objects. Each trial must get the new object that stands where
+its old one stood.
 """
 
 from __future__ import annotations
@@ -32,15 +33,28 @@ class SpaceObjects:
         self._constants = {path: leaf for path, leaf in _space.leaves(space) if _space.name_of(path) in self._by_name}
 
     def origins(self, config: Metrics) -> dict[str, str] | None:
-        """Returns, for each object in a configuration, its place in the space. It returns None if the space has no objects."""
+        """Returns, for each object in a configuration, its place in the space.
+
+        It returns None if the space has no objects.
+        """
         if not self._by_name:
             return None
-        found = {_space.name_of(path): self._names[id(leaf)] for path, leaf in _space.leaves(config) if id(leaf) in self._names}
+        found = {
+            _space.name_of(path): self._names[id(leaf)]
+            for path, leaf in _space.leaves(config)
+            if id(leaf) in self._names
+        }
         # An object that is in the space twice may be two objects in the next program.
-        return {name: name if name in self._by_name and self._names[id(self._by_name[name])] == origin else origin for name, origin in found.items()}
+        return {
+            name: name if name in self._by_name and self._names[id(self._by_name[name])] == origin else origin
+            for name, origin in found.items()
+        }
 
     def renewed(self, config: Metrics, origins: dict[str, str] | None) -> Metrics:
-        """Returns a stored configuration with the objects of this space. Without origins, only those outside grids and choices are known."""
+        """Returns a stored configuration with the objects of this space.
+
+        Without origins, only those outside grids and choices are known.
+        """
         values = self._constants
         if origins is not None:
             places = {path: origins.get(_space.name_of(path), "") for path, _ in _space.leaves(config)}

@@ -23,7 +23,10 @@ TRIAL_INDEX = "__trial_index__"
 
 @refuse_attributes("CKPT_FILE_TMPL add_evaluated_point add_evaluated_trials get_state set_max_concurrency set_state")
 class Searcher:
-    """The base class of searchers, which suggest configurations and receive their results. The driver calls one method at a time."""
+    """The base class of searchers, which suggest configurations and receive their results.
+
+    The driver calls one method at a time.
+    """
 
     FINISHED: Final = "FINISHED"
 
@@ -45,7 +48,10 @@ class Searcher:
         return self._mode
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
-        """Receives the experiment's metric, mode and search space, and reports whether the searcher will use that space."""
+        """Receives the experiment's metric, mode and search space.
+
+        It reports whether the searcher will use that space.
+        """
         self._metric, self._mode = self._metric or metric, self._mode or mode
         return False
 
@@ -85,7 +91,9 @@ class Searcher:
 
 def introduce(searcher: Searcher, metric: str | None, mode: str | None, space: Metrics, **spec: object) -> bool:
     """Calls ``set_search_properties``, which in older searchers takes no further arguments."""
-    takes_more = any(p.kind is p.VAR_KEYWORD for p in read_signature(searcher.set_search_properties).parameters.values())
+    takes_more = any(
+        p.kind is p.VAR_KEYWORD for p in read_signature(searcher.set_search_properties).parameters.values()
+    )
     return searcher.set_search_properties(metric, mode, space, **(spec if takes_more else {}))
 
 
@@ -94,7 +102,9 @@ class _Wrapper(Searcher):
 
     def __init__(self, searcher: Searcher) -> None:
         if not hasattr(searcher, "suggest"):
-            raise TypeError(f"{type(self).__name__} wraps a Searcher, not {type(searcher).__name__}; see also max_concurrent_trials")
+            raise TypeError(
+                f"{type(self).__name__} wraps a Searcher, not {type(searcher).__name__}; see also max_concurrent_trials"
+            )
         super().__init__(searcher.metric, searcher.mode)
         self.searcher = searcher
 
@@ -109,7 +119,10 @@ class _Wrapper(Searcher):
 
 @refuse_attributes("on_pause on_unpause")
 class ConcurrencyLimiter(_Wrapper):
-    """Limits a searcher to max_concurrent unfinished trials. With ``batch``, all of them finish before the next trial starts."""
+    """Limits a searcher to max_concurrent unfinished trials.
+
+    With ``batch``, all of them finish before the next trial starts.
+    """
 
     def __init__(self, searcher: Searcher, max_concurrent: int, batch: bool = False) -> None:
         if max_concurrent < 1:
@@ -189,4 +202,6 @@ class Repeater(_Wrapper):
         if sum(member in self._scores for member in group) == self.repeat:
             scores = [score for member in group if (score := self._scores.pop(member)) is not None]
             failed = not scores or any(map(math.isnan, scores))
-            self.searcher.on_trial_complete(group[0], result=None if failed else {metric: sum(scores) / len(scores)}, error=failed)
+            self.searcher.on_trial_complete(
+                group[0], result=None if failed else {metric: sum(scores) / len(scores)}, error=failed
+            )

@@ -1,4 +1,7 @@
-"""A search space is a tree of dicts, lists and tuples whose leaves are constants, domains and grids. No function here changes one."""
+"""A search space is a tree of dicts, lists and tuples whose leaves are constants, domains and grids.
+
+No function here changes one.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,10 @@ def merged(space: Metrics, values: Mapping[str, object]) -> Metrics:
 
 
 def _path_of(node: object, name: object) -> Path:
-    """Returns the path that a name such as "optimizer/lr" stands for. A name that leads into no nested part of the tree is a key by itself."""
+    """Returns the path that a name such as "optimizer/lr" stands for.
+
+    A name that leads into no nested part of the tree is a key by itself.
+    """
     children = list(_children(node) or ())
     for key, _ in children:
         if key == name or str(key) == name:
@@ -172,7 +178,10 @@ def drawn(space: Metrics, rng: random.Random) -> Metrics:
         before = space
         for path, domain in waiting.items():
             if is_grid(domain):
-                raise ValueError(f"{name_of(path)}: a grid cannot be part of a value that is sampled or chosen by a searcher; use choice")
+                raise ValueError(
+                    f"{name_of(path)}: a grid cannot be part of a value that is sampled or chosen by a searcher; "
+                    "use choice"
+                )
             try:
                 value = domain.draw(rng, _View(space))
             except _NotYetError:

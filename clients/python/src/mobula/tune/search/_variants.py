@@ -13,7 +13,8 @@ from mobula.tune.search import _space
 
 
 @refuse_attributes(
-    "CKPT_FILE_TMPL add_configurations get_state has_checkpoint is_finished metric next_trial on_trial_complete on_trial_result "
+    "CKPT_FILE_TMPL add_configurations get_state has_checkpoint is_finished metric next_trial on_trial_complete "
+    "on_trial_result "
     "restore_from_dir save_to_dir set_finished set_search_properties set_state total_samples"
 )
 @dataclass

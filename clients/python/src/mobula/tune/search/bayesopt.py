@@ -26,14 +26,20 @@ def _bayes_opt() -> Any:
     try:
         import bayes_opt.acquisition
     except ImportError as e:
-        raise ImportError("BayesOptSearch needs version 2 or newer of its package: pip install -U bayesian-optimization") from e
+        raise ImportError(
+            "BayesOptSearch needs version 2 or newer of its package: pip install -U bayesian-optimization"
+        ) from e
     return bayes_opt
 
 
 def _with_domains(space: Metrics) -> Metrics:
     """Returns a space with a uniform domain for each pair of bounds."""
     return {
-        name: _with_domains(value) if isinstance(value, dict) else uniform(*value) if isinstance(value, tuple | list) else value
+        name: _with_domains(value)
+        if isinstance(value, dict)
+        else uniform(*value)
+        if isinstance(value, tuple | list)
+        else value
         for name, value in space.items()
     }
 
@@ -42,7 +48,9 @@ def _spans(space: Metrics) -> dict[str, Span]:
     spans = {}
     for name, axis in axes(space).items():
         if not isinstance(axis, Span) or axis.normal:
-            raise ValueError(f"{name}: BayesOptSearch searches bounded ranges of numbers; OptunaSearch also takes choice")
+            raise ValueError(
+                f"{name}: BayesOptSearch searches bounded ranges of numbers; OptunaSearch also takes choice"
+            )
         spans[name] = axis
     return spans
 
@@ -111,7 +119,9 @@ class BayesOptSearch(Searcher):
         if utility["kind"] == "ucb":
             return kinds.UpperConfidenceBound(kappa=utility["kappa"])
         if utility["kind"] in ("ei", "poi"):
-            return (kinds.ExpectedImprovement if utility["kind"] == "ei" else kinds.ProbabilityOfImprovement)(xi=utility["xi"])
+            return (kinds.ExpectedImprovement if utility["kind"] == "ei" else kinds.ProbabilityOfImprovement)(
+                xi=utility["xi"]
+            )
         raise ValueError(f'the kind in utility_kwargs must be "ucb", "ei" or "poi", not {utility["kind"]!r}')
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
@@ -132,7 +142,9 @@ class BayesOptSearch(Searcher):
             values = {name: lookup(point, name, drawn) for name, drawn in self._random().items()}
         else:
             scores = [number(result, str(self._metric or "_metric")) for _, result in self._finished]
-            guided = len(scores) + len(self._running) >= self._random_steps and any(score is not None for score in scores)
+            guided = len(scores) + len(self._running) >= self._random_steps and any(
+                score is not None for score in scores
+            )
             values = self._guided(scores) if guided else self._random()
         key = self._key(values)
         if self._skip_duplicate and key in map(self._key, self._running.values()):
@@ -154,7 +166,10 @@ class BayesOptSearch(Searcher):
         return {name: span.domain.draw(self._rng) for name, span in self._axes.items()}
 
     def _guided(self, scores: list[float | None]) -> Metrics:
-        """Asks a new optimizer that is told all results. It refits its model for each suggestion anyway, and it need not be pickled."""
+        """Asks a new optimizer that is told all results.
+
+        It refits its model for each suggestion anyway, and it need not be pickled.
+        """
         bounds = {name: (_scaled(span, span.low), _scaled(span, span.high)) for name, span in self._axes.items()}
         options = {"random_state": self._rng.getrandbits(32), "verbose": self._verbose, "allow_duplicate_points": True}
         optimizer = _bayes_opt().BayesianOptimization(None, bounds, acquisition_function=self._acquisition(), **options)

@@ -86,7 +86,9 @@ class HyperOptSearch(Searcher):
         hyperopt = _hyperopt()
         history = self._history
         space = {name: _expression(name, axis) for name, axis in self._axes.items()} or self._own
-        (record,) = hyperopt.tpe.suggest(history.new_trial_ids(1), hyperopt.Domain(None, space), history, self._rng.getrandbits(31), **self._options)
+        (record,) = hyperopt.tpe.suggest(
+            history.new_trial_ids(1), hyperopt.Domain(None, space), history, self._rng.getrandbits(31), **self._options
+        )
         proposed = record["misc"]["vals"]
         point = self._points.pop(0) if self._points else {}
         for name in proposed:
@@ -99,7 +101,10 @@ class HyperOptSearch(Searcher):
         chosen = hyperopt.space_eval(space, {name: values[0] for name, values in proposed.items() if values})
         if not self._axes:
             return dict(chosen)
-        values = {name: axis[chosen[name]] if isinstance(axis, Categorical) else axis.value(chosen[name]) for name, axis in self._axes.items()}
+        values = {
+            name: axis[chosen[name]] if isinstance(axis, Categorical) else axis.value(chosen[name])
+            for name, axis in self._axes.items()
+        }
         return _space.merged(self._own, values)
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
@@ -110,5 +115,7 @@ class HyperOptSearch(Searcher):
         if error or value is None:
             record["state"] = hyperopt.JOB_STATE_ERROR
         else:
-            record.update(state=hyperopt.JOB_STATE_DONE, result={"status": "ok", "loss": -sign(str(self._mode)) * value})
+            record.update(
+                state=hyperopt.JOB_STATE_DONE, result={"status": "ok", "loss": -sign(str(self._mode)) * value}
+            )
         self._history.refresh()

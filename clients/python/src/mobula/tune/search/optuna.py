@@ -45,7 +45,10 @@ def _distribution(name: str, axis: Span | Categorical) -> object:
 
 
 def _is_unseeded(sampler: object) -> bool:
-    """Reports whether a sampler certainly has no seed. Optuna's own samplers create their generator at once only if they get one."""
+    """Reports whether a sampler certainly has no seed.
+
+    Optuna's own samplers create their generator at once only if they get one.
+    """
     return getattr(getattr(sampler, "_rng", None), "_rng", "unknown") is None
 
 
@@ -58,7 +61,8 @@ class OptunaSearch(Searcher):
     """Asks an Optuna study for configurations.
 
     Args:
-        space: instead of the experiment's space: Tune's domains, Optuna's distributions, or a function that calls ``trial.suggest_…``.
+        space: instead of the experiment's space: Tune's domains, Optuna's distributions, or a function that calls
+            ``trial.suggest_…``.
         metric: one name, or a list for several objectives.
         mode: "min" or "max" for each metric.
         points_to_evaluate: configurations that are tried first.
@@ -88,12 +92,24 @@ class OptunaSearch(Searcher):
         self._points = list(points_to_evaluate or ())
         self._rewards = list(evaluated_rewards or ())
         if self._rewards and len(self._rewards) != len(self._points):
-            raise ValueError(f"there are {len(self._rewards)} evaluated_rewards for {len(self._points)} points_to_evaluate")
+            raise ValueError(
+                f"there are {len(self._rewards)} evaluated_rewards for {len(self._points)} points_to_evaluate"
+            )
         if sampler is not None and seed is not None:
             if _is_unseeded(sampler):
-                raise unsupported("seed together with a sampler that has no seed", "the search would not repeat, so pass the seed to the sampler")
-            warn("OptunaSearch was given a sampler, which has its own random generator: pass seed to the sampler to repeat the search")
-        self._options = {"sampler": sampler or _optuna().samplers.TPESampler(seed=seed), "study_name": study_name or "optuna", "storage": storage}
+                raise unsupported(
+                    "seed together with a sampler that has no seed",
+                    "the search would not repeat, so pass the seed to the sampler",
+                )
+            warn(
+                "OptunaSearch was given a sampler, which has its own random generator: "
+                "pass seed to the sampler to repeat the search"
+            )
+        self._options = {
+            "sampler": sampler or _optuna().samplers.TPESampler(seed=seed),
+            "study_name": study_name or "optuna",
+            "storage": storage,
+        }
         self._define = space if callable(space) else None
         self._own: Metrics = {} if callable(space) else space or {}
         self._search(self._own)
@@ -131,7 +147,9 @@ class OptunaSearch(Searcher):
             self._ot_study = optuna.create_study(directions=directions, load_if_exists=True, **self._options)
             for index, params in enumerate(map(self._params, self._points)):
                 if self._rewards:
-                    known = optuna.trial.create_trial(params=params, distributions=self._distributions, values=_listed(self._rewards[index]))
+                    known = optuna.trial.create_trial(
+                        params=params, distributions=self._distributions, values=_listed(self._rewards[index])
+                    )
                     self._ot_study.add_trial(known)
                 else:
                     self._ot_study.enqueue_trial(params)
@@ -145,7 +163,10 @@ class OptunaSearch(Searcher):
         pruned: bool = False,
         intermediate_values: Sequence[float] | None = None,
     ) -> None:
-        """Adds a result from elsewhere to the study. Raises RuntimeError unless the searcher has its space, as a dict."""
+        """Adds a result from elsewhere to the study.
+
+        Raises RuntimeError unless the searcher has its space, as a dict.
+        """
         if not self._distributions:
             raise RuntimeError("add_evaluated_point needs the search space: pass it to OptunaSearch as a dict")
         trials = _optuna().trial
@@ -178,10 +199,15 @@ class OptunaSearch(Searcher):
             name: axis[_labels(axis).index(params[name])] if isinstance(axis, Categorical) else axis.value(params[name])
             for name, axis in self._axes.items()
         }
-        return _space.merged(_space.replaced(self._own, {path: params[_space.name_of(path)] for path in self._native}), values)
+        return _space.merged(
+            _space.replaced(self._own, {path: params[_space.name_of(path)] for path in self._native}), values
+        )
 
     def _nested(self, values: Metrics) -> Metrics:
-        """Turns names such as "optimizer/lr" into nested dicts. Names that the experiment's space has a place for are put there later."""
+        """Turns names such as "optimizer/lr" into nested dicts.
+
+        Names that the experiment's space has a place for are put there later.
+        """
         nested: Metrics = {}
         for name, value in values.items():
             parts = tuple(name.split("/"))
@@ -191,15 +217,22 @@ class OptunaSearch(Searcher):
         return nested
 
     def on_trial_result(self, trial_id: str, result: Metrics) -> None:
-        """Reports an intermediate value, at its training_iteration. Optuna has none for a study with several objectives."""
+        """Reports an intermediate value, at its training_iteration.
+
+        Optuna has none for a study with several objectives.
+        """
         trial = self._trials[trial_id]
         metrics = _listed(self._metric or "_metric")
         step = result.get("training_iteration")
         value = lookup(result, metrics[0])
         if len(metrics) > 1 or step is None or not hasattr(value, "__float__"):
             return
-        # A trial that goes on from a checkpoint repeats steps, which Optuna warns of. A study in a database may have finished the trial already.
-        with warnings.catch_warnings(), contextlib.suppress(getattr(_optuna().exceptions, "UpdateFinishedTrialError", RuntimeError)):
+        # A trial that goes on from a checkpoint repeats steps, which Optuna warns of. A study in a database may have
+        # finished the trial already.
+        with (
+            warnings.catch_warnings(),
+            contextlib.suppress(getattr(_optuna().exceptions, "UpdateFinishedTrialError", RuntimeError)),
+        ):
             warnings.filterwarnings("ignore", "The reported value is ignored")
             trial.report(float(value), int(step))
 

@@ -1,4 +1,7 @@
-"""Search spaces: the values that a hyperparameter can take. The classes have the same structure as Ray's, because other packages inspect them."""
+"""Search spaces: the values that a hyperparameter can take.
+
+The classes have the same structure as Ray's, because other packages inspect them.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +19,8 @@ from mobula._options import refuse_attributes
 def seed_from(random_state: object = None) -> int:
     """Returns a seed: the given number, or one drawn from a generator of Python or NumPy.
 
-    By default the seed comes from NumPy's global generator if the program has imported it, and otherwise from Python's. Seed that generator to
-    reproduce a search.
+    By default the seed comes from NumPy's global generator if the program has imported it, and otherwise from Python's.
+    Seed that generator to reproduce a search.
     """
     source: Any = sys.modules.get("numpy.random", random) if random_state is None else random_state
     return int(source.random() * 2**53) if hasattr(source, "random") else int(source)
@@ -80,7 +83,9 @@ class Quantized(Sampler):
         """Returns the least and the greatest multiple."""
         if math.isinf(domain.upper):
             return domain.lower, domain.upper
-        return self._times(math.ceil(domain.lower / self.q - 1e-9)), self._times(math.floor(domain.upper / self.q + 1e-9))
+        return self._times(math.ceil(domain.lower / self.q - 1e-9)), self._times(
+            math.floor(domain.upper / self.q + 1e-9)
+        )
 
     def nearest(self, domain: _Range, value: float) -> float:
         """Returns the multiple that stands for a value."""
@@ -91,7 +96,12 @@ class Quantized(Sampler):
         """Returns one value."""
         if isinstance(domain, Integer) and self.q == 1:
             return int(self.sampler.draw(domain, rng))
-        return self.nearest(domain, rng.uniform(domain.lower, domain.upper) if isinstance(self.sampler, Uniform) else self.sampler.draw(domain, rng))
+        return self.nearest(
+            domain,
+            rng.uniform(domain.lower, domain.upper)
+            if isinstance(self.sampler, Uniform)
+            else self.sampler.draw(domain, rng),
+        )
 
     def _times(self, count: int) -> float:
         return float(f"{count * self.q:.15g}")  # 3 * 0.1 is to be 0.3

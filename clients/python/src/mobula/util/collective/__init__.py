@@ -1,10 +1,14 @@
-"""Collective communication between actors and tasks: allreduce, broadcast, allgather, reducescatter, send, recv, barrier.
+"""Collective communication between actors and tasks.
 
-The arrays are NumPy arrays or torch tensors on the CPU, with the same shape and type on all ranks. Results are written into the arrays that you pass,
-and a call returns when this rank has its result. All ranks of a group must make the same calls in the same order. If a rank does not make its call in
-time, the other ranks raise a ``TimeoutError`` that names it.
+The operations are allreduce, broadcast, allgather, reducescatter, send, recv and barrier.
 
-Tensors on GPUs go through the NCCL backend of torch.distributed. Such a call returns when it is queued on the current CUDA stream.
+The arrays are NumPy arrays or torch tensors on the CPU, with the same shape and type on all ranks. Results are written
+into the arrays that you pass, and a call returns when this rank has its result. All ranks of a group must make the same
+calls in the same order. If a rank does not make its call in time, the other ranks raise a ``TimeoutError`` that names
+it.
+
+Tensors on GPUs go through the NCCL backend of torch.distributed. Such a call returns when it is queued on the current
+CUDA stream.
 """
 
 from mobula.util.collective.collective import (

@@ -23,7 +23,9 @@ def form(array: Any) -> str:
 class Hub:
     """The actor through which the ranks of a group exchange values."""
 
-    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool, nccl: bool = False) -> None:
+    def __init__(
+        self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool, nccl: bool = False
+    ) -> None:
         self._world_size = world_size
         self._nccl = nccl
         self._encrypt = encrypt
@@ -34,15 +36,23 @@ class Hub:
         self._mail: dict[tuple[int, int, int], asyncio.Future[Any]] = {}
 
     async def join(self, actor_id: str | None) -> tuple[int, float, bool, int | None]:
-        """Returns the number of ranks, the timeout in seconds, whether the group encrypts, and the rank of an actor that was declared."""
+        """Returns the settings of a group, and the rank of an actor that was declared.
+
+        The settings are the number of ranks, the timeout in seconds, and whether the group encrypts.
+        """
         return self._world_size, self._timeout, self._encrypt, None if actor_id is None else self._rank_of.get(actor_id)
 
     async def allows_nccl(self) -> bool:
         """Reports whether the options of the group allow NCCL."""
         return self._nccl
 
-    async def exchange(self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]) -> list[Any]:
-        """Waits until all ranks have joined a round, and returns the requested offers. ``call`` describes the operation and its array."""
+    async def exchange(
+        self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]
+    ) -> list[Any]:
+        """Waits until all ranks have joined a round, and returns the requested offers.
+
+        ``call`` describes the operation and its array.
+        """
         timeout = self._timeout
         items, complete = self._rounds.setdefault(number, ({}, asyncio.Event()))
         if rank in items:
@@ -62,10 +72,14 @@ class Hub:
         for other, (theirs, _) in items.items():
             if theirs[0] != call[0]:
                 raise ValueError(
-                    f"rank {other} calls {theirs[0]}, but this rank calls {call[0]}: all ranks must make the same calls in the same order"
+                    f"rank {other} calls {theirs[0]}, but this rank calls {call[0]}: "
+                    "all ranks must make the same calls in the same order"
                 )
             if theirs[1] != call[1]:
-                raise ValueError(f"rank {other} has an array of {theirs[1]}, but this rank has one of {call[1]}: they must be the same")
+                raise ValueError(
+                    f"rank {other} has an array of {theirs[1]}, but this rank has one of {call[1]}: "
+                    "they must be the same"
+                )
         return [items[source][1] for source in sources]
 
     def _slot(self, key: tuple[int, int, int]) -> asyncio.Future[Any]:
@@ -94,7 +108,9 @@ class Hub:
 class Group:
     """A rank's side of a group."""
 
-    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float, encrypt: bool, nccl: bool | None = None) -> None:
+    def __init__(
+        self, name: str, hub: Any, world_size: int, rank: int, timeout: float, encrypt: bool, nccl: bool | None = None
+    ) -> None:
         self.name = name
         self._nccl = nccl  # None in a declared group, whose hub has the options
         self.timeout = timeout  # seconds
@@ -136,7 +152,10 @@ class Group:
         return mobula.get(ref)
 
     def greet(self, peer: int, value: Any) -> Any:
-        """Exchanges a small value with one rank, once for each pair. It uses the number 0, which `send` does not use."""
+        """Exchanges a small value with one rank, once for each pair.
+
+        It uses the number 0, which `send` does not use.
+        """
         mobula.get(self._hub.send.remote(self.rank, peer, 0, value))
         return mobula.get(self._hub.receive.remote(peer, self.rank, 0, self.timeout))
 

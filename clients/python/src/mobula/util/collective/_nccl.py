@@ -1,7 +1,8 @@
 """Collectives on GPUs, as calls of the NCCL backend of torch.distributed.
 
-Each communicator is a backend object with a store of its own. It is not registered with torch, so the program may create and destroy torch's
-default process group at any time, with other ranks. ``send`` and ``recv`` use a communicator for each pair, because other ranks take no part in them.
+Each communicator is a backend object with a store of its own. It is not registered with torch, so the program may
+create and destroy torch's default process group at any time, with other ranks. ``send`` and ``recv`` use a communicator
+for each pair, because other ranks take no part in them.
 """
 
 from __future__ import annotations
@@ -26,13 +27,18 @@ def distributed() -> Any:
     except ImportError as e:
         raise RuntimeError(f"the backend 'nccl' needs torch, which cannot be imported: {e}") from e
     if not (torch.distributed.is_available() and torch.distributed.is_nccl_available()):
-        raise RuntimeError(f"torch {torch.__version__} was built without NCCL: install a build for CUDA or ROCm, or use the backend 'gloo'")
+        raise RuntimeError(
+            f"torch {torch.__version__} was built without NCCL: install a build for CUDA or ROCm, "
+            "or use the backend 'gloo'"
+        )
     return torch.distributed
 
 
 def is_on_gpu(tensor: Any) -> bool:
     """Reports whether a value is a torch tensor on a GPU, or a CUDA array of another library such as CuPy."""
-    return getattr(getattr(tensor, "device", None), "type", None) == DEVICE_TYPE or hasattr(tensor, "__cuda_array_interface__")
+    return getattr(getattr(tensor, "device", None), "type", None) == DEVICE_TYPE or hasattr(
+        tensor, "__cuda_array_interface__"
+    )
 
 
 def as_tensor(value: Any) -> Any:
@@ -49,11 +55,16 @@ def as_tensor(value: Any) -> Any:
 
 def _listen(host: str) -> socket.socket:
     """Returns a socket that listens on a free port of one address."""
-    return socket.create_server((host, 0), family=socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0][0], backlog=socket.SOMAXCONN)
+    return socket.create_server(
+        (host, 0), family=socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0][0], backlog=socket.SOMAXCONN
+    )
 
 
 class Communicators:
-    """A rank's communicators in one group. Each is connected by its first operation. All tensors come from `as_tensor`."""
+    """A rank's communicators in one group.
+
+    Each is connected by its first operation. All tensors come from `as_tensor`.
+    """
 
     def __init__(self, group: Group) -> None:
         self._group = group
@@ -64,7 +75,9 @@ class Communicators:
         self._devices: set[Any] = set()
 
     def allreduce(self, tensor: Any, op: ReduceOp) -> None:
-        self._all(f"allreduce with {op.name}", tensor).allreduce([tensor], self._reducing(self._torch.AllreduceOptions(), op)).wait()
+        self._all(f"allreduce with {op.name}", tensor).allreduce(
+            [tensor], self._reducing(self._torch.AllreduceOptions(), op)
+        ).wait()
 
     def reduce(self, tensor: Any, target: int, op: ReduceOp) -> None:
         options = self._reducing(self._torch.ReduceOptions(), op)
@@ -90,7 +103,10 @@ class Communicators:
         self._pair(source, tensor).recv([tensor], int(source > self._group.rank), 0).wait()
 
     def synchronize(self) -> None:
-        """Waits until the devices have finished all operations. An operation returns when it is queued on its device's current stream."""
+        """Waits until the devices have finished all operations.
+
+        An operation returns when it is queued on its device's current stream.
+        """
         import torch
 
         for device in self._devices:
@@ -114,7 +130,9 @@ class Communicators:
             group.begin(f"{operation} on a GPU", tensor)
             store = self._serve() if group.rank == 0 else None
             address = group.share(None if store is None else (store.host, store.port))[0]
-            self._whole = self._open(self._dial(address) if store is None else store, group.rank, group.world_size, tensor.device)
+            self._whole = self._open(
+                self._dial(address) if store is None else store, group.rank, group.world_size, tensor.device
+            )
         return self._whole
 
     def _pair(self, peer: int, tensor: Any) -> Any:
@@ -123,7 +141,9 @@ class Communicators:
         if peer not in self._pairs:
             store = self._serve() if self._group.rank < peer else None
             address = self._group.greet(peer, None if store is None else (store.host, store.port))
-            self._pairs[peer] = self._open(self._dial(address) if store is None else store, int(store is None), 2, tensor.device)
+            self._pairs[peer] = self._open(
+                self._dial(address) if store is None else store, int(store is None), 2, tensor.device
+            )
         return self._pairs[peer]
 
     def _serve(self) -> Any:
@@ -131,7 +151,9 @@ class Communicators:
         host = advertised_host() or "127.0.0.1"
         listener = _listen(host)
         port = listener.getsockname()[1]
-        return self._torch.TCPStore(host, port, is_master=True, timeout=self._timeout, wait_for_workers=False, **listening_on(listener.detach()))
+        return self._torch.TCPStore(
+            host, port, is_master=True, timeout=self._timeout, wait_for_workers=False, **listening_on(listener.detach())
+        )
 
     def _dial(self, address: tuple[str, int]) -> Any:
         return self._torch.TCPStore(*address, is_master=False, timeout=self._timeout)

@@ -58,7 +58,10 @@ def _gather(group: Group, parts: list[Any], wanted: bool = True) -> None:
 
 
 def reduce(group: Group, array: Any, op: ReduceOp, wanted: bool) -> None:
-    """Reduces the arrays of all ranks in place. On a rank that does not need the result, the array's contents become undefined."""
+    """Reduces the arrays of all ranks in place.
+
+    On a rank that does not need the result, the array's contents become undefined.
+    """
     import numpy
 
     with _flat(array) as flat:

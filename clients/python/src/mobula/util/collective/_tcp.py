@@ -1,11 +1,11 @@
 """Allreduce and broadcast of large arrays over TCP connections between the ranks.
 
-Between nodes, the object store costs two more copies than a socket that sends from one array into another. These connections are not
-encrypted, so ranks use them only within one machine, or if the group has allowed that. Each rank sends to the next rank and receives from
-the previous one.
+Between nodes, the object store costs two more copies than a socket that sends from one array into another. These
+connections are not encrypted, so ranks use them only within one machine, or if the group has allowed that. Each rank
+sends to the next rank and receives from the previous one.
 
-The kernel reads what a rank sends directly from the rank's array. So a rank changes a part that it has sent only after the next rank has
-received that part, and an operation returns only after all ranks have received everything.
+The kernel reads what a rank sends directly from the rank's array. So a rank changes a part that it has sent only after
+the next rank has received that part, and an operation returns only after all ranks have received everything.
 """
 
 from __future__ import annotations
@@ -54,7 +54,10 @@ class Ring:
         self._from_previous.close()
 
     def allreduce(self, flat: Any, combine: Callable[..., Any]) -> None:
-        """Replaces an array by the combination of the arrays of all ranks. combine is a NumPy function such as ``add``."""
+        """Replaces an array by the combination of the arrays of all ranks.
+
+        combine is a NumPy function such as ``add``.
+        """
         import numpy
 
         length = PIECE_BYTES // flat.itemsize
@@ -65,7 +68,8 @@ class Ring:
                 own = parts[self._rank - step - 1]
                 self._shift(parts[self._rank - step], scratch[: own.size])
                 combine(scratch[: own.size], own, out=own)
-            for step in range(1, self._size):  # A complete part proves that the next rank has received the part that it replaces.
+            # A complete part proves that the next rank has received the part that it replaces.
+            for step in range(1, self._size):
                 self._shift(parts[self._rank - step + 1], parts[self._rank - step])
         self._finish()
 
@@ -88,8 +92,8 @@ class Ring:
     def _finish(self) -> None:
         """Passes two barriers with the other ranks.
 
-        The first shows that all ranks have received their data. The second shows that no rank had failed by then. The caller of a failed
-        rank may have changed its array while the next rank was still reading it.
+        The first shows that all ranks have received their data. The second shows that no rank had failed by then. The
+        caller of a failed rank may have changed its array while the next rank was still reading it.
         """
         import numpy
 
@@ -98,7 +102,10 @@ class Ring:
             self._shift(tokens[0], tokens[1])
 
     def _shift(self, outgoing: Any, incoming: Any) -> None:
-        """Sends one array to the next rank, and meanwhile fills another array from the previous rank. Either array may be None."""
+        """Sends one array to the next rank, and meanwhile fills another array from the previous rank.
+
+        Either array may be None.
+        """
         unsent, unfilled = (memoryview(b"" if array is None else array.view("uint8")) for array in (outgoing, incoming))
         while unsent or unfilled:
             sent = self._send(unsent) if unsent else 0
@@ -134,10 +141,15 @@ class Ring:
         if receiving:
             poll.register(self._from_previous, select.POLLIN)
         if not poll.poll(min(1000 * self._timeout, 2**31 - 1)):
-            raise TimeoutError(f"rank {(self._rank + (-1 if receiving else 1)) % self._size} made no progress for {self._timeout:g} s")
+            raise TimeoutError(
+                f"rank {(self._rank + (-1 if receiving else 1)) % self._size} made no progress for {self._timeout:g} s"
+            )
 
     def _left(self, offset: int) -> ConnectionError:
-        return ConnectionError(f"rank {(self._rank + offset) % self._size} failed during the operation, so the array may be partly overwritten")
+        return ConnectionError(
+            f"rank {(self._rank + offset) % self._size} failed during the operation, "
+            "so the array may be partly overwritten"
+        )
 
 
 class Connector:
@@ -160,7 +172,8 @@ class Connector:
         if self._uses_store or array.nbytes < SMALLEST_BYTES or array.dtype.kind not in "biufc":
             yield None
             return
-        if not all(self._group.share(self._ring is not None)):  # The hub also checks here that all ranks make the same call.
+        # The hub also checks here that all ranks make the same call.
+        if not all(self._group.share(self._ring is not None)):
             self.close()
             self._ring = self._connect()
             self._uses_store = self._ring is None
@@ -174,7 +187,9 @@ class Connector:
         """Connects all ranks, or none of them."""
         group = self._group
         address = "" if session().gateway else get_node_ip_address()
-        nodes, addresses, encrypt = zip(*group.share((mobula.get_runtime_context().get_node_id(), address, group.encrypt)), strict=True)
+        nodes, addresses, encrypt = zip(
+            *group.share((mobula.get_runtime_context().get_node_id(), address, group.encrypt)), strict=True
+        )
         if len(set(nodes)) == 1:
             return None  # Shared memory is faster.
         if not all(addresses):
@@ -186,7 +201,9 @@ class Connector:
         secret = secrets.token_bytes(2 * _SECRET_BYTES)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         with socket.create_server((address, 0), family=family) as listener, contextlib.ExitStack() as opened:
-            next_address, next_port, next_secret = group.share((address, listener.getsockname()[1], secret))[(group.rank + 1) % group.world_size]
+            next_address, next_port, next_secret = group.share((address, listener.getsockname()[1], secret))[
+                (group.rank + 1) % group.world_size
+            ]
             limit = min(_CONNECT_SECONDS, group.timeout / 4)  # The other ranks wait at the hub meanwhile.
             ring = None
             failure = None
@@ -205,7 +222,10 @@ class Connector:
                 return ring
         if any(encrypt):
             return None  # The nodes are in different containers that have the same address.
-        raise ConnectionError(f"the ranks cannot connect to each other ({failures}): allow TCP between their machines, or leave out encrypt=False")
+        raise ConnectionError(
+            f"the ranks cannot connect to each other ({failures}): allow TCP between their machines, "
+            "or leave out encrypt=False"
+        )
 
 
 def _accept(listener: socket.socket, secret: bytes, seconds: float) -> socket.socket:

@@ -21,9 +21,12 @@ _UNSUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.EPERM)
 
 
 class ZeroCopySender:
-    """Sends on a non-blocking socket. If the system refuses the calls, as some sandboxes do, it copies like ``socket.send``.
+    """Sends on a non-blocking socket.
 
-    The kernel reads the memory after ``send`` has returned. So the caller must not change it until the peer has received it.
+    If the system refuses the calls, as some sandboxes do, it copies like ``socket.send``.
+
+    The kernel reads the memory after ``send`` has returned. So the caller must not change it until the peer has
+    received it.
     """
 
     def __init__(self, connection: socket.socket) -> None:
@@ -54,7 +57,10 @@ class ZeroCopySender:
             os.close(descriptor)
 
     def send(self, data: memoryview) -> int:
-        """Sends the start of data, and returns how many bytes that were. The next call must pass the rest, if there is any."""
+        """Sends the start of data, and returns how many bytes that were.
+
+        The next call must pass the rest, if there is any.
+        """
         if self._pipe is None or (not self._queued and len(data) < SMALLEST_BYTES):
             return self._connection.send(data)
         try:

@@ -1,4 +1,7 @@
-"""The collective operations, and the functions that create and destroy groups. ``_group``, ``_ring``, ``_tcp`` and ``_nccl`` move the arrays."""
+"""The collective operations, and the functions that create and destroy groups.
+
+``_group``, ``_ring``, ``_tcp`` and ``_nccl`` move the arrays.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +20,16 @@ from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import Backend, ReduceOp
 
 __all__ = [
-    "allgather", "allreduce", "barrier", "broadcast", "create_collective_group", "destroy_collective_group", "get_address_and_port",
-    "get_collective_group_size", "get_rank", "gloo_available", "init_collective_group", "is_backend_available", "is_group_initialized",
-    "nccl_available", "recv", "reduce", "reducescatter", "send", "synchronize",
+    "allgather", "allreduce", "barrier", "broadcast", "create_collective_group", "destroy_collective_group",
+    "get_address_and_port", "get_collective_group_size", "get_rank", "gloo_available", "init_collective_group",
+    "is_backend_available", "is_group_initialized", "nccl_available", "recv", "reduce", "reducescatter", "send",
+    "synchronize",
 ]  # fmt: skip
 
 _NAMESPACE = "mobula-collective"
 _TIMEOUT_MS = 120_000
-_NCCL_TIMEOUT_MS = 1_800_000  # Torch stops the process after this time, and a rank may wait while another rank loads a model.
+# Torch stops the process after this time, and a rank may wait while another rank loads a model.
+_NCCL_TIMEOUT_MS = 1_800_000
 
 
 _groups: dict[str, Group] = {}  # the groups that this process is in
@@ -110,14 +115,15 @@ def init_collective_group(
 ) -> None:
     """Joins a group as one of its ranks. Every rank must call this function.
 
-    ``gloo_timeout`` is how long a rank waits for the other ranks in an operation, in milliseconds. The value of the first rank to join applies. If
-    all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP between machines, as gloo does, which is faster.
+    ``gloo_timeout`` is how long a rank waits for the other ranks in an operation, in milliseconds. The value of the
+    first rank to join applies. If all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP
+    between machines, as gloo does, which is faster.
 
-    With the backend "nccl", or with neither a backend nor ``encrypt=True``, the group also takes tensors on GPUs. They travel unencrypted.
-    The default timeout is 30 minutes with "nccl", and otherwise two minutes.
+    With the backend "nccl", or with neither a backend nor ``encrypt=True``, the group also takes tensors on GPUs. They
+    travel unencrypted. The default timeout is 30 minutes with "nccl", and otherwise two minutes.
 
-    Raises ``ValueError`` if the rank is out of range, and ``RuntimeError`` if this process is already in a group with that name, or if
-    the backend is "nccl" and there is no torch with NCCL.
+    Raises ``ValueError`` if the rank is out of range, and ``RuntimeError`` if this process is already in a group with
+    that name, or if the backend is "nccl" and there is no torch with NCCL.
     """
     settings = _settings(backend, gloo_timeout, encrypt)
     if not group_name:
@@ -191,7 +197,10 @@ def is_group_initialized(group_name: str = "default") -> bool:
 
 
 def destroy_collective_group(group_name: str = "default") -> None:
-    """Leaves a group, or releases a group that this process declared. The group's actor stops when no process uses the group."""
+    """Leaves a group, or releases a group that this process declared.
+
+    The group's actor stops when no process uses the group.
+    """
     if _groups.pop(group_name, None) is not None:
         _connectors.pop(group_name).close()
     _declared.pop(group_name, None)
@@ -219,7 +228,10 @@ def _gpus(group: Group) -> Communicators:
     """Returns the communicators for a group's tensors on GPUs."""
     if group.name not in _communicators:
         if not group.allows_nccl():
-            raise ValueError(f"group {group.name!r} works on the CPU only: create it with the backend 'nccl', or move the tensor with .cpu()")
+            raise ValueError(
+                f"group {group.name!r} works on the CPU only: create it with the backend 'nccl', "
+                "or move the tensor with .cpu()"
+            )
         _communicators[group.name] = Communicators(group)
     return _communicators[group.name]
 
@@ -229,14 +241,19 @@ def _is_bfloat16(tensor: Any) -> bool:
 
 
 def _array(tensor: Any) -> Any:
-    """Returns the numpy array that shares a tensor's memory. NumPy has no bfloat16, so such a tensor is copied to float32."""
+    """Returns the numpy array that shares a tensor's memory.
+
+    NumPy has no bfloat16, so such a tensor is copied to float32.
+    """
     import numpy as np
 
     if isinstance(tensor, np.ndarray):
         return tensor
     if type(tensor).__module__.split(".")[0] == "torch":
         if tensor.device.type != "cpu":
-            raise ValueError(f"the tensors of one call must all be on a GPU, or all on the CPU, but one is on {tensor.device}")
+            raise ValueError(
+                f"the tensors of one call must all be on a GPU, or all on the CPU, but one is on {tensor.device}"
+            )
         return (tensor.float() if _is_bfloat16(tensor) else tensor).detach().numpy()
     raise ValueError(f"a tensor must be a numpy array or a torch tensor, not a {type(tensor).__name__}")
 
@@ -257,7 +274,9 @@ def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
         raise RuntimeError(f"the list has {len(arrays)} tensors, but the group has {group.world_size} ranks")
     for array in arrays:
         if form(array) != form(like):
-            raise ValueError(f"the list has an array of {form(array)}, the tensor is of {form(like)}: they must be the same")
+            raise ValueError(
+                f"the list has an array of {form(array)}, the tensor is of {form(like)}: they must be the same"
+            )
     return arrays
 
 
@@ -312,8 +331,13 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
         _ring.allgather(group, targets)
 
 
-def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
-    """Reduces the lists of all ranks element by element with ``op``, and writes element r of the result into the tensor of rank r."""
+def reducescatter(
+    tensor: Any, tensor_list: list[Any], group_name: str = "default", op: ReduceOp = ReduceOp.SUM
+) -> None:
+    """Reduces the lists of all ranks element by element with ``op``.
+
+    It writes element r of the result into the tensor of rank r.
+    """
     group = _group(group_name)
     if is_on_gpu(tensor):
         gpus = _gpus(group)
@@ -368,5 +392,8 @@ def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
     with _target(tensor) as array:
         source = group.receive(src_rank)
         if form(source) != form(array):
-            raise ValueError(f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: they must be the same")
+            raise ValueError(
+                f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: "
+                "they must be the same"
+            )
         np.copyto(array, source)

@@ -17,7 +17,10 @@ class ReduceOp(Enum):
 
 
 class Backend:
-    """The names of the backends. All of them move arrays on the CPU in the same way. NCCL also takes tensors on GPUs."""
+    """The names of the backends.
+
+    All of them move arrays on the CPU in the same way. NCCL also takes tensors on GPUs.
+    """
 
     GLOO = "gloo"
     OBJECT_STORE = "object_store"

@@ -1,7 +1,9 @@
-"""A scheduler that runs Dask's graphs as tasks. Use ``x.compute(scheduler=dask_get)``, or call `enable_dask` to make it the default.
+"""A scheduler that runs Dask's graphs as tasks.
 
-Each node of a graph becomes one task. All tasks are submitted immediately, with the refs of their dependencies as arguments. The node manager waits
-for the dependencies and transfers them, and one `get` fetches the results.
+Use ``x.compute(scheduler=dask_get)``, or call `enable_dask` to make it the default.
+
+Each node of a graph becomes one task. All tasks are submitted immediately, with the refs of their dependencies as
+arguments. The node manager waits for the dependencies and transfers them, and one `get` fetches the results.
 """
 
 from __future__ import annotations
@@ -23,7 +25,9 @@ dask: Any = typed_dask  # Some of its exports have no types.
 __all__ = ["dask_get", "dask_persist", "disable_dask", "enable_dask"]
 
 _OPTIONS = "ray_remote_args"
-"""The annotation, and the argument of compute, with options for tasks: ``dask.annotate(ray_remote_args={"num_cpus": 2})``."""
+"""The annotation, and the argument of compute, with options for tasks:
+``dask.annotate(ray_remote_args={"num_cpus": 2})``.
+"""
 
 _SHUFFLE = "dataframe.shuffle.method"
 _persist = dask.persist
@@ -36,7 +40,9 @@ def _run(node: Any, keys: tuple[Any, ...], *values: Any) -> Any:
     return node(dict(zip(keys, values, strict=True)))
 
 
-def dask_get(dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args: Mapping[str, Any] | None = None, **_: Any) -> Any:
+def dask_get(
+    dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args: Mapping[str, Any] | None = None, **_: Any
+) -> Any:
     """Computes keys of a graph, like any Dask scheduler.
 
     Args:
@@ -80,13 +86,19 @@ def dask_get(dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args:
 
 
 def dask_persist(*collections: Any, **options: Any) -> Any:
-    """Implements ``dask.persist``: starts to compute collections, and immediately returns them backed by the object store."""
+    """Implements ``dask.persist``.
+
+    It starts to compute collections, and immediately returns them backed by the object store.
+    """
     return _persist(*collections, **{"scheduler": _keep, **options})
 
 
 def _keep(dsk: Any, keys: Any, **options: Any) -> Any:
     """Computes keys as `dask_get` does, and returns graph nodes that refer to the values."""
-    nodes = {key: Task(key, _kept, ref) for key, ref in zip(keys, dask_get(dsk, keys, ray_persist=True, **options), strict=True)}
+    nodes = {
+        key: Task(key, _kept, ref)
+        for key, ref in zip(keys, dask_get(dsk, keys, ray_persist=True, **options), strict=True)
+    }
     return _shaped(keys, nodes)
 
 
@@ -98,8 +110,8 @@ def _kept(ref: Any) -> Any:
 def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = True) -> Any:
     """Makes Mobula Dask's default scheduler, and makes ``persist`` keep data in the object store.
 
-    If you use the result in a ``with`` statement, the previous settings are restored on exit. ``shuffle`` is Dask's setting of that name.
-    ``use_shuffle_optimization`` has no effect, because Dask's own optimizer handles shuffles.
+    If you use the result in a ``with`` statement, the previous settings are restored on exit. ``shuffle`` is Dask's
+    setting of that name. ``use_shuffle_optimization`` has no effect, because Dask's own optimizer handles shuffles.
     """
 
     def persist(self: Any, **options: Any) -> Any:

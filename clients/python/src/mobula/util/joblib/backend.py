@@ -18,8 +18,9 @@ __all__ = ["MobulaBackend"]
 class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has no types
     """Runs batches in the processes of a :class:`mobula.util.multiprocessing.Pool`.
 
-    As with joblib's own backends, a function gets writable copies of its array arguments, up to the size ``max_nbytes``. Larger arrays are shared and
-    read-only, unless ``mmap_mode`` is None or "c". ``ray_remote_args`` in ``parallel_backend`` sets the options of the pool's actors.
+    As with joblib's own backends, a function gets writable copies of its array arguments, up to the size
+    ``max_nbytes``. Larger arrays are shared and read-only, unless
+    ``mmap_mode`` is None or "c". ``ray_remote_args`` in ``parallel_backend`` sets the options of the pool's actors.
     """
 
     supports_sharedmem = False

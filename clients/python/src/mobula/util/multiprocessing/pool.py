@@ -28,10 +28,15 @@ _CHUNKS_PER_PROCESS = 4
 
 _AHEAD = 16
 _AHEAD_BYTES = 16 << 20
-"""How many batches per process a lazy map submits ahead of its reader. If their arguments together exceed this size, it submits only two."""
+"""How many batches per process a lazy map submits ahead of its reader.
+
+If their arguments together exceed this size, it submits only two.
+"""
 
 _ONE_BY_ONE = {"max_concurrency", "max_pending_calls", "max_restarts", "max_task_retries"}
-"""With these actor options, a process gets a batch only after it has finished the previous one, because the options apply to queued calls."""
+"""With these actor options, a process gets a batch only after it has finished the previous one, because the options
+apply to queued calls.
+"""
 
 _COPIED_BYTES = 1 << 20
 """A process gets writable copies of arrays up to this size, and views of shared memory for larger arrays."""
@@ -40,8 +45,8 @@ _COPIED_BYTES = 1 << 20
 class AsyncResult:
     """The outcome of an asynchronous call of a pool, as :class:`multiprocessing.pool.AsyncResult`.
 
-    A pool creates it from its own batches. A program may create it from ``refs``, each of which resolves to a list of results.
-    ``batches`` is another name of ``refs``.
+    A pool creates it from its own batches. A program may create it from ``refs``, each of which resolves to a list of
+    results. ``batches`` is another name of ``refs``.
     """
 
     def __init__(
@@ -65,9 +70,13 @@ class AsyncResult:
         self._outcome: list[Any] | None = None
         self._lock = threading.Lock()
         if callback is not None or error_callback is not None:
-            self._processes.when_ended(self._batches, partial(pool._callback_thread().add, partial(self._tell, callback, error_callback)))
+            self._processes.when_ended(
+                self._batches, partial(pool._callback_thread().add, partial(self._tell, callback, error_callback))
+            )
 
-    def _tell(self, callback: Callable[[Any], object] | None, error_callback: Callable[[BaseException], object] | None) -> None:
+    def _tell(
+        self, callback: Callable[[Any], object] | None, error_callback: Callable[[BaseException], object] | None
+    ) -> None:
         try:
             value = self.get()
         except Exception as error:
@@ -87,14 +96,20 @@ class AsyncResult:
 
     def _wait(self, timeout: float | None) -> bool:
         deadline = None if timeout is None else time.monotonic() + timeout
-        return all(self._processes.wait([batch], None if deadline is None else deadline - time.monotonic()) for batch in self._batches)
+        return all(
+            self._processes.wait([batch], None if deadline is None else deadline - time.monotonic())
+            for batch in self._batches
+        )
 
     def wait(self, timeout: float | None = None) -> None:
         """Waits until the outcome is known, at most ``timeout`` seconds."""
         self._wait(timeout)
 
     def get(self, timeout: float | None = None) -> Any:
-        """Returns the result, or raises the call's exception. Raises ``multiprocessing.TimeoutError`` after ``timeout`` seconds."""
+        """Returns the result, or raises the call's exception.
+
+        Raises ``multiprocessing.TimeoutError`` after ``timeout`` seconds.
+        """
         if not self._wait(timeout):
             raise TimeoutError
         outcomes = self._outcomes()
@@ -144,7 +159,9 @@ class IMapIterator:
     ``next(timeout)`` raises ``multiprocessing.TimeoutError`` if no result arrives in time.
     """
 
-    def __init__(self, pool: Pool, func: Callable[..., Any], values: Iterable[Any], chunksize: int, ordered: bool) -> None:
+    def __init__(
+        self, pool: Pool, func: Callable[..., Any], values: Iterable[Any], chunksize: int, ordered: bool
+    ) -> None:
         self._pool = pool
         self._values = iter(values)
         self._func = pool._shared(func)
@@ -191,7 +208,10 @@ class IMapIterator:
 
 
 def _processes(wanted: int | None, cpus_each: float, address: str | None) -> int:
-    """Returns the number of processes of a pool, and opens a session if necessary. Raises ``ValueError`` if the cluster has too few CPUs."""
+    """Returns the number of processes of a pool, and opens a session if necessary.
+
+    Raises ``ValueError`` if the cluster has too few CPUs.
+    """
     if needs_init():
         joins = address is not None or os.environ.get("MOBULA_ADDRESS") or os.environ.get("RAY_ADDRESS")
         mobula.init(address=address, num_cpus=None if joins else wanted)
@@ -208,7 +228,8 @@ class Pool:
 
     Args:
         processes: the number of processes. The default is the number of CPUs in the cluster.
-        initializer: called with ``initargs`` in each process before it does anything else. The constructor waits for these calls.
+        initializer: called with ``initargs`` in each process before it does anything else. The constructor waits for
+            these calls.
         initargs: arguments of the initializer.
         maxtasksperchild: the number of batches after which a process is replaced. By default it is never replaced.
         context: has no effect.
@@ -315,7 +336,10 @@ class Pool:
         *,
         copy: bool = True,
     ) -> AsyncResult:
-        """Submits calls of one function. ``copy`` copies the arguments, for a caller that continues while the calls run."""
+        """Submits calls of one function.
+
+        ``copy`` copies the arguments, for a caller that continues while the calls run.
+        """
         shared = self._shared(func)
         pace = Pace()
         batches = [self._submit(shared, chunk, pace, copy=copy) for chunk in self._chunk(calls, chunksize)]
@@ -333,7 +357,9 @@ class Pool:
         self._check_running()
         return self._map(func, [((value,), {}) for value in iterable], chunksize, callback, error_callback)
 
-    def starmap(self, func: Callable[..., Any], iterable: Iterable[Iterable[Any]], chunksize: int | None = None) -> list[Any]:
+    def starmap(
+        self, func: Callable[..., Any], iterable: Iterable[Iterable[Any]], chunksize: int | None = None
+    ) -> list[Any]:
         """Returns ``[func(*x) for x in iterable]``, computed in batches of ``chunksize``."""
         self._check_running()
         return self._map(func, [(tuple(values), {}) for values in iterable], chunksize, copy=False).get()  # type: ignore[no-any-return]
@@ -351,11 +377,16 @@ class Pool:
         return self._map(func, [(tuple(values), {}) for values in iterable], chunksize, callback, error_callback)
 
     def imap(self, func: Callable[[Any], Any], iterable: Iterable[Any], chunksize: int | None = 1) -> IMapIterator:
-        """Yields ``func(x)`` for each x in order, or the exception that the call raised. It reads the iterable as the processes need more work."""
+        """Yields ``func(x)`` for each x in order, or the exception that the call raised.
+
+        It reads the iterable as the processes need more work.
+        """
         self._check_running()
         return IMapIterator(self, func, iterable, chunksize or 1, ordered=True)
 
-    def imap_unordered(self, func: Callable[[Any], Any], iterable: Iterable[Any], chunksize: int | None = 1) -> IMapIterator:
+    def imap_unordered(
+        self, func: Callable[[Any], Any], iterable: Iterable[Any], chunksize: int | None = 1
+    ) -> IMapIterator:
         """Like ``imap``, in the order in which results are ready."""
         self._check_running()
         return IMapIterator(self, func, iterable, chunksize or 1, ordered=False)

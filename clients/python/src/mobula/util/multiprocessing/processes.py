@@ -1,10 +1,11 @@
 """The processes of a pool, and the assignment of calls to them.
 
-Calls come in batches, which wait in a queue for the next free process, so uneven work keeps all processes busy. While batches are short, a process
-gets its next batches in advance, because a round trip to the driver would take longer than a batch. Batches that a process has not started are
-reassigned if it dies, or if another process is idle.
+Calls come in batches, which wait in a queue for the next free process, so uneven work keeps all processes busy. While
+batches are short, a process gets its next batches in advance, because a round trip to the driver would take longer than
+a batch. Batches that a process has not started are reassigned if it dies, or if another process is idle.
 
-A process sends the outcome of a batch before it starts the next batch. If it dies, only the first batch without an outcome can have started.
+A process sends the outcome of a batch before it starts the next batch. If it dies, only the first batch without an
+outcome can have started.
 """
 
 from __future__ import annotations
@@ -56,7 +57,9 @@ class Process:
             initializer(*initargs)
 
     def run(self, func: Callable[..., Any] | None, calls: Any) -> WritableCopy:
-        """Runs calls sequentially, and returns the elapsed seconds and the outcomes. If a call raises, the exception is its outcome.
+        """Runs calls sequentially, and returns the elapsed seconds and the outcomes.
+
+        If a call raises, the exception is its outcome.
 
         Args:
             func: the function, or None if each call has its own function as the first argument.
@@ -103,7 +106,21 @@ def _call(func: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any
 class Batch:
     """Calls of one function, which one process runs sequentially."""
 
-    __slots__ = ("_calls", "_func", "_outcomes", "_taking", "count", "ended", "error", "on_end", "pace", "ref", "size", "tries", "watched")
+    __slots__ = (
+        "_calls",
+        "_func",
+        "_outcomes",
+        "_taking",
+        "count",
+        "ended",
+        "error",
+        "on_end",
+        "pace",
+        "ref",
+        "size",
+        "tries",
+        "watched",
+    )
 
     def __init__(self, func: Any, calls: Any, count: int, pace: Pace) -> None:
         self._func = func
@@ -163,7 +180,8 @@ def _came_back(error: BaseException | None) -> bool:
 class Processes:
     """Assigns batches to processes as they become free.
 
-    Both a waiting thread and the callback thread record finished batches. The waiting thread is faster, but there is not always one.
+    Both a waiting thread and the callback thread record finished batches. The waiting thread is faster, but there is
+    not always one.
     """
 
     def __init__(self, count: int, make: Callable[[], Any], batches_max: int | None, ahead: bool) -> None:
@@ -178,11 +196,13 @@ class Processes:
         self._make = make
         self._batches_max = batches_max
         self._ahead = ahead
-        self._lock = threading.RLock()  # guards the fields below; held while submitting a call, never while waiting for one
+        # guards the fields below; held while submitting a call, never while waiting for one
+        self._lock = threading.RLock()
         self._actors = [make() for _ in range(count)]
         self._session: Any = process.session  # the processes exit with this session
         self._made = [0] * count  # how many batches each process has received
-        self._having: list[deque[Batch]] = [deque() for _ in range(count)]  # the unfinished batches of each process, in order
+        # the unfinished batches of each process, in order
+        self._having: list[deque[Batch]] = [deque() for _ in range(count)]
         self._staying = list(range(count))  # the processes that were not told to exit
         self._busy: dict[Any, tuple[int, Batch]] = {}  # by the ref of the batch
         self._waiting: deque[Batch] = deque()
@@ -259,7 +279,10 @@ class Processes:
                 self._leave(number)
 
     def _even(self) -> None:
-        """Rebalances if a batch is unexpectedly slow: cancels half of the batches queued behind it, so that idle processes can run them."""
+        """Rebalances if a batch is unexpectedly slow.
+
+        It cancels half of the batches queued behind it, so that idle processes can run them.
+        """
         with self._lock:
             self._evening = None
             if self._killed or self.lost():
@@ -282,7 +305,11 @@ class Processes:
             for having in self._having:
                 having.clear()
             for batch in batches:
-                batch.end(mobula.exceptions.SessionClosedError("the session of the pool was closed before this call had finished"))
+                batch.end(
+                    mobula.exceptions.SessionClosedError(
+                        "the session of the pool was closed before this call had finished"
+                    )
+                )
         return True
 
     def _leave(self, number: int) -> None:
@@ -327,7 +354,10 @@ class Processes:
             when_known(batch.ref, lambda ref=batch.ref: self._end(ref))  # type: ignore[misc]
 
     def _settle(self, batches: list[Batch]) -> None:
-        """Finishes batches whose outcome is known, and requeues those that were cancelled before they started. Needs the lock."""
+        """Finishes batches whose outcome is known, and requeues those that were cancelled before they started.
+
+        Needs the lock.
+        """
         again: list[Batch] = []
         for batch in batches:
             del self._busy[batch.ref]
@@ -347,7 +377,11 @@ class Processes:
         batch = having[first]
         error = errors[first]
         batch.tries += 1
-        began = getattr(error, "execution", "") != "not executed" or getattr(error, "actor_init_failed", False) or batch.tries == _TRIES
+        began = (
+            getattr(error, "execution", "") != "not executed"
+            or getattr(error, "actor_init_failed", False)
+            or batch.tries == _TRIES
+        )
         again = [b for b, e in zip(having, errors, strict=True) if _ended(e) and (b is not batch or not began)]
         for b in again:
             having.remove(b)
@@ -373,7 +407,10 @@ class Processes:
             self._end(ready[0])
 
     def when_ended(self, batches: Sequence[Batch], tell: Callable[[], object]) -> None:
-        """Calls ``tell`` when all the batches have finished, or immediately if they already have. ``tell`` must not block."""
+        """Calls ``tell`` when all the batches have finished, or immediately if they already have.
+
+        ``tell`` must not block.
+        """
         with self._lock:
             left = [batch for batch in batches if not batch.ended]
             if not left:
@@ -407,7 +444,9 @@ class Processes:
         with self._lock:
             self._closed = self._killed = True
             while self._waiting:
-                self._waiting.popleft().end(mobula.exceptions.ActorDiedError("the pool was terminated before this call was made"))
+                self._waiting.popleft().end(
+                    mobula.exceptions.ActorDiedError("the pool was terminated before this call was made")
+                )
             self._staying = []
             self._leaving = []
             for actor in () if self.lost() else self._actors:

@@ -1,6 +1,10 @@
-"""The state API: lists and summaries of actors, tasks, objects, nodes, workers, jobs and placement groups, and a cluster's events and logs.
+"""The state API.
 
-The rows are those that ``mobula list`` prints. Filters are triples ``(column, "=" or "!=", value)`` and are applied before ``limit``.
+It lists and summarizes actors, tasks, objects, nodes, workers, jobs and placement groups, and reads a cluster's events
+and logs.
+
+The rows are those that
+``mobula list`` prints. Filters are triples ``(column, "=" or "!=", value)`` and are applied before ``limit``.
 """
 
 from mobula.util.state.api import (

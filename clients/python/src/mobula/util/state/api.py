@@ -86,7 +86,10 @@ def list_tasks(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[TaskState]:
-    """Lists unfinished tasks, and the last 10,000 finished tasks of each node. The rows have all columns, even without ``detail``."""
+    """Lists unfinished tasks, and the last 10,000 finished tasks of each node.
+
+    The rows have all columns, even without ``detail``.
+    """
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     found = listing.ask("ListTasks", "tasks", ("task_id", "job_id"), ("state", TASK_STATES))
     return listing.keep([task_row(t) for t in found], TaskState)
@@ -133,13 +136,20 @@ def list_nodes(
     for n in listing.ask("ListNodes", "nodes"):
         r = n.record
         ended = r.status not in (controlplane_pb2.NODE_STATUS_ALIVE, controlplane_pb2.NODE_STATUS_DRAINING)
-        rows.append(NodeState(
-            node_id=r.ref.node_id.hex(), node_ip=address_of(n)[0], is_head_node=is_head(n), state="DEAD" if ended else "ALIVE",
-            node_name=next((label.value for label in r.labels if label.name == NODE_NAME), r.hostname),
-            resources_total=quantities({u.name: u.total for u in n.resources if u.total}),
-            labels={label.name: label.value for label in r.labels}, start_time_ms=r.registered_unix_ns // MS,
-            end_time_ms=r.ended_unix_ns // MS, state_message=r.cause.message or r.drain_reason or None,
-        ))  # fmt: skip
+        rows.append(
+            NodeState(
+                node_id=r.ref.node_id.hex(),
+                node_ip=address_of(n)[0],
+                is_head_node=is_head(n),
+                state="DEAD" if ended else "ALIVE",
+                node_name=next((label.value for label in r.labels if label.name == NODE_NAME), r.hostname),
+                resources_total=quantities({u.name: u.total for u in n.resources if u.total}),
+                labels={label.name: label.value for label in r.labels},
+                start_time_ms=r.registered_unix_ns // MS,
+                end_time_ms=r.ended_unix_ns // MS,
+                state_message=r.cause.message or r.drain_reason or None,
+            )
+        )
     return listing.keep(rows, NodeState)
 
 
@@ -182,14 +192,22 @@ def list_jobs(
     addresses = Addresses()
     rows = [
         JobState(
-            job_id=j.record.job_id.hex(), status=controlplane_pb2.JobStatus.Name(j.record.status).removeprefix("JOB_STATUS_"),
-            entrypoint=j.record.program, namespace=j.record.namespace, language=language_name(j.record.language), driver_pid=j.record.pid,
-            message=j.record.cause.message or None, start_time=j.record.started_unix_ns // MS, end_time=j.record.ended_unix_ns // MS,
-            driver_info=DriverInfo(id=j.record.job_id.hex(), node_ip_address=addresses.of(j.record.node.node_id), pid=str(j.record.pid)),
+            job_id=j.record.job_id.hex(),
+            status=controlplane_pb2.JobStatus.Name(j.record.status).removeprefix("JOB_STATUS_"),
+            entrypoint=j.record.program,
+            namespace=j.record.namespace,
+            language=language_name(j.record.language),
+            driver_pid=j.record.pid,
+            message=j.record.cause.message or None,
+            start_time=j.record.started_unix_ns // MS,
+            end_time=j.record.ended_unix_ns // MS,
+            driver_info=DriverInfo(
+                id=j.record.job_id.hex(), node_ip_address=addresses.of(j.record.node.node_id), pid=str(j.record.pid)
+            ),
             driver_node_id=j.record.node.node_id.hex() or None,
         )
         for j in listing.ask("ListJobs", "jobs")
-    ]  # fmt: skip
+    ]
     return listing.keep(rows, JobState)
 
 
@@ -209,10 +227,18 @@ def list_placement_groups(
     rows = []
     for group in listing.ask("ListPlacementGroups", "groups", ("job_id",)):
         table = Info(group.info).table
-        rows.append(PlacementGroupState(
-            placement_group_id=table["placement_group_id"], name=table["name"], state=table["state"], strategy=table["strategy"],
-            bundles=list(table["bundles"].values()), stats=table["stats"], creator_job_id=group.job_id.hex(), is_detached=group.detached,
-        ))  # fmt: skip
+        rows.append(
+            PlacementGroupState(
+                placement_group_id=table["placement_group_id"],
+                name=table["name"],
+                state=table["state"],
+                strategy=table["strategy"],
+                bundles=list(table["bundles"].values()),
+                stats=table["stats"],
+                creator_job_id=group.job_id.hex(),
+                is_detached=group.detached,
+            )
+        )
     return listing.keep(rows, PlacementGroupState)
 
 
@@ -225,18 +251,28 @@ def list_runtime_envs(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[RuntimeEnvState]:
-    """Lists the runtime environments of running jobs, with the result of their setup and the number of workers that use them."""
+    """Lists the runtime environments of running jobs.
+
+    Each comes with the result of their setup and the number of workers that use them.
+    """
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
-    found = call("ListRuntimeEnvs", state_pb2.ListRuntimeEnvsRequest(limit=LIMIT_MAX, scope=state_pb2.SCOPE_CLUSTER), timeout)
+    found = call(
+        "ListRuntimeEnvs", state_pb2.ListRuntimeEnvsRequest(limit=LIMIT_MAX, scope=state_pb2.SCOPE_CLUSTER), timeout
+    )
     listing.covers(found.coverage)
     rows = [
         RuntimeEnvState(
-            runtime_env=json.loads(e.runtime_env), success=e.state == state_pb2.RUNTIME_ENV_STATE_READY,
-            creation_time_ms=e.setup_ns / MS if e.setup_ns else None, node_id=e.node_id.hex(), ref_cnt=e.workers, error=e.error or None,
-            state=state_pb2.RuntimeEnvState.Name(e.state).removeprefix("RUNTIME_ENV_STATE_"), job_id=e.job_id.hex(),
+            runtime_env=json.loads(e.runtime_env),
+            success=e.state == state_pb2.RUNTIME_ENV_STATE_READY,
+            creation_time_ms=e.setup_ns / MS if e.setup_ns else None,
+            node_id=e.node_id.hex(),
+            ref_cnt=e.workers,
+            error=e.error or None,
+            state=state_pb2.RuntimeEnvState.Name(e.state).removeprefix("RUNTIME_ENV_STATE_"),
+            job_id=e.job_id.hex(),
         )
         for e in found.runtime_envs
-    ]  # fmt: skip
+    ]
     return listing.keep(rows, RuntimeEnvState)
 
 
@@ -249,7 +285,10 @@ def list_cluster_events(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[ClusterEventState]:
-    """Lists events, newest first: the starts and exits of nodes and jobs, and the exits of workers and actors (the last 1,000 of each)."""
+    """Lists events, newest first.
+
+    They are the starts and exits of nodes and jobs, and the exits of workers and actors (the last 1,000 of each).
+    """
     from datetime import datetime
 
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
@@ -259,19 +298,28 @@ def list_cluster_events(
         ClusterEventState(
             severity=state_pb2.EventSeverity.Name(e.severity).removeprefix("EVENT_SEVERITY_"),
             time=datetime.fromtimestamp(e.unix_ns / 1e9).isoformat(sep=" ", timespec="milliseconds"),
-            source_type=state_pb2.EventSource.Name(e.source).removeprefix("EVENT_SOURCE_"), message=e.message,
+            source_type=state_pb2.EventSource.Name(e.source).removeprefix("EVENT_SOURCE_"),
+            message=e.message,
             event_id=f"{e.unix_ns:016x}{e.id.hex()}",
             custom_fields={
-                "id": e.id.hex(), "job_id": e.job_id.hex() or None, "pid": e.pid or None, "node_id": e.node_id.hex() or None,
+                "id": e.id.hex(),
+                "job_id": e.job_id.hex() or None,
+                "pid": e.pid or None,
+                "node_id": e.node_id.hex() or None,
             },
         )
         for e in found.events
-    ]  # fmt: skip
+    ]
     return listing.keep(rows, ClusterEventState)
 
 
 def _one(rows: Callable[..., list[R]], column: str, id: str, address: str | None, timeout: float) -> R | None:
-    found = rows(address=address, filters=[(column, "=", parse_id(column.removesuffix("_id"), id))], limit=LIMIT_MAX, timeout=timeout)
+    found = rows(
+        address=address,
+        filters=[(column, "=", parse_id(column.removesuffix("_id"), id))],
+        limit=LIMIT_MAX,
+        timeout=timeout,
+    )
     return found[0] if found else None
 
 
@@ -281,7 +329,10 @@ def get_actor(id: str, address: str | None = None, timeout: float = 30, _explain
 
 
 def get_task(id: Any, address: str | None = None, timeout: float = 30, _explain: bool = False) -> TaskState | None:
-    """Returns the task with that id, or the task that produces a ref's object. Returns None if there is no such task."""
+    """Returns the task with that id, or the task that produces a ref's object.
+
+    Returns None if there is no such task.
+    """
     text = id if isinstance(id, str) else id.task_id().hex()
     return _one(list_tasks, "task_id", text, address, timeout)
 
@@ -301,18 +352,27 @@ def get_job(id: str, address: str | None = None, timeout: float = 30, _explain: 
     return _one(list_jobs, "job_id", id, address, timeout)
 
 
-def get_placement_group(id: str, address: str | None = None, timeout: float = 30, _explain: bool = False) -> PlacementGroupState | None:
+def get_placement_group(
+    id: str, address: str | None = None, timeout: float = 30, _explain: bool = False
+) -> PlacementGroupState | None:
     """Returns the placement group of that id, or None."""
     return _one(list_placement_groups, "placement_group_id", id, address, timeout)
 
 
 def get_objects(id: str, address: str | None = None, timeout: float = 30, _explain: bool = False) -> list[ObjectState]:
     """Returns the object of that id, as a list of at most one row."""
-    return list_objects(address=address, filters=[("object_id", "=", parse_id("object", id))], limit=LIMIT_MAX, timeout=timeout)
+    return list_objects(
+        address=address, filters=[("object_id", "=", parse_id("object", id))], limit=LIMIT_MAX, timeout=timeout
+    )
 
 
-def summarize_tasks(address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False) -> dict[str, Any]:
-    """Counts tasks by function and state. It covers unfinished tasks, and the last 10,000 finished tasks of each node."""
+def summarize_tasks(
+    address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False
+) -> dict[str, Any]:
+    """Counts tasks by function and state.
+
+    It covers unfinished tasks, and the last 10,000 finished tasks of each node.
+    """
     listing = Listing(address, None, LIMIT, timeout, raise_on_missing_output)
     found = call("SummarizeTasks", state_pb2.SummarizeTasksRequest(scope=state_pb2.SCOPE_CLUSTER), timeout)
     listing.covers(found.coverage)
@@ -330,12 +390,16 @@ def summarize_tasks(address: str | None = None, timeout: float = 30, raise_on_mi
     }}  # fmt: skip
 
 
-def summarize_actors(address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False) -> dict[str, Any]:
+def summarize_actors(
+    address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False
+) -> dict[str, Any]:
     """Counts actors by class and state."""
     rows = _all(list_actors, address, timeout, raise_on_missing_output)
     summary: dict[str, Any] = {}
     for row in rows:
-        summary.setdefault(row.class_name, {"class_name": row.class_name, "state_counts": Counter()})["state_counts"][row.state] += 1
+        summary.setdefault(row.class_name, {"class_name": row.class_name, "state_counts": Counter()})["state_counts"][
+            row.state
+        ] += 1
     return {"cluster": {"summary": summary, "total_actors": len(rows), "summary_by": "class"}}
 
 
@@ -349,12 +413,15 @@ def summarize_objects(
         by_site[row.call_site or "unknown"].append(row)
     summary = {
         site: {
-            "total_objects": len(some), "total_size_mb": sum(max(0, o.object_size) for o in some) / 1e6,
-            "total_num_workers": len({o.pid for o in some}), "total_num_nodes": len({o.node_id for o in some if o.node_id}) or 1,
-            "task_state_counts": Counter(o.task_status for o in some), "ref_type_counts": Counter(o.reference_type for o in some),
+            "total_objects": len(some),
+            "total_size_mb": sum(max(0, o.object_size) for o in some) / 1e6,
+            "total_num_workers": len({o.pid for o in some}),
+            "total_num_nodes": len({o.node_id for o in some if o.node_id}) or 1,
+            "task_state_counts": Counter(o.task_status for o in some),
+            "ref_type_counts": Counter(o.reference_type for o in some),
         }
         for site, some in by_site.items()
-    }  # fmt: skip
+    }
     return {"cluster": {
         "summary": summary, "total_objects": len(rows), "total_size_mb": sum(max(0, o.object_size) for o in rows) / 1e6,
         "callsite_enabled": True, "summary_by": "callsite",
@@ -368,5 +435,7 @@ def _all(rows: Callable[..., list[R]], address: str | None, timeout: float, stri
     if len(found) == limit and (limit := highest_limit()) > LIMIT_MAX:
         found = rows(address=address, limit=limit, timeout=timeout, raise_on_missing_output=strict)
     if strict and len(found) == limit:
-        raise StateApiException(f"there are more than {limit} rows to summarize; raise_on_missing_output=False summarizes the first ones")
+        raise StateApiException(
+            f"there are more than {limit} rows to summarize; raise_on_missing_output=False summarizes the first ones"
+        )
     return found

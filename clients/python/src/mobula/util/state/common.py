@@ -80,7 +80,9 @@ class ActorState(_Row):
 
 @dataclass
 class TaskState(_Row):
-    """A task. ``state`` is PENDING_ARGS_AVAIL, PENDING_NODE_ASSIGNMENT, RUNNING, RUNNING_IN_RAY_GET, FINISHED or FAILED.
+    """A task.
+
+    ``state`` is PENDING_ARGS_AVAIL, PENDING_NODE_ASSIGNMENT, RUNNING, RUNNING_IN_RAY_GET, FINISHED or FAILED.
 
     ``events`` lists the task's states so far, each with its start time: ``{"state": …, "created_ms": …}``.
     """
@@ -118,7 +120,10 @@ class TaskState(_Row):
 
 @dataclass
 class ObjectState(_Row):
-    """An object. ``object_size`` is in bytes, or -1 if it is not known yet. ``task_status`` is PENDING, FINISHED or FAILED."""
+    """An object.
+
+    ``object_size`` is in bytes, or -1 if it is not known yet. ``task_status`` is PENDING, FINISHED or FAILED.
+    """
 
     object_id: str
     object_size: int
@@ -228,7 +233,8 @@ class PlacementGroupState(_Row):
 class RuntimeEnvState(_Row):
     """A runtime environment of a running job. ``state`` is IDLE (not needed yet), BUILDING, READY or FAILED.
 
-    ``creation_time_ms`` is the duration of its setup, or None if it needed none. ``ref_cnt`` is the number of workers that use it.
+    ``creation_time_ms`` is the duration of its setup, or None if it needed none. ``ref_cnt`` is the number of workers
+    that use it.
     """
 
     runtime_env: dict[str, Any]
@@ -243,7 +249,10 @@ class RuntimeEnvState(_Row):
 
 @dataclass
 class ClusterEventState(_Row):
-    """An event. ``severity`` is INFO, WARNING or ERROR. ``source_type`` is NODE, JOB, WORKER or ACTOR. ``time`` is in local time."""
+    """An event.
+
+    ``severity`` is INFO, WARNING or ERROR. ``source_type`` is NODE, JOB, WORKER or ACTOR. ``time`` is in local time.
+    """
 
     severity: str
     time: str

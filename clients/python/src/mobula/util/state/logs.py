@@ -43,9 +43,12 @@ def list_logs(
     glob_filter: str | None = None,
     timeout: float = 30,
 ) -> dict[str, list[str]]:
-    """Returns the names of a node's log files by category: ``worker_out``, ``worker_err``, ``runtime_env_setup``, ``node``.
+    """Returns the names of a node's log files by category.
 
-    A worker's files are named ``worker-ID-PID.out`` and ``.err``. They are kept after the worker exits, until the node needs the space.
+    The categories are ``worker_out``, ``worker_err``, ``runtime_env_setup`` and ``node``.
+
+    A worker's files are named ``worker-ID-PID.out`` and ``.err``. They are kept after the worker exits, until the node
+    needs the space.
 
     Args:
         address: has no effect. The logs come from the cluster to which this program is connected.
@@ -85,9 +88,9 @@ def get_log(
 ) -> Generator[Any, None, None]:
     """Yields a log in chunks of whole lines: a file, or the output of an actor, a task or a worker process.
 
-    For a task, it yields the output of the latest attempt, without the lines of other tasks in the same process. If threads of an actor print at the
-    same moment, a line may be attributed to the wrong task. For an actor, it yields the output of the latest process. Lines that log rotation has
-    dropped are left out.
+    For a task, it yields the output of the latest attempt, without the lines of other tasks in the same process. If
+    threads of an actor print at the same moment, a line may be attributed to the wrong task. For an actor, it yields
+    the output of the latest process. Lines that log rotation has dropped are left out.
 
     Args:
         address: has no effect. The logs come from the cluster to which this program is connected.
@@ -112,7 +115,10 @@ def get_log(
     """
     node = _find_node(address, node_id, node_ip)
     if submission_id is not None:
-        raise StateApiException("JobSubmissionClient.get_job_logs returns the log of a submission; here, give filename, actor_id, task_id or pid")
+        raise StateApiException(
+            "JobSubmissionClient.get_job_logs returns the log of a submission; here, give filename, actor_id, "
+            "task_id or pid"
+        )
     request = _request(filename, actor_id, task_id, pid, suffix)
     request.scope = state_pb2.SCOPE_CLUSTER
     request.node_id = node
@@ -130,13 +136,19 @@ def get_log(
         request.node_id = page.node_id
         if page.next_offset:  # else nothing has been printed, and there is no file yet
             request = state_pb2.ReadLogRequest(
-                name=page.name, offset=page.next_offset, inside=page.inside, task_id=request.task_id, node_id=page.node_id
+                name=page.name,
+                offset=page.next_offset,
+                inside=page.inside,
+                task_id=request.task_id,
+                node_id=page.node_id,
             )
         if page.end:
             time.sleep(_INTERVAL_S if _interval is None else _interval)
 
 
-def _request(filename: str | None, actor_id: str | None, task_id: str | None, pid: int | None, suffix: str) -> state_pb2.ReadLogRequest:
+def _request(
+    filename: str | None, actor_id: str | None, task_id: str | None, pid: int | None, suffix: str
+) -> state_pb2.ReadLogRequest:
     """Returns the first request for a log. It selects by actor, task, file name or pid, in that order of precedence."""
     if suffix not in _STREAMS:
         raise ValueError(f"suffix must be 'out' or 'err', not {suffix!r}")
@@ -159,4 +171,7 @@ def _check_attempt(task_id: str, attempt_number: int, timeout: float) -> None:
 
     task = get_task(task_id, timeout=timeout)
     if task is not None and task.attempt_number != attempt_number:
-        raise StateApiException(f"only the latest attempt of task {task_id} has a log: that is attempt {task.attempt_number}, not {attempt_number}")
+        raise StateApiException(
+            f"only the latest attempt of task {task_id} has a log: that is attempt {task.attempt_number}, "
+            f"not {attempt_number}"
+        )

@@ -14,8 +14,13 @@ __all__: list[str] = []
 MS = 1_000_000  # nanoseconds
 ACTOR_STATES = {1: "PENDING_CREATION", 2: "ALIVE", 3: "RESTARTING", 4: "DEAD"}
 TASK_STATES = {
-    1: "PENDING_ARGS_AVAIL", 2: "PENDING_NODE_ASSIGNMENT", 3: "RUNNING", 4: "RUNNING_IN_RAY_GET", 5: "FINISHED", 6: "FAILED",
-}  # fmt: skip
+    1: "PENDING_ARGS_AVAIL",
+    2: "PENDING_NODE_ASSIGNMENT",
+    3: "RUNNING",
+    4: "RUNNING_IN_RAY_GET",
+    5: "FINISHED",
+    6: "FAILED",
+}
 OBJECT_STATES = {1: "PENDING", 2: "FINISHED", 3: "FAILED"}
 TASK_TYPES = {1: "NORMAL_TASK", 2: "ACTOR_CREATION_TASK", 3: "ACTOR_TASK"}
 _ERROR_TYPES = {
@@ -63,36 +68,75 @@ def actor_row(a: state_pb2.ActorInfo) -> ActorState:
     name = _short(getattr(r, "class"))
     death = None
     if r.cause.message:
-        death = {"actor_died_error_context": {
-            "error_message": r.cause.message, "actor_id": r.actor_id.hex(), "class_name": name, "name": r.name, "ray_namespace": r.namespace,
-            "pid": r.pid,
-        }}  # fmt: skip
+        death = {
+            "actor_died_error_context": {
+                "error_message": r.cause.message,
+                "actor_id": r.actor_id.hex(),
+                "class_name": name,
+                "name": r.name,
+                "ray_namespace": r.namespace,
+                "pid": r.pid,
+            }
+        }
     return ActorState(
-        actor_id=r.actor_id.hex(), class_name=name, state=ACTOR_STATES.get(r.status, "DEAD"), job_id=r.job_id.hex(), name=r.name,
-        node_id=r.node.node_id.hex(), pid=r.pid, ray_namespace=r.namespace, is_detached=r.detached, num_restarts=r.restarts,
+        actor_id=r.actor_id.hex(),
+        class_name=name,
+        state=ACTOR_STATES.get(r.status, "DEAD"),
+        job_id=r.job_id.hex(),
+        name=r.name,
+        node_id=r.node.node_id.hex(),
+        pid=r.pid,
+        ray_namespace=r.namespace,
+        is_detached=r.detached,
+        num_restarts=r.restarts,
         num_restarts_due_to_node_preemption=r.spared,
-        pending_calls=a.waiting_calls + a.running_calls, death_cause=death, call_site=a.call_site,
-        start_time_ms=r.created_unix_ns // MS, end_time_ms=r.ended_unix_ns // MS, required_resources=quantities(a.resources),
-        placement_group_id=a.placement_group_id.hex() or None, serialized_runtime_env=a.runtime_env or "{}",
-    )  # fmt: skip
+        pending_calls=a.waiting_calls + a.running_calls,
+        death_cause=death,
+        call_site=a.call_site,
+        start_time_ms=r.created_unix_ns // MS,
+        end_time_ms=r.ended_unix_ns // MS,
+        required_resources=quantities(a.resources),
+        placement_group_id=a.placement_group_id.hex() or None,
+        serialized_runtime_env=a.runtime_env or "{}",
+    )
 
 
 def task_row(t: state_pb2.TaskInfo, here: str | None = None) -> TaskState:
     """Returns the row of a task. ``here`` is the node of a task that has a worker but names no node."""
     state = TASK_STATES.get(t.state, "NIL")
-    events = [("PENDING_ARGS_AVAIL", t.submitted_unix_ns), ("PENDING_NODE_ASSIGNMENT", t.args_ready_unix_ns), ("RUNNING", t.begun_unix_ns)]
+    events = [
+        ("PENDING_ARGS_AVAIL", t.submitted_unix_ns),
+        ("PENDING_NODE_ASSIGNMENT", t.args_ready_unix_ns),
+        ("RUNNING", t.begun_unix_ns),
+    ]
     events.append((state, t.ended_unix_ns))
     node_id = t.node_id.hex() or (here if t.worker_id else None)
     return TaskState(
-        task_id=t.task_id.hex(), attempt_number=max(0, t.attempt - 1), name=t.name or task_name(t), state=state, job_id=t.job_id.hex(),
-        actor_id=t.actor_id.hex() or None, type=TASK_TYPES.get(t.kind, "NORMAL_TASK"), func_or_class_name=task_name(t),
-        worker_id=t.worker_id.hex() or None, worker_pid=t.pid or None, missing_args=t.missing_args,
-        creation_time_ms=t.submitted_unix_ns // MS, start_time_ms=t.begun_unix_ns // MS or None, end_time_ms=t.ended_unix_ns // MS or None,
-        error_message=t.error or None, error_type=_error_type(t), call_site=t.call_site, node_id=node_id,
-        parent_task_id=t.parent_task_id.hex() or None, language=language_name(t.language), required_resources=quantities(t.resources),
-        placement_group_id=t.placement_group_id.hex() or None, runtime_env_info={"serialized_runtime_env": t.runtime_env or "{}"},
+        task_id=t.task_id.hex(),
+        attempt_number=max(0, t.attempt - 1),
+        name=t.name or task_name(t),
+        state=state,
+        job_id=t.job_id.hex(),
+        actor_id=t.actor_id.hex() or None,
+        type=TASK_TYPES.get(t.kind, "NORMAL_TASK"),
+        func_or_class_name=task_name(t),
+        worker_id=t.worker_id.hex() or None,
+        worker_pid=t.pid or None,
+        missing_args=t.missing_args,
+        creation_time_ms=t.submitted_unix_ns // MS,
+        start_time_ms=t.begun_unix_ns // MS or None,
+        end_time_ms=t.ended_unix_ns // MS or None,
+        error_message=t.error or None,
+        error_type=_error_type(t),
+        call_site=t.call_site,
+        node_id=node_id,
+        parent_task_id=t.parent_task_id.hex() or None,
+        language=language_name(t.language),
+        required_resources=quantities(t.resources),
+        placement_group_id=t.placement_group_id.hex() or None,
+        runtime_env_info={"serialized_runtime_env": t.runtime_env or "{}"},
         events=[{"state": name, "created_ms": at / MS} for name, at in events if at],
-    )  # fmt: skip
+    )
 
 
 def _error_type(t: state_pb2.TaskInfo) -> str | None:

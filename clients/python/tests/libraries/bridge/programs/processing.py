@@ -20,10 +20,20 @@ assert ray.data.range(100).map(lambda row: {"id": row["id"] + 1}).sum("id") == 5
 ray.data.range(90).map_batches(Double, compute=ray.data.ActorPoolStrategy(size=1)).write_parquet(os.path.abspath("out"))
 sums = ray.data.read_parquet(os.path.abspath("out")).groupby("key").sum("value").sort("key").take_all()
 assert [row["sum(value)"] for row in sums] == [2 * sum(range(key, 90, 3)) for key in range(3)]
-assert sum(len(batch["a"]) for batch in ray.data.from_items([{"a": i} for i in range(10)]).random_shuffle().iter_batches()) == 10
+assert (
+    sum(len(batch["a"]) for batch in ray.data.from_items([{"a": i} for i in range(10)]).random_shuffle().iter_batches())
+    == 10
+)
 
-listing = json.loads(subprocess.check_output([sys.executable, "-m", "mobula", "list", "libraries", "--json", "--address", address]))
-stages = [stage for row in listing["libraries"] if row["status"]["state"] == "FINISHED" for stage in row["status"]["operators"]]
+listing = json.loads(
+    subprocess.check_output([sys.executable, "-m", "mobula", "list", "libraries", "--json", "--address", address])
+)
+stages = [
+    stage
+    for row in listing["libraries"]
+    if row["status"]["state"] == "FINISHED"
+    for stage in row["status"]["operators"]
+]
 assert [(stage["rows"], stage["share"]) for stage in stages if stage["name"].endswith("Write")] == [(90, 1)], stages
 assert [stage["rows"] for stage in stages if stage["name"].endswith("Map(<lambda>)")][:1] == [100], stages
 functions = {task.func_or_class_name for task in list_tasks(limit=10_000)}

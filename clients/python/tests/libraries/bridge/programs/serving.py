@@ -1,4 +1,6 @@
-"""Ray's Serve: HTTP, handles, an answer that is passed on before it is there, errors, streams, autoscaling, and where it listens."""
+"""Ray's Serve: HTTP, handles, an answer that is passed on before it is there, errors, streams, autoscaling, and where
+it listens.
+"""
 
 import asyncio
 import json
@@ -53,7 +55,8 @@ def raises(kind, call):
 
 
 assert raises(ValueError, lambda: Divider.options(max_replicas_per_node=1))
-# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use the port.
+# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use
+# the port.
 reserved = socket.socket()
 reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 reserved.bind(("127.0.0.1", 0))
@@ -71,17 +74,32 @@ assert raises(ZeroDivisionError, divider.remote(0).result)
 assert raises(ZeroDivisionError, divider.remote(divider.remote(0)).result)
 assert list(divider.options(stream=True).count.remote(3)) == [0, 1, 2]
 
-listing = [sys.executable, "-m", "mobula", "list", "libraries", "--json", "--address", ray.init(ignore_reinit_error=True)["session_dir"]]
+listing = [
+    sys.executable,
+    "-m",
+    "mobula",
+    "list",
+    "libraries",
+    "--json",
+    "--address",
+    ray.init(ignore_reinit_error=True)["session_dir"],
+]
 
 
 def document():
-    return next(row["status"] for row in json.loads(subprocess.check_output(listing))["libraries"] if row["library"] == "serve")
+    return next(
+        row["status"] for row in json.loads(subprocess.check_output(listing))["libraries"] if row["library"] == "serve"
+    )
 
 
 def shows_the_errors():
     row = next(row for row in document()["deployments"] if row["name"] == "Divider")
     assert "12 // x" in row["last_error"]["traceback"]
-    return row["status"] == "HEALTHY" and any(row["traffic"]["errors"]) and "ZeroDivisionError" in row["last_error"]["summary"]
+    return (
+        row["status"] == "HEALTHY"
+        and any(row["traffic"]["errors"])
+        and "ZeroDivisionError" in row["last_error"]["summary"]
+    )
 
 
 assert raises(ZeroDivisionError, divider.remote(0).result)
@@ -97,12 +115,20 @@ assert (ray.get(passed_on), held.result()) == (7, 6)
 
 gate.unlink()
 load = [divider.held.remote() for _ in range(4)]
-wait_for_condition(lambda: serve.status().applications["default"].deployments["Divider"].replica_states.get("RUNNING") == 2, timeout=180)
+wait_for_condition(
+    lambda: serve.status().applications["default"].deployments["Divider"].replica_states.get("RUNNING") == 2,
+    timeout=180,
+)
 for response in load:
     response.cancel()
 
 actors = [psutil.Process(actor.pid) for actor in ray.util.state.list_actors(filters=[("state", "=", "ALIVE")])]
-hosts = {c.laddr.ip.removeprefix("::ffff:") for actor in actors for c in actor.net_connections() if c.status == psutil.CONN_LISTEN}
+hosts = {
+    c.laddr.ip.removeprefix("::ffff:")
+    for actor in actors
+    for c in actor.net_connections()
+    if c.status == psutil.CONN_LISTEN
+}
 assert hosts == {"127.0.0.1"}, hosts
 serve.shutdown()
 wait_for_condition(lambda: not ray.util.list_named_actors(all_namespaces=True), timeout=60)

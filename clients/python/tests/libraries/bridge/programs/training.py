@@ -18,16 +18,33 @@ def train():
 
 
 ray.init(num_cpus=4)
-result = TorchTrainer(train, scaling_config=ray.train.ScalingConfig(num_workers=2), datasets={"train": ray.data.range(100)}).fit()
+result = TorchTrainer(
+    train, scaling_config=ray.train.ScalingConfig(num_workers=2), datasets={"train": ray.data.range(100)}
+).fit()
 assert TorchTrainer.__module__.startswith("ray.train")
 assert result.metrics["total"] == 4950
 
-listing = [sys.executable, "-m", "mobula", "list", "libraries", "--json", "--address", ray.init(ignore_reinit_error=True)["session_dir"]]
+listing = [
+    sys.executable,
+    "-m",
+    "mobula",
+    "list",
+    "libraries",
+    "--json",
+    "--address",
+    ray.init(ignore_reinit_error=True)["session_dir"],
+]
 
 
 def document():
-    return next(row["status"] for row in json.loads(subprocess.check_output(listing))["libraries"] if row["library"] == "train")
+    return next(
+        row["status"] for row in json.loads(subprocess.check_output(listing))["libraries"] if row["library"] == "train"
+    )
 
 
-assert (document()["state"], document()["curves"], len(document()["actors"])) == ("FINISHED", {"total": [[1, 4950]]}, 2), document()
+assert (document()["state"], document()["curves"], len(document()["actors"])) == (
+    "FINISHED",
+    {"total": [[1, 4950]]},
+    2,
+), document()
 assert [actor.class_name for actor in ray.util.state.list_actors()].count("train") == 2

@@ -1,4 +1,7 @@
-"""A platform plugin for vLLM that asks the cluster for GPUs and computes on the CPU. The engine, its scheduler and its executors are vLLM's."""
+"""A platform plugin for vLLM that asks the cluster for GPUs and computes on the CPU.
+
+The engine, its scheduler and its executors are vLLM's.
+"""
 
 
 def platform():

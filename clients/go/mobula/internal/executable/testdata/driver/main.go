@@ -1,4 +1,5 @@
-// Driver changes to the directory of its first argument, builds itself for another processor into that of the second, and prints its source's directory.
+// Driver changes to the directory of its first argument, builds itself for another processor into that of the second,
+// and prints its source's directory.
 package main
 
 import (

@@ -1,6 +1,7 @@
 """What ``import ray`` finds in the Python processes that a program under the runner starts: there too it is Mobula.
 
-The runner puts the directory above this package into PYTHONPATH, which subprocesses and multiprocessing's children inherit.
+The runner puts the directory above this package into PYTHONPATH, which subprocesses and multiprocessing's children
+inherit.
 """
 
 import importlib

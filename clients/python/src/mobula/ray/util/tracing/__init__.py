@@ -1,1 +1,4 @@
-"""Ray's ``ray.util.tracing``, with its example hook. To trace without a hook, install OpenTelemetry and set the ``OTEL_*`` variables."""
+"""Ray's ``ray.util.tracing``, with its example hook.
+
+To trace without a hook, install OpenTelemetry and set the ``OTEL_*`` variables.
+"""

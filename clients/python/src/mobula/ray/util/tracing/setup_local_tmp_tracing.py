@@ -1,4 +1,7 @@
-"""A hook for ``init(_tracing_startup_hook="ray.util.tracing.setup_local_tmp_tracing:setup_tracing")``: spans go to files in /tmp/spans."""
+"""A hook that writes spans to files in /tmp/spans.
+
+Pass it as ``init(_tracing_startup_hook="ray.util.tracing.setup_local_tmp_tracing:setup_tracing")``.
+"""
 
 from __future__ import annotations
 
@@ -18,5 +21,7 @@ def setup_tracing() -> None:
     os.makedirs(_DIRECTORY, exist_ok=True)
     file = open(f"{_DIRECTORY}/{os.getpid()}.txt", "w", encoding="utf-8")  # for as long as the process lives
     provider = TracerProvider()
-    provider.add_span_processor(SimpleSpanProcessor(ConsoleSpanExporter(out=file, formatter=lambda span: span.to_json(indent=None) + "\n")))
+    provider.add_span_processor(
+        SimpleSpanProcessor(ConsoleSpanExporter(out=file, formatter=lambda span: span.to_json(indent=None) + "\n"))
+    )
     trace.set_tracer_provider(provider)
