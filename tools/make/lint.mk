@@ -7,10 +7,8 @@ BUF := tools/buf/node_modules/.bin/buf
 
 .PHONY: lint
 lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the schemas.
-	@echo "==> gofmt"
-	@files=$$(go list -f '{{.Dir}}/*.go' ./...); \
-	unformatted=$$(gofmt -l $$files); \
-	if [[ -n $$unformatted ]]; then echo "not formatted, run gofmt -w on:"; echo "$$unformatted"; exit 1; fi
+	@echo "==> gofmt, golines"
+	@.bin/golangci-lint fmt --diff
 	@echo "==> go vet"
 	@$(FAST_GO) go vet ./...
 	@echo "==> golangci-lint"
@@ -23,6 +21,13 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
   tools/api tools/docs tools/release tools/stages services/dashboard/web/test/programs
+
+.PHONY: format
+format: .bin/lint.built .venv/dependencies clients/typescript/node_modules/.built $(WEB)/node_modules/.built ## Format the Go, Python and TypeScript code at 120 columns.
+	@.bin/golangci-lint fmt
+	@cd clients/python && ../../.venv/bin/ruff format --quiet .
+	@.venv/bin/ruff format --quiet --config clients/python/pyproject.toml $(PYTHON_OUTSIDE)
+	@for package in clients/typescript $(WEB); do (cd $$package && node_modules/.bin/biome format --write); done
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
