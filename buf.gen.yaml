@@ -15,10 +15,6 @@ plugins:
       - paths=source_relative
       - require_unimplemented_servers=true
   # Marshalling without reflection for the messages that every task sends.
-  #
-  # Even unused methods are linked into every user's program: gRPC's tracing pages use html/template, for which the linker keeps
-  # every exported method. So each schema gets only the features that the code uses, and tools/protofilter shortens the methods
-  # UnmarshalVT and UnmarshalVTUnsafe.
   - local: [go, run, ./tools/protofilter, "mobula/v1/session.proto,mobula/v1/task.proto,mobula/v1/value.proto",
             go, -C, tools/protoc, tool, protoc-gen-go-vtproto]
     strategy: all
