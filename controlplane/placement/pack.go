@@ -8,7 +8,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // fitChecksMax limits how often one search checks whether a shape fits a node. Beyond the limit, dense stops looking
@@ -86,7 +85,7 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 		}
 		p.candidates = append(p.candidates, s)
 	}
-	smallsort.Func(p.candidates, p.compare)
+	slices.SortFunc(p.candidates, p.compare)
 	p.room = make([]int64, len(p.candidates)*len(has))
 	for i := range p.candidates {
 		for column, col := range has {
@@ -138,7 +137,7 @@ func (p *packing) sortShapes(parts []float64) {
 			p.sizes[i] += float64(w.units) * parts[w.column]
 		}
 	}
-	smallsort.Func(p.order, func(a, b int) int {
+	slices.SortFunc(p.order, func(a, b int) int {
 		return cmp.Or(cmp.Compare(p.shapes[b].excluded, p.shapes[a].excluded), cmp.Compare(p.sizes[b], p.sizes[a]), a-b)
 	})
 }
@@ -370,7 +369,7 @@ func (p *packing) even() []int {
 	for i := range p.candidates {
 		held[i], turns[i] = p.candidates[i].held, i
 	}
-	smallsort.Func(turns, func(a, b int) int { return cmp.Or(held[a]-held[b], a-b) })
+	slices.SortFunc(turns, func(a, b int) int { return cmp.Or(held[a]-held[b], a-b) })
 	at, has := make([]int, p.bundles), make([][]share, len(p.candidates))
 	for _, s := range p.order {
 		turn := 0 // No candidate before this index of turns fits this shape.

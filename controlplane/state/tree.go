@@ -204,10 +204,7 @@ func (t *tree[V]) own() {
 	}
 }
 
-// writable returns n if no clone shares it, else a copy. Inlining it and deleteAt would add about 40 kB to every user's
-// program.
-//
-//go:noinline
+// writable returns n if no clone shares it, else a copy.
 func (t *tree[V]) writable(n *treeNode[V]) *treeNode[V] {
 	if n.owner == t.owner {
 		return n
@@ -218,9 +215,6 @@ func (t *tree[V]) writable(n *treeNode[V]) *treeNode[V] {
 	}
 	return c
 }
-
-//go:noinline
-func deleteAt[E any](s []E, i int) []E { return slices.Delete(s, i, i+1) }
 
 // writableChild makes child i of the writable node n writable.
 func (t *tree[V]) writableChild(n *treeNode[V], i int) *treeNode[V] {
@@ -251,7 +245,7 @@ func (t *tree[V]) remove(n *treeNode[V], key string) {
 		i, found := n.find(key)
 		switch {
 		case n.leaf():
-			n.items = deleteAt(n.items, i)
+			n.items = slices.Delete(n.items, i, i+1)
 			return
 		case len(n.children[i].items) <= minItems:
 			t.grow(n, i)
@@ -271,7 +265,7 @@ func (t *tree[V]) removeLast(n *treeNode[V]) treeItem[V] {
 		switch {
 		case n.leaf():
 			last := n.items[i-1]
-			n.items = deleteAt(n.items, i-1)
+			n.items = slices.Delete(n.items, i-1, i)
 			return last
 		case len(n.children[i].items) <= minItems:
 			t.grow(n, i)
@@ -290,19 +284,19 @@ func (t *tree[V]) grow(n *treeNode[V], i int) {
 		last := len(left.items) - 1
 		child.items = slices.Insert(child.items, 0, n.items[i-1])
 		n.items[i-1] = left.items[last]
-		left.items = deleteAt(left.items, last)
+		left.items = slices.Delete(left.items, last, last+1)
 		if !left.leaf() {
 			child.children = slices.Insert(child.children, 0, left.children[last+1])
-			left.children = deleteAt(left.children, last+1)
+			left.children = slices.Delete(left.children, last+1, last+2)
 		}
 	case i < len(n.items) && len(n.children[i+1].items) > minItems:
 		child, right := t.writableChild(n, i), t.writableChild(n, i+1)
 		child.items = append(child.items, n.items[i])
 		n.items[i] = right.items[0]
-		right.items = deleteAt(right.items, 0)
+		right.items = slices.Delete(right.items, 0, 1)
 		if !right.leaf() {
 			child.children = append(child.children, right.children[0])
-			right.children = deleteAt(right.children, 0)
+			right.children = slices.Delete(right.children, 0, 1)
 		}
 	default:
 		if i == len(n.items) {
@@ -311,7 +305,7 @@ func (t *tree[V]) grow(n *treeNode[V], i int) {
 		child, right := t.writableChild(n, i), n.children[i+1]
 		child.items = append(append(child.items, n.items[i]), right.items...)
 		child.children = append(child.children, right.children...)
-		n.items = deleteAt(n.items, i)
-		n.children = deleteAt(n.children, i+1)
+		n.items = slices.Delete(n.items, i, i+1)
+		n.children = slices.Delete(n.children, i+1, i+2)
 	}
 }

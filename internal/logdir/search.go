@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // searchBytes is how much of the logs one search reads, which takes about a tenth of a second.
@@ -68,7 +66,7 @@ func (d *Dir) Search(ctx context.Context, q Search) (*Found, error) {
 	if err != nil {
 		return nil, err
 	}
-	smallsort.Func(blocks, func(a, b block) int { return cmp.Compare(s.firstKey(a), s.firstKey(b)) })
+	slices.SortFunc(blocks, func(a, b block) int { return cmp.Compare(s.firstKey(a), s.firstKey(b)) })
 	var buf []byte // A follower's search usually reads no block.
 	budget := int64(d.limits.searchBytes)
 	for _, b := range blocks {
@@ -124,7 +122,7 @@ func (s *search) scan(b block, data []byte) {
 // trim sorts the lines, and drops those beyond the limits.
 func (s *search) trim() {
 	lines := s.found.Lines
-	smallsort.Func(lines, func(a, b Line) int { return cmp.Compare(s.sign*a.Time, s.sign*b.Time) })
+	slices.SortFunc(lines, func(a, b Line) int { return cmp.Compare(s.sign*a.Time, s.sign*b.Time) })
 	s.size = 0
 	for i, l := range lines {
 		if key := s.sign * l.Time; key > s.last || i == s.Lines || s.size >= s.Bytes {

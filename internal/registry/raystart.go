@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to
@@ -67,7 +65,7 @@ func RayStarts() []RayStart {
 			}
 		}
 	}
-	smallsort.Func(starts, func(a, b RayStart) int {
+	slices.SortFunc(starts, func(a, b RayStart) int {
 		return strings.Compare(filepath.Base(b.link), filepath.Base(a.link))
 	})
 	return starts

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sort"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -41,8 +40,7 @@ func Picture(node id.Node, spans []Span, from, to int64, pixels uint32) *mobulav
 	rows := make([][]Span, len(lanes))
 	for i, l := range lanes {
 		rows[i] = byLane[l]
-		// A generic sort of spans would enlarge every program.
-		sort.Slice(rows[i], func(a, b int) bool { return rows[i][a].begun < rows[i][b].begun })
+		slices.SortFunc(rows[i], func(a, b Span) int { return cmp.Compare(a.begun, b.begun) })
 		resp.Lanes = append(resp.Lanes,
 			&mobulav1.TaskLane{NodeId: node[:], WorkerId: bytes.Clone(l.Worker[:]), Pid: l.PID, Lane: l.Number})
 	}
@@ -141,7 +139,7 @@ func dropLanes(resp *mobulav1.GetTaskStreamResponse, rows [][]Span) [][]Span {
 		}
 	}
 	sorted := slices.Clone(ends)
-	sort.Slice(sorted, func(a, b int) bool { return sorted[a] > sorted[b] })
+	slices.SortFunc(sorted, func(a, b int64) int { return cmp.Compare(b, a) })
 	oldest := sorted[pictureLanesMax-1]
 	kept := 0
 	for i, row := range rows {

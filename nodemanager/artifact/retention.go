@@ -13,7 +13,6 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/descriptor"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 const (
@@ -108,7 +107,7 @@ func (c *Cache) unused() []string {
 		}
 	}
 	r.released = released
-	smallsort.Func(names, func(a, b string) int { return released[b].Compare(released[a]) })
+	slices.SortFunc(names, func(a, b string) int { return released[b].Compare(released[a]) })
 	return names
 }
 

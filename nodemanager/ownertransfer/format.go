@@ -11,7 +11,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // This file defines the format of lineage records. They last only as long as their job.
@@ -196,6 +195,6 @@ func compareIDs(a, b id.Object) int { return bytes.Compare(a[:], b[:]) }
 
 func sortedIDs(ids iter.Seq[id.Object]) []id.Object {
 	sorted := slices.Collect(ids)
-	smallsort.Func(sorted, compareIDs)
+	slices.SortFunc(sorted, compareIDs)
 	return sorted
 }

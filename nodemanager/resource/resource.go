@@ -19,7 +19,6 @@ import (
 	"strings"
 
 	"github.com/mobula-dev/mobula/internal/accelerator"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // Unit is one CPU, one GPU or one of a custom resource in fixed-point numbers. Memory is counted in bytes.
@@ -308,7 +307,7 @@ func (s *Set) collect(r Request, names []string) []need {
 		}
 		add(c, r.Custom[name])
 	}
-	smallsort.Func(needs, func(a, b need) int { return int(a.column) - int(b.column) })
+	slices.SortFunc(needs, func(a, b need) int { return int(a.column) - int(b.column) })
 	return needs
 }
 

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"slices"
 
-	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
@@ -120,7 +119,7 @@ func (c *Class) movableLanes(s *Scheduler, withDevices bool) (lanes []*Lane) {
 			}
 		}
 	}
-	smallsort.Func(lanes, func(a, b *Lane) int { return b.shape.Compare(a.shape) })
+	slices.SortFunc(lanes, func(a, b *Lane) int { return b.shape.Compare(a.shape) })
 	return lanes
 }
 

@@ -9,7 +9,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
@@ -184,7 +183,7 @@ func (sk *specKeeper) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) 
 // linkEnded releases the specs that this node has kept for the peer of a closed link.
 func (sk *specKeeper) linkEnded(l *link) {
 	keys := slices.DeleteFunc(slices.Collect(maps.Keys(sk.kept)), func(key specKey) bool { return key.link != l })
-	smallsort.Func(keys, func(a, b specKey) int { return slices.Compare(a.actor[:], b.actor[:]) })
+	slices.SortFunc(keys, func(a, b specKey) int { return slices.Compare(a.actor[:], b.actor[:]) })
 	for _, key := range keys {
 		for _, a := range sk.kept[key] {
 			sk.unpin(a)

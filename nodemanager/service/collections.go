@@ -3,8 +3,6 @@ package service
 import (
 	"bytes"
 	"slices"
-
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // sortedIDs returns the keys of m in order, so that behaviour does not depend on the map's order.
@@ -13,7 +11,7 @@ func sortedIDs[K ~[16]byte, V any](m map[K]V) []K {
 	for k := range m {
 		keys = append(keys, k)
 	}
-	smallsort.Func(keys, func(a, b K) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(keys, func(a, b K) int { return bytes.Compare(a[:], b[:]) })
 	return keys
 }
 

@@ -120,10 +120,6 @@ func (el *eventLoop) applyLifecycleEffects() {
 
 // goBackground runs f on a new goroutine, for which Node.Close waits. If the node is closing, it does not run f and
 // returns false.
-//
-// It is not inlined, because its many copies would enlarge every user's program.
-//
-//go:noinline
 func (el *eventLoop) goBackground(f func()) bool {
 	if el.closed {
 		return false

@@ -3,11 +3,11 @@ package service
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
@@ -429,7 +429,7 @@ func (ro *remoteObjects) objectsAt(l *link) []id.Object {
 			ids = append(ids, oid)
 		}
 	}
-	smallsort.Func(ids, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(ids, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
 	return ids
 }
 

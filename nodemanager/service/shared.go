@@ -141,10 +141,6 @@ func newLimits(cfg Config) limits {
 }
 
 // nodeRef identifies this epoch of the node.
-//
-// It is not inlined, because its many copies would enlarge every user's program.
-//
-//go:noinline
 func (sh *shared) nodeRef() *mobulav1.NodeRef {
 	return &mobulav1.NodeRef{NodeId: sh.id[:], Epoch: sh.cfg.Epoch}
 }

@@ -67,9 +67,6 @@ func (t *task) displayName() string {
 	return t.tmpl.options.GetName()
 }
 
-// newExtras is not inlined, because its many copies would enlarge every user's program.
-//
-//go:noinline
 func newExtras() *lifecycle.Extra {
 	x := new(extras)
 	x.Record = x

@@ -18,7 +18,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/internal/stacks"
 )
 
@@ -82,7 +81,7 @@ func (in *Inspector) SampleStacks(
 // mergeStacks merges the answers of the nodes, within the limits of one answer.
 func mergeStacks(parts []part[*mobulav1.SampleStacksResponse]) *mobulav1.SampleStacksResponse {
 	resp, p := new(mobulav1.SampleStacksResponse), new(profile)
-	smallsort.Func(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int {
+	slices.SortFunc(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int {
 		return slices.Compare(a.node[:], b.node[:])
 	})
 	size := 0

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc/codes"
@@ -13,7 +14,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // ListObjects implements mobulav1.NodeServiceServer. The largest object comes first.
@@ -88,7 +88,7 @@ func listCopies(ctx context.Context, n *Node, r *mobulav1.ListObjectsRequest) (*
 		})
 	}
 	if row := found.row; row != nil {
-		smallsort.Func(found.nodes, bytes.Compare)
+		slices.SortFunc(found.nodes, bytes.Compare)
 		row.CopyNodeIds, row.OnDisk = found.nodes, found.onDisk
 		resp.Objects, resp.Total = []*mobulav1.ObjectInfo{row}, 1
 	}

@@ -10,8 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 const (
@@ -104,7 +102,7 @@ func (l *shortlist) trim() {
 
 // cut sorts the candidates, and drops those beyond the limit.
 func (l *shortlist) cut() {
-	smallsort.Func(l.kept, candidate.compare)
+	slices.SortFunc(l.kept, candidate.compare)
 	if len(l.kept) > l.limit {
 		clear(l.kept[l.limit:])
 		l.kept = l.kept[:l.limit]

@@ -26,7 +26,7 @@ type recordRules struct {
 // mutators lists the functions that change the map or the slice that is their first argument.
 var mutators = []string{
 	"clear", "copy", "delete", "maps.Copy", "maps.DeleteFunc", "maps.Insert", "rand.Read", "slices.Delete",
-	"slices.DeleteFunc", "slices.Reverse", "slices.Sort", "slices.SortFunc", "slices.SortStableFunc", "smallsort.Func",
+	"slices.DeleteFunc", "slices.Reverse", "slices.Sort", "slices.SortFunc", "slices.SortStableFunc",
 }
 
 // findWriters returns the writers of each field of a record.

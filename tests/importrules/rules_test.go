@@ -106,7 +106,7 @@ var pureDirs = []string{
 	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer",
 	"nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan", "services/jobs/submission",
-	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/smallsort", "internal/accelerator",
+	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator",
 	"internal/keyspace",
 }
 

@@ -57,7 +57,7 @@ NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newus
 # Packages without goroutines, in which the race detector can find nothing. In CI, only `make test` runs them.
 SEQUENTIAL := agent/(authority|authz|doctor|gpu)|mobula/internal/executable|controlplane/(placement|state)|autoscaler/decision|jobs/submission
 SEQUENTIAL := $(SEQUENTIAL)|internal/(accelerator|archive|autoscaling|cause|contract|descriptor|errorvalue|exposition|files|labels|lockholder)
-SEQUENTIAL := $(SEQUENTIAL)|internal/(machine|resume|smallsort|spelling|textfile|version|yamlfile)|nodemanager/(activity|bundleplan|codedigest)
+SEQUENTIAL := $(SEQUENTIAL)|internal/(machine|resume|spelling|textfile|version|yamlfile)|nodemanager/(activity|bundleplan|codedigest)
 SEQUENTIAL := /($(SEQUENTIAL)|nodemanager/(errorreason|lifecycle|location|ownership|ownertransfer|reconstruction|resource|scheduler|standby))$$
 # Packages that CI runs only under the race detector, so that it does not link and run them twice. `make test` has the rest of the runtime.
 RACE_ONLY := services|tests/(framework|integration|replay)|agent/(failover|fault|raynode|transport)|nodemanager/(artifact|oom|stateapi|workerpool)

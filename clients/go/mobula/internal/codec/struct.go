@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"unicode"
 	"unicode/utf8"
 	"unsafe"
-
-	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // field is one field of a struct as it is sent.
@@ -79,7 +78,7 @@ func (c *compiler) structure(pl *plan) *TypeError {
 
 // fill makes pl send the fields that were gathered.
 func (b *fieldsOf) fill(pl *plan) {
-	smallsort.Func(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
+	slices.SortFunc(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
 	byName := fieldIndex{exact: make(map[string]int, len(b.fields)), folded: make(map[string]int, len(b.fields))}
 	optional := false
 	for i, f := range b.fields {
