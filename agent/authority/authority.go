@@ -36,7 +36,7 @@ const (
 	// validFor is how long a root certificate is valid. It is longer than any cluster runs.
 	validFor = 20 * 365 * 24 * time.Hour
 	// skew is the tolerated difference between the clocks of two machines.
-	skew = time.Hour
+	skew = time.Hour // limits.md: clockSkew
 	// sealPrefix prevents a signature made by Sign from being used as the signature of a certificate.
 	sealPrefix = "mobula seal\n"
 	// requestMax is the maximum size of a signing request in bytes.

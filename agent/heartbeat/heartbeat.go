@@ -35,7 +35,7 @@ const (
 	// clock overflows after 24 days.
 	leaseOfSoleServer = 20 * 24 * time.Hour
 	// outageTimeout is the default of Sender.OutageTimeout.
-	outageTimeout = 5 * time.Minute
+	outageTimeout = 5 * time.Minute // limits.md: outageTimeout
 )
 
 // load is the content of a heartbeat.

@@ -22,7 +22,7 @@ node is measured with one request, and its error is at most half of the round-tr
   mobula timeline > tasks.json`
 
 // timelineMax bounds the tasks of a timeline.
-const timelineMax = 100_000
+const timelineMax = 100_000 // limits.md: timelineTasks
 
 func newTimeline() *cobra.Command {
 	var t target

@@ -16,7 +16,7 @@ const (
 	// bundlesMax is the maximum number of bundles in a group, and of nodes in each list of a request.
 	bundlesMax = state.MaxLiveNodes
 	// resourcesMax is the maximum number of different resources that the bundles of a group may need.
-	resourcesMax = 1024
+	resourcesMax = 1024 // limits.md: groupResources
 	// selectorsMax is the maximum number of different label selectors that the bundles of a group may have.
 	selectorsMax = 1024
 	// usageJobsMax is the maximum number of jobs for which a heartbeat says what their tasks hold of a resource.

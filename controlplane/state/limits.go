@@ -8,7 +8,7 @@ import (
 // needs a new EntryVersion.
 const (
 	// MaxName is the longest name, namespace, key, address or label in bytes.
-	MaxName = 256
+	MaxName = 256 // limits.md: name
 	// MaxValue is the longest value of a key in bytes.
 	MaxValue = 1 << 20
 	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. Only entries of
@@ -22,9 +22,9 @@ const (
 	MaxGroupRequest = 768 << 10
 	// MaxGroupBytes limits the placement groups that are not removed. Every node keeps a copy of their records. It is
 	// room for 200,000 small ones.
-	MaxGroupBytes = 64 << 20
+	MaxGroupBytes = 64 << 20 // limits.md: clusterGroupBytes
 	// MaxRemovedGroups is how many of the most recently removed placement groups are kept, within MaxRemovedGroupBytes.
-	MaxRemovedGroups = 1000
+	MaxRemovedGroups = 1000 // limits.md: removedGroups
 	// MaxRemovedGroupBytes limits the size of those groups.
 	MaxRemovedGroupBytes = 8 << 20
 	// MaxMessage is the longest text for people in bytes.
@@ -37,15 +37,15 @@ const (
 	// MaxEpoch is the highest epoch that a node may ask for, so that there is always a next one.
 	MaxEpoch = 1 << 62
 	// MaxLabels is the most labels or resources of a node.
-	MaxLabels = 64
+	MaxLabels = 64 // limits.md: labels
 	// MaxLiveNodes is the most nodes that are not dead.
-	MaxLiveNodes = 1 << 14
+	MaxLiveNodes = 1 << 14 // limits.md: liveNodes
 	// MaxLiveJobs is the most jobs that run.
-	MaxLiveJobs = 1 << 16
+	MaxLiveJobs = 1 << 16 // limits.md: liveJobs
 	// MaxShards is the most shards: each is a Raft group with a log file and heartbeats of its own.
-	MaxShards = 16
+	MaxShards = 16 // limits.md: shards
 	// MaxServers is the most servers: seven voters, and room for two that take the place of others.
-	MaxServers = 9
+	MaxServers = 9 // limits.md: servers
 	// MaxRemoved is how many removed servers are remembered, to tell them so if they come back.
 	MaxRemoved = 256
 )
@@ -72,16 +72,16 @@ const idSize = 16
 // and lineage.
 func DefaultLimits() *mobulav1.StateLimits {
 	return &mobulav1.StateLimits{
-		DeadNodes:        1000,
-		EndedJobs:        1000,
-		DeadActors:       10_000,
+		DeadNodes:        1000,   // limits.md: deadNodes
+		EndedJobs:        1000,   // limits.md: finishedJobs
+		DeadActors:       10_000, // limits.md: deadActors
 		Clients:          4096,
 		ResultsPerClient: 2 * MaxBatch, // A batch that is repeated must find all its results.
 		Results:          1 << 18,      // Some 60 MB.
-		KeyBytes:         256 << 20,
-		LineageBytes:     512 << 20,
+		KeyBytes:         256 << 20,    // limits.md: keyValueTable
+		LineageBytes:     512 << 20,    // limits.md: lineageTotal
 		Effects:          1 << 16,
-		LiveActors:       1 << 20,
+		LiveActors:       1 << 20, // limits.md: liveActors
 		FunctionsPerJob:  16 << 10,
 	}
 }

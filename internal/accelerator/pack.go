@@ -4,10 +4,10 @@ import "slices"
 
 const (
 	// Unit is one device, in the fixed-point numbers of resources.
-	Unit = 10_000
+	Unit = 10_000 // limits.md: resourceUnits
 	// MaxDevices is the most devices of one resource that a node numbers. A larger amount is only counted, like a
 	// custom resource.
-	MaxDevices = 1024
+	MaxDevices = 1024 // limits.md: accelerators
 	// retriesMax limits how many choices one call of Pack may undo, because its callers hold locks.
 	retriesMax = 2000
 )

@@ -10,11 +10,11 @@ import (
 const (
 	// Default outlasts an outage of 20 seconds. The rest covers the age of the last heartbeat, and the time to connect
 	// again.
-	Default = 30 * time.Second
+	Default = 30 * time.Second // limits.md: lease
 	// Shortest is the shortest lease. It is also the fixed lease of the versions that do not know Label.
-	Shortest = 5 * time.Second
+	Shortest = 5 * time.Second // limits.md: leaseMin
 	// Longest is the longest lease.
-	Longest = time.Hour
+	Longest = time.Hour // limits.md: leaseMax
 	// Margin is how much longer than its lease the servers wait before they declare a node dead.
 	Margin = time.Second
 

@@ -7,7 +7,7 @@ import (
 )
 
 // Default is the highest limit of a listing unless a variable raises it.
-const Default = 10_000
+const Default = 10_000 // limits.md: listRows
 
 // FromEnvironment returns the highest limit that this process's variables allow. A value that is not a number above
 // Default has no effect. Ray has one variable for the rows that are fetched and one for the rows that are returned.

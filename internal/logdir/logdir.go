@@ -46,13 +46,13 @@ type Limits struct {
 
 func (l Limits) complete() Limits {
 	if l.FileBytes == 0 {
-		l.FileBytes = 8 << 20
+		l.FileBytes = 8 << 20 // limits.md: logFile
 	}
 	if l.TotalBytes == 0 {
-		l.TotalBytes = 512 << 20
+		l.TotalBytes = 512 << 20 // limits.md: logBytes
 	}
 	if l.Files == 0 {
-		l.Files = 4096
+		l.Files = 4096 // limits.md: logFiles
 	}
 	l.searchBytes = cmp.Or(l.searchBytes, searchBytes)
 	return l

@@ -9,7 +9,7 @@ import (
 )
 
 // searchBytes is how much of the logs one search reads, which takes about a tenth of a second.
-const searchBytes = 64 << 20
+const searchBytes = 64 << 20 // limits.md: logSearch
 
 // Search asks for lines from all logs that have times. Filters that are set must all match.
 type Search struct {

@@ -30,7 +30,7 @@ const (
 const (
 	// MinLength is the length of the shortest token that may admit a node. A false server receives a proof of the
 	// token, and can test guesses against it. 22 random characters of base 64 have 128 bits.
-	MinLength = 22
+	MinLength = 22 // limits.md: secretLength
 	// maxLength bounds a token, which travels in an HTTP header.
 	maxLength = 4096
 	// fileBytesMax is how much of a file is read: twice the longest token in UTF-16.

@@ -15,7 +15,7 @@ import (
 )
 
 // bytesMax limits the size of a snapshot, because another node holds its archive in memory.
-const bytesMax = 512 << 20
+const bytesMax = 512 << 20 // limits.md: workingDirectory
 
 // Take copies a directory into a node's directory, and returns the absolute path of the copy. The copy is named after
 // its content, so equal directories share it. Special files are left out, and so are entries that are named .git.

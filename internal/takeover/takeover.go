@@ -57,7 +57,7 @@ const (
 	// DefaultTimeout is how long a started process has until it must have taken over. It is long because an overloaded
 	// machine starts processes slowly. It does not delay the report of a process that has exited, because that closes
 	// the descriptor.
-	DefaultTimeout = time.Minute
+	DefaultTimeout = time.Minute // limits.md: workerStart
 
 	version = 1
 	// messageMax limits the role message, so that it fits the socket's buffer before the reader has started.

@@ -9,7 +9,10 @@ import (
 )
 
 // baggageBytesMax and baggageEntriesMax are the least limits that the W3C standard allows.
-const baggageBytesMax, baggageEntriesMax = 8192, 64
+const (
+	baggageBytesMax   = 8192 // limits.md: baggageBytes
+	baggageEntriesMax = 64   // limits.md: baggageEntries
+)
 
 // InjectBaggage returns the W3C form of the baggage of ctx, in sorted order. It leaves out the entries that do not fit.
 // Without baggage it allocates nothing.

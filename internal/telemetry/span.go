@@ -18,7 +18,10 @@ import (
 
 // textMax is the longest text in bytes that a span carries: a function's name, an error's message. A stack may have
 // stackMax.
-const textMax, stackMax = 1024, 8 << 10
+const (
+	textMax  = 1024    // limits.md: spanMessage
+	stackMax = 8 << 10 // limits.md: spanStack
+)
 
 // Op is what a span is about; it begins the span's name.
 type Op uint8

@@ -12,7 +12,7 @@ const traceparentSize = 55
 
 // tracestateMax is the longest W3C tracestate in bytes that is passed on, the least that the standard asks for; longer
 // ones are left out.
-const tracestateMax = 512
+const tracestateMax = 512 // limits.md: tracestate
 
 // Inject returns the W3C form of the span that ctx carries, for the far side of a call. Both strings are empty, and
 // nothing is allocated, when ctx carries none. A span that is not sampled is passed on as such, so that the far side

@@ -18,7 +18,7 @@ const (
 	// HeaderSize is the length of a frame's header in bytes.
 	HeaderSize = 8
 	// MaxPayload is the longest payload of a frame in bytes.
-	MaxPayload = 1 << 20
+	MaxPayload = 1 << 20 // limits.md: framePayload
 	// ProtocolVersion is the version of the session protocol that this build speaks.
 	ProtocolVersion = 1
 )

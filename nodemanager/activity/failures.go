@@ -16,7 +16,7 @@ import (
 
 const (
 	// groupsMax is how many groups of failures a job keeps.
-	groupsMax = 50
+	groupsMax = 50 // limits.md: summaryFailures
 	// These limit the parts of an error that is kept, in bytes. Together they allow about 25 KiB.
 	stackMax, messageMax, linkMax = 8 << 10, 2 << 10, 256
 	// chainMax is how many links of an error's chain are kept.

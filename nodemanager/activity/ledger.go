@@ -12,9 +12,10 @@ import (
 const (
 	// finishedJobsMax and finishedBytesMax bound the records of finished jobs. When they are too large, the oldest jobs
 	// lose their task streams first, and then their whole records.
-	finishedJobsMax, finishedBytesMax = 100, 4 << 20
+	finishedJobsMax  = 100     // limits.md: jobSummaries
+	finishedBytesMax = 4 << 20 // limits.md: jobSummaryBytes
 	// functionsMax is how many functions of a job are told apart.
-	functionsMax = 500
+	functionsMax = 500 // limits.md: summaryFunctions
 	// otherFunctions is the name under which all further functions are counted.
 	otherFunctions = "(other)"
 )

@@ -10,7 +10,8 @@ import (
 
 const (
 	// spansMax is how many spans a job keeps. When they are reached, they are folded to at most spansKept.
-	spansMax, spansKept = 16_384, 10_240
+	spansMax  = 16_384 // limits.md: summarySpans
+	spansKept = 10_240
 	// spansExact is how many spans a job has before its short attempts are folded as they are recorded. It is also how
 	// many of the newest spans a compaction leaves alone.
 	spansExact = 2048

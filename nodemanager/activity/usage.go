@@ -3,7 +3,10 @@ package activity
 import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 // A node keeps ten minutes of samples by the second, and a day of samples by the minute.
-const secondsKept, minutesKept = 600, 24 * 60
+const (
+	secondsKept = 600     // limits.md: usageSeconds
+	minutesKept = 24 * 60 // limits.md: usageMinutes
+)
 
 // Sample is the use of a node at one time. The fields are those of mobulav1.NodeUsage.
 type Sample struct {

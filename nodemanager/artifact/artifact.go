@@ -26,8 +26,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
+// defaultProgramBytes is the default of Config.ProgramBytes.
+const defaultProgramBytes = 1 << 30 // limits.md: unusedProgramBytes
+
 // sizeMax is the largest program or snapshot archive that a node accepts, in bytes.
-const sizeMax int64 = 2 << 30
+const sizeMax int64 = 2 << 30 // limits.md: programBytes
 
 // ErrNotStored means that this node cannot keep a download. Unlike a failure of the network, that will probably happen
 // again.
@@ -74,7 +77,7 @@ type Cache struct {
 func New(cfg Config) *Cache {
 	return &Cache{
 		dir: filepath.Join(cfg.NodeDir, "runtime"), connect: cfg.Connect, log: cfg.Logger, archiver: cfg.Archiver,
-		programs:  programCache{capacity: cmp.Or(cfg.ProgramBytes, 1<<30)},
+		programs:  programCache{capacity: cmp.Or(cfg.ProgramBytes, defaultProgramBytes)},
 		retention: retention{pins: make(map[id.Job][]string), released: make(map[string]time.Time)},
 	}
 }

@@ -21,7 +21,7 @@ import (
 
 // programTimeout bounds the download of a program, which may have 2 GiB. Package transfer fails a download that makes
 // no progress much earlier.
-const programTimeout = 10 * time.Minute
+const programTimeout = 10 * time.Minute // limits.md: programFetch
 
 // FetchProgram returns the program of the job that h describes. If the program is not cached, it downloads it from the
 // driver's node and caches it, so later jobs that run the same program need no download. The caller closes the file.

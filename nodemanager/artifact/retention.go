@@ -18,7 +18,8 @@ import (
 const (
 	// unusedMax and unusedBytes limit the snapshots that no job uses. They are kept so that the next run of a program
 	// need not send them.
-	unusedMax, unusedBytes = 16, 1 << 30
+	unusedMax   = 16      // limits.md: unusedDirectories
+	unusedBytes = 1 << 30 // limits.md: unusedDirectoryBytes
 	// claimTimeout is how long a new snapshot is kept for its job. A driver writes a snapshot before it opens its
 	// session.
 	claimTimeout = 10 * time.Minute

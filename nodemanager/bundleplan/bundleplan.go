@@ -26,9 +26,9 @@ const (
 	// searchEveryNs is how often a waiting attempt looks for nodes with free resources.
 	searchEveryNs = 500 * millisecond
 	// firstWaitNs is the limit of the first wait.
-	firstWaitNs = 60_000 * millisecond
+	firstWaitNs = 60_000 * millisecond // limits.md: reservation
 	// WaitMaxNs is the longest limit of a wait.
-	WaitMaxNs = 16 * firstWaitNs
+	WaitMaxNs = 16 * firstWaitNs // limits.md: groupReservationMax
 )
 
 // EffectKind identifies the action that an Effect requests.

@@ -10,11 +10,11 @@ import (
 
 // Window is the most calls of one actor that its executor has at a time, unless the actor's Capacity is larger. Further
 // calls stay queued on the node, where they can be cancelled or moved.
-const Window = 1024
+const Window = 1024 // limits.md: callWindow
 
 // GroupedWindow replaces Window for an actor with concurrency groups. If the calls of one group fill the window, the
 // other groups wait too.
-const GroupedWindow = 16 * Window
+const GroupedWindow = 16 * Window // limits.md: groupedCallWindow
 
 // Caller identifies a sequence of calls that keep their order. Session is the session that has submitted them to this
 // node. Origin tells apart the processes whose calls a remote node forwards in one session.

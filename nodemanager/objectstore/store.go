@@ -42,11 +42,11 @@ type Descriptor interface{ io.Closer }
 // Defaults of Config.
 const (
 	// DefaultWaitersMax lets every task of a large machine wait, and bounds the requests to a few megabytes.
-	DefaultWaitersMax = 4096
+	DefaultWaitersMax = 4096 // limits.md: waitingPuts
 	// DefaultWaitMax is how long a put may wait without progress before it fails instead of hanging the program.
 	DefaultWaitMax = time.Minute
 	// DefaultStuckMax gives clients time to collect garbage twice, and their releases time to arrive.
-	DefaultStuckMax = 5 * time.Second
+	DefaultStuckMax = 5 * time.Second // limits.md: stuckPut
 	// DefaultCollectInterval is much longer than a garbage collection, and too short for a user to see as a hang.
 	DefaultCollectInterval = time.Second
 
@@ -88,11 +88,14 @@ type Config struct {
 	DiskRetry time.Duration
 }
 
+// defaultTenths is how many tenths of the memory the store gets by default.
+const defaultTenths = 3 // limits.md: storeTenths
+
 func (c Config) withDefaults() (Config, error) {
 	if c.CapacityBytes == 0 {
 		// If the memory is unknown, the assumed size is good enough for a default.
 		total, _ := machine.This().MemoryLimit()
-		c.CapacityBytes = total / 10 * 3
+		c.CapacityBytes = total / 10 * defaultTenths
 	}
 	if c.CapacityBytes < segmentMin || c.CapacityBytes > segment.LengthMax {
 		return c, fmt.Errorf("capacity of the object store is %d bytes, not between %d and %d",

@@ -40,10 +40,15 @@ type Config struct {
 	Source Source
 }
 
+const (
+	defaultThreshold = 0.95 // limits.md: memoryThreshold
+	defaultRetries   = 8    // limits.md: memoryRetries
+)
+
 // WithDefaults returns the configuration with a default in each zero field.
 func (c Config) WithDefaults() Config {
-	c.Threshold, c.Interval = cmp.Or(c.Threshold, 0.95), cmp.Or(c.Interval, 250*time.Millisecond)
-	c.Retries, c.RetryDelay = cmp.Or(c.Retries, 8), cmp.Or(c.RetryDelay, time.Second)
+	c.Threshold, c.Interval = cmp.Or(c.Threshold, defaultThreshold), cmp.Or(c.Interval, 250*time.Millisecond)
+	c.Retries, c.RetryDelay = cmp.Or(c.Retries, defaultRetries), cmp.Or(c.RetryDelay, time.Second)
 	if c.Source == nil {
 		c.Source = systemSource()
 	}

@@ -10,7 +10,7 @@ import (
 
 const (
 	// DepthMax is the length of the longest chain of records that depend on each other.
-	DepthMax = 64
+	DepthMax = 64 // limits.md: lineageDepth
 	// recordOverhead is what a record costs in the job's lineage budget, in addition to its encoded bytes.
 	recordOverhead = 256
 )

@@ -32,11 +32,11 @@ const (
 	// MaxMemory is the largest amount of memory in bytes.
 	MaxMemory = 1 << 50
 	// MaxDevices is the most GPUs that a node can have.
-	MaxDevices = 64
+	MaxDevices = 64 // limits.md: gpus
 	// MaxNameBytes is the length of the longest name of a custom resource.
 	MaxNameBytes = 256
 	// MaxColumns bounds the names that are in use at a time. It allows one for each node of the largest cluster.
-	MaxColumns = 1 << 14
+	MaxColumns = 1 << 14 // limits.md: resourceNames
 )
 
 // Column is the index of a resource in the vectors of a Set.

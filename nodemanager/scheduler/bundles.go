@@ -19,7 +19,7 @@ const (
 	SpareBundlesNs = 2 * second
 	// searchStepsMax bounds one search for an assignment to about a millisecond. That is enough for an exhaustive
 	// search of small groups.
-	searchStepsMax = 1 << 15
+	searchStepsMax = 1 << 15 // limits.md: assignmentSteps
 )
 
 // bundleState is the part of a class that concerns the bundles of its pool.

@@ -5,8 +5,8 @@ import "slices"
 // MinPriority and MaxPriority are the range of the priorities of jobs and classes. It is small because each value
 // creates a class, and dispatching scans the classes.
 const (
-	MinPriority = -9
-	MaxPriority = 9
+	MinPriority = -9 // limits.md: priorityMin
+	MaxPriority = 9  // limits.md: priorityMax
 )
 
 // wantedFor is how long a call of Want counts. It covers several of the requests that an owner repeats every

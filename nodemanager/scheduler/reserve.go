@@ -7,7 +7,7 @@ import (
 )
 
 // reservationMax bounds how long a reservation may stay active at a time.
-const reservationMax = minute
+const reservationMax = minute // limits.md: reservation
 
 // reservation keeps a class with a large shape from being starved by classes with small shapes. There is at most one
 // reservation at a time.

@@ -56,15 +56,21 @@ type Config struct {
 	OverdueCheckNs int64
 }
 
+const (
+	defaultStartAttempts = 3      // limits.md: startAttempts
+	defaultIdleTimeoutNs = minute // limits.md: idleWorker
+	defaultIdleGroups    = 4      // limits.md: idleEnvironments
+)
+
 // defaults fills the zero fields.
 func (c *Config) defaults() {
 	set(&c.MaxWorkers, 1024)
 	set(&c.MaxStarting, 4)
-	set(&c.StartAttempts, 3)
+	set(&c.StartAttempts, defaultStartAttempts)
 	set(&c.StartBackoffNs, 100*millisecond)
 	set(&c.StartBackoffMaxNs, 10*second)
-	set(&c.IdleTimeoutNs, minute)
-	set(&c.IdleGroups, 4)
+	set(&c.IdleTimeoutNs, defaultIdleTimeoutNs)
+	set(&c.IdleGroups, defaultIdleGroups)
 	set(&c.WarmWorkers, 1)
 	set(&c.PipelineTargetNs, millisecond)
 	set(&c.BacklogPipelineNs, 8*millisecond)

@@ -11,7 +11,7 @@ const (
 	// backlogMax is how many bytes may wait for a session before the node postpones the inline values that it can send
 	// later. It is an eighth of wire.DefaultOutMax, which leaves room for pushed results (64 MiB) and for the inline
 	// arguments of 1,024 calls (100 MiB).
-	backlogMax = 32 << 20
+	backlogMax = 32 << 20 // limits.md: driverBacklog
 	// postponedMax is how many answers of a session are postponed. Further answers are sent at once, so
 	// wire.DefaultOutMax limits them.
 	postponedMax = 1 << 24

@@ -16,7 +16,7 @@ func sortedIDs[K ~[16]byte, V any](m map[K]V) []K {
 }
 
 // exitsMax is how many exited workers, and how many dead actors, are kept for listings.
-const exitsMax = 1000
+const exitsMax = 1000 // limits.md: exits
 
 // appendBounded appends v to list. If the list has exitsMax entries, it first drops the oldest tenth.
 func appendBounded[T any](list []T, v T) []T {

@@ -111,8 +111,13 @@ type Config struct {
 // memory resource, whichever is more. The memory monitor, and not this limit, protects a machine from workers that are
 // too large.
 func (c *Config) defaultWorkers() int {
-	const least, most = 1024, 1 << 16
-	return min(max(least, 16*c.CPUs, int(c.Resources.Memory/(64<<20))), most)
+	const (
+		perCore   = 16       // limits.md: workersPerCore
+		bytesEach = 64 << 20 // limits.md: memoryPerWorker
+		least     = 1024     // limits.md: workersLeast
+		most      = 1 << 16  // limits.md: workersMost
+	)
+	return min(max(least, perCore*c.CPUs, int(c.Resources.Memory/bytesEach)), most)
 }
 
 // processesMax returns the limit of the worker pool, which follows from Scheduler.MaxWorkers. The scheduler does not

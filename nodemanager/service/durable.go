@@ -24,7 +24,7 @@ const (
 	// durableVersion is the version of the format of a spec.
 	durableVersion = 3
 	// durableRecordMax is the size of the largest value that a key can have.
-	durableRecordMax = 1 << 20
+	durableRecordMax = 1 << 20 // limits.md: actorRecord
 	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and
 	// detached groups.
 	durableFlushTimeout = 5 * time.Second

@@ -26,7 +26,7 @@ import (
 
 const (
 	// storeCodeTimeout is how long a constructor waits for its code to be stored.
-	storeCodeTimeout = 2 * time.Minute
+	storeCodeTimeout = 2 * time.Minute // limits.md: storeCode
 	// loadCodeTimeout is how long a restart tries to load its code. It is long, because the actor is permanently dead
 	// afterwards.
 	loadCodeTimeout = 10 * time.Minute

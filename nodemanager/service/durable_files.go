@@ -22,12 +22,12 @@ import (
 const (
 	// storedSnapshotMax is the size of the largest archive or code that is stored in the control plane: an eighth of
 	// the room that it has for keys.
-	storedSnapshotMax = 32 << 20
+	storedSnapshotMax = 32 << 20 // limits.md: storedSnapshot
 	// snapshotPartBytes is the size of one part of an archive. Small parts do not delay other commands for long.
-	snapshotPartBytes = 256 << 10
+	snapshotPartBytes = 256 << 10 // limits.md: snapshotPart
 	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs and specs need
 	// the other half.
-	storedPartsMax = (128 << 20) / snapshotPartBytes
+	storedPartsMax = (128 << 20) / snapshotPartBytes // limits.md: storedParts
 	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new
 	// version may use them again.
 	collectDelay = 10 * time.Second

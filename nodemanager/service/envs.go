@@ -67,7 +67,7 @@ const (
 	// environmentRetry is how long new tasks fail with an environment's last error before its setup is tried again.
 	environmentRetry = time.Minute
 	// buildersMin is how many environments a node with few cores sets up at the same time.
-	buildersMin = 4
+	buildersMin = 4 // limits.md: concurrentStarts
 )
 
 // environment is one runtime environment of a job.

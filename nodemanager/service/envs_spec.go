@@ -29,7 +29,10 @@ const (
 )
 
 // setupTimeout is the default limit on the setup of a runtime environment. setupForever stands for no limit.
-const setupTimeout, setupForever = 10 * time.Minute, 365 * 24 * time.Hour
+const (
+	setupTimeout = 10 * time.Minute // limits.md: environmentBuild
+	setupForever = 365 * 24 * time.Hour
+)
 
 // runtimeEnv is the part of a Python runtime environment that the node reads. The client has validated the environment,
 // and has merged a task's environment with its submitter's. The module mobula._runtime_env, which runs first in such a

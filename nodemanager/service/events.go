@@ -10,7 +10,7 @@ import (
 )
 
 // eventsMax is how many warnings the node remembers.
-const eventsMax = 500
+const eventsMax = 500 // limits.md: warnings
 
 // eventLog remembers the node's recent warnings for the state API. When it is full, it overwrites the oldest. An event
 // never changes after it was added. All of its methods need the node's lock.

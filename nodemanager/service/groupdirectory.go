@@ -17,7 +17,10 @@ import (
 // unrecordedWait is how long a node waits for the record of a group that it does not know. The creator records a group
 // in the background, so the group's id may travel faster. A creator that cannot reach the control plane for a lease is
 // declared dead. A query waits for unrecordedQueryWait, which is within its time limit.
-const unrecordedWait, unrecordedQueryWait = 15 * time.Second, 5 * time.Second
+const (
+	unrecordedWait      = 15 * time.Second // limits.md: unrecordedGroup
+	unrecordedQueryWait = 5 * time.Second  // limits.md: unrecordedGroupQuery
+)
 
 // groupDirectory keeps a copy of the control plane's records of placement groups, and makes this node do what they say
 // (ADR 55). The node manages the groups that name it as their manager, reserves the bundles for which they list it as a

@@ -57,11 +57,14 @@ type groupRecords interface {
 const placementEnv = "\x00placement"
 
 // placementsMax limits the groups of a job that have not been removed. bundlesMax limits the bundles of a group.
-const placementsMax, bundlesMax = 10_000, 1 << 14
+const (
+	placementsMax = 10_000  // limits.md: groupsPerJob
+	bundlesMax    = 1 << 14 // limits.md: groupBundles
+)
 
 // groupBytesMax limits the request for a group. The group's description must fit into a frame together with the node of
 // each bundle, which takes 18 bytes.
-const groupBytesMax = 720 << 10
+const groupBytesMax = 720 << 10 // limits.md: groupBytes
 
 // placementGroup is this node's state of a placement group.
 type placementGroup struct {

@@ -15,7 +15,10 @@ import (
 
 // conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control
 // plane has the same limits.
-const conditionsMax, selectorsMax = 64, 1024
+const (
+	conditionsMax = 64   // limits.md: selectorConditions
+	selectorsMax  = 1024 // limits.md: groupSelectors
+)
 
 // validateSelectors returns the reason why the selectors of a group's bundles are invalid, or "".
 func validateSelectors(bundles []*mobulav1.Bundle) string {

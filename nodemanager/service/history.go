@@ -12,17 +12,17 @@ import (
 )
 
 // historyMax is how many finished tasks the node remembers, over all jobs. They take about 2 MB.
-const historyMax = 10_000
+const historyMax = 10_000 // limits.md: finishedTasks
 
 // historyJobsMax is of how many finished jobs the node remembers tasks. It is also how many the control plane lists. A
 // task keeps the records of its job and its worker, which take about 15 kB.
-const historyJobsMax = 1000
+const historyJobsMax = 1000 // limits.md: finishedTaskJobs
 
 const (
 	// notableMax is how many tasks of each notable kind the node remembers beyond historyMax.
-	notableMax = 256
+	notableMax = 256 // limits.md: notableTasks
 	// failedMax is that number for failed tasks.
-	failedMax = 1000
+	failedMax = 1000 // limits.md: failedTasks
 	// slowTask is the run time from which a task is notable.
 	slowTask = time.Second
 	// notableErrorMax is the size of an encoded error from which the error of a notable task is shortened.

@@ -15,7 +15,7 @@ import (
 
 // schemaBytes limits the size of the schemas that a node records for one job. Further schemas are checked, but not
 // recorded.
-const schemaBytes = 1 << 20
+const schemaBytes = 1 << 20 // limits.md: schemasPerJob
 
 // keptSchemas are the schemas of a job that this node has recorded.
 type keptSchemas struct {

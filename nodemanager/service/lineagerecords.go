@@ -16,7 +16,7 @@ import (
 
 // lineageValueMax is the size of the largest value that gets a record of its own. A value that another record needs,
 // such as an argument or code, may be as large as any inline value.
-const lineageValueMax = 4 << 10
+const lineageValueMax = 4 << 10 // limits.md: lineageValue
 
 // handleValueMax is the size of the largest value that the handle of an actor can have.
 const handleValueMax = 16

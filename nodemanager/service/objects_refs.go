@@ -18,7 +18,7 @@ import (
 // before it has the bytes.
 
 // refsMax is the largest number of refs in a value. It bounds how long one value holds the node's lock.
-const refsMax = 1 << 20
+const refsMax = 1 << 20 // limits.md: refsInValue
 
 // storedRefs returns the ids in the stored layout of a value that a session has written. If there are more than
 // refsMax, it returns only their number.

@@ -18,7 +18,7 @@ const (
 	// orphan stops.
 	firstSweepDelay, sweepPauseMax = 50 * time.Millisecond, 4 * time.Second
 	// orphanBatch is how many orphans one sweep looks at, because it has the lock.
-	orphanBatch = 10_000
+	orphanBatch = 10_000 // limits.md: searchedOrphans
 	// joinGrace is how long the tasks of a crashed call wait for a retry that the caller's node sends.
 	joinGrace = 5 * time.Second
 	// markMethod is the method of the StateCall that tells a peer of an orphan which the peer runs. Its request is the

@@ -22,10 +22,10 @@ const (
 	// summaryRequest. Both are JSON.
 	summaryMethod = "SummarizeOrphans1"
 	// summaryTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
-	summaryTimeout = 5 * time.Second
+	summaryTimeout = 5 * time.Second // limits.md: orphanAnswer
 	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1
 	// MiB.
-	suspectsInSummary = 3000
+	suspectsInSummary = 3000 // limits.md: orphanSuspects
 	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node
 	// that had answered.
 	searchRoundsMax = 6

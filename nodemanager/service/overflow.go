@@ -16,6 +16,8 @@ const (
 	// movedMin is the size of the smallest value that is moved. The record of a smaller value's place would be larger
 	// than the value.
 	movedMin = 32
+	// inlineQuarters is how many quarters of its budget a job's inline values may fill.
+	inlineQuarters = 3 // limits.md: inlineQuarters
 	// cachedMax is the size up to which clients keep their copy of any value. It is about what a ref costs them.
 	cachedMax = 256
 	// batchBytesMax limits a batch of several values, and so the space that its last live value can keep in use.
@@ -81,7 +83,7 @@ func overflows(v *ownership.Value) bool {
 // queued to be moved. The last quarter is left for the specs of tasks.
 func (ov *overflowStore) add(j *job, v *ownership.Value) {
 	j.chargeValue(len(v.Encoded))
-	if j.budget.values <= j.MaxBytes/4*3 || v.Failed || len(v.Encoded) < movedMin {
+	if j.budget.values <= j.MaxBytes/4*inlineQuarters || v.Failed || len(v.Encoded) < movedMin {
 		return
 	}
 	v.Residence = ownership.Queued

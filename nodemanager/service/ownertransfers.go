@@ -15,7 +15,7 @@ import (
 // transferTimeout is how long a transfer waits for the control plane. It allows for an election, because the lost node
 // may have been the leader, and for a slow machine. It is shorter than lookupTimeout, for which other borrowers wait
 // for the new owner.
-const transferTimeout = 25 * time.Second
+const transferTimeout = 25 * time.Second // limits.md: ownerTransfer
 
 // ownerTransfers makes this node the owner of objects and actors of a lost node, by replaying their records.
 // objectClaimer has loaded and claimed them. Package ownertransfer makes the decisions, and this component performs

@@ -55,7 +55,7 @@ type sessionReader interface {
 }
 
 // dialTimeout is how long it may take to connect to a peer and receive its Welcome.
-const dialTimeout = 15 * time.Second
+const dialTimeout = 15 * time.Second // limits.md: dial
 
 // connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer
 // is known to have capacity.

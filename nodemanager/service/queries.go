@@ -23,10 +23,10 @@ const (
 	// faulty client reaches it.
 	queriesBytes = 64 << 20
 	// queryTimeout limits how long a query waits for the control plane.
-	queryTimeout = 10 * time.Second
+	queryTimeout = 10 * time.Second // limits.md: query
 	// localQueryTimeout replaces queryTimeout if the control plane is in the node's memory. Only an overloaded machine
 	// can delay the answer.
-	localQueryTimeout = time.Minute
+	localQueryTimeout = time.Minute // limits.md: localQuery
 )
 
 // queryServer answers the queries that need the control plane or another node, in the background. It also serves the

@@ -14,7 +14,7 @@ const (
 	// reclaimSearches is how many searches in a row must find an actor unreachable. They span ten seconds.
 	reclaimSearches = 6
 	// reclaimHoldsMax limits the holds that one search looks at, because it has the lock.
-	reclaimHoldsMax = 100_000
+	reclaimHoldsMax = 100_000 // limits.md: searchedRefs
 )
 
 // reclaimer stops actors that only hold each other, which reference counts never do (ADR 39).

@@ -44,7 +44,10 @@ type actorResolver struct {
 
 // lookupTimeout is how long a lookup waits for an actor that cannot be reached. The cluster must first declare the
 // actor's node dead, possibly after an election, and another node must take the actor over.
-func lookupTimeout(sh *shared) time.Duration { return 3 * sh.limits.answer }
+func lookupTimeout(sh *shared) time.Duration {
+	const queries = 3 // limits.md: lookupQueries
+	return queries * sh.limits.answer
+}
 
 // find looks up an actor by its name or its id, and gives the session a hold on the handle. While the actor is
 // stopping, is changing its owner, or cannot be reached, find tries again for lookupTimeout. It returns only errors of

@@ -312,7 +312,7 @@ func (ss *sessionServer) welcome(s *session) {
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload,
 
-			InlineBytes: 100 << 10,
+			InlineBytes: inlineBytesMax,
 
 			NameBytes: uint32(ss.limits.name),
 

@@ -55,7 +55,22 @@ type shared struct {
 const recordRetry, recordRetryMax = 20 * time.Millisecond, 2 * time.Second
 
 // A node starts as many workers at a time as it has cores, and at least startingMin.
-const startingMin = 4
+const startingMin = 4 // limits.md: concurrentStarts
+
+// These constants limit what a client may send in a call.
+const (
+	nameBytesMax   = 256       // limits.md: name
+	labelsMax      = 64        // limits.md: labels
+	callArgsMax    = 10_000    // limits.md: callArguments
+	callReturnsMax = 10_000    // limits.md: callArguments
+	inlineBytesMax = 100 << 10 // limits.md: inlineValue
+)
+
+// These constants are the defaults of a job's budget.
+const (
+	defaultJobBytes = 512 << 20 // limits.md: jobBytes
+	defaultJobTasks = 4 << 20   // limits.md: jobTasks
+)
 
 // limits are the bounds on what clients may send, and on how long the node waits for others. docs/reference/limits.md
 // lists those that users can reach.
@@ -89,9 +104,9 @@ func newLimits(cfg Config) limits {
 		answer = localQueryTimeout
 	}
 	l := limits{
-		name: 256,
+		name: nameBytesMax,
 
-		labels: 64,
+		labels: labelsMax,
 
 		templates: 65_535,
 
@@ -99,9 +114,9 @@ func newLimits(cfg Config) limits {
 
 		callSites: 65_535,
 
-		args: 10_000,
+		args: callArgsMax,
 
-		returns: 10_000,
+		returns: callReturnsMax,
 
 		backlog: backlogMax,
 		claim:   answer,
@@ -175,8 +190,9 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	if cfg.ControlPlane == nil {
 		return nil, errors.New("the field ControlPlane is nil")
 	}
-	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20),
-		cfg.Memory.WithDefaults()
+	cfg.JobBytes = cmp.Or(cfg.JobBytes, defaultJobBytes)
+	cfg.JobTasks = cmp.Or(cfg.JobTasks, defaultJobTasks)
+	cfg.Memory = cfg.Memory.WithDefaults()
 	cfg.Scheduler.MaxStarting = cmp.Or(cfg.Scheduler.MaxStarting, max(startingMin, cfg.CPUs))
 	cfg.Scheduler.MaxWorkers = cmp.Or(cfg.Scheduler.MaxWorkers, cfg.defaultWorkers())
 	cfg.Scheduler.MaxZeroResourceLanes = cmp.Or(cfg.Scheduler.MaxZeroResourceLanes, cfg.Scheduler.MaxWorkers)

@@ -12,10 +12,10 @@ import (
 )
 
 // cancelGrace is how long a cancelled task may keep running before it is abandoned.
-const cancelGrace = time.Second
+const cancelGrace = time.Second // limits.md: cancelGrace
 
 // interruptGrace replaces cancelGrace for Python, where the function gets a KeyboardInterrupt and may clean up.
-const interruptGrace = 5 * time.Second
+const interruptGrace = 5 * time.Second // limits.md: interruptGrace
 
 // cancelledByProgram ends the message of a task that its own program has cancelled.
 const cancelledByProgram = "was cancelled"

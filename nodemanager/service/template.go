@@ -27,7 +27,7 @@ func firstRetryDelay(o *mobulav1.Options) int64 {
 }
 
 // durationMax is the longest time limit or retry delay. It keeps sums of times far from overflowing.
-const durationMax = int64(365 * 24 * time.Hour)
+const durationMax = int64(365 * 24 * time.Hour) // limits.md: timeLimit
 
 const (
 	// returnsMax is the largest number of results that is not a protocol violation. If a call has more results than

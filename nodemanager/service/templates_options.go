@@ -97,7 +97,7 @@ func invalidPriority(priority int32) string {
 
 // envVarMax is the largest size of a variable's name and value that Linux passes to a process: MAX_ARG_STRLEN, less "="
 // and the final zero.
-const envVarMax = 128<<10 - 2
+const envVarMax = 128<<10 - 2 // limits.md: environmentVariable
 
 // invalidEnv says what is wrong with the environment variables for workers. It returns "" if they are valid.
 func invalidEnv(env map[string]string) string {

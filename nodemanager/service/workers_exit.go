@@ -14,7 +14,7 @@ const (
 	workerStopGrace = 2 * time.Second
 	// cleanUpGrace replaces workerStopGrace for a worker that runs the user's clean-up code. It is also the time for
 	// writing coverage data.
-	cleanUpGrace = 5 * time.Second
+	cleanUpGrace = 5 * time.Second // limits.md: workerCleanUp
 	// spanFlushGrace is how long workers may take to export their spans when the node closes.
 	spanFlushGrace = time.Second
 )

@@ -19,7 +19,11 @@ import (
 
 // reserve returns how much of a disk is left free, because a full disk harms every program on the machine. It is 5 %,
 // but at most 1 GiB, so that a large disk that is mostly full can still be used.
-func reserve(total uint64) uint64 { return min(total/20, 1<<30) }
+func reserve(total uint64) uint64 {
+	const divisor = 20   // limits.md: diskReserveDivisor
+	const most = 1 << 30 // limits.md: diskReserve
+	return min(total/divisor, most)
+}
 
 // ErrFull means that the disk has no space for the values.
 var ErrFull = errors.New("the disk is full")

@@ -118,7 +118,7 @@ func checkLimit(limit uint32) (int, error) {
 
 // StatusesPerLibrary is how many status documents of one library are kept. The limit is per library, so that many short
 // Data executions do not displace the status of Serve.
-const StatusesPerLibrary = 16
+const StatusesPerLibrary = 16 // limits.md: libraryRuns
 
 // ListLibraries implements mobulav1.InspectServiceServer.
 func (in *Inspector) ListLibraries(

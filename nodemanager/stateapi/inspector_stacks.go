@@ -24,9 +24,10 @@ import (
 const (
 	// sampledWorkersMax is how many workers of a node one call samples, and samplingCallsMax is how many such calls run
 	// at a time.
-	sampledWorkersMax, samplingCallsMax = 64, 8
+	sampledWorkersMax = 64 // limits.md: profileWorkers
+	samplingCallsMax  = 8
 	// profileMax is the longest profile.
-	profileMax = time.Minute
+	profileMax = time.Minute // limits.md: profileTime
 	// sampleInterval is the mean pause between two samples of a worker. With many workers, the node takes one sample
 	// per sampleSpacing.
 	sampleInterval, sampleSpacing = 10 * time.Millisecond, time.Millisecond

@@ -24,7 +24,7 @@ import (
 
 const (
 	// PeerTimeout is the usual limit of a call to a peer.
-	PeerTimeout = 3 * time.Second
+	PeerTimeout = 3 * time.Second // limits.md: listingAnswer
 	// peersAtOnce bounds how many peers one request calls at a time.
 	peersAtOnce = 32
 	// peerIdleTimeout is how long an unused connection stays open.

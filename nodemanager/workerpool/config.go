@@ -218,10 +218,16 @@ func (c Config) complete() (Config, error) {
 	return c, nil
 }
 
+const (
+	defaultLineBytesMax   = 16 << 10 // limits.md: outputLine
+	defaultBytesPerSecond = 2 << 20  // limits.md: outputRate
+	defaultBurstBytes     = 8 << 20  // limits.md: outputBurst
+)
+
 func (l OutputLimits) complete() OutputLimits {
-	orDefault(&l.LineBytesMax, 16<<10)
-	orDefault(&l.BytesPerSecond, 2<<20)
-	orDefault(&l.BurstBytes, 8<<20)
+	orDefault(&l.LineBytesMax, defaultLineBytesMax)
+	orDefault(&l.BytesPerSecond, defaultBytesPerSecond)
+	orDefault(&l.BurstBytes, defaultBurstBytes)
 	return l
 }
 

@@ -22,13 +22,13 @@ const (
 	forkTimeout = takeover.DefaultTimeout
 	// zygoteIdle is how long a zygote without workers is kept. zygotesIdle is how many idle zygotes a job keeps when it
 	// starts another zygote; those that have been idle longest are killed.
-	zygoteIdle  = time.Minute
+	zygoteIdle  = time.Minute // limits.md: idleWorker
 	zygotesIdle = 1
 	// preloadTimeout is how long a preloaded zygote may take to become ready. It is long because that zygote gets only
 	// idle CPU time.
 	preloadTimeout = 10 * time.Minute
 	// importTimeout is how long workers wait for the import of one package. It allows for a cold network file system.
-	importTimeout = 5 * time.Minute
+	importTimeout = 5 * time.Minute // limits.md: sharedImport
 	// importersIdle replaces zygotesIdle for the zygotes of Spec.Imports, which take seconds to start again.
 	importersIdle = 4
 )

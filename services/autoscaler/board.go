@@ -31,7 +31,11 @@ const (
 	// lastReportTimeout limits the report that the autoscaler has stopped.
 	lastReportTimeout = 10 * time.Second
 	// The limits of a status: its lists, and the bytes of each text.
-	groupsShown, demandsShown, problemsShown, actionsShown, textMax = 100, 50, 20, 20, 600
+	groupsShown   = 100 // limits.md: nodeGroups
+	demandsShown  = 50
+	problemsShown = 20
+	actionsShown  = 20
+	textMax       = 600
 )
 
 // ErrNoCluster says that the node is not part of a cluster.

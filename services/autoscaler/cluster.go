@@ -29,7 +29,7 @@ const (
 	nodesMax = 10_000
 	// movableBytes is how many bytes of objects an idle node may store. A drain moves them to the nodes that need them,
 	// so removing the nodes that hold a large dataset would send all of it to the driver's node.
-	movableBytes = 100 << 20
+	movableBytes = 100 << 20 // limits.md: idleNodeBytes
 	// drainReasonMax is the most bytes that the reason for a drain may have.
 	drainReasonMax = 256
 )

@@ -15,7 +15,7 @@ import (
 
 const (
 	// requestBytesMax limits the body of a request.
-	requestBytesMax = 64 << 10
+	requestBytesMax = 64 << 10 // limits.md: dashboardRequest
 	// recordRequestsMax limits the requests that hold a whole record in memory. Further requests wait.
 	recordRequestsMax = 2
 )

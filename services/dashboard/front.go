@@ -18,7 +18,7 @@ import (
 
 // sharedConnectionsMax replaces connectionsMax on a port with a front, where each followed log and each remote driver
 // has a connection.
-const sharedConnectionsMax = 4096
+const sharedConnectionsMax = 4096 // limits.md: httpConnections
 
 // OpenBehind is like Open, but every request goes to a front first.
 func OpenBehind(

@@ -21,7 +21,7 @@ import (
 
 const (
 	// connectionsMax limits the open connections. Further clients wait. A browser opens up to six.
-	connectionsMax = 256
+	connectionsMax = 256 // limits.md: ownNodeConnections
 	// requestTimeout limits the time for receiving a request, and responseTimeout the time for answering it.
 	requestTimeout, responseTimeout = 10 * time.Second, 2 * time.Minute
 	// idleTimeout is how long an unused connection stays open.

@@ -37,6 +37,12 @@ const (
 
 var sessionIDPattern = regexp.MustCompile(`^[0-9A-Za-z]{16,64}$`)
 
+const (
+	defaultGrace           = 10 * time.Minute // limits.md: reconnectGrace
+	defaultSessionsMax     = 128              // limits.md: remoteDrivers
+	defaultBacklogBytesMax = 256 << 20        // limits.md: driverBacklogTotal
+)
+
 // Config has the settings of a gateway. The zero value of a field means its default.
 type Config struct {
 	// WorkDir is where the workers of a job without a working directory start. The default is a scratch directory.
@@ -60,8 +66,9 @@ func (c Config) Open(host httproute.Host) (httproute.Service, error) {
 		}
 		c.Grace = time.Duration(seconds * float64(time.Second))
 	}
-	c.Grace, c.SessionsMax, c.BacklogBytesMax = cmp.Or(c.Grace, 10*time.Minute), cmp.Or(c.SessionsMax, 128),
-		cmp.Or(c.BacklogBytesMax, 256<<20)
+	c.Grace = cmp.Or(c.Grace, defaultGrace)
+	c.SessionsMax = cmp.Or(c.SessionsMax, defaultSessionsMax)
+	c.BacklogBytesMax = cmp.Or(c.BacklogBytesMax, defaultBacklogBytesMax)
 	return &gateway{
 		cfg:      c,
 		host:     host,

@@ -14,7 +14,7 @@ import (
 
 const (
 	// lifetimeMax is the longest time for which a token can be created.
-	lifetimeMax = 366 * 24 * time.Hour
+	lifetimeMax = 366 * 24 * time.Hour // limits.md: apiTokenLifetime
 	// noteBytesMax limits the note of a token, and tokenRequestBytesMax the request for one.
 	noteBytesMax, tokenRequestBytesMax = 200, 4 << 10
 )

@@ -22,7 +22,8 @@ const (
 	secretPrefix = "mobula_"
 	// createdMax limits the tokens that users create, and issuedMax the tokens that services issue. Further requests
 	// are refused.
-	createdMax, issuedMax = 1000, 100_000
+	createdMax = 1000 // limits.md: apiTokens
+	issuedMax  = 100_000
 )
 
 // The ids that do not belong to a created or an issued token.

@@ -38,16 +38,17 @@ import (
 
 const (
 	// unfinishedMax limits the unfinished submissions of one owner. Further submissions are refused.
-	unfinishedMax = 1000
+	unfinishedMax = 1000 // limits.md: unfinishedSubmissions
 	// supervisorsMax limits the supervisors of one owner. Further submissions stay pending. Each supervisor is a
 	// worker, and a node has at most 512 workers, so half of them are left for tasks.
-	supervisorsMax = 256
+	supervisorsMax = 256 // limits.md: runningSubmissions
 	// finishedMax and finishedBytesMax limit the records of finished submissions in the cluster. The oldest are
 	// deleted.
-	finishedMax, finishedBytesMax = 1000, 16 << 20
+	finishedMax      = 1000     // limits.md: finishedSubmissions
+	finishedBytesMax = 16 << 20 // limits.md: finishedSubmissionBytes
 	// startTimeout is how long a submission may wait while no node could run it. envStartTimeout replaces it with a
 	// limit on the whole wait.
-	startTimeout    = 15 * time.Minute
+	startTimeout    = 15 * time.Minute // limits.md: submissionStart
 	envStartTimeout = "RAY_JOB_START_TIMEOUT_SECONDS"
 	// maintenanceInterval is how often a node looks for stop requests and lost owners, and deletes old records.
 	maintenanceInterval = time.Second

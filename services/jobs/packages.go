@@ -18,7 +18,8 @@ const (
 	// packageLifetime is how long a package is kept after it was last uploaded, asked for or submitted.
 	packageLifetime = 10 * time.Minute
 	// packagesBytesMax and packagesMax limit the packages that have not expired. Further uploads are refused.
-	packagesBytesMax, packagesMax = 4 << 30, 4096
+	packagesBytesMax = 4 << 30 // limits.md: recentPackageBytes
+	packagesMax      = 4096    // limits.md: recentPackages
 	// uploadsMax limits the uploads in progress. Further uploads wait.
 	uploadsMax = 16
 	// uploadPrefix begins the name of a file that is being uploaded. No package's name begins with it.

@@ -21,7 +21,8 @@ import (
 const (
 	// storedBytesMax limits one package in the control plane, and storedTotalMax limits all of them to a quarter of its
 	// room for keys.
-	storedBytesMax, storedTotalMax = 32 << 20, 64 << 20
+	storedBytesMax = 32 << 20 // limits.md: storedPackage
+	storedTotalMax = 64 << 20 // limits.md: storedPackages
 	// storedPartBytes is the size of one key. Small keys do not delay other commands for long.
 	storedPartBytes = 256 << 10
 )

@@ -20,7 +20,7 @@ type label = exposition.Label
 const sessionLabel = "SessionName"
 
 // namesMax is how many functions and classes get their own series. The rest are counted together.
-const namesMax = 1000
+const namesMax = 1000 // limits.md: metricFunctions
 
 // otherNames stands for those beyond namesMax.
 const otherNames = "(others)"

@@ -14,10 +14,11 @@ import (
 
 const (
 	// seriesMax bounds the series of all programs together. Further series are left out and counted.
-	seriesMax = 20_000
-	// seriesReserved is how many series a metric may have even then, up to twice seriesMax in all. A metric with an id
+	seriesMax = 20_000 // limits.md: nodeSeries
+	// seriesReserved is how many series a metric may have even then, up to seriesTotalMax in all. A metric with an id
 	// as a tag therefore does not crowd out the other metrics.
-	seriesReserved = 100
+	seriesReserved = 100           // limits.md: reservedSeries
+	seriesTotalMax = 2 * seriesMax // limits.md: nodeSeriesTotal
 	// warningsMax bounds the number of different warnings that are logged.
 	warningsMax = 100
 	// dataSuffix is the suffix of the file in which a process publishes its metrics. While the process runs, it locks
@@ -141,7 +142,7 @@ func labelsOf(m *reported, values []string, worker string) []label {
 func (t *totals) add(id seriesID, one total) {
 	known, found := t.series[id]
 	switch {
-	case !found && (len(t.series) >= 2*seriesMax ||
+	case !found && (len(t.series) >= seriesTotalMax ||
 		len(t.series) >= seriesMax && t.sizes[id.metricID] >= seriesReserved):
 		t.left++
 		return

@@ -12,7 +12,7 @@ import (
 )
 
 // scanMax limits the rows that one request filters or sums up.
-const scanMax = 100_000
+const scanMax = 100_000 // limits.md: scannedRows
 
 // Counts says how complete an answer is.
 type Counts struct {

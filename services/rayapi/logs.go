@@ -20,7 +20,7 @@ const (
 	// A followed log is read again after defaultInterval, unless the request asks for another time within the bounds.
 	defaultInterval, shortestInterval, longestInterval = 200 * time.Millisecond, 50 * time.Millisecond, time.Minute
 	// sendTimeout is how long a client may take to read one part of a log.
-	sendTimeout = 30 * time.Second
+	sendTimeout = 30 * time.Second // limits.md: logReaderStall
 )
 
 var ansiSequence = regexp.MustCompile(`\x1b\[[\x30-\x3f]*[\x20-\x2f]*[\x40-\x7e]`)

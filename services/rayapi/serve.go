@@ -18,7 +18,7 @@ const (
 	// servePath is the path of all three Serve routes.
 	servePath = "/api/serve/applications"
 	// configBytesMax limits a configuration file. Serve's controller stores less than that.
-	configBytesMax = 1 << 20
+	configBytesMax = 1 << 20 // limits.md: serveConfig
 	// serveTimeout limits the time for checking a file or reading the state.
 	serveTimeout = time.Minute
 	// Serve runs for as long as this key exists in the control plane.

@@ -17,7 +17,7 @@ const (
 	// timeout.
 	scansMax = 4
 	// logReadersMax limits the logs that are sent at a time. Further requests are refused.
-	logReadersMax = 256
+	logReadersMax = 256 // limits.md: logReaders
 )
 
 // state serves the routes below /api/v0.

@@ -16,7 +16,7 @@ import (
 var ErrIncomplete = errors.New("the list is incomplete")
 
 // listMax is the most rows that a node returns for one list.
-const listMax = 10_000
+const listMax = 10_000 // limits.md: listRows
 
 // NodeStatus describes a node.
 type NodeStatus struct {

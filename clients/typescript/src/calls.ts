@@ -20,7 +20,8 @@ import { NO_TRACE, submitted } from "./tracing.js";
 import { type Named, pack, packPortable } from "./values/write.js";
 import { encodeValue, sizeOf } from "./wire.js";
 
-const LARGE_BYTES = 64 << 10; // if all arguments together are too long, each argument above this size becomes an object
+// If all arguments together are too long, each argument above this size becomes an object.
+const LARGE_BYTES = 64 << 10; // limits.md: typescriptLargeArgument
 
 /** Any function or method. */
 export type AnyFunction = (...args: never[]) => unknown;

@@ -3,8 +3,8 @@ import type { Frames } from "./frames.js";
 import { FrameKind } from "./gen/mobula/v1/session_pb.js";
 
 // Limits of the frames that wait in this process for credit from the node.
-const CALLS = 131_072;
-const BYTES = 64 << 20;
+const CALLS = 131_072; // limits.md: typescriptQueuedCalls
+const BYTES = 64 << 20; // limits.md: typescriptQueuedBytes
 
 /** A frame in the queue. */
 export interface QueuedFrame {

@@ -4,7 +4,7 @@ import { MobulaError } from "./errors.js";
 import type { FrameKind } from "./gen/mobula/v1/session_pb.js";
 
 /** The longest payload of a frame. */
-export const PAYLOAD_BYTES = 1 << 20;
+export const PAYLOAD_BYTES = 1 << 20; // limits.md: framePayload
 const HEADER = 8;
 const OUT_BYTES = 128 << 10; // that are collected before they leave
 const FEW_BYTES = 4 << 10; // that are copied once more, so that the buffer can be used again

@@ -7,7 +7,8 @@ import { invalid, refuseUnknown, whole } from "./options.js";
 import type { WaitOptions } from "./session.js";
 
 const KEYS = 10_000; // the node cuts a longer list
-const VALUE_BYTES = 1_000_000; // with its key, a value must fit a frame
+// With its key, a value must fit a frame.
+const VALUE_BYTES = 1_000_000; // limits.md: keyValue
 const RESERVED = "mobula.dev/"; // the node lets a client name the namespace of a library, such as Serve's
 
 /** The value of a key. */

@@ -13,7 +13,8 @@ export const SETUP_VARIABLE = "MOBULA_TYPESCRIPT_SETUP";
 /** Tells workers that their driver runs under Jest. See worker/jest.ts. */
 export const JEST_VARIABLE = "MOBULA_JEST";
 
-const ARGUMENT_BYTES = 256 << 10; // the command of the workers must fit a frame
+// The command of the workers must fit a frame.
+const ARGUMENT_BYTES = 256 << 10; // limits.md: typescriptArgv
 const VARIABLE_CHARACTERS = 32 << 10;
 const OPTIONS =
   /^--(import|require|loader|experimental-(?!default-type)|conditions|enable-source-maps|preserve-symlinks|no-|disable-warning|max-|stack-size|expose-gc|use-)/;

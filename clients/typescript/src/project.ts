@@ -23,7 +23,7 @@ import { refuseUnknown } from "./options.js";
 
 const LOCK_FILES = ["npm-shrinkwrap.json", "package-lock.json"]; // in npm's order of precedence
 const NEVER_COPIED: ReadonlySet<string> = new Set(["node_modules", ".git", ".venv"]);
-const PROJECT_BYTES = 512 << 20;
+const PROJECT_BYTES = 512 << 20; // limits.md: workingDirectory
 
 /** A directory with a package.json and a package-lock.json. */
 export interface Project {

@@ -55,8 +55,8 @@ import {
 } from "./wire.js";
 
 export const RESULT_WINDOW = 64 << 20; // bytes of results that the node may push before this process has read them
-/** Arguments whose total size exceeds this limit go through shared memory. */
-export const ARGS_BYTES = PAYLOAD_BYTES - (64 << 10); // arguments have to fit a frame together with everything else
+/** Arguments whose total size exceeds this limit go through shared memory. The rest of the call needs room too. */
+export const ARGS_BYTES = PAYLOAD_BYTES - (64 << 10); // limits.md: typescriptArguments
 const HANDSHAKE_MS = 60_000; // it allows for an overloaded machine
 const END_MS = 15_000; // it allows for an overloaded machine
 const TEMPLATES = 10_000; // the most that the node knows at a time; the least recently used are unregistered

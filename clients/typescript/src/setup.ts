@@ -12,7 +12,8 @@ import type { TaskContext } from "./task.js";
 import { pack } from "./values/write.js";
 import { encodeValue } from "./wire.js";
 
-const CONFIG_BYTES = 64 << 10; // in base64 and with two paths, it must fit a variable of 128 KiB
+// In base64 and with two paths, it must fit a variable of 128 KiB.
+const CONFIG_BYTES = 64 << 10; // limits.md: typescriptSetupConfig
 
 /**
  * Runs around each task, constructor and method call of a worker. It must call `next` once, which runs the function and

@@ -16,7 +16,8 @@ import type { Coverage } from "./gen/mobula/v1/state_pb.js";
 import { invalid, refuseUnknown, UNITS } from "./options.js";
 import { countdown, type WaitOptions } from "./session.js";
 
-const ROWS = 10_000; // the largest limit that a node accepts
+// This is the largest limit that a node accepts.
+const ROWS = 10_000; // limits.md: listRows
 
 // Each list has the order of its enum in the protocol, whose first value is 1.
 const NODE_STATES = ["alive", "draining", "dead"] as const;

@@ -71,6 +71,11 @@ type Proxy struct {
 	unhealthy atomic.Pointer[string] // the reason, or nil
 }
 
+const (
+	defaultMaxBody     = 100 << 20 // limits.md: serveBody
+	defaultMaxBuffered = 1 << 30   // limits.md: serveBodies
+)
+
 // New returns a proxy without routes.
 func New(c Config) (*Proxy, error) {
 	if min(c.RequestTimeout, c.ClientTimeout, c.KeepAlive) < 0 || min(c.MaxBody, c.MaxBuffered) < 0 {
@@ -78,8 +83,8 @@ func New(c Config) (*Proxy, error) {
 	}
 	c.ClientTimeout = cmp.Or(c.ClientTimeout, 30*time.Second)
 	c.KeepAlive = cmp.Or(c.KeepAlive, 90*time.Second)
-	c.MaxBody = cmp.Or(c.MaxBody, 100<<20)
-	c.MaxBuffered = cmp.Or(c.MaxBuffered, max(1<<30, 2*c.MaxBody))
+	c.MaxBody = cmp.Or(c.MaxBody, defaultMaxBody)
+	c.MaxBuffered = cmp.Or(c.MaxBuffered, max(defaultMaxBuffered, 2*c.MaxBody))
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	p := &Proxy{config: c}
 	p.table.Store(&table{})

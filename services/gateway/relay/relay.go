@@ -28,7 +28,7 @@ const (
 	// warnAfter is how long the connection may be down before the user is told.
 	warnAfter = 5 * time.Second
 	// failoverGrace replaces the gateway's grace period and the time limits of connecting, if Config.Failover is set.
-	failoverGrace = 3 * time.Second
+	failoverGrace = 3 * time.Second // limits.md: failoverGrace
 	// lingerTimeout is how long the relay tries to deliver the last frames of a driver that has left.
 	lingerTimeout = 30 * time.Second
 )

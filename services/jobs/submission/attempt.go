@@ -14,7 +14,8 @@ const (
 	RetryErrorsKey = "mobula.dev/retry-errors"
 	// retriesMax and summaryMax, in characters, keep the earlier attempts within the room that a record has beside its
 	// request.
-	retriesMax, summaryMax = 100, 200
+	retriesMax = 100 // limits.md: submissionRetries
+	summaryMax = 200
 )
 
 // Attempt is a run of a submission that has failed and was retried.

@@ -15,7 +15,7 @@ import (
 
 const (
 	// idBytesMax leaves room for a prefix within the 256 bytes of a namespace.
-	idBytesMax = 200
+	idBytesMax = 200 // limits.md: submissionID
 	// quantityMin is the smallest quantity of a resource that the scheduler can count, and quantityMax keeps its units
 	// within an int64.
 	quantityMin, quantityMax = 0.0001, 1e14

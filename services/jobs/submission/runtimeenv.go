@@ -17,7 +17,7 @@ import (
 const PackageScheme = "gcs://"
 
 // PackageBytesMax limits an uploaded package.
-const PackageBytesMax = 100 << 20
+const PackageBytesMax = 100 << 20 // limits.md: packageBytes
 
 // RuntimeEnv is a runtime environment as the client has sent it. The Python client interprets the fields that
 // Environment lacks.

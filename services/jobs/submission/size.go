@@ -11,10 +11,10 @@ import (
 const (
 	// RequestBytesMax limits a request. Its record must fit into a key of the control plane, and its runtime
 	// environment into a frame. Both have at most 1 MiB.
-	RequestBytesMax = 768 << 10
+	RequestBytesMax = 768 << 10 // limits.md: submissionRequest
 	// restBytesMax limits a request without its packages. Its entrypoint and the rest of its runtime environment must
 	// each fit into the 128 KiB that Linux allows for an argument or a variable.
-	restBytesMax = 64 << 10
+	restBytesMax = 64 << 10 // limits.md: submissionRequestRest
 )
 
 // CheckSize says which limit a request exceeds, if any.

@@ -6,7 +6,7 @@ import { unpack } from "./read.js";
 import type { Packed } from "./write.js";
 
 // for one error: the 32 errors of a chain must fit a frame together with their messages
-export const FIELDS_BYTES = 8 << 10;
+export const FIELDS_BYTES = 8 << 10; // limits.md: typescriptErrorFields
 
 /**
  * Packs the fields of what was thrown, after those of `first`; undefined if there are none. Fields that are too large

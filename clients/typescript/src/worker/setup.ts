@@ -7,7 +7,7 @@ import { decodeValue } from "../wire.js";
 import { describe } from "./failure.js";
 import { shortName } from "./output.js";
 
-const SETUP_MS = 5 * 60_000;
+const SETUP_MS = 5 * 60_000; // limits.md: typescriptSetupMs
 const RETRY_MS = 1000; // so that the queued calls of a job do not each connect to a server that is down
 
 /** Runs a job's set-up function in this process, and keeps its middleware and its teardown. */

@@ -16,7 +16,7 @@ import (
 )
 
 // callTimeout limits a call. A node waits three seconds for each of its peers.
-const callTimeout = 15 * time.Second
+const callTimeout = 15 * time.Second // limits.md: dashboardCallTime
 
 // requester is who asks when the dashboard stops a job, a task or an actor.
 const requester = "a user of the dashboard"

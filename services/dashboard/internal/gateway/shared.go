@@ -13,7 +13,7 @@ const (
 	shareFor = time.Second
 	// callsMax limits the reads in progress, and separately the writes, so that readers cannot keep anyone from
 	// stopping a job. Further calls are refused.
-	callsMax = 64
+	callsMax = 64 // limits.md: dashboardCalls
 	// keptBytesMax limits the finished answers that are kept for sharing. An answer that does not fit is not kept.
 	keptBytesMax = 4 << 20
 	// answerOverhead is the approximate size of an answer without its key and its text.

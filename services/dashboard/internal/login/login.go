@@ -30,12 +30,12 @@ const (
 
 const (
 	// SessionLifetime is how long a login lasts.
-	SessionLifetime = 24 * time.Hour
+	SessionLifetime = 24 * time.Hour // limits.md: loginLifetime
 	// CodeLifetime is how long a code can be used.
 	CodeLifetime = 24 * time.Hour
 
 	// sessionsMax limits the sessions of each role. A further login replaces the oldest session of its role.
-	sessionsMax = 256
+	sessionsMax = 256 // limits.md: logins
 	// usedCodesMax limits the remembered codes of each role. Beyond it, the codes that expire first are forgotten, and
 	// all codes that expire no later are refused.
 	usedCodesMax = 4096

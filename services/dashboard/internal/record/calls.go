@@ -16,13 +16,14 @@ const cluster = mobulav1.Scope_SCOPE_CLUSTER
 
 const (
 	// rowsMax limits each list of a record. A list's total says how many rows there were.
-	rowsMax = 500
+	rowsMax = 500 // limits.md: recordRows
 	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, that they wait, or
 	// that they create an actor.
-	detailsMax = 20
+	detailsMax = 20 // limits.md: recordDetails
 	// outputLines is how many lines of the output of a failed task are recorded, and logLines how many of the whole
 	// job.
-	outputLines, logLines = 20, 2000
+	outputLines = 20
+	logLines    = 2000 // limits.md: recordLogLines
 	// streamPixels is the width at which the task stream is recorded.
 	streamPixels = 2000
 	// usageMargin is the time before and after the job for which the use of the nodes is recorded.

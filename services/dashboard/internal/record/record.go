@@ -26,7 +26,7 @@ const (
 	// format identifies a file as a record.
 	format = "mobula-job-record"
 	// BytesMax limits the calls of a record. A call that does not fit is left out, and a note says so.
-	BytesMax = 16 << 20
+	BytesMax = 16 << 20 // limits.md: recordBytes
 	// headerBytesMax limits the first line.
 	headerBytesMax = 256 << 10
 )

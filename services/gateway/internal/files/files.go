@@ -17,9 +17,9 @@ import (
 
 const (
 	// BytesMax limits the files of a snapshot. Other nodes fetch no larger snapshot.
-	BytesMax = 512 << 20
+	BytesMax = 512 << 20 // limits.md: uploadBytes
 	// entriesMax limits the files and directories of a snapshot.
-	entriesMax = 100_000
+	entriesMax = 100_000 // limits.md: uploadFiles
 )
 
 // PackDir writes the archive of a directory.

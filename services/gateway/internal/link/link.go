@@ -28,7 +28,7 @@ const (
 	// idle for a minute.
 	pingInterval = 5 * time.Second
 	// silenceMax is how long nothing may arrive before a connection counts as lost.
-	silenceMax = 30 * time.Second
+	silenceMax = 30 * time.Second // limits.md: silentConnection
 	// closeTimeout is how long an end that has closed the link waits for the other end to hang up.
 	closeTimeout = time.Second
 	// Window is how many bytes of a large value may be in flight. It allows 40 MB/s at a round trip of 100 ms, and it

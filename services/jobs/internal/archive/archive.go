@@ -18,9 +18,9 @@ import (
 const (
 	// BytesMax limits the unpacked size of an archive. It is also the limit of a snapshot, as which the archive reaches
 	// other nodes.
-	BytesMax = 512 << 20
+	BytesMax = 512 << 20 // limits.md: packageUnpacked
 	// EntriesMax limits the files and directories of an archive.
-	EntriesMax = 100_000
+	EntriesMax = 100_000 // limits.md: packageEntries
 	// indexBytesMax limits an archive's central directory, which is read into memory before its entries can be counted.
 	indexBytesMax = 32 << 20
 )

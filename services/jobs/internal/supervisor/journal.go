@@ -11,7 +11,7 @@ import (
 const (
 	// keptBytes is how much of the log a supervisor keeps for a new owner. If that much is unread, the entrypoint's
 	// writes block.
-	keptBytes = 8 << 20
+	keptBytes = 8 << 20 // limits.md: ownerlessOutput
 	// PollWait is how long Poll waits for something new.
 	PollWait = 5 * time.Second
 )

@@ -18,14 +18,14 @@ import (
 )
 
 // inlineMax is the longest argument list or value that goes inline; longer ones go through the object store.
-const inlineMax = 100 << 10
+const inlineMax = 100 << 10 // limits.md: inlineValue
 
 // together is the limit on the total inline bytes of a call's arguments, or of its results: half of a frame. The rest
 // of the frame is for the refs that replace larger values, of which there are at most 10,000.
 const together = 512 << 10
 
 // argsMax is the maximum number of arguments of a call.
-const argsMax = 10_000
+const argsMax = 10_000 // limits.md: callArguments
 
 // Call is a call under construction. It is begun, receives its arguments in order, and is then submitted.
 type Call struct {

@@ -60,13 +60,13 @@ func IsBadValue(err error) bool {
 
 const (
 	// textMax is the longest text of an error in bytes.
-	textMax = 64 << 10
+	textMax = 64 << 10 // limits.md: errorText
 	// chainMax is the most links of a chain.
-	chainMax = 32
+	chainMax = 32 // limits.md: errorCauses
 	// linkMax is the longest text of a link: most of it stands in the error's own text too.
 	linkMax = 4 << 10
 	// valueMax is the longest error in bytes before a stack is added: beyond it the text crosses alone.
-	valueMax = 256 << 10
+	valueMax = 256 << 10 // limits.md: errorTotal
 )
 
 // Clip makes a text what an error may carry: at most so long, and UTF-8, which other languages insist on.

@@ -17,7 +17,7 @@ import (
 
 const (
 	// schemaMax is the size limit of a schema together with a contract. Both must fit in one frame.
-	schemaMax = 1000 << 10
+	schemaMax = 1000 << 10 // limits.md: schema
 	// connectTimeout is how long a driver waits for modules to be compared with its stubs. A module that takes longer
 	// is compared when it is called.
 	connectTimeout = 10 * time.Second

@@ -13,7 +13,7 @@ import (
 
 // configBytesMax limits an encoded configuration. As text it has 4/3 of that size, and Linux limits a variable to 128
 // KiB.
-const configBytesMax = 64 << 10
+const configBytesMax = 64 << 10 // limits.md: goSetupConfig
 
 // Variable returns the name of the workers' environment variable that has the configuration for a set-up function. No
 // listing shows the variables of a job.

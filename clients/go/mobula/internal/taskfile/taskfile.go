@@ -22,8 +22,9 @@ import (
 const Variable = "MOBULA_SAVE_FAILED_TASKS"
 
 const (
-	filesMax = 16 // for each job and directory
-	bytesMax = 256 << 20
+	// The limit applies to each job and directory.
+	filesMax = 16        // limits.md: savedTasks
+	bytesMax = 256 << 20 // limits.md: savedTaskBytes
 
 	magic   = "MOBULAT"
 	version = 1

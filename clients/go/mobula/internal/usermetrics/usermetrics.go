@@ -36,7 +36,7 @@ const (
 const (
 	// seriesMax limits the combinations of label values of one metric. More are a mistake, such as an id as a label
 	// value.
-	seriesMax = 10_000
+	seriesMax = 10_000 // limits.md: processSeries
 	// writeDelay is how long changes are collected before they are written.
 	writeDelay = 500 * time.Millisecond
 )

@@ -18,7 +18,7 @@ const (
 	// returnTimeout is how long cancelled calls may take to return before what they use is closed.
 	returnTimeout = time.Second
 	// closeTimeout is how long the worker waits for an actor's Close, including returnTimeout.
-	closeTimeout = 4 * time.Second
+	closeTimeout = 4 * time.Second // limits.md: actorClose
 	// shutdownTimeout limits Close and the teardown together.
 	shutdownTimeout = 4500 * time.Millisecond
 )

@@ -39,7 +39,7 @@ ISOLATED = 2
 DYNAMIC = b"dynamic"
 """The description of a template with ``num_returns="dynamic"``, whose calls return all items at once."""
 
-INLINE_MAX = 100 << 10
+INLINE_MAX = 100 << 10  # limits.md: inlineValue
 """The most bytes of arguments that are sent inline as they are.
 
 Above this, large arguments are put, and the worker reads them from shared memory.

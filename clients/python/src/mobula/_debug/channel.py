@@ -18,9 +18,10 @@ from mobula._debug.mailbox import NAMESPACE, Mailbox
 from mobula._session.process import Task, process, running, session, short_name
 from mobula.exceptions import ActorAlreadyExistsError, RayActorError, RayError
 
-PAUSED_MAX = 8
+PAUSED_MAX = 8  # limits.md: pausedTasks
 """A job has this many names for mailboxes."""
 _WAIT_VARIABLE = "MOBULA_DEBUG_WAIT_SECONDS"
+_DEFAULT_WAIT_SECONDS = 600  # limits.md: debugWait
 _CALL_SECONDS = 120.0  # the first call includes the start of a worker
 _OUTPUT_MAX = 1 << 20
 """Of one command's output, only this many characters at the end are kept."""
@@ -141,7 +142,7 @@ class Channel(io.TextIOBase):
 
 
 def _wait_seconds() -> float:
-    text = os.environ.get(_WAIT_VARIABLE) or "600"
+    text = os.environ.get(_WAIT_VARIABLE) or str(_DEFAULT_WAIT_SECONDS)
     with contextlib.suppress(ValueError):
         if float(text) >= 0:
             return float(text)

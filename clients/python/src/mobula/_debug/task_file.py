@@ -19,8 +19,8 @@ from mobula._values import MSGPACK, Packed
 from mobula._wire.frames import ProtocolError
 from mobula.exceptions import InvalidArgumentError
 
-FILES_MAX = 16
-BYTES_MAX = 256 << 20
+FILES_MAX = 16  # limits.md: savedTasks
+BYTES_MAX = 256 << 20  # limits.md: savedTaskBytes
 _MAGIC = b"MOBULAT"
 _VERSION = 1
 _START = Struct("<7sBQ16s")  # the magic, the version, the file's length and the task's id; the checksum follows

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numbers
 from collections.abc import Mapping
 
-METRICS_MAX = 4
+METRICS_MAX = 4  # limits.md: curveMetrics
 POINTS_MAX = 64
 
 Point = tuple[int, float | None]

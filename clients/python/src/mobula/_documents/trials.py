@@ -12,7 +12,7 @@ from mobula._session.status import Document, Verbatim
 
 _ROWS_MAX = 300
 """More rows than a document holds. The other trials are only counted."""
-_DRAWN_MAX = 60
+_DRAWN_MAX = 60  # limits.md: curveTrials
 _POINTS_IN_ALL = 1000
 """A point takes about 16 bytes, so the curves fill half of a document."""
 _POINTS_ENOUGH = 24

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     import tarfile
 
-BYTES_MAX = 512 << 20
+BYTES_MAX = 512 << 20  # limits.md: workingDirectory
 """What a snapshot may have, in bytes; MOBULA_RUNTIME_ENV_MAX_BYTES overrides it."""
 
 ARCHIVES = (".zip", ".tar.gz", ".tgz", ".tar.xz")

@@ -22,7 +22,7 @@ from mobula._values.loaders import with_fallback
 
 _OUT_OF_BAND_MIN = 8 << 10
 """A smaller storage is copied into the pickle."""
-_MAPPED_MIN = 256 << 10
+_MAPPED_MIN = 256 << 10  # limits.md: sharedTensorMin
 """A smaller storage is copied by its reader, which is faster than a mapping."""
 _CPU = torch.device("cpu")
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from mobula._session.process import Task
     from mobula._session.session import Session
 
-DRAIN_SECONDS = 30.0
+DRAIN_SECONDS = 30.0  # limits.md: actorDrain
 """How long running calls may take after SIGTERM."""
 _STOP_SECONDS = 10.0
 """How long the process waits for the node to stop it after an exit outside of a call.

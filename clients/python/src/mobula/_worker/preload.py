@@ -39,9 +39,9 @@ The second fork server then does not wait for idle time: their own imports would
 _MODULES_MIN = 20
 """How many modules of a package are loaded when it is large. NumPy has 100, pandas 300."""
 _NAMES_MAX = 16
-_BYTES_MAX = 1 << 30
+_BYTES_MAX = 1 << 30  # limits.md: preloadBytes
 """A process that has become so large imports no more."""
-_SECONDS = 10.0
+_SECONDS = 10.0  # limits.md: preloadTime
 """How much CPU time one import may take, and how long it may wait for something else."""
 _EXIT_SECONDS = 60.0
 """How long a thread that has finished its import may take to exit."""

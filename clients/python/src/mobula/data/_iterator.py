@@ -20,7 +20,7 @@ from mobula.data.context import DataContext
 if TYPE_CHECKING:
     from mobula.data._dataset import Dataset, MaterializedDataset
 
-_EPOCHS_MAX = 4
+_EPOCHS_MAX = 4  # limits.md: dataEpochs
 """How many epochs are kept for readers that lag."""
 _ROUNDS_AHEAD = 4
 _LAG_WAIT_S = 1.0

@@ -17,9 +17,9 @@ from mobula.serve._specs import AppSpec, DeploymentSpec, key_of
 from mobula.serve.exceptions import DeployError
 from mobula.serve.schema import ApplicationStatus, ApplicationStatusOverview, DeploymentStatus, DeploymentStatusOverview
 
-_CROWDED_MAX_S = 60
+_CROWDED_MAX_S = 60  # limits.md: replicaWait
 """How long a new application waits for resources that other work is using, or for a node whose launches fail."""
-_GROWING_MAX_S = 3600
+_GROWING_MAX_S = 3600  # limits.md: replicaWaitAutoscaled
 """How long it waits for the next node from the autoscaler."""
 
 

@@ -25,7 +25,7 @@ from mobula.serve._replica_set import DRAINING_POLL_S, FAILURES, own_node_drains
 from mobula.serve._specs import CALLS_MAX, Table
 from mobula.serve.config import ProxyLocation
 
-_QUEUED_MAX = 10_000
+_QUEUED_MAX = 10_000  # limits.md: serveQueue
 """HTTP requests that may wait for a deployment without ``max_queued_requests``."""
 _DRAIN_S = 5
 """How long the proxy of a draining node fails its health check before it closes its port, so that a load balancer can

@@ -26,7 +26,7 @@ _NAMESPACE = "mobula.dev/serve"
 _TIMEOUT_S = 60
 _PIECE_BYTES = 512 << 10
 """The size of the pieces of a value. A key holds at most 1 MiB."""
-_VALUE_BYTES_MAX = 16 << 20
+_VALUE_BYTES_MAX = 16 << 20  # limits.md: serveClass
 """The size of the largest value that is stored. All keys of a cluster share 256 MiB."""
 
 

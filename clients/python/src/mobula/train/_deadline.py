@@ -10,7 +10,8 @@ from mobula.train._errors import TrainingFailedError
 
 START = "RAY_TRAIN_WORKER_GROUP_START_TIMEOUT_S"
 MEETING = "RAY_TRAIN_COLLECTIVE_TIMEOUT_S"
-_LIMIT_S = 1800.0  # as torch's own for a collective
+# Torch has the same limit for a collective.
+_LIMIT_S = 1800.0  # limits.md: trainWait
 
 
 def say(text: str) -> None:

@@ -38,7 +38,7 @@ _STOP = TrialScheduler.STOP
 _TURN_S = 0.1
 _LAST_RESULT_S = 2.0
 """When the experiment ends early, a trial has so long to come to its next result before it is killed."""
-_UNWIND_S = 10.0
+_UNWIND_S = 10.0  # limits.md: trialExit
 """So long a function that was stopped may take to return."""
 _CLEANUP_S = 600.0
 """So long a class may take to clean up."""

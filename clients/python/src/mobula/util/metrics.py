@@ -18,7 +18,8 @@ from mobula._program import metrics as report
 
 __all__ = ["Counter", "Gauge", "Histogram", "snapshot"]
 
-_SERIES_MAX = 10_000  # More combinations of tags indicate a mistake, such as an id that is used as a tag.
+# More combinations of tags indicate a mistake, such as an id that is used as a tag.
+_SERIES_MAX = 10_000  # limits.md: processSeries
 
 _lock = threading.Lock()
 _metrics: dict[tuple[str, tuple[Any, ...]], Metric] = {}

@@ -25,7 +25,7 @@ _SPLIT = 4 << 20
 _RELEASE_GIL = 256 << 10
 """A copy of at least this many bytes releases the GIL."""
 
-_DESCRIPTORS_MAX = 256
+_DESCRIPTORS_MAX = 256  # limits.md: sharedSegments
 """How many mappings keep their descriptor. They also take at most a sixteenth of the process's limit."""
 
 _MADV_HUGEPAGE = 14

@@ -17,7 +17,7 @@ from functools import cache
 from mobula._session.store.memory import MADV_POPULATE_WRITE, Mapping, address_of, libc, writable_view_of
 from mobula._wire.frames import interrupts
 
-_MAPPINGS_MAX = 8192
+_MAPPINGS_MAX = 8192  # limits.md: sharedTensors
 """The most private mappings of a process. Linux allows 65,530 mappings of all kinds by default."""
 
 

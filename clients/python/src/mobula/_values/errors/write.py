@@ -13,7 +13,7 @@ from mobula._values.errors.pickling import RELATIONS, class_name, pickle_excepti
 from mobula._values.errors.text import clip, clip_text, format_exception, one_line
 
 _CHAIN_MAX = 32
-_PAYLOAD_MAX = 256 << 10
+_PAYLOAD_MAX = 256 << 10  # limits.md: errorTotal
 """Most bytes of pickles in one error: an error must fit a frame."""
 
 

@@ -23,7 +23,7 @@ from mobula.data._engine.task import Step, TaskContext, Unit
 from mobula.data._lazy import is_instance, np, pa
 from mobula.data._progress.meter import Intake
 
-_AWAITED_MAX = 16
+_AWAITED_MAX = 16  # limits.md: dataAsyncCalls
 """How many calls of an async function a task has under way."""
 _ROWS_MAX = 8192
 _IMMUTABLE = frozenset({type(None), bool, int, float, str, bytes, Decimal, date, datetime, time, timedelta})

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("mobula.data")
 
-_STORE_SHARE = 4
+_STORE_SHARE = 4  # limits.md: dataStoreDivisor
 """A run's budget is this part of the object stores."""
 _BLOCK_BYTES_MIN = 256 << 10
 """Well above the 100 KiB up to which a value is kept in the node's own memory, from where it cannot move to disk."""

@@ -28,7 +28,7 @@ _AHEAD_OF_STRAGGLER = 32
 """How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader
 and while it has none.
 """
-_HELD_BACK_BYTES_MAX = 128 << 20
+_HELD_BACK_BYTES_MAX = 128 << 20  # limits.md: dataBatchOutput
 """How much output of one segment a stage holds back until the segment ends.
 
 With a small budget it is half of the budget.

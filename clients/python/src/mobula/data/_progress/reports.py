@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 NAMESPACE = "mobula.dev/data-progress"
 INTERVAL_S = 1.0
-_REPORTS_PER_S = 8
+_REPORTS_PER_S = 8  # limits.md: dataReports
 """The limit for one stage, because the control plane stores each write."""
 _TICK_S = 0.25
 _TIMEOUT_S = 2.0

@@ -25,7 +25,7 @@ from mobula.rl._types import DEFAULT_POLICY_ID, AgentID, Array, Env, EnvCreator,
 
 T = TypeVar("T")
 
-EPISODE_STEPS_MAX = 1_000_000
+EPISODE_STEPS_MAX = 1_000_000  # limits.md: episodeSteps
 """Without a horizon, an episode that must finish counts as endless after this many steps."""
 FAILURES_MAX = 100
 """The limit on consecutive restarts of environments without a finished episode."""

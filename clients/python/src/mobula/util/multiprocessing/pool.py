@@ -38,7 +38,7 @@ _ONE_BY_ONE = {"max_concurrency", "max_pending_calls", "max_restarts", "max_task
 apply to queued calls.
 """
 
-_COPIED_BYTES = 1 << 20
+_COPIED_BYTES = 1 << 20  # limits.md: writableArrays
 """A process gets writable copies of arrays up to this size, and views of shared memory for larger arrays."""
 
 
