@@ -17,6 +17,10 @@ LOAD_SECONDS ?= 600
 # The releases before PREVIOUS, whose clusters `make upgrade-test` upgrades. Commit 3cc0805 has only standalone nodes.
 UPGRADE_FROM ?= 688c983 70f1692 bc73409
 
+# The Python tests of both tiers that neither run another tool nor are heavy. They are repeated in other configurations.
+LIGHT := not $(HEAVY) and not $(IN_CI)
+SHORT_CORE := -m '$(LIGHT)' $(CORE_ONLY)
+
 LONG_integration := -E '/mobula/tests/integration'
 LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
 LONG_other := -vE '/mobula/(tests/integration|tests/servers|controlplane|cmd)'
@@ -58,11 +62,11 @@ hosts-programs: python ## Run random programs on separate hosts, with pulled cab
 
 .PHONY: hosts-test
 hosts-test: python typescript .venv-libraries/built ## Run the tests on separate hosts, with their own disks, names and networks. It needs root.
-	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m slow tests/hosts --ignore tests/hosts/test_long_jobs.py
+	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m '$(HEAVY)' tests/hosts --ignore tests/hosts/test_long_jobs.py
 
 .PHONY: long-jobs-test
 long-jobs-test: python .venv-libraries/built ## Run submissions on three servers, with partitions and power cuts. It needs root.
-	@$(call pytest-in,.venv-libraries) -m slow tests/hosts/test_long_jobs.py
+	@$(call pytest-in,.venv-libraries) -m '$(HEAVY)' tests/hosts/test_long_jobs.py
 
 .PHONY: upgrade-test
 upgrade-test: python ## Restart the clusters of the releases before the previous one with the current program. It needs the git history.
@@ -72,7 +76,7 @@ upgrade-test: python ## Restart the clusters of the releases before the previous
 .PHONY: debugger-test
 debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task, and run the long tests of breakpoints. It needs micromamba.
 	@$(GO_LONG_TEST) -run TestDelve ./tests/replay -delve "$(CURDIR)/.bin/dlv"
-	@$(call pytest-in,.venv) -m slow tests/observability/test_breakpoints.py
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/observability/test_breakpoints.py
 
 .PHONY: collector-test
 collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector.
@@ -114,11 +118,11 @@ WITHOUT_LINUX = MOBULA_BINARY=$(PORTABLE_BINARY) "$(CURDIR)/tests/portable/witho
 portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH="tests/portable$(2)" $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
 
 portable-test-python-%: python typescript portable-build ## Run half of the Python tests in that way. % is 1 or 2. not_portable.py lists the tests that are left out.
-	@$(call portable-pytest,.venv) $(SHORT_CORE) --half $*
+	@$(call portable-pytest,.venv) $(SHORT_CORE) --shard $*/2
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
-	@$(call portable-pytest,.venv-libraries,:$(CURDIR)/clients/python/tests/portable/site) -m 'not slow' \
+	@$(call portable-pytest,.venv-libraries,:$(CURDIR)/clients/python/tests/portable/site) -m 'not $(HEAVY)' \
 	  $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
 	  $(foreach library,rl train tune,$(library)/test_$(library)_acceptance.py))
 
@@ -163,21 +167,21 @@ postgres-test: .bin/gotestsum.built .bin/postgres.built ## Test examples/postgre
 
 .PHONY: gvisor-test
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
-	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/gvisor/test_gvisor.py
+	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m '$(HEAVY)' tests/gvisor/test_gvisor.py
 
 # Each of the older interpreters also covers one variation of the client, which saves three runs of the suite.
 # The tests that a variation leaves out then run without it, so that every interpreter runs every test.
 VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST)
 VARIATION_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_plain)
 VARIATION_3.13 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_cut)
-LEFT_OUT_3.11 = $(PYTEST) -m 'check and not slow'
-LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remote -m 'not slow'
+LEFT_OUT_3.11 = $(PYTEST) -m '$(IN_CI)'
+LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remote -m 'not $(HEAVY)'
 LEFT_OUT_3.13 = $(LEFT_OUT_3.12)
 conda-pytest = $(FAST_LINK) tools/conda-test.sh suite $*
 
 conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, 3.14 or 3.15.
 	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(PARALLEL) $(SHORT_CORE))
-	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST) -m 'not slow') $(PARALLEL) $(CORE_ONLY)
+	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST) -m 'not $(HEAVY)') $(PARALLEL) $(CORE_ONLY)
 
 .PHONY: debian-python-test
 debian-python-test: python typescript .venv-debian/built ## Run the Python tests on Debian's Python, which the image has. It needs Debian.
@@ -189,32 +193,32 @@ pure-python-test: python typescript ## Run the Python tests without the C extens
 
 .PHONY: sanitizer-test
 sanitizer-test: python ## Run the tests of the C extension under AddressSanitizer. It needs gcc.
-	@$(WITH_BINARY) tools/sanitizer-test.sh $(PYTEST) $(PARALLEL) -m 'not slow and not check' \
+	@$(WITH_BINARY) tools/sanitizer-test.sh $(PYTEST) $(PARALLEL) -m '$(LIGHT)' \
 	  $(patsubst %,tests/session/test_%.py,fast fast_scalars wire poller session deferred_output batching) \
 	  tests/objects/test_msgpack.py tests/calls/test_actor_calls.py \
 	  $(patsubst %,tests/conformance/test_%.py,tasks actors refs get_wait generators)
 
 .PHONY: dependencies-test
 dependencies-test: python ## Test the wheel with the lowest and the newest allowed version of every dependency.
-	@$(call pytest-in,.venv) -m slow tests/installed
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/installed
 
 .PHONY: python-extended
-python-extended: python typescript ## Run the cases that python-test, package-test and install-test leave out, which have the mark extended.
-	@$(call pytest-in,.venv) $(PARALLEL) -m 'extended and not slow'
-	@$(call pytest-in,.venv) -m 'extended and not slow' tests/installed
+python-extended: python typescript ## Run the long tests of the Python client that are not heavy, except those that CI runs.
+	@$(call pytest-in,.venv) $(PARALLEL) -m 'long and $(LIGHT)'
+	@$(call pytest-in,.venv) -m 'long and $(LIGHT)' tests/installed
 
 .PHONY: libraries-extended
-libraries-extended: python .venv-libraries/built .bin/minio.built ## Run the cases that libraries-test leaves out, which have the mark extended.
-	@$(call pytest-in,.venv-libraries) $(PARALLEL) -m 'extended and not slow' tests/libraries
+libraries-extended: python .venv-libraries/built .bin/minio.built ## Run the long tests of the libraries that are not heavy.
+	@$(call pytest-in,.venv-libraries) $(PARALLEL) -m 'long and $(LIGHT)' tests/libraries
 
 .PHONY: python-long
-python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks oracles ray_clients search_service switch gvisor random_programs \
+python-long: python typescript ## Run the heavy tests of the Python client that have no stage of their own.
+	@$(call pytest-in,.venv) -m '$(HEAVY)' $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks oracles ray_clients search_service switch gvisor random_programs \
 	  observability/test_breakpoints.py cluster/test_upgrade.py endurance/test_node_limits.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
-	@$(call pytest-in,.venv) -m slow tests/endurance/test_node_limits.py
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/endurance/test_node_limits.py
 
 .PHONY: soak-test
 soak-test: python ## Check what thousands of rounds of mixed work leave behind.
@@ -222,35 +226,35 @@ soak-test: python ## Check what thousands of rounds of mixed work leave behind.
 
 .PHONY: search-test
 search-test: search-example ## Keep examples/search under load while each node is drained, killed and restarted. LOAD_SECONDS says for how long.
-	@$(call pytest-in,.venv-libraries,MOBULA_LOAD_SECONDS=$(LOAD_SECONDS)) -s -m slow tests/search_service
+	@$(call pytest-in,.venv-libraries,MOBULA_LOAD_SECONDS=$(LOAD_SECONDS)) -s -m '$(HEAVY)' tests/search_service
 
 .PHONY: hypothesis-test
 hypothesis-test: python ## Run the property tests of the Python client with new random examples.
 	@$(call pytest-in,.venv) $(PARALLEL) -m hypothesis --hypothesis-profile=random $(CORE_ONLY)
 
-libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, elastic, rl, bridge, frameworks or ray_api.
-	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$* -k 'not test_library_works'
+libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the heavy tests of a library. % is data, train, tune, serve, elastic, rl, bridge, frameworks or ray_api.
+	@$(call pytest-in,.venv-libraries) -m '$(HEAVY)' tests/libraries/$* -k 'not test_library_works'
 
 .PHONY: storage-test
 storage-test: python .venv-storage/built .bin/minio.built .bin/azurite.built ## Run the contract of the storage layer on S3, s3fs and Azure, with faults. It needs micromamba.
-	@$(call pytest-in,.venv-storage) -m slow tests/libraries/storage
+	@$(call pytest-in,.venv-storage) -m '$(HEAVY)' tests/libraries/storage
 
 TORCH_TESTS := libraries/test_torch_versions.py libraries/test_torch_tensors.py libraries/train/test_train_torch.py
 
 torch-test-%: python ## Run Train, the collectives and the tests of tensors on the version % of torch.
 	@$(MAKE) .venv-torch-$*/built
-	@$(call pytest-in,.venv-torch-$*) -m 'not slow' $(addprefix tests/,$(TORCH_TESTS))
+	@$(call pytest-in,.venv-torch-$*) -m 'not $(HEAVY)' $(addprefix tests/,$(TORCH_TESTS))
 
 bridge-test-%: python .venv-libraries/built ## Run Ray's own libraries, in the releases that start with %, such as 2.5 or 2.61.
-	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/bridge -k 'test_library_works and $*'
+	@$(call pytest-in,.venv-libraries) -m '$(HEAVY)' tests/libraries/bridge -k 'test_library_works and $*'
 
 .PHONY: switch-test
 switch-test: python ## Install and remove mobula-ray beside Ray in every order, with pip and uv. It needs the git history.
-	@$(call pytest-in,.venv) -m slow tests/switch --ignore tests/switch/test_packages.py
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/switch --ignore tests/switch/test_packages.py
 
 .PHONY: switch-packages-test
 switch-packages-test: python ## Run packages from PyPI with mobula-ray beside the Ray that they require.
-	@$(call pytest-in,.venv) -m slow tests/switch/test_packages.py
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/switch/test_packages.py
 
 .PHONY: third-party-test
 third-party-test: python ## Run packages from PyPI that are written for Ray.
@@ -262,15 +266,15 @@ third-party-torch-test: python ## Run those of them that need torch.
 	  -k "$$(grep -lx '# big' tests/third_party/programs/*.py | xargs basename -s .py | xargs | sed 's/ / or /g')"
 
 llm-test-%: python ## Start a framework for language models on two nodes with declared GPUs. % is vllm, verl, openrlhf, xenna or ray.
-	@$(call pytest-in,.venv) -m slow tests/llm_frameworks -k test_$*_
+	@$(call pytest-in,.venv) -m '$(HEAVY)' tests/llm_frameworks -k test_$*_
 
 .PHONY: oracles-test
 oracles-test: python $(RAY_NEEDS) ## Compare random programs with real Ray, and forked workers with fresh interpreters. ORACLE_SEED=N repeats a run.
-	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m slow tests/oracles
+	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m '$(HEAVY)' tests/oracles
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
-	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m slow tests/ray_clients
+	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m '$(HEAVY)' tests/ray_clients
 
 ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on real Ray. % is 1 to 4.
 	@CONFORMANCE_BACKEND=ray $(PYTHON_WITH_RAY) $(PYTEST) -c /dev/null --rootdir clients/python --timeout 300 \

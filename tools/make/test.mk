@@ -31,7 +31,9 @@ PARALLEL = -n $(TEST_JOBS) --dist loadfile
 # Hypothesis takes seconds to compute its tables of characters, so they stay in the environment, which .ci/run keeps.
 pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_DIRECTORY="$(CURDIR)/$(1)/.hypothesis" $(2) ../../$(1)/bin/python $(PYTEST)
 CORE_ONLY := --ignore tests/libraries --ignore tests/installed
-SHORT_CORE := -m 'not slow and not check' $(CORE_ONLY)
+# The mark `long` has two options, which clients/python/tests/support/tiers.py describes.
+IN_CI := long(ci=True)
+HEAVY := long(heavy=True)
 
 # Node.js 24 calls fsync on the file of a report, which fails for /dev/null. With an empty JUNIT_REPORT, the scripts write no report.
 NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(if $(MOBULA_TEST_REPORTS),$(REPORT))
@@ -120,7 +122,7 @@ typescript-test: python typescript go-actors ## Run the quick tests of the TypeS
 
 .PHONY: package-test
 package-test: python typescript ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
-	@$(call pytest-in,.venv) $(PARALLEL) -m 'check and not extended' $(CORE_ONLY)
+	@$(call pytest-in,.venv) $(PARALLEL) -m '$(IN_CI)' $(CORE_ONLY)
 	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
 
 .PHONY: npm-test
@@ -158,13 +160,13 @@ PYTHON_WITH_RAY := "$(or $(RAY_PYTHON),$(CURDIR)/.venv-ray-tests/bin/python)"
 
 .PHONY: ray-smoke-test
 ray-smoke-test: python .venv-libraries/built $(RAY_NEEDS) ## Run one case each of Ray's own libraries and of Ray's job client, and compare the API with Ray's.
-	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 -m slow \
+	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 -m '$(HEAVY)' \
 	  'tests/libraries/bridge/test_bridge_releases.py::test_library_works[$(basename $(RAY_VERSION))-processing]' \
 	  'tests/libraries/ray_api/test_ray_api.py::test_no_name_of_ray_is_left_out[$(basename $(RAY_VERSION))]' \
 	  tests/ray_clients/test_ray_jobs.py::test_the_client_submits_follows_stops_lists_and_deletes
 
 # upgrade-from runs tests with the mobula program of the commit $(1) as the earlier version.
-upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(1)") -m slow
+upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(1)") -m '$(HEAVY)'
 
 .PHONY: upgrade-smoke-test
 upgrade-smoke-test: python ## Restart a cluster of the previous release with the current program. It needs the git history.

@@ -248,7 +248,7 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
 @pytest.mark.parametrize(
     ("version", "variation", "left_out"),
     [
-        ("3.11", "MOBULA_PURE_PYTHON=1", "-m 'check and"),
+        ("3.11", "MOBULA_PURE_PYTHON=1", "-m 'long(ci=True)'"),
         ("3.12", "--network=''", "--not-remote"),
         ("3.13", "-cut-every", "--not-remote"),
     ],

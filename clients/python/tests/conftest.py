@@ -19,7 +19,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import pytest
-from support import extended, launcher, nodes
+from support import launcher, nodes, shards, tiers
 
 if TYPE_CHECKING:
     from mobula.cluster_utils import Cluster
@@ -53,6 +53,10 @@ package.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--shard", type=shards.parse, default=(1, 1), help="run one part of the test files, such as 2/4")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> None:
     if launcher.is_needed(config):
@@ -64,9 +68,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds"
     )
-    config.addinivalue_line(
-        "markers", "quick_cases(*ids): the other cases of this parametrized test have the mark extended"
-    )
+    config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test are long")
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
 
@@ -116,7 +118,9 @@ def pytest_make_collect_report(
 def pytest_pycollect_makeitem() -> Generator[None, object, object]:
     made = yield
     if isinstance(made, list) and made:
-        extended.mark_other_cases(made)
+        tiers.mark_other_cases(made)
+        for case in made:
+            tiers.check_options(case)
     return made
 
 
@@ -130,8 +134,12 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Puts the longest files first, so that no process of a parallel run is left alone with one of them at the end."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keeps the tests of one shard, and puts the longest files first.
+
+    Then no process of a parallel run is left alone with one of those files at the end.
+    """
+    shards.keep_one(config, items)
     rank = {_TESTS / f"{name}.py": i for i, name in enumerate(_LONGEST)}
     items.sort(key=lambda item: rank.get(item.path, len(rank)))
 

@@ -149,7 +149,7 @@ def test_values_and_refs_cross_in_both_directions(cluster: Cluster) -> None:
     cluster.end_keeper()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_what_an_actor_keeps_outlives_the_program_that_gave_it(cluster: Cluster) -> None:
     cluster.run(_KEEPER)
     cluster.run(
@@ -172,7 +172,7 @@ def test_what_an_actor_keeps_outlives_the_program_that_gave_it(cluster: Cluster)
     cluster.end_keeper()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_what_was_not_there_when_its_program_ended_is_an_error(cluster: Cluster) -> None:
     cluster.run(_KEEPER)
     cluster.run(
@@ -195,7 +195,7 @@ def test_what_was_not_there_when_its_program_ended_is_an_error(cluster: Cluster)
     cluster.end_keeper()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_actor_waits_for_room_that_another_program_has(cluster: Cluster) -> None:
     cluster.run(_KEEPER)
     out = cluster.run(
@@ -214,7 +214,7 @@ def test_an_actor_waits_for_room_that_another_program_has(cluster: Cluster) -> N
     cluster.end_keeper()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_nothing_leaks_when_a_program_is_killed_with_objects_in_flight(cluster: Cluster) -> None:
     cluster.run(_KEEPER)
     killed = cluster.start(

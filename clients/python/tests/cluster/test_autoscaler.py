@@ -108,7 +108,7 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     assert not list(Path(scaled.head).glob("mobula-*"))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_path: Path) -> None:
     assert "no autoscaler is running" in scaled.run("autoscale", "request", "--bundles", '[{"TPU": 1}]')
     scaled.start()
@@ -133,7 +133,7 @@ def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_p
     eventually(lambda: not scaled.instances(), "the withdrawal removes the nodes")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_stated_demand_gets_nodes_until_it_is_withdrawn(scaled: Scaled, capsys: pytest.CaptureFixture[str]) -> None:
     assert not Capacity.read().addable
     scaled.start()

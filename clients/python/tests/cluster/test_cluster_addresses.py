@@ -63,7 +63,7 @@ def test_init_returns_that_address(cluster: tuple[Node, Node]) -> None:
     assert mobula.init(ignore_reinit_error=True)["address"] == cluster[0].join_arguments()[1]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> None:
     head, _ = cluster
     env = os.environ | {"MOBULA_ADDRESS": head.url.replace("http", "mobula"), "RAY_AUTH_TOKEN": head.token}
@@ -74,7 +74,7 @@ def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> Non
     )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_whole_environment_of_a_worker_is_valid_on_another_node(cluster: tuple[Node, Node]) -> None:
     head, member = cluster
     copied = on("head", lambda: dict(os.environ), env_vars={"FIRST": "1"}, py_executable=sys.executable)
@@ -133,7 +133,7 @@ def test_a_dashboard_on_all_addresses_has_the_host_of_its_node(tmp_path, flag: s
     assert dashboard.address(str(tmp_path)) == f"{host}:80"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_variable_of_a_node_or_of_the_caller_raises_the_limit_of_listings(
     cluster: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch
 ) -> None:

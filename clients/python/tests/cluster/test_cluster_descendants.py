@@ -118,7 +118,7 @@ def test_a_job_whose_detached_actor_a_task_has_made_is_listed_as_ended_and_keeps
     assert get(mobula.get_actor("late").pid.remote()) == get(late.pid.remote())
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("graceful", [False, True])
 @pytest.mark.short_lease
 def test_descendants_survive_the_node_of_a_driver_that_has_exited(cluster, tmp_path, graceful):
@@ -133,7 +133,7 @@ def test_descendants_survive_the_node_of_a_driver_that_has_exited(cluster, tmp_p
     assert get(mobula.get_actor("parent").child_pids.remote()) == children
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("node", ["head", "third"])
 @pytest.mark.short_lease
 def test_descendants_whose_owner_is_lost_stop_although_the_job_is_open(cluster, tmp_path, node):
@@ -154,7 +154,7 @@ def test_descendants_whose_owner_is_lost_stop_although_the_job_is_open(cluster, 
     eventually(lambda: not any(map(alive, grandchildren + kept)))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.short_lease
 def test_the_placement_group_of_a_descendant_whose_owner_is_lost_is_removed(cluster):
     child = get(member("second", lifetime="detached").start_child.remote("head"))
@@ -166,7 +166,7 @@ def test_the_placement_group_of_a_descendant_whose_owner_is_lost_is_removed(clus
     assert placement_group([{"CPU": 2, "head": 1}]).wait(SECONDS)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.short_lease
 def test_a_descendant_that_is_in_use_survives_the_loss_of_its_owner_after_the_driver_exits(cluster):
     get(member("head", name="parent", lifetime="detached").pid.remote())
@@ -179,7 +179,7 @@ def test_a_descendant_that_is_in_use_survives_the_loss_of_its_owner_after_the_dr
     assert get(child.pid.remote()) == pid
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cluster, tmp_path):
     ordinary = member("head")
     pids = get(member("second", lifetime="detached").run.remote(lambda: start_work(ordinary, "head", tmp_path)))
@@ -188,7 +188,7 @@ def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cl
     eventually(lambda: not any(map(alive, pids)))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("name", [None, "child"])
 @pytest.mark.short_lease
 def test_a_restartable_descendant_is_taken_over_from_its_lost_owner(cluster, name):
@@ -200,7 +200,7 @@ def test_a_restartable_descendant_is_taken_over_from_its_lost_owner(cluster, nam
     assert get(child.pid.remote()) != before
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("lifetime", [None, "detached"])
 @pytest.mark.short_lease
 def test_calls_fail_if_the_actor_of_a_returned_handle_is_lost_with_its_owner(cluster, lifetime):
@@ -212,7 +212,7 @@ def test_calls_fail_if_the_actor_of_a_returned_handle_is_lost_with_its_owner(clu
         get(child.pid.remote())
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_detached_child_outlives_a_job_that_has_ended_on_the_node_of_the_driver(cluster):
     parent = get(member("second").start_child.remote("second", name="parent", lifetime="detached"))
     pid = get(get(parent.start_child.remote("third", lifetime="detached")).pid.remote())

@@ -80,7 +80,7 @@ def nodes_of(group):
     return set(mobula.get([where.options(scheduling_strategy=bundle).remote() for bundle in bundles], timeout=60))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_named_group_is_one_for_all_nodes(cluster):
     driver_node = cluster.add_node()
     _ = cluster.add_node()
@@ -101,7 +101,7 @@ def test_a_named_group_is_one_for_all_nodes(cluster):
     assert len(nodes_of(placement_group([{"CPU": 1}] * 3, name="all"))) == 3
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_group_outlives_the_node_of_the_task_that_has_created_it(cluster):
     far = cluster.add_node(resources={"far": 1})
     cluster.connect()
@@ -112,7 +112,7 @@ def test_a_group_outlives_the_node_of_the_task_that_has_created_it(cluster):
     assert moved != far.node_id
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(cluster):
     subprocess.run(
         [sys.executable, "-c", DRIVER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60

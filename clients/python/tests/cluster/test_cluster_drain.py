@@ -72,7 +72,7 @@ def test_values_stay_and_actors_are_restarted_without_using_a_restart(cluster: C
     assert mobula.get(actor.pid.remote()) not in (before, after)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_actor_without_restarts_keeps_its_node(cluster: Cluster) -> None:
     node = cluster.add_node(num_cpus=1, resources={"far": 1})
     actor = Far.remote()
@@ -89,7 +89,7 @@ def test_an_actor_without_restarts_keeps_its_node(cluster: Cluster) -> None:
     assert drain(cluster, node, "--timeout", "100s").returncode == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_no_call_is_lost_when_an_actor_moves(cluster: Cluster) -> None:
     first = cluster.add_node(num_cpus=1, resources={"far": 1})
     actor = Far.options(max_restarts=1).remote()  # calls are not retried, so an interrupted call fails

@@ -199,7 +199,7 @@ def test_another_job_uses_a_group_and_leaves_it_intact(nodes, create, driver, su
     assert mobula.get(where.options(scheduling_strategy=InGroup(group, 0)).remote(), timeout=60) == first
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_node_without_bundles_uses_all_bundles_of_another_jobs_group(nodes):
     with start_creator(nodes["a"], "", "head", "a") as creator:
         group = bytes.fromhex(creator.stdout.readline())

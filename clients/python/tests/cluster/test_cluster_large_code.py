@@ -74,7 +74,7 @@ def test_actors_of_one_class_survive_the_node_of_the_task_that_has_created_them(
     assert [digest_of(restarted(name)) for name in ("first", "second")] == [DIGEST] * 2
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("flags", [[], ["--listen=127.0.0.1"]], ids=["standalone", "server"])
 def test_the_code_and_what_it_has_captured_survive_restarts_and_a_backup(binary, flags):
     def check(node):

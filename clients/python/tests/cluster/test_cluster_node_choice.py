@@ -65,7 +65,7 @@ class TestMixedCluster:
             mobula.kill(actor)
         assert nodes == [plain.node_id, plain.node_id, cluster.head_node.node_id]
 
-    @pytest.mark.extended
+    @pytest.mark.long
     def test_plain_actors_leave_the_gpu_bundle_until_no_other_is_free(self) -> None:
         group = placement_group([{"CPU": 1, "GPU": 1}, {"CPU": 1}, {"CPU": 2}])
         get(group.ready())
@@ -100,7 +100,7 @@ class TestMixedCluster:
             == "2"
         )
 
-    @pytest.mark.extended
+    @pytest.mark.long
     def test_a_value_with_more_refs_than_fit_in_a_frame_travels_both_ways(self) -> None:
         refs = [mobula.put(i) for i in range(60_000)]
         turn = mobula.remote(resources={"plain": 1})(
@@ -121,7 +121,7 @@ def empty_head() -> Iterator[Cluster]:
         cluster.shutdown()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_first_task_of_a_function_follows_its_large_argument(empty_head: Cluster) -> None:
     nodes = [empty_head.add_node(num_cpus=1).node_id for _ in range(3)]
     values = [mobula.remote(label_selector={"ray.io/node-id": node})(lambda: bytes(4 << 20)).remote() for node in nodes]
@@ -129,7 +129,7 @@ def test_the_first_task_of_a_function_follows_its_large_argument(empty_head: Clu
         assert get(mobula.remote(lambda _, tag=node: mobula.get_runtime_context().get_node_id()).remote(value)) == node
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_lost_bundle_moves_beside_another_one(empty_head: Cluster) -> None:
     kept = empty_head.add_node(num_cpus=2)
     lost = empty_head.add_node(num_cpus=2)
@@ -140,7 +140,7 @@ def test_a_lost_bundle_moves_beside_another_one(empty_head: Cluster) -> None:
     assert get([bundle.remote() for bundle in bundles]) == [kept.node_id] * 2
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("small", [0, 6000], ids=["an inline result", "a stored result"])
 def test_the_items_of_a_dynamic_generator_are_reconstructed(empty_head: Cluster, small: int) -> None:
     @mobula.remote(num_returns="dynamic")

@@ -86,7 +86,7 @@ def test_a_chain_of_tasks_outlives_its_owner(lose, graceful):
     assert get(refs) == [b"\5" * LARGE]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_thousands_of_refs_outlive_their_owner(lose):
     refs = get(far.remote(lambda: [far.remote(abs, -i) for i in range(3000)]))
     # The listing waits until the node's lineage records are committed; refs wait at most one second.
@@ -102,7 +102,7 @@ def test_one_of_two_results_was_read(lose):
     assert get(far.remote(lambda a, b: a[:1] + b[:1], first, second)) == b"ab"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_one_of_two_results_is_short(lose):
     both = far.remote(lambda: made(far.options(num_returns=2).remote(lambda: (1, b"b" * LARGE))))
     made([both])
@@ -111,7 +111,7 @@ def test_one_of_two_results_is_short(lose):
     assert get(get(both)[0]) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_result_that_only_its_node_could_make_has_an_error(lose):
     node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
     refs = made(
@@ -149,7 +149,7 @@ def test_an_actor_outlives_its_owner_with_its_name(lose, graceful):
     assert [a.state for a in state.list_actors(raise_on_missing_output=False) if a.name == name] == ["ALIVE"]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_actor_is_found_by_its_name_while_it_is_taken_over(lose):
     handles = [get(far.remote(lambda: Keeper.options(name="sought", **FAR, **RESTARTABLE).remote("a")))]
     assert get(handles[0].times.remote(1)) == "a"
@@ -184,7 +184,7 @@ def test_results_outlive_their_actor(lose):
     assert get(refs) == [b"a" * LARGE] * 3
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_losses_at_any_moment(lose):
     luck = random.Random(1)
     for _ in range(8):

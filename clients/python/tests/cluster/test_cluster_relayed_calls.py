@@ -71,11 +71,11 @@ def cases():
     for case in itertools.product(
         ["head", "head,other", "other,head"], ["head", "other", "driver"], ["detached", "owned"], ["drain", "kill"]
     ):
-        marks = [] if case == ("head,other", "head", "detached", "drain") else [pytest.mark.slow]
+        marks = [] if case == ("head,other", "head", "detached", "drain") else [pytest.mark.long(heavy=True)]
         yield pytest.param(*case, marks=[*marks, pytest.mark.short_lease] if "kill" in case else marks)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(("route", "next_host", "lifetime", "event"), list(cases()))
 def test_the_next_incarnation_gets_each_call_once_and_in_order(
     binary, cluster, tmp_path, route, next_host, lifetime, event
@@ -103,7 +103,7 @@ def test_the_next_incarnation_gets_each_call_once_and_in_order(
     eventually(lambda: all(o.object_size < 200_000 for o in state.list_objects(limit=10_000)), "the results are freed")
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.short_lease
 @pytest.mark.parametrize("next_host", ["head", "other"])
 def test_a_retried_stream_replaces_the_items_that_were_lost_unread(cluster, tmp_path, next_host):

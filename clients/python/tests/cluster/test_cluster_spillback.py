@@ -29,7 +29,7 @@ def test_an_actor_that_waits_goes_to_the_node_that_joins(cluster: Cluster) -> No
     assert set(mobula.get(places)) == {first.node_id, second.node_id}
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(cluster: Cluster) -> None:
     @mobula.remote
     def where() -> str:
@@ -49,7 +49,7 @@ def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(cluster: Cl
     assert mobula.get(where.remote(), timeout=60) == second.node_id
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluster) -> None:
     class Holder:
         def where(self) -> str:
@@ -81,7 +81,7 @@ def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluste
     assert mobula.get(b.ask.remote(c)) == at_a
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(cluster: Cluster) -> None:
     cluster.add_node(num_cpus=0)
     mobula.init(cluster.address)
@@ -92,7 +92,7 @@ def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(clu
     assert mobula.get(refs[1]) == "ran"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_long_tasks_that_follow_short_ones_use_every_node(cluster: Cluster, tmp_path: Path) -> None:
     cpus = 4
 

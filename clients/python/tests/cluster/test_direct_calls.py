@@ -12,7 +12,7 @@ from support.eventually import eventually
 import mobula
 from mobula import exceptions
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.long
 
 
 def on(name):

@@ -91,7 +91,7 @@ def test_a_restarted_controller_replaces_its_named_worker_that_the_driver_holds(
     mobula.kill(controller)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_driver_learns_of_a_held_orphan_that_blocks_a_task(keeper: Any) -> None:
     controller = keeper.options(resources=HEAD).remote()
     controller.keep.remote(lambda: keeper.options(name="blocker", resources={"far": 50}).remote())

@@ -49,7 +49,7 @@ def test_a_node_without_the_drivers_interpreter_uses_its_own(head, tmp_path):
     assert said == [str(tmp_path / "env"), "True", "True", sys.prefix, "False", "False"]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("lacking", ["deleted", "that of a node"])
 def test_a_job_without_a_directory_gets_a_scratch_directory(head, tmp_path, lacking):
     program = "mobula.init(); os.rmdir(os.getcwd());" if lacking == "deleted" else ""
@@ -59,7 +59,7 @@ def test_a_job_without_a_directory_gets_a_scratch_directory(head, tmp_path, lack
     eventually(lambda: not Path(scratch).exists(), "the removal of the scratch directory")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_another_node_imports_from_its_own_copy(head, tmp_path):
     (tmp_path / "src").mkdir()
     (tmp_path / "src/helper.py").touch()

@@ -15,7 +15,7 @@ from mobula.ray.experimental.internal_kv import _internal_kv_get, _internal_kv_p
 from mobula.util import get_placement_group, placement_group
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-pytestmark = [pytest.mark.slow, pytest.mark.short_lease]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.short_lease]
 
 STEPS = 'cannot share a cluster. To upgrade it, run "mobula backup FILE", stop all its nodes'
 

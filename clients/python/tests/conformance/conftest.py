@@ -32,7 +32,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "mobula_only(reason): holds on Mobula, and differs from Ray on purpose")
     config.addinivalue_line("markers", "ray_only(reason): holds on Ray, and is not there in Mobula")
     config.addinivalue_line("markers", "short_lease: waits until a node's lease expires; it has no effect on Ray")
-    config.addinivalue_line("markers", "extended: is left out of Mobula's quick run; it has no effect on Ray")
+    config.addinivalue_line("markers", "long: is left out of Mobula's quick run; it has no effect on Ray")
     config.addinivalue_line(
         "markers", "quick_cases(*ids): the other cases are left out of Mobula's quick run; it has no effect on Ray"
     )

@@ -236,7 +236,7 @@ def test_an_actor_restarts_at_another_node(cluster, extra):
         cluster.remove_node(other)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.mobula_only("Ray's actors restart from nothing")
 def test_an_actor_goes_on_at_another_node(cluster, extra):
     @ray.remote(num_cpus=0, resources={"spare": 1}, max_restarts=1, max_task_retries=-1)
@@ -279,7 +279,7 @@ def test_results_that_were_at_a_lost_node_are_reconstructed(cluster, extra):
     cluster.remove_node(other)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_results_of_calls_that_were_at_a_lost_node_are_reconstructed(cluster, extra):
     @ray.remote(num_cpus=0, resources={"spare": 0.1}, max_restarts=-1, max_task_retries=-1)
     class Maker:
@@ -311,7 +311,7 @@ def test_other_programs_join(cluster, tmp_path):
     assert done.stdout.split() == ["3", "8"], done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_node_of_the_program_is_not_removed(program):
     done = program("""
         import ray

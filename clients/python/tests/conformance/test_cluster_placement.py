@@ -195,7 +195,7 @@ def test_many_groups_one_after_the_other():
         remove_placement_group(made)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.mobula_only("Ray needs more than a minute for them on two busy cores")
 def test_many_groups_that_cannot_all_be_at_once():
     @ray.remote(num_cpus=0)
@@ -218,7 +218,7 @@ def test_affinity(name, soft):
     assert ray.get(actor.node.remote(), timeout=60) == node_of(name)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_affinity_to_a_node_that_is_gone(nodes):
     node = nodes.add_node(num_cpus=1)
     strategies = [NodeAffinitySchedulingStrategy(node.node_id, soft=soft) for soft in (False, True)]

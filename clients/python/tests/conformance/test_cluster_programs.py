@@ -74,14 +74,14 @@ def drivers(tmp_path, nodes):
         process.communicate()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_thousand_calls_one_after_the_other():
     counter = Counter.options(**on("left")).remote()
     for i in range(1000):
         assert ray.get(counter.add.remote()) == i + 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_thousands_of_calls_at_once():
     counters = [Counter.options(**on(name)).remote() for name in NAMES]
     refs = [counter.add.remote() for _ in range(1000) for counter in counters]
@@ -121,7 +121,7 @@ def test_refs_that_are_dropped_early():
     assert ray.get(counter.add.remote(), timeout=60) == 201
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_arrays_are_kept_and_changed():
     @ray.remote(num_cpus=0)
     class Keeper:
@@ -171,7 +171,7 @@ def test_calls_keep_their_order_whatever_comes_from_elsewhere():
     assert ray.get(log.get.remote(), timeout=60) == sizes
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_more_arrays_than_a_store_holds():
     @ray.remote
     def make(i):
@@ -386,7 +386,7 @@ def test_variables_of_the_environment(name):
     )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_files_and_modules_of_the_program_are_at_all_nodes(drivers, tmp_path):
     (tmp_path / "work" / "inner").mkdir(parents=True)
     (tmp_path / "work" / "data.txt").write_text("of the directory")
@@ -414,7 +414,7 @@ def test_files_and_modules_of_the_program_are_at_all_nodes(drivers, tmp_path):
     assert out.splitlines() == ["of the directory|beside|lent|yes"] * 3, errors
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_detached_actor_outlives_its_program(drivers):
     make = """
         ray.init(sys.argv[1], namespace="kept", log_to_driver=False)
@@ -445,7 +445,7 @@ def test_a_detached_actor_outlives_its_program(drivers):
     eventually(lambda: not ray.util.list_named_actors(all_namespaces=True))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_what_a_program_left_running_elsewhere_ends_when_it_is_interrupted(drivers, tmp_path):
     driver = drivers(
         """
@@ -501,7 +501,7 @@ def test_what_a_killed_program_left_running_elsewhere_ends(drivers, tmp_path):
     eventually(lambda: ray.available_resources().get("left", 0) > 0.8)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_programs_share_the_nodes_at_once(drivers):
     text = """
         ray.init(sys.argv[1], log_to_driver=False)

@@ -74,7 +74,7 @@ def test_a_second_driver_joins_and_finds_detached_actors(program):
     assert lines[-3:] == ["from the other", "own", "own is gone"], done.stdout + done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_many_processes_of_one_program_each_with_a_cluster(program):
     done = program("""
         import multiprocessing, ray

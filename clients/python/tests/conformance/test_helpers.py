@@ -196,7 +196,7 @@ def test_program_as_text_that_goes_on():
         stream.close()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_program_as_text_with_ray():
     text = """
 import ray

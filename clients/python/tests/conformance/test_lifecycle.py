@@ -21,7 +21,7 @@ def test_init_is_implied(program):
     assert done.returncode == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_use_after_shutdown_starts_anew(program):
     done = program("""
         import ray
@@ -37,7 +37,7 @@ def test_use_after_shutdown_starts_anew(program):
     assert done.stdout.splitlines()[-1] == "2", done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_ref_of_an_ended_session_is_not_one_of_the_next(program):
     done = program("""
         import ray
@@ -53,7 +53,7 @@ def test_ref_of_an_ended_session_is_not_one_of_the_next(program):
     assert done.stdout.splitlines()[-1].startswith("refused"), done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_gpus_that_were_declared(program):
     done = program("""
         import os, ray
@@ -78,7 +78,7 @@ def test_gpus_that_were_declared(program):
     assert done.stdout.splitlines()[-1] == "end", done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_threads_of_the_driver_and_exit_without_shutdown(program):
     done = program("""
         import threading, ray
@@ -118,7 +118,7 @@ def test_interrupt_ends_a_get(program):
     assert done.stdout.splitlines()[-1] == "interrupted", done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_functions_of_the_main_program_and_of_a_module_beside_it(program, tmp_path):
     (tmp_path / "beside.py").write_text(
         "def triple(x):\n    return 3 * x\n\nclass Thing:\n    def __init__(self, x):\n        self.x = x\n"
@@ -146,7 +146,7 @@ def test_functions_of_the_main_program_and_of_a_module_beside_it(program, tmp_pa
     assert done.stdout.splitlines()[-2:] == ["7", "15"], done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_working_directory_and_environment_are_the_drivers(program, tmp_path):
     done = program("""
         import os, ray
@@ -162,7 +162,7 @@ def test_working_directory_and_environment_are_the_drivers(program, tmp_path):
     assert done.stdout.splitlines()[-1] == "True", done.stdout + done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_runtime_env_of_the_job(program):
     done = program("""
         import os, ray
@@ -184,7 +184,7 @@ def test_runtime_env_of_the_job(program):
     assert done.stdout.splitlines()[-3:] == ["('yes', None)", "('yes', '1')", "('yes', '2')"], done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_working_dir_and_py_modules(program, tmp_path):
     directory = tmp_path / "shipped"
     directory.mkdir()

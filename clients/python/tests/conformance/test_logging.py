@@ -62,7 +62,7 @@ def test_log_to_driver_can_be_switched_off(program):
     assert "unheard words" not in done.stdout + done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_repeated_lines_of_many_workers_are_shown_once(program):
     done = program("""
         import os, time, ray
@@ -87,7 +87,7 @@ def test_repeated_lines_of_many_workers_are_shown_once(program):
     assert 1 <= len(shown) <= 2 * windows, both
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_many_lines(program):
     done = program("""
         import os, time, ray
@@ -184,7 +184,7 @@ def test_errors_that_nobody_gets_are_told_of(program):
         assert words in done.stdout
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_errors_that_somebody_knows_of_are_not_told_of(program):
     done = program(
         _FAILING
@@ -216,7 +216,7 @@ def test_errors_that_somebody_knows_of_are_not_told_of(program):
     assert done.stdout.count("Unhandled error") == 1, done.stdout
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_telling_of_errors_that_nobody_gets_can_be_switched_off(program):
     done = program(
         _FAILING
@@ -232,7 +232,7 @@ def test_telling_of_errors_that_nobody_gets_can_be_switched_off(program):
     assert "Unhandled" not in done.stdout + done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
     done = program("""
         import os, subprocess, sys, time, ray
@@ -262,7 +262,7 @@ def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
     assert re.search(r"\(third pid=\d+\).*by the shell", both), both
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_file_that_a_task_prints_to_has_what_the_task_prints_alone(program):
     done = program("""
         import os, subprocess, tempfile, ray

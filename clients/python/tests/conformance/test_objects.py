@@ -144,7 +144,7 @@ def test_many_large_objects_in_turn():
         assert ray.get(ray.put(np.full(1_000_000, i, dtype=np.uint8)))[-1] == i
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_frames(identity):
     pd = pytest.importorskip("pandas")
     frame = pd.DataFrame({"a": range(50_000), "b": [str(i % 7) for i in range(50_000)], "c": np.linspace(0, 1, 50_000)})

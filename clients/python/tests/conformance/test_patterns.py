@@ -295,7 +295,7 @@ def test_actors_that_fail_are_replaced():
     assert done == [0, 1, 2, 4, 5]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_broadcast_of_one_large_object():
     np = pytest.importorskip("numpy")
 
@@ -315,7 +315,7 @@ def test_ten_thousand_tasks():
     assert sum(ray.get([f.remote(i) for i in range(10_000)])) == sum(range(10_000))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_many_callers_of_many_actors():
     @ray.remote(num_cpus=0)
     class Echo:

@@ -125,7 +125,7 @@ def test_what_needs_a_session(program):
     assert done.stdout.splitlines() == ["RaySystemError True"] * 3 + ["RuntimeError True"], done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.mobula_only("Ray raises a plain Exception")
 def test_handles_of_an_ended_session_are_refused(_backend):
     with ray.init(num_cpus=1, include_dashboard=False):
@@ -193,7 +193,7 @@ def test_how_scripts_end(program, ending, code, err):
         assert done.stderr.count("Traceback") <= 2
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_name_of_main_and_its_arguments(program):
     done = program(
         """

@@ -387,7 +387,7 @@ def test_a_relative_path_is_that_of_the_caller(go: Any, program: str, monkeypatc
 
 
 @pytest.mark.parametrize(("example", "output"), [("hello", "25"), ("actors", "150")])
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_the_snippets_of_the_page_work(binary: str, program: str, tmp_path: Path, example: str, output: str) -> None:
     subprocess.run(["go", "build", "-o", str(tmp_path / example), f"./examples/{example}"], cwd=ROOT, check=True)
     page = (ROOT / "docs" / "concepts" / "calls-between-languages.md").read_text()

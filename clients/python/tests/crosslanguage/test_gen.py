@@ -95,7 +95,7 @@ def test_functions_without_annotations_get_what_came() -> None:
         assert fit(function, args, {}) == (args, {})  # type: ignore[arg-type]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_generated_packages_call_python_with_keywords(
     binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

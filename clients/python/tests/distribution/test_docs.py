@@ -15,7 +15,7 @@ from support.tutorial import follow
 ROOT = Path(__file__).resolve().parents[4]
 TIMEOUT_S = 120
 
-pytestmark = pytest.mark.check
+pytestmark = pytest.mark.long(ci=True)
 
 
 def snippets() -> list[tuple[str, str]]:
@@ -106,18 +106,15 @@ def test_example_works(name: str) -> None:
     assert expected in run([str(ROOT / "examples" / "python" / name), *args])
 
 
-@pytest.mark.extended
 def test_pi_finishes_with_many_tasks() -> None:
     assert "pi is about 3.1" in run([str(ROOT / "examples" / "python" / "pi.py"), "--tasks", "1001", "--points", "100"])
 
 
-@pytest.mark.extended
 def test_the_parameter_server_converges_with_many_workers() -> None:
     output = run([str(ROOT / "examples" / "python" / "parameter_server.py"), "--workers", "20"])
     assert "asynchronous: largest error of a weight 0." in output
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("parts", ["1", "3"])
 def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_path: Path) -> None:
     (tmp_path / "first.py").write_text("red green red")
@@ -131,7 +128,6 @@ def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_pat
     ]
 
 
-@pytest.mark.quick_cases("pi.py---tasks")
 @pytest.mark.parametrize(
     ("name", "flag"),
     [

@@ -71,7 +71,7 @@ print(len(sys.modules) - before, len(calls))
     assert modules < IMPORT_MODULES and calls < IMPORT_CALLS
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_import_is_quick() -> None:
     def seconds(program: str) -> float:
         """Of CPU time, which other programs of a busy machine change little."""
@@ -117,7 +117,7 @@ def can_compile() -> bool:
     return shutil.which(compiler[0]) is not None and Path(sysconfig.get_path("include"), "Python.h").is_file()
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_wheel_carries_the_binary_and_the_extension_and_runs_on_later_pythons(project: Path, tmp_path: Path) -> None:
     binary = tmp_path / "mobula"
     binary.write_bytes(b"\x7fELF of a test")
@@ -141,7 +141,7 @@ def test_wheel_carries_the_binary_and_the_extension_and_runs_on_later_pythons(pr
     assert not [name for name in names if "test_" in Path(name).name and "ray/" not in name]
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(project: Path, tmp_path: Path) -> None:
     (project / "src" / "mobula" / "_fast.abi3.so").write_bytes(b"of an earlier build")
     done = subprocess.run(
@@ -165,7 +165,7 @@ def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(proje
         assert "mobula/_fast.abi3.so" not in files.namelist()
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_build_fails_if_the_compiler_for_the_wheels_platform_fails(project: Path, tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")],
@@ -193,8 +193,7 @@ def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None
     assert "Go toolchain" in done.stderr
 
 
-@pytest.mark.extended
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.timeout(2 * BUILD_S)
 def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:
     (tmp_path / "sdist").mkdir()

@@ -29,7 +29,7 @@ from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 PAGE = Path(__file__).resolve().parents[4] / "docs" / "troubleshooting.md"
 
-pytestmark = pytest.mark.check
+pytestmark = pytest.mark.long(ci=True)
 
 
 @dataclass(slots=True, frozen=True)

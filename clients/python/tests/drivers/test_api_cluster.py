@@ -72,7 +72,7 @@ def test_a_node_that_runs_has_its_resources_already(cluster: str, run: Callable[
     assert "must not be provided" in out
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_detached_actor_outlives_the_program_that_made_it(cluster: str, run: Callable[..., str]) -> None:
     make = """
         import mobula

@@ -62,7 +62,7 @@ def test_the_first_use_starts_a_node_that_ends_with_the_program(run) -> None:  #
     assert not os.path.exists(f"{PROC}/{pid}")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         """
@@ -101,7 +101,7 @@ def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[
     assert out == "[1, 2]\n[1, 2]\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignore[no-untyped-def]
     program = """
         import mobula
@@ -176,7 +176,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
     eventually(lambda: not any(os.path.exists(f"{PROC}/{p}") for p in pids), "the exit of the node and its workers")
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         """

@@ -34,7 +34,7 @@ def test_a_child_joins_and_the_node_outlives_it() -> None:
     assert mobula.get(mobula.remote(lambda: 1).remote()) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_child_prefers_its_parents_node_to_a_newer_one(state: Path) -> None:
     program = (
         "import mobula, sys; mobula.init(num_cpus=1); print('parent' in mobula.cluster_resources(), flush=True); "
@@ -51,6 +51,6 @@ def test_a_child_prefers_its_parents_node_to_a_newer_one(state: Path) -> None:
     assert len(list(state.rglob("*.json"))) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_serve_does_not_shut_down_in_another_programs_node() -> None:
     assert child("from mobula import serve; serve.shutdown(); print(mobula.is_initialized())") == "False"

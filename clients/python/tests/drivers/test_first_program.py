@@ -100,7 +100,7 @@ def test_programs_run_on_a_python_without_pidfd_open_and_memfd_create(tmp_path: 
     assert run(tmp_path, WORK, at_start=CONDA) == "2097152.0\nTrue\n42\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_programs_run_on_a_kernel_without_pidfd_open(tmp_path: Path) -> None:
     assert run(tmp_path, OLD_KERNEL + WORK) == "2097152.0\nTrue\n42\n"
 

@@ -26,8 +26,8 @@ from mobula import stubs
 from mobula._session.process import process
 from mobula.exceptions import ActorDiedError, NodeDiedError, RayError, TaskCancelledError
 
-slow = pytest.mark.slow
-BOTH = pytest.mark.parametrize("remote", [False, pytest.param(True, marks=slow)], ids=["local", "remote"])
+heavy = pytest.mark.long(heavy=True)
+BOTH = pytest.mark.parametrize("remote", [False, pytest.param(True, marks=heavy)], ids=["local", "remote"])
 TOKEN = "a-token-that-all-nodes-of-this-test-accept"
 
 
@@ -293,7 +293,7 @@ def load(*requests: Callable[[int], None]) -> Iterator[None]:
                 future.result()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @BOTH
 def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remote: bool, states: list[str]) -> None:
     head, other = pair(group, remote)
@@ -339,7 +339,7 @@ class SlowToPickle:
         return int, (7,)
 
 
-@slow
+@heavy
 @BOTH
 def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
@@ -368,7 +368,7 @@ def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
         drain.result()
 
 
-@slow
+@heavy
 @BOTH
 @pytest.mark.short_lease
 def test_a_driver_goes_to_its_next_address_when_its_node_is_killed(group: Nodes, remote: bool) -> None:
@@ -382,7 +382,7 @@ def test_a_driver_goes_to_its_next_address_when_its_node_is_killed(group: Nodes,
     eventually(lambda: not mobula.list_named_actors())
 
 
-@slow
+@heavy
 def test_stubs_work_in_the_new_session(group: Nodes) -> None:
     node = group.start("head", "up")
     mobula.init(address(node))
@@ -392,7 +392,7 @@ def test_stubs_work_in_the_new_session(group: Nodes) -> None:
         restart(node)
 
 
-@slow
+@heavy
 @BOTH
 def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote: bool) -> None:
     node = start(group, "head", "up")
@@ -412,7 +412,7 @@ def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote:
     assert usage[-1] <= usage[0] + 2, usage
 
 
-@slow
+@heavy
 @pytest.mark.short_lease
 def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
     from mobula import serve
@@ -443,7 +443,7 @@ def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
     eventually(answers, pause=0.2)
 
 
-@slow
+@heavy
 def test_the_same_holds_without_the_c_extension() -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-m", "", "-k", "recovers or moves or spans", __file__]
     subprocess.run(command, env=os.environ | {"MOBULA_PURE_PYTHON": "1"}, check=True)

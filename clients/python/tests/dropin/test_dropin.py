@@ -98,7 +98,7 @@ def hooked(monkeypatch: pytest.MonkeyPatch) -> None:
     _hook.install()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_private_names_of_llm_frameworks_work(binary: str, tmp_path: Path) -> None:
     program = """
 import pathlib, subprocess, sys, ray
@@ -183,7 +183,7 @@ def test_script_sees_what_python_would_show_it(tmp_path: Path) -> None:
     assert on_mobula(program, tmp_path, "a", "-m", "--b") == "['a', '-m', '--b'] True __main__ True\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_script_that_changes_its_directory_still_knows_its_file(tmp_path: Path) -> None:
     program = """
 import os, sys, ray
@@ -214,7 +214,7 @@ def test_module_and_command_run(tmp_path: Path) -> None:
     assert done.stdout == "mobula.ray ['-c', 'y']\n", done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_uncaught_error_shows_only_frames_of_the_program(tmp_path: Path) -> None:
     script = tmp_path / "broken.py"
     script.write_text("def f():\n    1 / 0\n\nf()\n")
@@ -263,7 +263,7 @@ print(ray.get(f.remote(3)), ray.get(A.remote().m.remote()))
     assert on_mobula(program, tmp_path) == "('mobula.ray', 'mobula.exceptions', 3) mobula.ray.util\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_script_of_ray_microbenchmark_is_taken_from_an_installed_ray(tmp_path: Path) -> None:
     private = tmp_path / "ray" / "_private"
     private.mkdir(parents=True)
@@ -277,7 +277,7 @@ def test_script_of_ray_microbenchmark_is_taken_from_an_installed_ray(tmp_path: P
     assert done.stdout == "borrowed mobula.ray\n", done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_python_processes_of_the_program_resolve_ray_too(tmp_path: Path) -> None:
     (tmp_path / "child.py").write_text(
         "import ray.util.queue\nimport ray\nprint(ray.__name__, ray.util.queue.Queue.__module__)\n"
@@ -303,7 +303,7 @@ if __name__ == "__main__":
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_ray_is_an_installed_distribution_under_the_runner(tmp_path: Path) -> None:
     program = """
 import importlib.metadata, subprocess, sys, ray
@@ -318,7 +318,7 @@ print(importlib.metadata.version("ray"), ray.get(version.remote()), ray.__versio
     assert on_mobula(program, tmp_path).split() == ["2.60.0"] * 4
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_packages_of_ray_may_be_globals_of_what_is_sent(tmp_path: Path) -> None:
     program = """
 import ray, ray.util, ray.dag, ray.experimental
@@ -343,7 +343,7 @@ print(*ray.get(names.remote()), ray.get(function.remote()))
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_node_of_a_cluster_ends_with_its_cluster_and_with_the_program(tmp_path: Path) -> None:
     program = """
 import ray
@@ -419,7 +419,7 @@ print(ray.get(ray.put(5)))
     assert on_mobula(program, tmp_path) == "5\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_runtime_context_knows_the_mode_of_the_process(tmp_path: Path) -> None:
     program = """
 import ray
@@ -432,7 +432,7 @@ print(ray.get_runtime_context().worker.mode == ray.SCRIPT_MODE, ray.get(mode.rem
     assert on_mobula(program, tmp_path) == "True True\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_annotations_of_a_program_are_evaluated(tmp_path: Path) -> None:
     code = "def f(x: int): pass\nassert f.__annotations__ == {'x': int}"
     (tmp_path / "annotated.py").write_text(code)

@@ -12,7 +12,7 @@ import pytest
 
 from mobula import _compare, bench
 
-pytestmark = pytest.mark.check
+pytestmark = pytest.mark.long(ci=True)
 
 
 def test_runner_goes_before_the_program_and_after_pythons_options() -> None:

@@ -169,7 +169,7 @@ def test_script_that_imports_ray_runs_on_the_node_of_ray_start(machine: Machine)
         assert metrics.status == 200
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_programs_of_a_slurm_job_use_the_node_of_that_job(machine: Machine) -> None:
     for job in "12":
         machine.must("ray", "start", "--head", "--port=0", *SMALL, f"--node-name=job {job}", SLURM_JOB_ID=job)
@@ -200,7 +200,7 @@ SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
     blocks = re.findall(
         r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL
@@ -275,7 +275,7 @@ print(*look())
     assert done.stderr.count("Running on Mobula") == 1 and line in done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_precedence_of_the_choices(machine: Machine) -> None:
     add_ray(machine)
     child = f"import subprocess; subprocess.run(['python', '-c', {WHOSE!r}])"
@@ -307,7 +307,7 @@ def test_variable_selects_ray_itself(machine: Machine) -> None:
         )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_script_of_ray_is_restored_and_follows_the_switch(machine: Machine) -> None:
     add_ray(machine)
     machine.must("python", "-m", "mobula.ray", "--restore-commands")
@@ -331,7 +331,7 @@ print(metadata.version("ray"), *(package.version for package in metadata.distrib
     assert machine.must("python", "-c", program) == "2.60.0 2.60.0 False\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_core_works_in_workers_that_lack_the_ray_of_their_driver(machine: Machine) -> None:
     add_ray(machine)
     program = f"""

@@ -81,7 +81,7 @@ def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, mon
     assert sum(ref._session.has_value(ref._id) for ref in refs) < 150
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_JOB_BYTES", "1MiB")
     cluster.add_node(num_cpus=0, object_store_memory=8 << 20)
@@ -92,7 +92,7 @@ def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, mo
     check(mobula.get(mobula.remote(keep).remote("puts", 200)))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_wait_for_the_worker_limit_prints_its_flag(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -125,7 +125,7 @@ def keep_five_gigabytes(kind: str) -> None:
         print(int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) * 1024 // 10**6)
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind: str) -> None:
@@ -138,7 +138,7 @@ def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind
     assert node < 2200
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(600)
 def test_530_actors_start() -> None:
     mobula.init(num_cpus=2)
@@ -152,7 +152,7 @@ def test_530_actors_start() -> None:
     assert sum(mobula.get([actor.one.remote() for actor in actors])) == 530
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(600)
 def test_every_task_may_ask_for_another_amount_of_memory() -> None:
     mobula.init(num_cpus=2)

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long(heavy=True),
     pytest.mark.timeout(900),
     pytest.mark.skipif(not shutil.which("runsc"), reason="runsc is not on PATH"),
 ]

@@ -2,7 +2,7 @@
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long(heavy=True)
 
 _ROUND_TRIP = """python -c '
 import socket, time

@@ -2,7 +2,7 @@
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long(heavy=True)
 
 _DIRECTORY = """python -c 'import mobula; print(mobula.init()["session_dir"])'"""
 

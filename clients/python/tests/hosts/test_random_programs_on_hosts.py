@@ -17,7 +17,7 @@ from support.hosts import unavailable
 _SEEDS = (10, 3)
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.timeout(1200)
 def test_programs_give_the_results_of_a_sequential_run_despite_outages(binary):
     if reason := unavailable():

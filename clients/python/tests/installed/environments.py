@@ -120,7 +120,15 @@ class Environment:
         package = Path(self.run("-c", "import mobula; print(mobula.__path__[0])").strip())
         assert package.is_relative_to(self.directory)
         jobs = min(len(os.sched_getaffinity(0)) + 1, 8)
-        flags += ("-q", "-m", "not slow", "-p", "no:cacheprovider", f"--numprocesses={jobs}", "--dist=loadfile")
+        flags += (
+            "-q",
+            "-m",
+            "not long(heavy=True)",
+            "-p",
+            "no:cacheprovider",
+            f"--numprocesses={jobs}",
+            "--dist=loadfile",
+        )
         if reports := os.environ.get("MOBULA_TEST_REPORTS"):
             flags += (f"--junitxml={reports}/{self.directory.name}",)
         print(

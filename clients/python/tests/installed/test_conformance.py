@@ -16,7 +16,7 @@ _BASICS = [
 
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
-    "paths", [pytest.param(_BASICS, id="basics"), pytest.param(["conformance"], id="all", marks=pytest.mark.extended)]
+    "paths", [pytest.param(_BASICS, id="basics"), pytest.param(["conformance"], id="all", marks=pytest.mark.long)]
 )
 def test_the_wheel_conforms_beside_only_numpy_and_joblib(wheel: Path, tmp_path: Path, paths: list[str]) -> None:
     Environment(tmp_path, wheel, "numpy", "joblib", *PYTEST, constraints=pins()).run_tests(*paths)

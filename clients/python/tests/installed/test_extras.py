@@ -25,7 +25,7 @@ def test_arrays_pass_between_tasks_actors_and_joblib(wheel: Path, tmp_path: Path
     Environment(tmp_path, wheel, "numpy", "joblib", constraints=pins()).run(PROGRAMS / "arrays.py")
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_pip_installs_from_a_git_url_as_the_manual_says(binary: str, tmp_path: Path) -> None:
     """pip clones the last commit. tests/distribution/test_package.py covers the build of the binary."""
     (requirement,) = re.findall(r"pip install '(.* @ git\+.*)'", (ROOT / "docs" / "start" / "install.md").read_text())

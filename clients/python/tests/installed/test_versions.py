@@ -12,7 +12,7 @@ from packaging.requirements import Requirement
 
 from .environments import EXTRAS, MANIFEST, PYTEST, Environment, build_wheel, same_versions
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(1200)]
 bounds = pytest.mark.parametrize("bound", ["lowest", "newest"])
 
 CORE: list[str] = MANIFEST["project"]["dependencies"]

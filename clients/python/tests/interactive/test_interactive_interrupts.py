@@ -136,7 +136,7 @@ print(mobula.get(a.pid.remote()) == pid)
     assert here.run("-c", program) == ("interrupted" if kind == "plain" else "went on") + "\nTrue\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_async_method_that_stops_its_loop_stops_nothing(here: Place) -> None:
     program = """
 import asyncio
@@ -154,7 +154,7 @@ print(mobula.get([a.stop.remote(), a.other.remote()]))
     assert here.run("-c", program) == "['stopped', 'lives']\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_interrupts_upon_interrupts_leave_the_session_whole(here: Place) -> None:
     here.write(
         "program.py",

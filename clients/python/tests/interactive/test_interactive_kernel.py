@@ -20,7 +20,7 @@ jupyter_client = pytest.importorskip(
 )
 pytest.importorskip("ipykernel", reason="ipykernel is not installed: pip install jupyter_client ipykernel")
 
-pytestmark = pytest.mark.check
+pytestmark = pytest.mark.long(ci=True)
 
 _COLORS = re.compile(r"\x1b\[[0-9;]*m")
 

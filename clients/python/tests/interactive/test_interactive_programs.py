@@ -37,22 +37,22 @@ print(mobula.get(f.remote(1)), mobula.get(A.remote().m.remote()))
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_program_on_standard_input(here: Place) -> None:
     assert here.run("-", text=_PROGRAM) == "4 4\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_program_in_the_command_line(here: Place) -> None:
     assert here.run("-c", _PROGRAM) == "4 4\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_code_that_is_executed_as_text(here: Place) -> None:
     assert here.run("-c", f"exec({_PROGRAM!r}, {{'__name__': 'made_up'}})\nexec({_PROGRAM!r}, {{}})") == "4 4\n4 4\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_module_of_a_package_that_is_run_by_its_name(here: Place) -> None:
     here.write("pkg/__init__.py", "")
     here.write("pkg/other.py", "def aid(x): return x * 2")
@@ -92,7 +92,7 @@ def test_classes_that_only_the_main_program_defines(here: Place) -> None:
     assert here.run("program.py") == "True 2 True\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_doctest(here: Place) -> None:
     here.write(
         "documented.py",
@@ -117,7 +117,7 @@ def test_a_doctest(here: Place) -> None:
     assert here.run("-m", "doctest", "documented.py") == ""
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.skipif(importlib.util.find_spec("xdist") is None, reason="pytest-xdist is not installed")
 def test_a_suite_in_two_processes(here: Place) -> None:
     here.write(
@@ -173,7 +173,7 @@ def test_children_of_multiprocessing_have_sessions_of_their_own(here: Place, met
     assert here.run("program.py") == "42 2\n0\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_forked_child_is_told_that_it_has_no_session(here: Place) -> None:
     here.write(
         "program.py",
@@ -201,7 +201,7 @@ def test_a_forked_child_is_told_that_it_has_no_session(here: Place) -> None:
     assert here.run("program.py") == "child 1\nparent 1\n"
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_thread_that_waits_when_the_main_thread_has_ended_gets_its_value(here: Place) -> None:
     here.write(
         "program.py",
@@ -242,7 +242,7 @@ def test_a_finaliser_that_runs_too_late_is_told_so(here: Place) -> None:
     assert here.run("program.py") == "True\n" * 5
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> None:
     here.write(
         "program.py",

@@ -103,7 +103,7 @@ def test_what_workers_print_comes_above_the_prompt_with_what_is_typed_there(here
         assert t.wait() == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.skipif(
     importlib.util.find_spec("IPython") is None, reason="IPython is not installed: pip install ipykernel"
 )

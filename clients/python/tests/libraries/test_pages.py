@@ -19,7 +19,7 @@ def snippets():
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
             line = text.count("\n", 0, match.start()) + 2
             # They take the longest.
-            marks = [pytest.mark.extended] if re.search("torch|xgboost", match.group(1)) else []
+            marks = [pytest.mark.long] if re.search("torch|xgboost", match.group(1)) else []
             yield pytest.param(match.group(1), id=f"{page.name}:{line}", marks=marks)
 
 

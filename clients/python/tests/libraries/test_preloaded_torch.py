@@ -42,7 +42,7 @@ assert all(a != b for a, b in zip(first[2:], second[2:]))
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_workers_share_the_imports_but_not_cuda_seeds_or_thread_counts(binary, tmp_path):
     site = tmp_path / "site-packages"
     site.mkdir()

@@ -188,7 +188,7 @@ def test_a_package_without_the_loaders_reads_tensors(monkeypatch):
     assert list(map(describe, mobula.get(ref))) == list(map(describe, pickle.loads(pickle.dumps(sent))))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_workers_that_get_tensors_only_through_refs_start_with_torch():
     look = mobula.remote(lambda refs: "torch" in sys.modules)
     assert mobula.get(look.remote([mobula.put(torch.ones(1))]))
@@ -243,7 +243,7 @@ def test_a_driver_may_keep_more_tensors_than_the_store_holds():
     assert [(t.min(), t.max()) for t in kept] == [(i, i) for i in range(12)]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_actors_together_share_half_of_the_store_and_make_room():
     @mobula.remote(num_cpus=0)
     class Keeper:
@@ -261,7 +261,7 @@ def test_actors_together_share_half_of_the_store_and_make_room():
     assert mobula.get([k.extremes.remote() for k in keepers]) == [(0, 0, 100), (1, 1, 100)]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("role", ["reader", "writer"])
 def test_a_busy_actor_gives_memory_back(role, tmp_path):
     @mobula.remote
@@ -286,7 +286,7 @@ def test_a_busy_actor_gives_memory_back(role, tmp_path):
     assert mobula.get(training) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_generator_may_change_the_results_that_it_has_yielded():
     @mobula.remote(num_returns=3)
     def count():

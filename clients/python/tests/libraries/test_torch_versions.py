@@ -36,7 +36,7 @@ def test_the_store_of_nccl_starts():
     socket.create_connection((store.host, store.port)).close()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_training_averages_its_gradients(node, tmp_path):
     def loop():
         model = prepare_model(torch.nn.Linear(1, 1, bias=False))
@@ -49,7 +49,7 @@ def test_a_training_averages_its_gradients(node, tmp_path):
     assert trainer.fit().return_value == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_collective_sums_tensors(node):
     @mobula.remote
     class Rank:

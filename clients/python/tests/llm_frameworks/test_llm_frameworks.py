@@ -35,7 +35,7 @@ ON_THE_CPU = {"OMP_NUM_THREADS": "1", "TORCHDYNAMO_DISABLE": "1"}
 TWO_GPUS = {"near:0", "far:0"}
 FOUR_GPUS = TWO_GPUS | {"near:1", "far:1"}
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S + RUN_S + 300)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(INSTALL_S + RUN_S + 300)]
 
 
 def install(name: str, home: Path) -> None:

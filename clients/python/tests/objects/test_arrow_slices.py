@@ -119,7 +119,7 @@ def test_a_slice_costs_its_own_size(leaf: str) -> None:
             assert size <= part.get_total_buffer_size() + 2000
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_slices_of_deeply_nested_arrays() -> None:
     r = random.Random(0)
     leaves = [make(r) for make in LEAVES.values()]

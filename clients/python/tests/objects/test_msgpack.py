@@ -280,7 +280,7 @@ def test_refuses_what_has_no_portable_form_with_the_path(value: object, path: st
     assert e.value.path.startswith(path)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_nests_a_thousand_levels_and_no_more() -> None:
     value: Any = 0
     for _ in range(1000):

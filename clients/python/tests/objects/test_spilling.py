@@ -46,7 +46,7 @@ def test_ten_times_the_store_is_put_read_and_passed_on():
     assert mobula.get(pairs) == [(i, i + 1) for i in range(len(pairs))]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_results_go_to_disk_although_they_were_read_before():
     first = [make.remote(i) for i in range(12)]
     assert [int(mobula.get(r)[5]) for r in first] == list(range(12))
@@ -54,7 +54,7 @@ def test_results_go_to_disk_although_they_were_read_before():
     assert [int(mobula.get(r)[5]) for r in first + more] == list(range(40))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_arrays_that_somebody_has_stay_as_they_are_while_others_go():
     kept = [mobula.get(mobula.put(numbered(i))) for i in range(3)]
     refs = [mobula.put(numbered(i)) for i in range(40)]
@@ -67,7 +67,7 @@ def test_arrays_that_somebody_has_stay_as_they_are_while_others_go():
     assert int(mobula.get(more[0])[0]) == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_argument_that_an_actor_keeps_stays_as_it_is():
     @mobula.remote
     class Keeper:

@@ -88,7 +88,7 @@ def test_the_findings_describe_the_devices(
     assert list(found)[-1] == check and found[check].startswith(status) and text in found[check], found
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.usefixtures("cluster")
 def test_a_stuck_actor_is_named_and_stopped(binary: str, tmp_path: Path) -> None:
     found = doctor(binary, tmp_path, "--timeout=5s", change="cuda.is_available = threading.Event().wait")
@@ -96,7 +96,7 @@ def test_a_stuck_actor_is_named_and_stopped(binary: str, tmp_path: Path) -> None
     assert found["devices"].startswith("error: No answer within 5 s from rank 0 on ")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.usefixtures("cluster")
 def test_busy_gpus_are_not_waited_for(binary: str, tmp_path: Path) -> None:
     groups = []
@@ -112,7 +112,7 @@ def test_busy_gpus_are_not_waited_for(binary: str, tmp_path: Path) -> None:
     await_free(3)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_missing_gpus_and_a_missing_cluster_are_errors(binary: str, tmp_path: Path) -> None:
     assert doctor(binary, tmp_path, "--address=local", CUDA_VISIBLE_DEVICES="") == {"gpus": "error: No node has a GPU."}
     assert doctor(binary, tmp_path, f"--address={tmp_path}")["cluster"].startswith("error: no Mobula node runs at")

@@ -150,7 +150,7 @@ def test_no_value_or_tag_hides_other_metrics(port: int) -> None:
     assert {s.labels["le"]: s.value for s in samples(port)["ray_steps_bucket"]} == {"1": 1, "+Inf": 3}
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_driver_that_connects_again_is_counted_once(port: int) -> None:
     program = """
 import sys, mobula

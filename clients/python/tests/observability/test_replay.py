@@ -173,7 +173,7 @@ ray.get(next(shares.remote(43, 0)))
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_pdb_stops_inside_the_function_and_at_its_exception(binary: str, tmp_path: Path) -> None:
     def run(*command: str, commands: str = "") -> subprocess.CompletedProcess[str]:
         env = environment(MOBULA_SAVE_FAILED_TASKS="saved")

@@ -289,7 +289,7 @@ def test_actors_and_failures_have_spans_too(traced: tuple[Collector, Path]) -> N
     assert "__str__ raises" in broken.status.message
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_spans_of_user_code_are_below_its_run(collector: Collector, tmp_path: Path, binary: str) -> None:
     program = """
 import sys, mobula
@@ -316,7 +316,7 @@ sys.stdin.read()
     assert submit.parent_span_id == step.span_id
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_driver_with_a_provider_of_its_own_gets_its_spans_there(tmp_path: Path, binary: str) -> None:
     program = """
 from opentelemetry import trace
@@ -352,7 +352,7 @@ assert traceparent.split("-")[1] == format(submit.context.trace_id, "032x"), tra
     run(program, tmp_path, binary)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_nothing_is_imported_while_tracing_is_off(tmp_path: Path, binary: str) -> None:
     program = """
 import sys, mobula
@@ -372,7 +372,7 @@ assert process.tracer is None
     run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="none", OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path, binary: str) -> None:
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
     assert "result 5" in (output := run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="zipkin"))
@@ -387,7 +387,7 @@ def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path,
     assert "result 5" in output
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("is_listening", [False, True], ids=["refuses", "silent"])
 def test_a_collector_that_does_not_answer_keeps_no_program_from_ending(
     tmp_path: Path, binary: str, is_listening: bool
@@ -439,7 +439,7 @@ def setup():
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_startup_hook_sets_tracing_up_in_the_driver_and_in_workers(tmp_path: Path, binary: str) -> None:
     (tmp_path / "my_tracing.py").write_text(HOOK)
     program = """
@@ -464,7 +464,7 @@ mobula.get(hooked.remote())  # The worker has ended its first span before it run
     run(failing.format("nonsense", "ValueError"), tmp_path, binary)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_hook_of_rays_documentation_writes_spans_to_files(tmp_path: Path, binary: str) -> None:
     (tmp_path / "redirected.py").write_text("""
 import os
@@ -512,7 +512,7 @@ cluster.shutdown()
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Path, binary: str) -> None:
     trace(TWO_NODES, collector, tmp_path, binary, ["far", "near"])
     (submit,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "run"))
@@ -551,7 +551,7 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_queue_span_covers_the_wait_for_a_busy_actor(collector: Collector, tmp_path: Path, binary: str) -> None:
     trace(BUSY, collector, tmp_path, binary, ["Plain.work", "Async.work"] * 3)
     for name in ("Plain.work", "Async.work"):
@@ -600,7 +600,7 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_serve_continues_the_trace_and_the_baggage_of_a_request(
     collector: Collector, tmp_path: Path, binary: str
 ) -> None:

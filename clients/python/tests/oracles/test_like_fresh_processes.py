@@ -70,7 +70,7 @@ def run(home, *arguments):
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(900)
 def test_random_functions_observe_the_same(binary, tmp_path, first_seed):
     run(

@@ -28,7 +28,7 @@ def observe(command, env, first_seed):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(900)
 def test_random_programs_observe_the_same(binary, tmp_path, first_seed):
     python = os.environ.get("MOBULA_RAY_PYTHON")

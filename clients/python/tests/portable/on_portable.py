@@ -12,15 +12,8 @@ from not_portable import NOT_PORTABLE
 psutil.PROCFS_PATH = os.environ["MOBULA_TEST_PROC"]
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--half", type=int, choices=(1, 2), help="run only this half of the files")
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     patterns = [f"tests/{pattern}" for listed in NOT_PORTABLE.values() for pattern in listed]
-    if half := config.getoption("half"):
-        files = set(sorted({item.path for item in items})[half - 1 :: 2])
-        items[:] = [item for item in items if item.path in files]
 
     def is_listed(item: pytest.Item) -> bool:
         names = item.nodeid.partition("::")[0], item.nodeid.partition("[")[0], item.nodeid

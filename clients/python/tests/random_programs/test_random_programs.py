@@ -78,7 +78,7 @@ def test_an_error_needs_a_rule_and_its_fault() -> None:
     assert guarantees.excuse(TypeError(), known["once"], node_lost=True) is None
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_programs_give_the_results_of_a_sequential_run_while_nodes_are_killed_and_drained(binary: str) -> None:
     """Has no pauses, because a busy machine can stretch one beyond a lease, and no partitions, because they need
     network namespaces.

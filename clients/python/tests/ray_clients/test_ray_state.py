@@ -15,7 +15,7 @@ from support.nodes import nodes
 import mobula
 from mobula.util.placement_group import placement_group
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long(heavy=True)
 
 LIST_ALL = """
 import json

@@ -59,6 +59,11 @@ def _is_listed(name: str) -> bool:
     )
 
 
+def _runs_in_ci(item: pytest.Item) -> bool:
+    """Reports whether it is one of the long tests that CI runs. The remote run leaves them out too."""
+    return any(mark.kwargs.get("ci") for mark in item.iter_markers("long"))
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     listed = {
         item
@@ -67,7 +72,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     }
     left_out = listed
     if config.getoption("not_remote"):
-        left_out = {item for item in items if item not in listed and not item.get_closest_marker("check")}
+        left_out = {item for item in items if item not in listed and not _runs_in_ci(item)}
     config.hook.pytest_deselected(items=list(left_out))
     items[:] = [item for item in items if item not in left_out]
 

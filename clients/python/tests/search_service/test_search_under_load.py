@@ -150,7 +150,7 @@ def usage(process, servers):
     return Usage(sum(p.memory_info().rss for p in family) / 2**20, sum(p.num_fds() for p in family), largest / 2**20)
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(SECONDS + 500)
 def test_the_service_answers_while_each_node_is_drained_killed_and_restarted(binary):
     secret = secrets.token_hex(32)

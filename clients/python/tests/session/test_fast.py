@@ -231,7 +231,7 @@ def test_both_refuse_the_same_payloads(payload: bytes, kind: int) -> None:
     assert_same(_wire.frame(kind, payload) + result(4, b"\x08\x01\x12\x01\xc0"))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @needs_c
 def test_both_take_or_refuse_the_same_mutations() -> None:
     rng = random.Random(7)
@@ -712,7 +712,7 @@ def test_what_is_no_id_is_refused_by_c() -> None:
 # ----------------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @needs_c
 def test_nothing_leaks() -> None:
     """Every way through the module, over and over, leaves no more memory than it found."""
@@ -775,7 +775,7 @@ def test_nothing_leaks() -> None:
 # ----------------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_the_source_compiles_without_a_warning(tmp_path: Path) -> None:
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     include = sysconfig.get_path("include")
@@ -811,7 +811,7 @@ def test_the_loops_are_those_in_python_when_asked_for() -> None:
     assert said("0") == ("mobula._wire.pure mobula._wire.pure" if _fast is None else "mobula._fast mobula._fast")
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @needs_c
 @pytest.mark.timeout(240)
 def test_the_session_keeps_its_promises_with_the_other_loops() -> None:

@@ -61,7 +61,7 @@ def exactly(value: Any) -> Any:
     return type(value), struct.pack("d", value) if isinstance(value, float) else value
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @given(scalars)
 @example("x" * 31)
 @example("x" * 32)

@@ -125,7 +125,7 @@ print("driver", ray.get_runtime_context().get_job_id(), os.getpid(), *sorted(set
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_runtime_environment_reaches_a_ray_program_and_its_tasks_on_another_node(
     cluster: tuple[Node, Node], tmp_path: Path
 ) -> None:
@@ -195,7 +195,7 @@ def test_a_plain_driver_is_listed_and_has_no_log(client: JobSubmissionClient, he
     ] == [400] * 3
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head = cluster[0]
     client = client_of(cluster[0])
@@ -221,7 +221,7 @@ def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, 
     assert order.read_text().split() == ["qd:5", "qg:5", "qa:0", "qc:0", "qf:0", "qb:-1"]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_priority_also_orders_submissions_with_different_demands(client: JobSubmissionClient, head: Node) -> None:
     submit = functools.partial(
         client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"}
@@ -248,7 +248,7 @@ def test_an_invalid_priority_is_refused(head: Node, priority: str) -> None:
     assert status == 400 and "an integer from -9 to 9" in text
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     client = client_of(head)
@@ -374,7 +374,7 @@ def test_every_way_to_read_a_log_gives_the_same_text_whatever_its_bytes(
     ] == [True] * 3
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end(
     client: JobSubmissionClient, head: Node, tmp_path: Path
 ) -> None:
@@ -453,7 +453,7 @@ def test_a_bad_package_is_refused_and_not_kept(client: JobSubmissionClient, head
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_an_upload_without_a_length_is_cut_off_at_the_limit(head: Node) -> None:
     path = "/api/packages/gcs/endless.zip"
     with contextlib.closing(head.connect()) as connection:
@@ -532,7 +532,7 @@ def test_a_submission_outlives_the_command_that_submitted_it(head: Node) -> None
     ] == [1, 0, 1]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
     def expect(code: int, words: str, *arguments: str) -> None:
         done = head.run("ray", "job", *arguments)
@@ -564,7 +564,7 @@ def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
 # ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_the_runtime_environment_reaches_the_tasks_of_a_go_program(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     subprocess.run(
@@ -597,7 +597,7 @@ await shutdown();
 """
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 def test_the_runtime_environment_reaches_the_tasks_of_a_typescript_program(
     client: JobSubmissionClient, tmp_path: Path
 ) -> None:
@@ -639,7 +639,7 @@ print("driver", sys.prefix)
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(
     cluster: tuple[Node, Node], tmp_path: Path
 ) -> None:
@@ -678,7 +678,7 @@ mobula.get(Keeper.options(name="keeper", lifetime="detached").remote().read.remo
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_a_detached_actor_keeps_the_working_directory_after_the_submission(
     client: JobSubmissionClient, tmp_path: Path
 ) -> None:
@@ -717,7 +717,7 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
         assert client_of(node).get_job_info(impossible).error_type == JobErrorType.JOB_SUPERVISOR_ACTOR_START_TIMEOUT
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.short_lease
 def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:

@@ -13,7 +13,7 @@ from mobula.ray._wheel import SUPPORTED
 
 from .environment import Environment
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(900)]
 
 START = "ray start --head --num-cpus=4 --node-ip-address=127.0.0.1 >&2\n"
 APPLICATION = """

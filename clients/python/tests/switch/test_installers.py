@@ -27,7 +27,7 @@ print("RESULT", describe())
 """
 ON_MOBULA, ON_RAY = (f"RESULT {name} {VERSION} {VERSION}" for name in ("mobula.ray", "ray"))
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")

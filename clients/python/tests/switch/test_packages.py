@@ -22,7 +22,7 @@ CASES = [(program, "ray") for program in PROGRAMS] + [
     (program, "mobula") for program in PROGRAMS if program.stem.startswith(("dagster", "feast"))
 ]
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2 * RUN_S)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(2 * RUN_S)]
 
 
 @pytest.mark.parametrize(("program", "libraries"), CASES, ids=lambda value: getattr(value, "stem", value))

@@ -24,7 +24,7 @@ RIGHT = sorted((PROGRAMS / "right").glob("*.py"))
 WRONG = sorted((PROGRAMS / "wrong").glob("*.py"))
 TIMEOUT_S = 100
 
-pytestmark = pytest.mark.check
+pytestmark = pytest.mark.long(ci=True)
 
 Found = dict[tuple[str, int], set[str]]
 """What a checker reports: the codes by file and line."""

@@ -13,7 +13,7 @@ dask = pytest.importorskip("dask")
 from mobula.util.dask import dask_get, dask_persist, disable_dask, enable_dask  # noqa: E402
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy  # noqa: E402
 
-pytestmark = [pytest.mark.check, pytest.mark.usefixtures("node")]
+pytestmark = [pytest.mark.long(ci=True), pytest.mark.usefixtures("node")]
 
 
 @dask.delayed

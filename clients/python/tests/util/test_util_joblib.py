@@ -13,7 +13,7 @@ joblib = pytest.importorskip("joblib")
 
 from mobula.util.joblib import register_mobula, register_ray  # noqa: E402
 
-pytestmark = [pytest.mark.check, pytest.mark.usefixtures("node")]
+pytestmark = [pytest.mark.long(ci=True), pytest.mark.usefixtures("node")]
 
 
 @pytest.fixture(autouse=True)

@@ -191,7 +191,7 @@ def cpu_seconds() -> float:
     return time.process_time() + float(node.user + node.system)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_ten_thousand_tasks_are_listed_and_counted(node: None) -> None:
     @mobula.remote(num_cpus=0)
     def one_of_many(x: int) -> int:

@@ -36,7 +36,7 @@ def look(resource: str = "GPU", variable: str = "CUDA_VISIBLE_DEVICES") -> tuple
     return first, mobula.get_runtime_context().get_accelerator_ids()[resource], os.getpid()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_every_task_of_a_random_mix_runs_in_a_process_that_started_with_its_gpus() -> None:
     amounts = random.Random(1).choices([0, 0.25, 0.5, 1, 2], k=80)
     seen = mobula.get([look.options(num_gpus=amount).remote() for amount in amounts], timeout=100)

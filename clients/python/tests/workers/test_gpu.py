@@ -129,7 +129,7 @@ def test_a_node_without_gpus_in_sight_has_none(binary: str) -> None:
     assert float(_in_new_process(binary, _COUNT, CUDA_VISIBLE_DEVICES="")) == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_names_in_the_nodes_own_variable_are_what_tasks_see(binary: str) -> None:
     script = """
 import mobula, os

@@ -48,7 +48,7 @@ def site(tmp_path: Path) -> Path:
     return directory
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_package_that_leaves_more_than_modules_behind_or_fails_or_hangs_is_left_out(site: Path) -> None:
     script = f"""
 import sys
@@ -97,7 +97,7 @@ def test_new_workers_have_the_driver_s_numpy_loaded(site: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) -> None:
     done = run(
         f"{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('good'))\n"
@@ -108,7 +108,7 @@ def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) 
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_package_that_ends_the_process_at_import_harms_nobody(site: Path) -> None:
     (site / "dies.py").write_text("import os; open(__file__ + '.tried', 'w').close(); os._exit(1)")
     done = run(

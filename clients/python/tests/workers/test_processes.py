@@ -53,7 +53,7 @@ finally:
     assert "submitted at <string>:8" in done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_environment_for_each_task_leaves_few_processes_and_two_that_alternate_stay() -> None:
     done = run(
         """
@@ -104,7 +104,7 @@ assert mobula.get(threads.options(runtime_env=chosen, num_cpus=2).remote())[0] =
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_number_of_threads_that_the_user_chose_stays() -> None:
     script = (
         "import mobula, os; print(mobula.get(mobula.remote(num_cpus=1)(lambda: "

@@ -178,7 +178,7 @@ def test_patterns_leave_out_what_gitignore_says(lines: list[str], out: list[str]
     assert [p for p in kept if matches(p)] == []
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @given(st.lists(st.text("ab*?/![]\\ #-", max_size=8), max_size=4), st.text("ab/.*", max_size=10))
 def test_no_pattern_breaks_the_matcher(lines: list[str], path: str) -> None:
     assert snapshot.matcher(lines)(path) in (True, False)
@@ -421,7 +421,7 @@ def version() -> tuple[Any, ...]:
     return mobula_test_pkg.V, sys.prefix, os.getpid(), cloudpickle.__file__
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.usefixtures("node")
 def test_packages_are_installed_once_and_beside_those_of_the_driver(project: Path, cache: Path) -> None:
     import cloudpickle
@@ -437,7 +437,7 @@ def test_packages_are_installed_once_and_beside_those_of_the_driver(project: Pat
     assert again[1] == got[0][1] and began == [p.stat().st_mtime_ns for p in cache.glob("environments/*/.mobula-whole")]
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.usefixtures("node")
 def test_uv_installs_packages_too(project: Path, tmp_path: Path, cache: Path) -> None:
     uv = tmp_path / "uv"  # what is needed of it, on pip
@@ -455,7 +455,7 @@ def test_uv_installs_packages_too(project: Path, tmp_path: Path, cache: Path) ->
     assert got[0] == 2 and got[1].startswith(str(cache))
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.usefixtures("node")
 def test_packages_that_cannot_be_installed_fail_tasks_and_actors_with_what_the_installer_said(project: Path) -> None:
     env = packages(project, "mobula_no_such_package")
@@ -487,7 +487,7 @@ def test_setting_up_has_a_timeout() -> None:
             mobula.get(look.options(runtime_env=env).remote(), timeout=60)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.usefixtures("node")
 def test_tasks_can_have_archives_by_uri(tmp_path: Path) -> None:
     archive = tmp_path / "a.zip"
@@ -519,7 +519,7 @@ def test_the_interpreter_can_be_chosen(tmp_path: Path) -> None:
         mobula.get(look.options(runtime_env={"py_executable": "/nonexistent/python"}).remote())
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.usefixtures("node")
 def test_the_setup_hook_runs_first_in_each_worker() -> None:
     def hook() -> None:

@@ -14,7 +14,7 @@ import mobula
 from mobula.exceptions import RuntimeEnvSetupError
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.long(heavy=True),
     pytest.mark.timeout(600),
     pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not on PATH"),
 ]

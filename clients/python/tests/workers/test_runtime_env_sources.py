@@ -180,7 +180,7 @@ def test_nothing_leaves_the_destination_where_python_has_no_filter(
     assert sorted(os.listdir(tmp_path)) == ["a.tgz", "out"]
 
 
-@pytest.mark.check
+@pytest.mark.long(ci=True)
 @pytest.mark.parametrize("requirement", ["cloudpickle", "cloudpickle>=99"])
 def test_uv_keeps_an_inherited_package_that_satisfies_the_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, requirement: str

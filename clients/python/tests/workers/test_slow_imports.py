@@ -144,7 +144,7 @@ assert not mobula.get(plain.remote())
     run(home, script)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_import_sees_the_same_settings_as_in_a_new_interpreter(home: Path) -> None:
     script = """
 mobula.init(num_cpus=2, num_gpus=2)
@@ -176,7 +176,7 @@ assert len(set(mobula.get([actor.devices.remote() for actor in actors]))) == 2
     run(home, script)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(("choice", "wanted"), [("torch", [True, True]), ("", [False, False])])
 def test_the_variable_replaces_what_is_found_also_for_nested_calls(home: Path, choice: str, wanted: list[bool]) -> None:
     script = f"""
@@ -193,7 +193,7 @@ assert both() == mobula.get(mobula.remote(both).remote()) == {wanted}
     run(home, script, MOBULA_PRELOAD=choice)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_other_work_starts_while_workers_wait_for_an_import(home: Path) -> None:
     (home / "site-packages/torch/__init__.py").write_text(
         PACKAGE + "import time\nwhile not os.path.exists('go'): time.sleep(0.01)"
@@ -214,7 +214,7 @@ assert imports() == 1
     run(home, script)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_module_of_the_program_with_the_name_of_a_package_is_not_preloaded(home: Path) -> None:
     (home / "torchaudio.py").write_text("from os import getpid\nOWN = getpid()")
     script = """

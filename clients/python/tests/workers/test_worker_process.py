@@ -85,7 +85,7 @@ def test_a_task_may_close_its_standard_streams() -> None:
     assert mobula.get(close.remote(), timeout=60) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_workers_have_random_numbers_of_their_own() -> None:
     @mobula.remote
     def draw() -> tuple[int, float]:

@@ -14,7 +14,7 @@ from mobula.ray._wheel import SUPPORTED
 HERE = Path(__file__).resolve().parent
 PINNED = mobula.ray.__version__.rpartition(".")[0]
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.usefixtures("binary")]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(1800), pytest.mark.usefixtures("binary")]
 
 
 def run(release, program, home):

@@ -16,7 +16,9 @@ from mobula.data.preprocessors import OrdinalEncoder, SimpleImputer, StandardSca
 
 pytestmark = pytest.mark.usefixtures("node")
 
-each_seed = pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
+each_seed = pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 8))]
+)
 SIZES = ["tiny", "small", "unused", "medium", "large"]
 ROWS = 60
 
@@ -55,7 +57,7 @@ def sizes(values, order):
     return data.from_pandas(pd.DataFrame({"size": pd.Categorical(values, order, ordered=True)}))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @each_seed
 def test_sorts_groups_and_extremes_follow_the_order_of_categories(seed):
     frame = random_frame(seed)

@@ -44,7 +44,7 @@ def test_a_task_that_gives_ten_stores_waits_for_its_reader(small_store, tmp_path
     assert "Running with a budget of 20.0 MiB" in capsys.readouterr().out
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_ten_stores_are_shuffled_and_sorted(small_store):
     rows = data.range_tensor(ROWS, shape=(ROW // 8,)).map_batches(lambda batch: {**batch, "id": batch["data"][:, 0]})
     ends = rows.random_shuffle().sort("id").map_batches(lambda batch: {"end": batch["data"][:, -1]})
@@ -92,7 +92,7 @@ def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cl
             smaller.take_all()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_program_for_ray_runs_as_it_is(tmp_path):
     program = Path(__file__).parents[1] / "acceptance" / "data_19_larger_than_the_store.py"
     done = subprocess.run(

@@ -98,7 +98,7 @@ def job(tmp_path):
     return Job(tmp_path)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_rows_that_a_filter_dropped_are_not_computed_again(job):
     def write():
         job.dataset().filter(col("id") % 2 == 1).write_parquet(job.out)
@@ -145,7 +145,7 @@ def test_a_checkpoint_that_is_kept_skips_the_whole_write(job):
         job.run(**config, checkpoint_version=1)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_retried_submission_repeats_none_of_its_writes(job, monkeypatch):
     def attempt(uid, number, sizes):
         monkeypatch.setenv("MOBULA_SUBMISSION_UID", uid)
@@ -178,7 +178,7 @@ for _ in range(2):
 """
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_write_in_a_task_is_not_repeated_and_a_second_one_is_refused(job, binary):
     with nodes(binary) as group:
         head = group.start("head", "up")
@@ -193,7 +193,7 @@ def test_a_write_in_a_task_is_not_repeated_and_a_second_one_is_refused(job, bina
             assert job.column() == [0, 1]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("is_new_process", [False, True])
 def test_an_append_never_takes_the_checkpoint_of_a_later_one(job, monkeypatch, is_new_process):
     job.run(source=data.range(2))
@@ -216,7 +216,7 @@ def test_a_retried_submission_skips_a_write_that_it_has_overwritten(job, monkeyp
     assert job.column() == [0, 1] and len(job.calls()) == 3
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_value_that_a_function_imports_is_compared(job, monkeypatch):
     def scale(row):
         if row["id"] < 0:
@@ -260,7 +260,7 @@ def test_the_written_ids_are_freed_once_their_rows_are_skipped(job, monkeypatch)
     assert (kept, job.column()) == ([4, 0], list(range(ROWS)))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_change_is_an_error_that_names_it(job):
     weights = np.ones(10_000)
     job.interrupt(lambda: job.run(weights=weights))
@@ -283,7 +283,7 @@ def test_a_change_is_an_error_that_names_it(job):
     assert len(job.calls()) == 4
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_new_version_accepts_a_change_and_keeps_the_rows(job):
     job.interrupt()
     job.add_input("b", [10])
@@ -291,7 +291,7 @@ def test_a_new_version_accepts_a_change_and_keeps_the_rows(job):
     assert job.column() == [*range(ROWS), 10] and job.column("weight") == [1, 1, 1, 1, 2, 2, 2]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_any_damaged_or_missing_file_is_an_error(job):
     job.interrupt()
     own = [path for path in job.checkpoint.glob("*/*") if path.name != "owner"]
@@ -320,7 +320,7 @@ def test_a_run_fails_when_a_later_run_has_taken_over(job):
     assert job.column() == list(range(ROWS))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_write_begins_while_another_deletes_its_checkpoint_in_the_same_path(job):
     other = job.checkpoint / "write-other"
     other.mkdir(parents=True)
@@ -441,7 +441,7 @@ def test_min_rows_per_file_holds_after_a_filter_and_an_empty_input_succeeds(job)
     assert [pq.read_metadata(path).num_rows for path in sorted(job.out.iterdir())] == [3, 3, 1]
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_portions_stay_small_if_a_function_makes_rows_much_larger(job):
     ds = job.checkpointed(data.range(4000))
     ds.context.target_max_block_size = 1 << 20
@@ -450,7 +450,7 @@ def test_portions_stay_small_if_a_function_makes_rows_much_larger(job):
     assert len(job.column()) == 4000 and max(stage.held_bytes_max for stage in large._stats.stages) < 2 << 20
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_a_write_resumes_on_s3(job):
     with s3_server(job.folder) as address:
         uri = f"s3://{USER}:{SECRET}@bucket/{{}}?endpoint_override={address}&scheme=http&region=us-east-1&allow_bucket_creation=true".format

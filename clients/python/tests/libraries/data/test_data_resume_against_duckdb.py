@@ -46,7 +46,9 @@ def attempt(monkeypatch):
     return run
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.slow if seed else []) for seed in range(30)])
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=pytest.mark.long(heavy=True) if seed else []) for seed in range(30)]
+)
 def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
     plan = Plan(tmp_path, seed).create()
     draw = random.Random(seed)
@@ -55,9 +57,9 @@ def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
     plan.check(repeated_max=crashes * (20 + plan.rows // 10))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("is_local", [True, False])
-@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.long(heavy=True))])
 def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp_path, is_local, stride):
     options = {
         "partition_cols": ["g"],
@@ -78,7 +80,7 @@ def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp
     assert number > 40
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.short_lease
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(100, 106))

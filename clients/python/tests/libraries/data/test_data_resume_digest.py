@@ -95,9 +95,9 @@ FILES = {
 }
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(
-    "variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.slow)], ids=["values", "models"]
+    "variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.long(heavy=True))], ids=["values", "models"]
 )
 def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tmp_path, variables):
     def attempt(number, files, *arguments, **more):
@@ -248,7 +248,7 @@ def test_equal_values_have_one_digest_and_different_values_have_two(node):
 
 
 @pytest.mark.parametrize(
-    "kinds", ["plain scikit_learn", pytest.param("torch_modules tokenizers", marks=pytest.mark.extended)]
+    "kinds", ["plain scikit_learn", pytest.param("torch_modules tokenizers", marks=pytest.mark.long)]
 )
 def test_a_model_has_one_digest_in_every_process_until_it_changes(kinds):
     command = [sys.executable, Path(__file__).with_name("fitted_models.py"), *kinds.split()]

@@ -15,7 +15,10 @@ OPERATORS = ["map", "flat_map", "map_batches", "generator", "whole blocks"]
 # Each death costs the start of a worker, so the quick cases have each operator once.
 CASES = [
     pytest.param(
-        operator, workers, seed, marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.slow
+        operator,
+        workers,
+        seed,
+        marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.long(heavy=True),
     )
     for at, operator in enumerate(OPERATORS)
     for workers in ("tasks", "actors")

@@ -31,7 +31,10 @@ pytestmark = pytest.mark.usefixtures("node")
 
 SEEDS = [
     pytest.param(range(30), id="few"),
-    *(pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.slow) for n in range(30, 1000, 200)),
+    *(
+        pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.long(heavy=True))
+        for n in range(30, 1000, 200)
+    ),
 ]
 
 CELLS = [
@@ -125,7 +128,7 @@ def csv_text(rows, **dialect):
     return text.getvalue()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", SEEDS)
 def test_csv_does_not_depend_on_files_or_block_size(seeds):
     for seed in seeds:
@@ -158,7 +161,7 @@ def as_json(value):
     return value.isoformat().removesuffix("T00:00:00") if isinstance(value, datetime.datetime) else value
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", SEEDS)
 def test_json_does_not_depend_on_files_or_block_size(seeds):
     forms = [

@@ -65,13 +65,13 @@ def check_unchanged(kind, seed):
             assert exactly(result["v"]) == (expected_type, [values[at] for at in rows]), (name, nulls, seed)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize("kind", TYPES, ids=str)
 def test_a_function_that_changes_no_value_keeps_values_and_type(kind):
     check_unchanged(kind, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.parametrize("kind", TYPES, ids=str)
 def test_a_function_that_changes_no_value_keeps_values_and_type_for_many_seeds(kind):
     for seed in range(1, 15):

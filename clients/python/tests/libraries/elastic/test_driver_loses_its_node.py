@@ -13,7 +13,7 @@ import pytest
 from support.eventually import SECONDS, eventually
 from support.nodes import environment, nodes
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long(heavy=True)
 
 START = """
 import os, pathlib, time, mobula

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from support.environments import PROJECT, python_with_packages
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("binary")]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(900), pytest.mark.usefixtures("binary")]
 
 
 @pytest.mark.parametrize(

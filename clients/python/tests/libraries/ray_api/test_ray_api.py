@@ -10,7 +10,7 @@ import pytest
 from compare_ray_api import CREATED_BY_THE_LIBRARY, compare
 from support.environments import python_with_ray
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize(("release", "flags"), [("2.60", []), ("2.61", ["--integrations"])], ids=["2.60", "2.61"])

@@ -135,7 +135,7 @@ def test_the_loss_of_dqn(dueling, double_q, kind):
     assert_derived(*learner.gradient(batch, importance)[:2], (tensor(importance) * losses).mean(), online)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("by", "clip"), [("global_norm", torch.nn.utils.clip_grad_norm_), ("value", torch.nn.utils.clip_grad_value_)]
 )

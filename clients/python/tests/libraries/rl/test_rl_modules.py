@@ -155,9 +155,9 @@ def buffers(policy):
     return {name: tensor.tolist() for name, tensor in policy.model.named_buffers()}
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(
-    "name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.slow) for name in ("DQN", "ES"))]
+    "name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.long(heavy=True)) for name in ("DQN", "ES"))]
 )
 def test_runners_have_all_buffers(node, name):
     algorithm = build(Stateful, name, num_env_runners=1)

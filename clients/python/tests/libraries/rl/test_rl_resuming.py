@@ -81,7 +81,9 @@ def test_a_restored_run_equals_an_uninterrupted_one(name, module, saved_after, t
         ("PPO", {"num_env_runners": 2, "evaluation_num_env_runners": 1}),
         ("A3C", {"num_env_runners": 1}),
         pytest.param(
-            "DQN", {"num_env_runners": 1, "rl_module_spec": rl.RLModuleSpec(Stateful)}, marks=pytest.mark.slow
+            "DQN",
+            {"num_env_runners": 1, "rl_module_spec": rl.RLModuleSpec(Stateful)},
+            marks=pytest.mark.long(heavy=True),
         ),
     ],
 )

@@ -36,7 +36,7 @@ def test_a_seed_fixes_the_result(build, name):
     np.testing.assert_allclose(weights(algorithms[0]), weights(algorithms[1]), atol=1e-5)
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_tree_of_runners_finds_what_one_process_finds(build):
     alone, tree = (
         build("ES", "CartPole-v1", num_env_runners=count, tree_fan_out=2, train_batch_size=500, adam_epsilon=0.01)

@@ -55,7 +55,7 @@ def test_a_module_learns_and_is_restored(name, tmp_path):
     assert guesses(rl.Algorithm.from_checkpoint(algorithm.save(tmp_path)))
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_an_older_model_learns_with_a_runner_in_an_actor(node):
     ModelCatalog.register_custom_model("mine", Model)
     world = {
@@ -74,7 +74,7 @@ def test_an_older_model_learns_with_a_runner_in_an_actor(node):
     assert algorithm.get_module().forward_inference(batch)["actions"].tolist() == [0, 1]
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(("shape", "filters"), [((32, 35, 1), None), ((5, 6, 3), [[4, [3, 2], 2]])])
 def test_images_are_read_by_convolutions(shape, filters):
     signs = np.zeros((2, *shape), np.uint8)

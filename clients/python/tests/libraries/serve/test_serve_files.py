@@ -128,7 +128,7 @@ def test_build_writes_what_ray_writes(command):
     assert ours == rays
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_start_and_run_without_blocking_leave_serve_running(command, monkeypatch):
     monkeypatch.setenv("MOBULA_ADDRESS", mobula.init(num_cpus=2)["address"])
     url = command("start", "--http-port", "0").split()[-1]
@@ -139,7 +139,7 @@ def test_start_and_run_without_blocking_leave_serve_running(command, monkeypatch
     assert serve.status() == serve.schema.ServeStatus()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_reload_serves_the_changed_code_and_survives_a_mistake(command, binary):
     def save(text, name="word.py"):
         Path("new").write_text(text)

@@ -91,7 +91,7 @@ def test_the_command_names_what_is_wrong(binary):
         assert (done.returncode, text in done.stderr, "Traceback" in done.stderr) == (1, True, False), done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_applications_outlive_their_programs_and_keep_their_modules_when_the_proxy_dies(binary):
     address = mobula.init(num_cpus=4)["address"]
 

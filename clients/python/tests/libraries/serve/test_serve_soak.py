@@ -65,7 +65,7 @@ def kill_one():
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(SECONDS + 600)
 def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     generator = tmp_path / "httpload"

@@ -55,7 +55,7 @@ def test_workers_that_each_have_half_of_the_range_boost_one_model(tmp_path, trai
     assert predictions(trainer.get_model(result.checkpoint)) == ([0, 1, 2, 3], 12) and result.return_value == {"a": 1}
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.parametrize(("trainer", "metric"), [(XGBoostTrainer, "valid-rmse"), (LightGBMTrainer, "valid-l2")])
 def test_a_trainer_without_a_function_boosts_on_datasets_resumes_and_is_tuned(tmp_path, trainer, metric):
     table = pd.DataFrame({"x": X[:, 0], "y": Y}).sample(frac=1, random_state=0)

@@ -39,7 +39,7 @@ def test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor(tmp_pa
         )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 @pytest.mark.usefixtures("node")
 def test_execution_options_reach_the_shards_and_leave_the_datasets_unchanged():
     rows = data.range(4)

@@ -90,7 +90,7 @@ def test_torch_connects_workers_of_two_nodes(cluster, tmp_path):
     )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_workers_see_the_gpus_of_their_node_and_use_their_own(cluster, tmp_path):
     class Sharing(train.Backend):
         share_cuda_visible_devices = True

@@ -28,7 +28,7 @@ from mobula.train.torch import (
 )
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_settings_and_hooks_of_a_trainer_reach_its_workers(node, tmp_path, capsys):
     heard = []
 
@@ -209,7 +209,7 @@ def test_enable_reproducibility_uses_its_seed(monkeypatch):
     assert (torch.initial_seed(), random.random()) == (5, random.Random(5).random())
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("plain", [False, True])
 def test_the_options_and_hooks_of_an_operator_take_effect(node, plain):

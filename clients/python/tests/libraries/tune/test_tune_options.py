@@ -438,7 +438,7 @@ def test_the_options_of_optuna_reach_its_study(capsys):
     assert "pass seed to the sampler" in capsys.readouterr().err
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_the_options_of_hyperopt_change_its_suggestions():
     def search(**options):
         usual = {
@@ -529,7 +529,7 @@ def test_the_options_of_the_wandb_callback_reach_wandb(tmp_path, monkeypatch):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long(heavy=True)
 def test_the_lightning_callback_chooses_hooks_metrics_and_checkpoints(monkeypatch):
     module = importlib.import_module("mobula.tune.integration.pytorch_lightning")
     seen = []

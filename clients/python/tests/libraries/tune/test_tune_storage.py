@@ -59,7 +59,7 @@ def subtree(root):
     return Storage(pyarrow.fs.SubTreeFileSystem(str(root), pyarrow.fs.LocalFileSystem()), "bucket/runs/{}")
 
 
-@pytest.fixture(params=["subtree", "s3", pytest.param("fsspec", marks=pytest.mark.slow)])
+@pytest.fixture(params=["subtree", "s3", pytest.param("fsspec", marks=pytest.mark.long(heavy=True))])
 def storage(request, tmp_path):
     if request.param == "subtree":
         return subtree(tmp_path)
@@ -99,7 +99,7 @@ def test_an_experiment_is_written_read_and_restored(storage, tmp_path):
     assert not any(SECRET.encode() in content for content in files.values()) and not Path("bucket").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_classes_are_paused_and_cloned(storage):
     pbt = PopulationBasedTraining("step", perturbation_interval=2, custom_explore_fn=dict)
     options = {
@@ -116,7 +116,7 @@ def test_classes_are_paused_and_cloned(storage):
 
 
 @pytest.mark.quick_cases("subtree-False")
-@pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.long(heavy=True))])
 def test_a_training_merges_keeps_and_resumes_its_checkpoints(storage, tuned):
     def loop():
         rank = train.get_context().get_world_rank()
