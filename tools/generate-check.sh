@@ -13,8 +13,8 @@ installed=({tools/buf,tools/python,clients/typescript}/node_modules)
 for path in "${installed[@]}"; do
   ln -s "$PWD/$path" "$dir/generated/$path"
 done
-# With these settings, Go's cache does not depend on the directory, and the build of a wheel uses the same compiled packages.
-CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath" "$dir/generated/tools/generate.sh"
+# make sets -trimpath, so Go reuses the packages that it has compiled in the checkout.
+"$dir/generated/tools/generate.sh"
 rm -r "$dir/generated/.bin" "${installed[@]/#/$dir/generated/}"
 
 if ! git -C "$dir" --no-pager diff --no-index --no-prefix --stat --patch here generated; then

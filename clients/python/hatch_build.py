@@ -18,6 +18,7 @@ leaving the extension out.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import platform
@@ -26,6 +27,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -41,6 +43,7 @@ _TAGS = {
     ("darwin", "arm64"): "macosx_12_0_arm64",
 }
 _HOST = (sys.platform, {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()))
+_SILENCE_S = 3.0
 _NO_GO = """\
 mobula's wheel is built here from source, and its binary needs the Go toolchain (1.26 or newer), which is not on PATH.
 Install Go (https://go.dev/dl), or a wheel for your platform, or set MOBULA_BUILD_BINARY to a mobula binary."""
@@ -124,10 +127,13 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         if shutil.which("go") is None:
             raise RuntimeError(_NO_GO)
         version = subprocess.check_output(["/bin/sh", self._go_root() / "tools/version.sh"], text=True)
+        # The Makefile has the same flags, so `make demo` and `make test` reuse the packages that are compiled here.
         flags = ["-trimpath", "-buildvcs=false", "-ldflags", f"-s -w -X main.version={version.strip()}"]
         # A new file, then a rename: the old binary may be running.
         fresh = binary.with_name(".mobula.new")
-        self._go("build", *flags, "-o", str(fresh), "./cmd/mobula")
+        with _announced_if_slow("mobula: compiling the runtime with Go, which takes a minute or two the first time"):
+            # The compiler takes about a sixth less time when it collects garbage less often.
+            self._go("build", *flags, "-o", str(fresh), "./cmd/mobula", GOGC=os.environ.get("GOGC", "400"))
         fresh.replace(binary)
 
     def _go_sources(self) -> Iterator[tuple[Path, Path]]:
@@ -177,6 +183,31 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         if (system, machine) not in _TAGS:
             raise RuntimeError(f"mobula does not run on {system}/{machine}")
         return _TAGS[system, machine]
+
+
+@contextlib.contextmanager
+def _announced_if_slow(text: str) -> Iterator[None]:
+    """Shows the text to the user if the block takes more than a few seconds."""
+    timer = threading.Timer(_SILENCE_S, _announce, [text])
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
+        timer.join()
+
+
+def _announce(text: str) -> None:
+    """Writes a line to the terminal, because pip and uv show the output of a build only if it fails."""
+    try:
+        with open("/dev/tty", "w") as terminal:
+            # A background job may be stopped if it writes to its terminal.
+            if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():
+                terminal.write(f"\n{text}\n")  # pip's spinner is at the end of the current line.
+                return
+    except OSError:
+        pass  # There is no terminal.
+    print(text, file=sys.stderr, flush=True)
 
 
 def _target() -> tuple[str, str]:

@@ -84,6 +84,9 @@ func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 		"HOME=" + filepath.Join(scratch, "home"), "PATH=" + os.Getenv("PATH"),
 		fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable),
 	}
+	if dir := os.Getenv("GOCOVERDIR"); dir != "" { // A program that measures coverage warns without it.
+		cmd.Env = append(cmd.Env, "GOCOVERDIR="+dir)
+	}
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // op is what a client does to one key, name, node or job.
@@ -348,6 +349,7 @@ func (r *rig) traffic(seed uint64, consistency mobulav1.Consistency) (finish fun
 // TestHistoryOfStaleReadsIsRefused shows that the check can fail.
 func TestHistoryOfStaleReadsIsRefused(t *testing.T) {
 	t.Parallel()
+	long.UnderRace(t, "it checks a history for seconds")
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		all := r.cluster(3, 1)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 var (
@@ -25,6 +26,7 @@ var (
 // of goroutines, nor Raft's timeouts: replay a seed many times.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
+	long.UnderRace(t, "each seed computes for seconds")
 	var mu sync.Mutex
 	ops, fired := 0, make(map[string]int)
 	t.Cleanup(func() { t.Logf("%d seeds from %d: %d operations, faults %v", *seeds, *firstSeed, ops, fired) })

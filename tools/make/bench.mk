@@ -9,7 +9,8 @@ BENCH_JSON ?=
 
 .PHONY: bench
 bench: python typescript .venv-bench/built ## Compare Mobula with Ray and other peers, which take some GB. SUITES='NAME ...' chooses suites.
-	@PYTHONPATH=tests/bench .venv-bench/bin/python -m runner $(SUITES) $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
+	@$(call default-go) PYTHONPATH=tests/bench .venv-bench/bin/python -m runner $(SUITES) \
+	  $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
 
 .PHONY: results-test
 results-test: .venv/dependencies ## Test the benchmark runner, and that the result pages and the README match the recorded results.

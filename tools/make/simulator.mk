@@ -20,7 +20,7 @@ simulator-build:
 	@root=$$(go env GOROOT); mkdir -p bin/simulator; \
 	if [[ $$root == "$$(go env GOMODCACHE)"/* ]]; then ln -sfn "$$root" bin/simulator/.goroot; root="$(CURDIR)/bin/simulator/.goroot"; fi; \
 	go run ./tests/simulator/seeded/patchruntime "$$root" "$(CURDIR)/bin/simulator"; \
-	GOROOT="$$root" CGO_ENABLED=0 $(FAST_GO) "$$root/bin/go" test -c -vet=off -ldflags=-w -overlay bin/simulator/overlay.json -o $(SIMULATOR) ./tests/simulator
+	GOROOT="$$root" $(FAST_GO) "$$root/bin/go" test -c -vet=off -ldflags=-w -overlay bin/simulator/overlay.json -o $(SIMULATOR) ./tests/simulator
 
 .PHONY: cluster-simulation
 cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [SEED=1] [SEEDS=1000] [PROCESSES=1] [DETAIL=1] [EXPLAIN=TEXT] [SAVE=DIR].
@@ -30,7 +30,7 @@ cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [
 .PHONY: cluster-simulation-reverts
 cluster-simulation-reverts: simulator-build ## Check that the simulator fails without each of five safety checks.
 	@root=$$(go env GOROOT); if [[ $$root == "$$(go env GOMODCACHE)"/* ]]; then root="$(CURDIR)/bin/simulator/.goroot"; fi; \
-	go run ./tests/simulator/reverts bin/simulator/overlay.json env GOROOT="$$root" CGO_ENABLED=0 "$$root/bin/go" test -c -vet=off -ldflags=-w
+	go run ./tests/simulator/reverts bin/simulator/overlay.json env GOROOT="$$root" "$$root/bin/go" test -c -vet=off -ldflags=-w
 
 .PHONY: cluster-simulation-test
 cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.

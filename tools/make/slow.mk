@@ -1,5 +1,8 @@
 ##@ Stages of `make slow`
 
+# A target that can be divided runs only part SHARD, from 1, of SHARDS parts. A stage with `shards` sets both.
+SHARD ?= 1
+SHARDS ?= 1
 # How long each fuzz target runs.
 FUZZ_TIME ?= 20s
 # The first seed and the number of seeds of `make simulation`. A seed takes a little more than a second of CPU time.
@@ -26,15 +29,16 @@ LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
 LONG_other := -vE '/mobula/(tests/integration|tests/servers|controlplane|cmd)'
 
 go-long-%: $(GO_TEST_NEEDS) ## Run the quick and the long Go tests under the race detector. % is integration, servers or other.
-	@$(GO_LONG_TEST) -race $$($(PACKAGES) | grep $(or $(LONG_$*),$(error there is no target $@)))
+	@$(GO_LONG_TEST) -race $$(go list $(PKG) | grep $(or $(LONG_$*),$(error there is no target $@)))
 
 .PHONY: many-jobs
 many-jobs: $(GO_TEST_NEEDS) ## Run 5,000 jobs on two nodes, and measure what they leave behind.
 	@$(GO_LONG_TEST) ./tests/manyjobs -jobs 5000
 
 .PHONY: simulation
-simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, from SEED on.
-	@$(GO_LONG_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seed $(SEED) -seeds $(SEEDS)
+simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, from SEED on. Each further SHARD has the next seeds.
+	@$(GO_LONG_TEST) -timeout 0 -run TestSimulation ./controlplane/replica \
+	  -seed $$(($(SEED) + ($(SHARD) - 1) * $(SEEDS))) -seeds $(SEEDS)
 
 .PHONY: random-types
 random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
@@ -45,8 +49,9 @@ library-types: $(GO_TEST_NEEDS) ## Send the types of Kubernetes, gonum and decim
 	@npm install --prefix .bin/library-types --no-save --ignore-scripts --no-audit --no-fund --loglevel=error decimal.js@10.6.0
 	@$(GO_LONG_TEST) -tags libraries -run TestTypesOfRealLibrariesArrive ./tests/languages
 
-fuzz-%: ## Run a third of the fuzz targets for FUZZ_TIME each. % is 1, 2 or 3.
-	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $* 3
+.PHONY: fuzz
+fuzz: ## Run each fuzz target for FUZZ_TIME.
+	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $(SHARD) $(SHARDS)
 
 .PHONY: scenarios
 scenarios: python typescript ## Run the failure scenarios, and write clients/python/tests/scenarios/README.md.
@@ -111,14 +116,15 @@ remote-test-typescript: python typescript go-actors cutproxy ## Do the same for 
 	done
 
 .PHONY: portable-test
-portable-test: $(addprefix portable-test-,python-1 python-2 libraries go typescript) macos-check ## Run the tests of all three languages on the back end for macOS, without Linux's own features.
+portable-test: $(addprefix portable-test-,python libraries go typescript) macos-check ## Run the tests of all three languages on the back end for macOS, without Linux's own features.
 
 PORTABLE_BINARY = "$(CURDIR)/bin/portable/mobula"
 WITHOUT_LINUX = MOBULA_BINARY=$(PORTABLE_BINARY) "$(CURDIR)/tests/portable/without_linux.py"
 portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH="tests/portable$(2)" $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
 
-portable-test-python-%: python typescript portable-build ## Run half of the Python tests in that way. % is 1 or 2. not_portable.py lists the tests that are left out.
-	@$(call portable-pytest,.venv) $(SHORT_CORE) --shard $*/2
+.PHONY: portable-test-python
+portable-test-python: python typescript portable-build ## Run the Python tests in that way. not_portable.py lists the tests that are left out.
+	@$(call portable-pytest,.venv) $(SHORT_CORE) --shard $(SHARD)/$(SHARDS)
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
@@ -139,7 +145,7 @@ portable-test-typescript: python typescript portable-build ## Do the same for Ty
 
 .PHONY: macos-check
 macos-check: python ## Vet the Go code, and check the types of the Python client, as they are on macOS.
-	@GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(FAST_GO) go vet ./...
+	@GOOS=darwin GOARCH=arm64 $(FAST_GO) go vet ./...
 	@cd clients/python && ../../.venv/bin/mypy --platform darwin --cache-dir ../../.bin/mypy-darwin
 
 .PHONY: kubernetes-test
@@ -276,9 +282,10 @@ oracles-test: python $(RAY_NEEDS) ## Compare random programs with real Ray, and 
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
 	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m '$(HEAVY)' tests/ray_clients
 
-ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on real Ray. % is 1 to 4.
+.PHONY: ray-conformance
+ray-conformance: $(RAY_NEEDS) ## Run the conformance suite on real Ray.
 	@CONFORMANCE_BACKEND=ray $(PYTHON_WITH_RAY) $(PYTEST) -c /dev/null --rootdir clients/python --timeout 300 \
-	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 4 + 1 == "$*"'),$(error there is no target $@))
+	  clients/python/tests/conformance --shard $(SHARD)/$(SHARDS)
 
 .PHONY: typescript-extended
 typescript-extended: ## Run typescript-test and npm-test with their long tests.
@@ -301,8 +308,7 @@ dashboard-long: python $(WEB)/node_modules/.built ## Test the dashboard after a 
 release-test: release .venv/dependencies ## Build a release, inspect its packages, and install those for this machine outside the checkout.
 	@cd tools/release && ../../.venv/bin/python $(PYTEST) -rs -p no:asyncio
 
-# With -trimpath, these builds share their compiled packages with a release.
 .PHONY: cross-build
 cross-build: ## Build all Go packages for linux/arm64 and for macOS.
-	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 $(FAST_GO) go build -trimpath ./...
-	@GOOS=darwin CGO_ENABLED=0 $(FAST_GO) go build -trimpath ./...
+	@GOOS=linux GOARCH=arm64 $(FAST_GO) go build ./...
+	@GOOS=darwin $(FAST_GO) go build ./...

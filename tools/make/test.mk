@@ -15,7 +15,9 @@ REPORT = $(if $(MOBULA_TEST_REPORTS),"$$(mktemp "$$MOBULA_TEST_REPORTS/$@.XXXXXX
 ALONE = MOBULA_ADDRESS= RAY_ADDRESS= XDG_STATE_HOME="$(CURDIR)/.bin/state"
 # This variable adds the long tests of Go and TypeScript to the quick ones.
 LONG := MOBULA_TEST_LONG=1
-WITH_BINARY = MOBULA_BINARY="$(CURDIR)/bin/mobula"
+# The program that the tests run as their nodes.
+NODE_BINARY = $(CURDIR)/bin/mobula
+WITH_BINARY = MOBULA_BINARY="$(NODE_BINARY)"
 # Programs that the tests build link twice as fast without debug information.
 FAST_LINK = GOFLAGS="$(GOFLAGS) -ldflags=-w"
 # With this flag, Go links a program only if it has changed. The last argument is the size of the cache in MiB.
@@ -38,41 +40,17 @@ HEAVY := long(heavy=True)
 # Node.js 24 calls fsync on the file of a report, which fails for /dev/null. With an empty JUNIT_REPORT, the scripts write no report.
 NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(if $(MOBULA_TEST_REPORTS),$(REPORT))
 
-# The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
-# every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third
-# faster without inlining and debug information. The test of allocations needs inlining, as a user's program has it.
-GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
-  gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
-  $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false') \
-  -gcflags='./tests/bench/calls=-dwarf=false'
-GO_LONG_TEST = $(LONG) $(GO_TEST)
+# go-test-with runs Go tests with the variables $(1). The tests themselves run with the usual garbage collector.
+# Without the GORACE option, every process that has the race detector sleeps for a second when it exits.
+go-test-with = $(ALONE) MOBULA_TEST_BINARY="$(NODE_BINARY)" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(1) \
+  gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped \
+  --junitfile $(REPORT) -- $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m
+GO_TEST = $(call go-test-with,$(FAST_LINK))
+GO_DEFAULT_TEST = $(call go-test-with,$(call default-go,-ldflags=-w))
+GO_LONG_TEST = $(LONG) $(GO_DEFAULT_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
-go-test tools-test race-test types-test stress: export GO_BUILD = go build
 # The property tests draw the same examples in every run. Only `make slow` looks for new ones.
-unit go-test tools-test race-test: export RAPID_SEED ?= 1
-
-# The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
-# docs and the import rules. `make check` runs them.
-NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving|simulator))(/|$$)
-# Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
-NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers|simulator))(/|$$)
-# Packages without goroutines, in which the race detector can find nothing. In CI, only `make test` runs them.
-SEQUENTIAL := agent/(authority|authz|doctor|gpu)|mobula/internal/executable|controlplane/(placement|state)|autoscaler/decision|jobs/submission
-SEQUENTIAL := $(SEQUENTIAL)|internal/(accelerator|archive|autoscaling|cause|contract|descriptor|errorvalue|exposition|files|labels|lockholder)
-SEQUENTIAL := $(SEQUENTIAL)|internal/(machine|resume|spelling|textfile|version|yamlfile)|nodemanager/(activity|bundleplan|codedigest)
-SEQUENTIAL := /($(SEQUENTIAL)|nodemanager/(errorreason|lifecycle|location|ownership|ownertransfer|reconstruction|resource|scheduler|standby))$$
-# Packages that CI runs only under the race detector, so that it does not link and run them twice. `make test` has the rest of the runtime.
-RACE_ONLY := services|tests/(framework|integration|replay)|agent/(failover|fault|raynode|transport)|nodemanager/(artifact|oom|stateapi|workerpool)
-RACE_ONLY := /mobula/($(RACE_ONLY)|internal/(interpreter|logdir|raytoken|registry|stacks|takeover|telemetry|tlsbatch|workdir))(/|$$)
-# Tests that compute for seconds under the race detector. `make test` runs them without it, and go-long-* with it.
-COMPUTING_TESTS := TestSimulation|TestHistoryOfStaleReadsIsRefused|TestWhatIsReadBelongsToTheReader
-# The tests of tests/integration that `make test` runs too: those of tasks, actors and streams.
-BASIC_TESTS = $(shell grep -hoE '^func Test\w+' $(patsubst %,tests/integration/%_test.go,task actor stream) | cut -c 6- | paste -sd '|' -)
-# The tests of tests/languages that generate stubs and run type checkers.
-TYPE_TESTS := TestTheDeclaredTypeArrives|TestTheTypedCallsOfTheReadme
-# The packages of PKG, the slowest first. They wait much of the time, and the others then fill both cores until the end.
-SLOWEST := /(tests/(integration|servers|languages|newuser)|cmd/mobula|cmd/mobula-gen|go/mobula|replica|telemetry|nodemanager/(service|workerpool))$$
-PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = rest $$0 "\n" } END { printf "%s", rest }'
+unit go-test race-test: export RAPID_SEED ?= 1
 
 .PHONY: unit
 unit: ## Run the quick Go tests of PKG. It installs nothing.
@@ -85,25 +63,14 @@ stress: python typescript ## Repeat tests under CPU load: TEST=PATH [RUN=PATTERN
 	  $${COUNT:+--count="$$COUNT"} $${MINUTES:+--minutes="$$MINUTES"}
 
 .PHONY: go-test
-go-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime and the Go client, including those that call Python and TypeScript.
-	@echo "==> go test"
-	@$(GO_TEST) -skip '$(TYPE_TESTS)' $$($(PACKAGES) | awk '$$0 ~ "$(SEQUENTIAL)" || $$0 !~ "$(NOT_RUNTIME)|$(RACE_ONLY)"') $(call label,go)
-	@$(if $(filter ./...,$(PKG)),$(GO_TEST) -run '^($(BASIC_TESTS))$$' ./tests/integration $(call label,go))
-
-.PHONY: tools-test
-tools-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
-	@echo "==> go test: tools and docs"
-	@$(GO_TEST) -p 2 $$($(PACKAGES) | grep -E '$(NOT_RUNTIME)' | grep -E '$(NO_RACE)')
+go-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of PKG, including those that call Python and TypeScript.
+	@echo "==> go test: each package is compiled first, and prints one line when its tests have finished"
+	@$(GO_TEST) $(PKG) $(call label,go)
 
 .PHONY: race-test
-race-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
+race-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of PKG under the race detector. It needs a C compiler.
 	@echo "==> go test -race"
-	@$(GO_TEST) -race -p 2 -skip '^($(COMPUTING_TESTS))$$' $$($(PACKAGES) | grep -vE '$(NO_RACE)|$(SEQUENTIAL)')
-
-.PHONY: types-test
-types-test: $(GO_TEST_NEEDS) ## Send random types and values between every pair of languages, and check the README's typed calls.
-	@echo "==> go test: declared types"
-	@$(GO_TEST) -run '$(TYPE_TESTS)' ./tests/languages
+	@$(GO_DEFAULT_TEST) -race -p 2 $(PKG)
 
 .PHONY: python-test
 python-test: python typescript ## Run the quick tests of the Python client.

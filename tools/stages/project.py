@@ -38,7 +38,7 @@ def define(recipes, slow=(), **settings):
 
 
 def verdicts(output):
-    return dict(re.findall(r"^(\w+) +([a-z ]+?) +\d+:\d\d +\d+:\d\d", output, re.MULTILINE))
+    return dict(re.findall(r"^([\w-]+) +([a-z ]+?) +\d+:\d\d +\d+:\d\d", output, re.MULTILINE))
 
 
 def run(*arguments, command=RUN):

@@ -84,9 +84,7 @@ class Runner:
         _say(f"### {stage.name}: `{' '.join(command)}` has started, and writes to {log}")
         if stage.queue == Queue.BACKGROUND:
             command = ["nice", "-n", "15", *command]
-        # All stages must build bin/mobula in the same way, or one stage would replace the binary that another stage is
-        # testing.
-        environment = os.environ | {"GO_BUILD": "go build", "MOBULA_TEST_REPORTS": str(report_directory)}
+        environment = os.environ | {"MOBULA_TEST_REPORTS": str(report_directory)}
         ended = process.run(command, environment, log, stage.minutes * 60, self.stop)
         result = self._judge(stage, ended, log.read_text(errors="replace"), reports.read(report_directory))
         _say(f"{result.output}### {stage.name}: {result.verdict} after {summary.duration(ended.wall_s)}")
@@ -145,7 +143,7 @@ def _parser() -> argparse.ArgumentParser:
         "names",
         nargs="*",
         metavar="STAGE",
-        help="a stage, or one of the groups ci (the default), check, slow and online",
+        help="a stage, a suite, or one of the groups ci (the default), check and slow",
     )
     parser.add_argument(
         "--since",
@@ -159,7 +157,7 @@ def _parser() -> argparse.ArgumentParser:
     reading.add_argument(
         "--list",
         action="store_true",
-        help="only list the stages, with their time limits, or with the reasons of --since",
+        help="only list the stages, with their time limits and suites, or with the reasons of --since",
     )
     reading.add_argument(
         "--results",
@@ -196,7 +194,7 @@ def main() -> int:
         parser.error(str(error))
     if options.list:
         if options.since is None:
-            _say("\n".join(f"{stage.name:<24} {stage.minutes:>3} min" for stage in stages))
+            _say("\n".join(f"{stage.name:<24} {stage.minutes:>3} min  {stage.suite}" for stage in stages))
         return 0
 
     allowed_skips = reports.allowed_skips(Path(".ci/allowed-skips.toml"))

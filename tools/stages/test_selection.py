@@ -100,7 +100,7 @@ def test_every_rule_names_a_stage_and_existing_paths(rules, tracked):
         ("controlplane/replica", ["simulation-1"]),
         ("tests/deploy", ["deploy-test"]),
         ("tests/integration", ["remote-test-go"]),
-        ("tests/languages", ["types-test", "random-types", "library-types", "collector-test"]),
+        ("tests/languages", ["random-types", "library-types", "collector-test"]),
         ("tests/manyjobs", ["many-jobs"]),
         ("tests/simulator", ["cluster-simulation-test", "cluster-simulation-reverts", "cluster-simulation-long"]),
     ],
@@ -134,8 +134,8 @@ def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import(rules, p
             {"libraries-test", "python-lint", "libraries-long-rl"},
             {"race-test", "slurm-test"},
         ),
-        ("README.md", {"types-test", "results-test", "package-test"}, {"lint", "demo"}),
-        ("docs/adr/0001.md", {"docs", "tools-test"}, {"race-test", "libraries-test", "lint", "fuzz-1"}),
+        ("README.md", {"test", "results-test", "package-test"}, {"lint", "demo"}),
+        ("docs/adr/0001.md", {"docs", "test"}, {"race-test", "libraries-test", "lint", "fuzz-1"}),
     ],
 )
 def test_typical_changes_of_this_repository(rules, path, runs, left_out):

@@ -22,6 +22,15 @@ func Test(tb testing.TB, why string) {
 	}
 }
 
+// UnderRace makes a test long if it is built with the race detector, which slows computations down about ten times.
+// Without the race detector, the test stays quick.
+func UnderRace(tb testing.TB, why string) {
+	tb.Helper()
+	if raceDetector {
+		Test(tb, "under the race detector, "+why)
+	}
+}
+
 // Size returns the size of a test's quick form, or the size of its long form if the long tests are enabled.
 func Size[T any](quick, long T) T {
 	if Enabled() {

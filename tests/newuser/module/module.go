@@ -88,15 +88,16 @@ func Empty(t testing.TB) *Module {
 	return m
 }
 
-// environment is that of a user who has set nothing, except that programs have no debug information. That halves the
-// time to link them.
+// environment is that of a user who has set nothing for Mobula. It keeps the caller's GOFLAGS, so that Go reuses the
+// packages that it has compiled for the tests. Programs have no debug information, which halves the time to link them.
 func environment(tmp string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return strings.HasPrefix(name, "MOBULA_") || strings.HasPrefix(name, "OTEL_") || name == "RAY_ADDRESS" ||
 			name == "GOOS" || name == "GOARCH"
 	})
-	return append(env, "GOFLAGS=-ldflags=-w", "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp,
+	flags := "GOFLAGS=" + os.Getenv("GOFLAGS") + " -ldflags=-w"
+	return append(env, flags, "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp,
 		"XDG_RUNTIME_DIR="+tmp)
 }
 

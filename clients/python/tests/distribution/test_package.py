@@ -184,6 +184,25 @@ def test_build_fails_if_the_compiler_for_the_wheels_platform_fails(project: Path
     assert "the extension cannot be built" in done.stderr
 
 
+@pytest.mark.long(ci=True)
+def test_a_slow_build_tells_the_terminal_although_its_output_is_hidden(project: Path, tmp_path: Path) -> None:
+    tools = project.parents[1] / "tools"
+    tools.mkdir()
+    (tools / "version.sh").write_text("echo v1")
+    # This compiler fails when the user presses Enter.
+    (tools / "go").write_text("#!/bin/sh\nread line </dev/tty; exit 1")
+    (tools / "go").chmod(0o755)
+    hidden = shlex.join([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")])
+    terminal = [sys.executable, "-c", "import pty, sys; pty.spawn(['sh', '-c', sys.argv[1]])", f"{hidden} >log 2>&1"]
+    env = {**os.environ, "PATH": f"{tools}{os.pathsep}{os.environ['PATH']}", "MOBULA_BUILD_BINARY": ""}
+    with subprocess.Popen(terminal, cwd=project, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as user:
+        assert user.stdout is not None
+        try:
+            assert any(b"compiling the runtime" in line for line in user.stdout)
+        finally:
+            user.communicate(b"\n")
+
+
 def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")],

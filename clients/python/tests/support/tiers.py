@@ -3,7 +3,7 @@
 `make slow` runs a long test, and repeats those of the core on other interpreters, with remote drivers and on the
 portable back end. An option of the mark changes that:
 
-- With ``ci=True``, CI runs the test too. Use it for a test of the packages, of the docs, or of another tool such as pip.
+- With ``ci=True``, CI runs the test too. Use it for a test of the packages, the docs or another tool such as pip.
 - With ``heavy=True``, `make slow` runs the test in one configuration only. Use it if the test takes minutes, installs
   packages or needs the machine for itself.
 

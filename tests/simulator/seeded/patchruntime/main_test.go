@@ -1,10 +1,10 @@
 package main
 
 import (
-	"go/build"
 	"go/parser"
 	"go/token"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,7 +12,11 @@ import (
 
 func TestEditsFitThisGoVersion(t *testing.T) {
 	t.Parallel()
-	files, err := patch(filepath.Join(build.Default.GOROOT, "src"))
+	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := patch(filepath.Join(strings.TrimSpace(string(root)), "src"))
 	if err != nil {
 		t.Fatal(err)
 	}

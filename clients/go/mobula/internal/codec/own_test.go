@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // hoarder keeps the memory that it is read from, against the contract of encoding.BinaryUnmarshaler.
@@ -64,6 +66,7 @@ func owned[T any](t *testing.T, v T) {
 
 func TestWhatIsReadBelongsToTheReader(t *testing.T) {
 	t.Parallel()
+	long.UnderRace(t, "it copies megabytes for seconds")
 	for _, n := range []int{3, 200, 5000, 1 << 20} {
 		text := strings.Repeat("x", n)
 		owned(t, text)
