@@ -288,8 +288,8 @@ ray-conformance: $(RAY_NEEDS) ## Run the conformance suite on real Ray.
 	  clients/python/tests/conformance --shard $(SHARD)/$(SHARDS)
 
 .PHONY: typescript-extended
-typescript-extended: ## Run typescript-test and npm-test with their long tests.
-	@$(LONG) $(MAKE) --keep-going typescript-test npm-test
+typescript-extended: ## Run typescript-test with its long tests.
+	@$(LONG) $(MAKE) typescript-test
 
 node-test-%: python typescript go-actors ## Run the quick tests of the TypeScript client on conda-forge's Node.js %. It needs micromamba.
 	@tools/cached.sh node-$* '' 'micromamba create --quiet --yes --prefix "$$PREFIX/node-$*" --channel conda-forge nodejs=$*'
@@ -297,12 +297,12 @@ node-test-%: python typescript go-actors ## Run the quick tests of the TypeScrip
 	$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test
 
 .PHONY: typescript-long
-typescript-long: python typescript ## Install the npm package from a git URL, beside other versions of its dependencies, and in Next.js.
-	@$(NODE_TEST) npm --prefix clients/typescript run --silent test-slow
+typescript-long: ## Run npm-test with its long tests, which install the package from git, beside other versions and in Next.js.
+	@$(LONG) $(MAKE) npm-test
 
 .PHONY: dashboard-long
-dashboard-long: python $(WEB)/node_modules/.built ## Test the dashboard after a million tasks.
-	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix $(WEB) run --silent test-slow
+dashboard-long: ## Run dashboard-test with its long tests, such as a job with a million tasks.
+	@$(LONG) $(MAKE) dashboard-test
 
 .PHONY: release-test
 release-test: release .venv/dependencies ## Build a release, inspect its packages, and install those for this machine outside the checkout.

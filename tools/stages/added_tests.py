@@ -48,7 +48,7 @@ def since(revision: str) -> list[Test]:
 
 def _has_tests(path: str) -> bool:
     return "/testdata/" not in path and bool(
-        re.search(r"(_test\.go|(^|/)test_\w+\.py|/test/[^/]+\.(test|check|slow)\.ts)$", path)
+        re.search(r"(_test\.go|(^|/)test_\w+\.py|/test/[^/]+\.(test|check)\.ts)$", path)
     )
 
 

@@ -1,4 +1,4 @@
-// These tests call the loader as a bundler does. next.slow.ts runs Next.js itself.
+// These tests call the loader as a bundler does. next.check.ts runs Next.js itself.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

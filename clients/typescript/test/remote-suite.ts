@@ -18,7 +18,8 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   "modules.test.js": "it runs programs of its own, whose projects have no lock file",
   "nodes.test.js": "the nodes of startCluster have no gateway",
   "program.test.js": "it is about nodes that the program starts, or joins by their directories",
-  "reconnect.test.js": "it starts nodes of its own, and reconnect.slow.js covers remote drivers",
+  "reconnect.test.js": "it starts nodes of its own",
+  "reconnect-cluster.test.js": "it starts nodes of its own, and is a remote driver already",
   "standing.test.js": "it is about finding a node on the driver's machine",
 };
 

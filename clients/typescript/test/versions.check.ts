@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { emptyProject, PACKAGE } from "./project.js";
 
-// versions.slow.ts installs the package beside each version of TypeScript.
+// dependencies.check.ts installs the package beside each version of TypeScript.
 test("the packed client and that of a git URL accept any TypeScript, and depend on no unpublished package", async (t) => {
   const { sh } = emptyProject(t, {});
   await sh(`node "${PACKAGE}/pack.js" .`);

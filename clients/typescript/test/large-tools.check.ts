@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import { long } from "./framework.js";
 import { emptyProject, PACKAGE } from "./project.js";
 
+const LONG = long("it installs a large tool");
 const MOBULA_BINARY = join(PACKAGE, "..", "..", "bin", "mobula");
 const INSTALL = `node "${PACKAGE}/pack.js" .; npm install --silent --ignore-scripts --legacy-peer-deps mobula-[0-9]*.tgz`;
 
@@ -43,7 +45,7 @@ const JEST_FILES = {
 };
 
 for (const jest of ["29.7.0", "30.2.0"]) {
-  test(`Jest ${jest} runs tasks of JavaScript modules, of TypeScript modules and of the test file`, async (t) => {
+  test(`Jest ${jest} runs tasks of JavaScript modules, of TypeScript modules and of the test file`, LONG, async (t) => {
     const { sh } = emptyProject(t, { ...JEST_FILES, "package.json": JSON.stringify({ devDependencies: { jest } }) });
     await sh(INSTALL);
     assert.match(
@@ -53,7 +55,7 @@ for (const jest of ["29.7.0", "30.2.0"]) {
   });
 }
 
-test("bundles of webpack compile without warnings, and run without node_modules", async (t) => {
+test("bundles of webpack compile without warnings, and run without node_modules", LONG, async (t) => {
   const { sh } = emptyProject(t, {
     "package.json": JSON.stringify({ devDependencies: { webpack: "5.102.1" } }),
     "app.mjs": `import * as mobula from "mobula";

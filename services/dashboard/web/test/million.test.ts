@@ -3,6 +3,7 @@ import { test } from "node:test";
 
 import { launch, Tab } from "./browser.js";
 import { Cluster, JOB_LINE } from "./cluster.js";
+import { long } from "./framework.js";
 
 test("the page of a job with a million tasks has exact counts, and appears within one second", {
   timeout: 900_000,

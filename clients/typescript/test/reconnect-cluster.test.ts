@@ -10,7 +10,7 @@ import { runInNewContext } from "node:vm";
 import { session } from "../src/calls.js";
 import * as mobula from "../src/index.js";
 import { installPackage } from "./cluster.js";
-import { eventually } from "./framework.js";
+import { eventually, long } from "./framework.js";
 import {
   add,
   durable,
@@ -24,6 +24,9 @@ import {
   underLoad,
 } from "./service.js";
 
+const LONG = process.env.MOBULA_PORTABLE
+  ? { skip: "the portable back end serves one machine" }
+  : long("it starts a cluster, and drains or kills its nodes");
 const ROLES = ["third", "old", "new"];
 
 // The workers of a remote driver import the package from the directory in which their node was started.
@@ -40,23 +43,27 @@ async function initRemotely(nodes: readonly Node[]): Promise<void> {
 
 for (const [owner, ownerRole] of ROLES.entries()) {
   for (const [host, hostRole] of ROLES.entries()) {
-    test(`a remote service moves while the ${ownerRole} node owns its actor and the ${hostRole} node runs it`, async (t) => {
-      const nodes = (await startNodes(t, 3)) as [Node, Node, Node];
-      const [head, old, next] = nodes;
-      await mobula.init({ address: nodes[owner]?.directory ?? "", namespace: "shop" });
-      const placed = durable.options({ scheduling: { nodeId: nodes[host]?.id ?? "", soft: true } });
-      await mobula.get(placed.remote().echo.remote(1));
-      await mobula.shutdown();
-      await initRemotely([old, next]);
-      const states = recordStates(t);
-      const journal = (owner + host) % 2 ? durable.remote() : await mobula.getActor<Journal>("journal");
-      await underLoad(journal, () => head.run("drain", old.id, "--timeout", "60s"));
-      assert.deepEqual(states, ["draining", "connected"]);
-    });
+    test(
+      `a remote service moves while the ${ownerRole} node owns its actor and the ${hostRole} node runs it`,
+      LONG,
+      async (t) => {
+        const nodes = (await startNodes(t, 3)) as [Node, Node, Node];
+        const [head, old, next] = nodes;
+        await mobula.init({ address: nodes[owner]?.directory ?? "", namespace: "shop" });
+        const placed = durable.options({ scheduling: { nodeId: nodes[host]?.id ?? "", soft: true } });
+        await mobula.get(placed.remote().echo.remote(1));
+        await mobula.shutdown();
+        await initRemotely([old, next]);
+        const states = recordStates(t);
+        const journal = (owner + host) % 2 ? durable.remote() : await mobula.getActor<Journal>("journal");
+        await underLoad(journal, () => head.run("drain", old.id, "--timeout", "60s"));
+        assert.deepEqual(states, ["draining", "connected"]);
+      },
+    );
   }
 }
 
-test("a service leaves a draining node without a failed or reordered call", async (t) => {
+test("a service leaves a draining node without a failed or reordered call", LONG, async (t) => {
   const [head, member] = (await startNodes(t, 2)) as [Node, Node];
   await mobula.init({ address: `${head.directory}-missing, ${member.directory}, ${head.directory}` });
   const states = recordStates(t);
@@ -64,7 +71,7 @@ test("a service leaves a draining node without a failed or reordered call", asyn
   assert.deepEqual(states, ["draining", "connected"]);
 });
 
-test("a batch program stays on a draining node", async (t) => {
+test("a batch program stays on a draining node", LONG, async (t) => {
   const [head, member] = (await startNodes(t, 2)) as [Node, Node];
   await mobula.init({ address: `${member.directory},${head.directory}` });
   const [own, stored] = [Journals.remote(), await mobula.put(1)];
@@ -76,7 +83,7 @@ test("a batch program stays on a draining node", async (t) => {
   await member.exited();
 });
 
-test("a remote service keeps nothing of the sessions that it has lost", async (t) => {
+test("a remote service keeps nothing of the sessions that it has lost", LONG, async (t) => {
   setFlagsFromString("--expose-gc");
   const [, ...members] = (await startNodes(t, 3)) as [Node, Node, Node];
   await initRemotely(members);

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 
-import { eventually } from "./framework.js";
+import { eventually, long } from "./framework.js";
 import { emptyProject, PACKAGE } from "./project.js";
 
 const GUIDE = readFileSync(join(PACKAGE, "..", "..", "docs", "typescript", "nextjs.md"), "utf8");
@@ -79,33 +79,37 @@ async function serveAndCheck(
   return read;
 }
 
-test("the tasks and actors of a Next.js application run", async (t) => {
-  const { directory, sh } = emptyProject(t, FILES);
-  await sh(`node "${PACKAGE}/pack.js" .; npm install --silent mobula-*.tgz`);
+test(
+  "the tasks and actors of a Next.js application run",
+  long("it installs Next.js, and builds an application"),
+  async (t) => {
+    const { directory, sh } = emptyProject(t, FILES);
+    await sh(`node "${PACKAGE}/pack.js" .; npm install --silent mobula-*.tgz`);
 
-  for (const bundler of ["turbopack", "webpack"]) {
-    await t.test(`in next dev with ${bundler}, also after an edit`, async (t) => {
-      const read = await serveAndCheck(t, directory, `${NEXT} dev --${bundler} -H 127.0.0.1`);
-      const file = join(directory, "lib", "offset.ts");
-      t.after(() => writeFileSync(file, FILES["lib/offset.ts"]));
-      writeFileSync(file, "export const offset = 200;");
-      await eventually("the workers run the new code", async () => (await read("/")).includes("<p>hello 216</p>"));
+    for (const bundler of ["turbopack", "webpack"]) {
+      await t.test(`in next dev with ${bundler}, also after an edit`, async (t) => {
+        const read = await serveAndCheck(t, directory, `${NEXT} dev --${bundler} -H 127.0.0.1`);
+        const file = join(directory, "lib", "offset.ts");
+        t.after(() => writeFileSync(file, FILES["lib/offset.ts"]));
+        writeFileSync(file, "export const offset = 200;");
+        await eventually("the workers run the new code", async () => (await read("/")).includes("<p>hello 216</p>"));
+      });
+
+      await t.test(`in a production build with ${bundler}`, async (t) => {
+        await sh(`${NEXT} build --${bundler} >&2`, VARIABLES);
+        await serveAndCheck(t, directory, `${NEXT} start -H 127.0.0.1`);
+      });
+    }
+
+    await t.test("in a standalone build that was moved away from its sources", async (t) => {
+      const config =
+        'import { withMobula } from "mobula/next"; export default withMobula(() => ({ output: "standalone" }));';
+      writeFileSync(join(directory, "next.config.ts"), config);
+      await sh(`${NEXT} build >&2`, VARIABLES);
+      const moved = emptyProject(t, {}).directory;
+      cpSync(join(directory, ".next", "standalone"), moved, { recursive: true, verbatimSymlinks: true });
+      await sh(`rm -rf .next app lib node_modules "${moved}/app" "${moved}/lib"`);
+      await serveAndCheck(t, moved, "server.js", { MOBULA_BINARY: join(PACKAGE, "..", "..", "bin", "mobula") });
     });
-
-    await t.test(`in a production build with ${bundler}`, async (t) => {
-      await sh(`${NEXT} build --${bundler} >&2`, VARIABLES);
-      await serveAndCheck(t, directory, `${NEXT} start -H 127.0.0.1`);
-    });
-  }
-
-  await t.test("in a standalone build that was moved away from its sources", async (t) => {
-    const config =
-      'import { withMobula } from "mobula/next"; export default withMobula(() => ({ output: "standalone" }));';
-    writeFileSync(join(directory, "next.config.ts"), config);
-    await sh(`${NEXT} build >&2`, VARIABLES);
-    const moved = emptyProject(t, {}).directory;
-    cpSync(join(directory, ".next", "standalone"), moved, { recursive: true, verbatimSymlinks: true });
-    await sh(`rm -rf .next app lib node_modules "${moved}/app" "${moved}/lib"`);
-    await serveAndCheck(t, moved, "server.js", { MOBULA_BINARY: join(PACKAGE, "..", "..", "bin", "mobula") });
-  });
-});
+  },
+);
