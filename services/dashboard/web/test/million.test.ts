@@ -6,6 +6,7 @@ import { Cluster, JOB_LINE } from "./cluster.js";
 import { long } from "./framework.js";
 
 test("the page of a job with a million tasks has exact counts, and appears within one second", {
+  ...long("it runs a million tasks"),
   timeout: 900_000,
 }, async (t) => {
   const cluster = new Cluster(["--cpus", "2"]);
