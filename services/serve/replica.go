@@ -32,7 +32,7 @@ func named(h mobula.Handle, deployment string) mobula.Handle {
 	return mobula.HandleOf(&renamed, nil)
 }
 
-// label is the function of that name in clients/python/src/mobula/_calls/display_names.py.
+// label is the function of that name in clients/python/src/mobula/_library_api/display_names.py.
 func label(text string) string {
 	const bytesMax = 200
 	text = strings.NewReplacer(".", "_", "/", ":").Replace(text)

@@ -13,7 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
 )
 
-// These constants and sample are those of clients/python/src/mobula/_documents/traffic.py, which describes them.
+// These constants and sample are those of clients/python/src/mobula/_library_api/status/traffic.py, which describes
+// them.
 const stepSeconds, stepsReported, bucketsPerDoubling = 5, 4, 8
 
 // trafficInterval is how often the proxy reports while it has traffic.

@@ -76,7 +76,7 @@ def test_the_benchmark_reports_no_memory_that_it_cannot_measure() -> None:
 def test_a_checkpoint_is_flushed_with_the_call_of_this_system(tmp_path: Path) -> None:
     program = """
 import sys
-from mobula._storage import disk
+from mobula._library_api import disk
 commands = []
 sys.addaudithook(lambda event, args: commands.append(args[1]) if event == "fcntl.fcntl" else None)
 disk.sync(sys.argv[1:])

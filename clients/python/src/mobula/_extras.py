@@ -14,8 +14,3 @@ PACKAGES = {
     ),
     "rl": "gymnasium numpy threadpoolctl",
 }
-
-
-def missing(library: str, error: ModuleNotFoundError) -> ModuleNotFoundError:
-    """Returns the error for a library whose extra is not installed."""
-    return ModuleNotFoundError(f"mobula.{library} needs {error.name}: pip install {PACKAGES[library]}", name=error.name)

@@ -15,8 +15,8 @@ from support.clusters import empty_cluster
 from support.eventually import eventually
 
 import mobula
-from mobula._program.capacity import Capacity, Machine, decode_groups
-from mobula._program.node_demand import Need, NodeDemand
+from mobula._library_api.capacity import Capacity, Machine, decode_groups
+from mobula._library_api.node_demand import Need, NodeDemand
 from mobula.autoscaler import request_resources
 from mobula.cluster_utils import Cluster
 from mobula.ray.autoscaler import sdk

@@ -6,9 +6,12 @@
 from __future__ import annotations
 
 import ast
+import functools
 import graphlib
 from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 import mobula
 
@@ -32,8 +35,8 @@ BOTTOM = (
     "_annotations", "_cloudpickle", "_extras", "_fast", "_gen", "_machine", "_moved", "_names", "_notebook",
     "_platform", "_syntax", "_task_error", "_version", "exceptions",
 )  # fmt: skip
-# The libraries use them, and the table of options names their classes.
-BESIDE_PUBLIC = ("_documents", "_options", "_torch_store")
+INTERFACE = "_library_api"  # It is above the layers of the core, and below the public modules.
+LIBRARIES = ("air", "data", "rl", "serve", "train", "tune")
 ENTRY = ("__main__", "_bench_process", "_cli", "_compare", "_debug_command", "_gpu_check", "_worker_process", "_zygote")
 
 # Graphs call remote functions and actors, whose ``.bind()`` creates graph nodes. This import is inside functions.
@@ -46,14 +49,20 @@ MODULES = {
 }
 
 
+def top_of(module: str) -> str:
+    """Returns the folder or the file directly below the package that a module is in."""
+    return module.split(".")[1] if "." in module else ""
+
+
 def height(module: str) -> int:
     """Returns the layer of a module."""
-    top = module.split(".")[1] if "." in module else ""
+    top = top_of(module)
     if top in BOTTOM:
         return -1
     if top in ENTRY:
-        return len(ORDER) + 1
-    return ORDER.index(top) if top in ORDER else len(ORDER)
+        return len(ORDER) + 2
+    layers = (*ORDER, INTERFACE)
+    return layers.index(top) if top in layers else len(layers)
 
 
 def imported(node: ast.AST) -> Iterator[str]:
@@ -115,4 +124,79 @@ def test_every_private_module_has_a_place_in_the_order() -> None:
         for path in PACKAGE.iterdir()
         if path.stem.startswith("_") and (path.suffix == ".py" or (path / "__init__.py").exists())
     }
-    assert private - {"__init__", "__pycache__"} <= {*ORDER, *BOTTOM, *BESIDE_PUBLIC, *ENTRY}
+    assert private - {"__init__", "__pycache__"} <= {*ORDER, *BOTTOM, INTERFACE, *ENTRY}
+
+
+def names_used(source: str) -> Iterator[str]:
+    """Yields the full name of everything in this package that some code imports, or reads from an imported module.
+
+    That includes imports inside functions and for type checkers, and calls of `import_module` with a constant name.
+    """
+    nodes = list(ast.walk(ast.parse(source)))
+    bound = {"mobula": "mobula"}
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] == "mobula":
+            for name in node.names:
+                bound[name.asname or name.name] = f"{node.module}.{name.name}"
+                yield f"{node.module}.{name.name}"
+        elif isinstance(node, ast.Import):
+            yield from (name.name for name in node.names if name.name.startswith("mobula."))
+        elif isinstance(node, ast.Call) and ast.unparse(node.func).endswith(("import_module", "__import__")):
+            texts = (argument.value for argument in node.args if isinstance(argument, ast.Constant))
+            yield from (text for text in texts if isinstance(text, str) and text.startswith("mobula."))
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and bound.get(node.value.id) in MODULES:
+            yield f"{bound[node.value.id]}.{node.attr}"
+
+
+def is_for_libraries(name: str) -> bool:
+    """Reports whether a library may use something: it is public, or belongs to a library or to their interface."""
+    top, *rest = name.split(".")[1:]
+    parts = rest if top == INTERFACE else [top, *rest]
+    return top in LIBRARIES or not any(part.startswith("_") and not part.endswith("__") for part in parts)
+
+
+@functools.cache
+def used_by_libraries() -> dict[str, set[str]]:
+    paths = {module: path for module, path in MODULES.items() if top_of(module) in LIBRARIES}
+    return {module: set(names_used(path.read_text(encoding="utf-8"))) for module, path in paths.items()}
+
+
+def test_the_libraries_use_the_core_only_through_their_interface_and_the_public_api() -> None:
+    private = [
+        f"{module} uses {name}"
+        for module, names in used_by_libraries().items()
+        for name in sorted(names)
+        if not is_for_libraries(name)
+    ]
+    assert not private, "\n".join([f"use the public API, or add these names to mobula.{INTERFACE}:", *private])
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "from mobula._session.process import session",
+        "from mobula import _values",
+        "import mobula._calls.refs",
+        "def f():\n    from mobula._gen import session_pb2",
+        "if TYPE_CHECKING:\n    from mobula._session.session import Session",
+        "importlib.import_module('mobula._program.cluster')",
+        "mobula._values.pack(1)",
+        "from mobula._library_api.node_demand import _units",
+    ],
+)
+def test_each_way_around_the_interface_is_found(source: str) -> None:
+    assert not all(map(is_for_libraries, names_used(source)))
+
+
+def test_the_interface_exports_nothing_that_the_libraries_do_not_use() -> None:
+    used = set().union(*used_by_libraries().values())
+    exported = {
+        f"{module}.{name}"
+        for module, path in MODULES.items()
+        if top_of(module) == INTERFACE
+        for statement in ast.parse(path.read_text(encoding="utf-8")).body
+        if isinstance(statement, ast.Assign) and ast.unparse(statement.targets[0]) == "__all__"
+        for name in ast.literal_eval(statement.value)
+    }
+    assert exported and not exported - used

@@ -19,7 +19,7 @@ TESTS = Path(__file__).parent
 
 
 def table_of(library):
-    return importlib.import_module(f"mobula._options.{library}").TABLE
+    return importlib.import_module(f"option_tables.{library}").TABLE
 
 
 def rows(table):

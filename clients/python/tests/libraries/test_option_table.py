@@ -1,20 +1,19 @@
 """No option, config key or hook of Data, Tune, Train or RL is accepted and then ignored.
 
-mobula/_options has the table.
+The folder option_tables has the tables.
 """
 
 import string
-import subprocess
 import sys
 from collections import Counter
 
 import option_search
+import option_tables as entries
 import pytest
 from option_search import bare, rows, table_of
 
 import mobula
-from mobula._options import BRIDGE_ADVICE
-from mobula._options import table as entries
+from mobula._library_api.ray_options import BRIDGE_ADVICE
 
 each_library = pytest.mark.parametrize("library", ["data", "tune", "train", "rl"])
 
@@ -79,14 +78,9 @@ def test_every_refused_option_is_refused_when_it_is_used(library, request):
     assert not problems, "\n".join(problems)
 
 
-def test_importing_mobula_does_not_import_the_table():
-    code = "import sys, mobula; assert not [name for name in sys.modules if name.startswith('mobula._options')]"
-    subprocess.run([sys.executable, "-c", code], check=True)
-
-
 SAMPLE_LIBRARY = """
 import dataclasses
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 
 def read(path, unread, *, limit=None, cache=False, fast=False, old=None, vague=None, **more):
     if old:

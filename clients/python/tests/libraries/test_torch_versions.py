@@ -8,7 +8,7 @@ import torch
 
 import mobula
 from mobula import train
-from mobula._torch_store import listening_on
+from mobula._library_api.torch_store import listening_on
 from mobula.train.torch import TorchTrainer, prepare_model
 from mobula.util import collective
 from mobula.util.collective import _nccl

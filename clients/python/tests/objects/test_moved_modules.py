@@ -32,10 +32,21 @@ OF_688C983 = (
     "serve._fleet:ServeLauncher",
     "util.own:_open",
 )
+OF_53CFDA2 = (
+    "_calls.display_names:name_output",
+    "_documents.curves:Curves",
+    "_documents.traffic:History",
+    "_options:RayKeywords",
+    "_program.capacity:Machine",
+    "_program.helper_actors:_create",
+    "_program.node_demand:Need",
+    "_session.data_status:StageStatus",
+    "_session.status:Verbatim",
+)
 
 
-@pytest.mark.quick_cases("_api:get", "_calls.nodes:InputNode")
-@pytest.mark.parametrize("earlier", OF_3CC0805 + OF_688C983)
+@pytest.mark.quick_cases("_api:get", "_calls.nodes:InputNode", "_documents.curves:Curves")
+@pytest.mark.parametrize("earlier", OF_3CC0805 + OF_688C983 + OF_53CFDA2)
 def test_a_pickle_of_an_earlier_version_finds_what_has_moved(earlier: str) -> None:
     module, name = earlier.split(":")
     program = f"import pickle; print(pickle.loads(b'cmobula.{module}\\n{name}\\n.').__name__)"

@@ -22,7 +22,7 @@ from support.nodes import environment
 
 import mobula
 from mobula._debug import task_file
-from mobula._program import helper_actors
+from mobula._library_api import helper_actors
 from mobula.exceptions import InvalidArgumentError, RayTaskError
 from mobula.stubs import Source
 

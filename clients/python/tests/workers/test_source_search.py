@@ -5,7 +5,7 @@ import sys
 import types
 from collections import Counter
 
-from mobula._runtime_env import sources
+from mobula._library_api import sources
 
 
 def test_each_file_is_parsed_once_and_each_import_is_followed_once(tmp_path, monkeypatch):

@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Iterator, Mapping
 from typing import Any, Self
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath, local_path, write_whole
@@ -63,7 +63,7 @@ class Checkpoint:
         """
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
         weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
-        write_whole(os.path.join(checkpoint.path, DICT_FILE), _cloudpickle.dumps(data))
+        write_whole(os.path.join(checkpoint.path, DICT_FILE), pickling.dumps(data))
         return checkpoint
 
     def to_dict(self) -> Metrics:

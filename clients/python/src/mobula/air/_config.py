@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from mobula._calls.labels import check_selectors
-from mobula._options import ray_keywords, refuse_attributes
-from mobula._storage.uris import redacted_repr
+from mobula._library_api.calls import check_selectors
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.storage import redacted_repr
 from mobula.air._location import Location, is_remote, is_uri, locate
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory

@@ -15,11 +15,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
-from mobula._program.remote import gateway, shares_directory
-from mobula._runtime_env.copies import warn_if_temporary
-from mobula._storage import whole
-from mobula._storage.store import Store
-from mobula._storage.uris import Resolver
+from mobula._library_api import whole_files
+from mobula._library_api.environments import warn_if_temporary
+from mobula._library_api.runtime import gateway, shares_directory
+from mobula._library_api.storage import Resolver, Store
 from mobula.air._storage import StrPath, local_path, writable_directory, write_whole
 
 _COPY_THREADS = 8
@@ -296,16 +295,16 @@ class RemoteLocation(Location):
 
     def entries(self) -> dict[str, int | None]:
         found = {info.base_name: info.size if info.is_file else None for info in self._store.listing(self.path)}
-        return {name: size for name, size in found.items() if name != _EMPTY_MARK and not whole.is_spare(name)}
+        return {name: size for name, size in found.items() if name != _EMPTY_MARK and not whole_files.is_spare(name)}
 
     def open(self) -> IO[bytes]:
         return io.BytesIO(self.read())
 
     def read(self) -> bytes:
-        return whole.read(self._store, self.path)
+        return whole_files.read(self._store, self.path)
 
     def write(self, data: bytes) -> None:
-        whole.write(self._store, self.path, data)
+        whole_files.write(self._store, self.path, data)
 
     def make(self) -> None:
         self._store.make_folder(self.path)
@@ -324,7 +323,7 @@ class RemoteLocation(Location):
     def delete(self) -> None:
         kind = self._store.info(self.path).type.name
         if kind == "File":
-            whole.delete(self._store, self.path)
+            whole_files.delete(self._store, self.path)
         elif kind == "Directory":
             self._store.delete_folder(self.path)
 

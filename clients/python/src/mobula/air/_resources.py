@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from mobula._calls.labels import check_selectors
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.calls import check_selectors
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 
 
 @refuse_attributes("to_placement_group")

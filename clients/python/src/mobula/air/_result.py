@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from mobula import _cloudpickle
-from mobula._options import ray_keywords
+from mobula._library_api import pickling
+from mobula._library_api.ray_options import ray_keywords
 from mobula.air._checkpoint import Checkpoint, checkpoint_at
 from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics, flatten, number, sign
@@ -32,7 +32,7 @@ JOURNAL_FILE = "journal.jsonl"
 def pickled_error(error: BaseException) -> bytes:
     """Returns the content of ERROR_PICKLE. An exception that cannot be pickled is stored as its text."""
     try:
-        return _cloudpickle.dumps(error)
+        return pickling.dumps(error)
     except Exception:  # pickling runs the user's code
         return pickle.dumps(RuntimeError(repr(error)))
 

@@ -6,7 +6,7 @@ import os
 import tempfile
 from typing import TypeAlias
 
-from mobula._storage.uris import redact
+from mobula._library_api.storage import redact
 
 StrPath: TypeAlias = str | os.PathLike[str]
 

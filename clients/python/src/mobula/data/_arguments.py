@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from numbers import Integral
 
-from mobula._options import BRIDGE_ADVICE, unsupported
+from mobula._library_api.ray_options import BRIDGE_ADVICE, unsupported
 
 
 def check_count(name: str, value: object, least: int = 1) -> None:

@@ -7,7 +7,7 @@ from functools import partial, reduce
 from itertools import pairwise
 from typing import Any, Literal, NoReturn, Unpack
 
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.data._arguments import check_count, column_names
 from mobula.data._blocks import columns, operations, tables
 from mobula.data._blocks.formats import BatchFormat, check_format

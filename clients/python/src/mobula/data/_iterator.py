@@ -9,8 +9,8 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula._options import refuse_attributes
-from mobula._program.helper_actors import create_helper
+from mobula._library_api.helper_actors import create_helper
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.data._blocks.schema import Schema
 from mobula.data._engine.parts import Part, Slicer, count_rows
 from mobula.data._engine.plan import Stored

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 __all__ = ["is_frame", "is_instance", "np", "pa", "pc", "pd"]
 
-from mobula._extras import missing
+from mobula._library_api.extras import missing
 
 
 class _Module:

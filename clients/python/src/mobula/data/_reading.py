@@ -13,8 +13,8 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Unpack
 
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
+from mobula._library_api.signatures import read_signature
 from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.tables import Block

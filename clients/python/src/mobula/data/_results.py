@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 from typing import Any, TypeAlias
 
 import mobula
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.data._arguments import check_count, column_names
 from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.formats import Batch, BatchFormat, Row

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from mobula._options import ray_keywords, unsupported
+from mobula._library_api.ray_options import ray_keywords, unsupported
 
 logger = logging.getLogger("mobula.data")
 

@@ -6,7 +6,7 @@ import copy
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.data import aggregate
 from mobula.data._blocks import tables
 from mobula.data._blocks.schema import Schema

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.formats import Batch

@@ -7,8 +7,8 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack
 
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.signatures import read_signature
 from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
 from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.schema import Schema

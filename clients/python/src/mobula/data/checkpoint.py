@@ -7,8 +7,8 @@ import os
 from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING
 
-from mobula._options import ray_keywords, refuse_attributes
-from mobula._storage.uris import redacted_repr
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.storage import redacted_repr
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from mobula._options import refuse_attributes
-from mobula._storage.retries import TRANSIENT_ERRORS
+from mobula._library_api.ray_options import refuse_attributes
+from mobula._library_api.storage import TRANSIENT_ERRORS
 from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
 from mobula.data.checkpoint import CheckpointConfig
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.tables import Block

@@ -14,7 +14,7 @@ import reprlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NoReturn
 
-from mobula._options import refuse_attributes, unsupported
+from mobula._library_api.ray_options import refuse_attributes, unsupported
 from mobula.data._blocks import categories, columns, lists, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.keys import normalized

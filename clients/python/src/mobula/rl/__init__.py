@@ -18,7 +18,7 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class, register_env, register_model
 from mobula.rl._specs import (
@@ -79,7 +79,7 @@ def __getattr__(name: str) -> object:
             try:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)
             except ModuleNotFoundError as e:
-                from mobula._extras import missing
+                from mobula._library_api.extras import missing
 
                 raise missing("rl", e) from e
     if name[:1].isupper():  # A class of RLlib that this library lacks, such as another algorithm.

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import numpy as np
 
-from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, PlacementGroupFactory
 from mobula.air._storage import StrPath
 from mobula.rl import _files, _scopes

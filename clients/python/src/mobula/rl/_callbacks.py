@@ -6,8 +6,8 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
-from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.signatures import read_signature
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, ItemsView, KeysView, Mapping, 
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class
 from mobula.rl._settings import (

@@ -8,7 +8,7 @@ import pkgutil
 from pathlib import Path
 from typing import TypeVar
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air._storage import StrPath, local_path, write_whole
 from mobula.rl._types import State
 
@@ -31,7 +31,7 @@ def write(directory: StrPath, name: str, state: State) -> None:
     """Writes a file of a checkpoint."""
     folder = Path(local_path(directory))
     folder.mkdir(parents=True, exist_ok=True)
-    write_whole(str(folder / name), _cloudpickle.dumps({"format": FORMAT, **state}))
+    write_whole(str(folder / name), pickling.dumps({"format": FORMAT, **state}))
 
 
 def read(directory: StrPath, name: str) -> State:
@@ -71,7 +71,7 @@ def describe_class(cls: type) -> State:
     The class is pickled separately, so that the checkpoint also opens where it cannot be imported.
     """
     try:
-        pickled = _cloudpickle.dumps(cls)
+        pickled = pickling.dumps(cls)
     except (TypeError, pickle.PicklingError):
         pickled = None
     return {"name": f"{cls.__module__}:{cls.__qualname__}", "pickled": pickled}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl import _scopes
 from mobula.rl._callbacks import listed, tolerant
 from mobula.rl._config import AlgorithmConfig

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 import mobula
-from mobula import _cloudpickle
-from mobula._options import unsupported
-from mobula._session.process import process
+from mobula._library_api import pickling
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.runtime import process
 from mobula.rl._types import EnvCreator
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class _Registry:
             raise TypeError(
                 f"the {kind} {name!r} must be registered as a function or a class that makes it, not as {maker!r}"
             )
-        pickled = self._pickled[kind, name] = _cloudpickle.dumps(maker)
+        pickled = self._pickled[kind, name] = pickling.dumps(maker)
         self._makers[kind, name] = maker
         if mobula.is_initialized() and process.worker is None:  # an actor that a trial made would end with that trial
             self._share({(kind, name): pickled})
@@ -95,7 +95,7 @@ class _Registry:
     def _share(self, entries: dict[_Key, bytes]) -> None:
         if not entries:
             return
-        from mobula._program.capacity import node_for_helpers
+        from mobula._library_api.capacity import node_for_helpers
         from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
         context = mobula.get_runtime_context()

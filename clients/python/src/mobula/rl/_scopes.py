@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import copy
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._settings import FIXED
 from mobula.rl._types import Settings

@@ -7,7 +7,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping
 from numbers import Integral, Real
 
-from mobula._options import BRIDGE_ADVICE, unsupported
+from mobula._library_api.ray_options import BRIDGE_ADVICE, unsupported
 from mobula.rl._types import Settings
 
 ALIASES = {

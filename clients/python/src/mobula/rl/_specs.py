@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._settings import canonical
 from mobula.rl._types import PolicyID, Settings, Space
 

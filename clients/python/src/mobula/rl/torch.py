@@ -10,7 +10,7 @@ import torch
 from gymnasium import spaces
 from torch import Tensor, nn
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._callbacks import tolerant
 from mobula.rl._models.network import CannotActError, Layout
 from mobula.rl._models.torch_distributions import TorchCategorical, TorchDiagGaussian

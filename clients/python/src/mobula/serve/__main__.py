@@ -16,9 +16,9 @@ from typing import Any
 
 import mobula
 from mobula import serve
-from mobula._program.lookup import long_running_address
-from mobula._runtime_env import merge, snapshot
-from mobula._storage.uris import redact
+from mobula._library_api.environments import files_in, merge
+from mobula._library_api.local_node import long_running_address
+from mobula._library_api.storage import redact
 from mobula.serve import _actors, _api, _manifest, _rays_serve
 from mobula.serve._deploy import deploy_config
 from mobula.serve._specs import AppSpec
@@ -183,11 +183,7 @@ def _watched_files(options: argparse.Namespace) -> dict[str, int]:
     times = {}
     paths = [options.target] if _is_file(options) else []
     with contextlib.suppress(OSError):  # A directory was removed during the walk, and the next walk sees the result.
-        paths += [
-            entry.path
-            for entry in snapshot.walk(options.working_dir or options.app_dir, _NOT_WATCHED)
-            if entry.size >= 0
-        ]
+        paths += files_in(options.working_dir or options.app_dir, _NOT_WATCHED)
     for path in paths:
         with contextlib.suppress(OSError):
             times[path] = os.stat(path).st_mtime_ns

@@ -8,22 +8,21 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula import ActorHandle
-from mobula._calls.display_names import named_class
-from mobula._calls.handle import handle_of_template
-from mobula._calls.refs import INDEX_0
-from mobula._gen import session_pb2, value_pb2
-from mobula._program.capacity import node_for_helpers
-from mobula._session.process import session
-from mobula._session.session import Session
-from mobula._values import errors
+from mobula._library_api.calls import find_actor
+from mobula._library_api.capacity import node_for_helpers
+from mobula._library_api.display_names import named_class
+from mobula._library_api.runtime import session
 from mobula.exceptions import RayError
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve.exceptions import RayServeException
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+if TYPE_CHECKING:
+    from mobula._library_api.runtime import Session
 
 NAMESPACE = "serve"
 OWN_JOBS = "mobula.dev/serve"
@@ -43,14 +42,7 @@ def find(name: str, s: Session | None = None, timeout_s: float = 60) -> ActorHan
     Unlike ``get_actor``, it never opens a new session if it is given one.
     """
     s = s or session()
-    query = session_pb2.Query(get_actor=session_pb2.GetActor(name=name, namespace=NAMESPACE))
-    reply = s.queries.ask(query, timeout=None if s.gateway else timeout_s)
-    if reply.HasField("error"):
-        if reply.error.kind in (value_pb2.ERROR_KIND_NOT_FOUND, value_pb2.ERROR_KIND_ACTOR_DIED):
-            return None
-        raise errors.from_error_value(reply.error)
-    s.adopt(reply.actor.actor_id + INDEX_0)
-    return handle_of_template(reply.actor.actor_id, reply.actor.template, s)
+    return find_actor(s, name, NAMESPACE, None if s.gateway else timeout_s)
 
 
 def is_rays(controller: ActorHandle[Any] | None) -> bool:

@@ -16,12 +16,10 @@ from typing import Any
 
 import mobula
 from mobula import ActorHandle, ObjectRef
-from mobula._options import ray_keywords, unsupported
-from mobula._program.capacity import node_groups
-from mobula._program.connection_state import needs_init
-from mobula._program.lookup import long_running_address
-from mobula._program.node import find_binary
-from mobula._program.remote import gateway
+from mobula._library_api.capacity import node_groups
+from mobula._library_api.local_node import find_binary, long_running_address
+from mobula._library_api.ray_options import ray_keywords, unsupported
+from mobula._library_api.runtime import gateway, needs_init
 from mobula.exceptions import RayActorError, RayTaskError
 from mobula.serve import _actors, _local, _rays_serve, _router, _store
 from mobula.serve._context import ReplicaContext

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from mobula._program.capacity import Capacity
+from mobula._library_api.capacity import Capacity
 from mobula.serve._autoscaling import bounds_of
 from mobula.serve._context import ReplicaRank
 from mobula.serve._controller_state import App, Deployment, Phase, Replica, State

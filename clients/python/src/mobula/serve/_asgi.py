@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-from mobula._worker.run import StreamWriter
+from mobula._library_api.streams import StreamWriter
 from mobula.serve._context import Request
 
 _HEAD = 1

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from mobula import ObjectRef
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.serve import _api
 from mobula.serve._api import call
 from mobula.serve._deployment import Deployment, check_name, flatten

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, overload
 
-from mobula._annotations import read_signature
-from mobula._session.process import process
+from mobula._library_api.runtime import process
+from mobula._library_api.signatures import read_signature
 from mobula.serve import _context
 from mobula.serve.config import check_numbers
 from mobula.serve.exceptions import RayServeException

@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, Protocol
 
-from mobula._session.process import current
+from mobula._library_api.runtime import current
 
 
 class _Call(Protocol):

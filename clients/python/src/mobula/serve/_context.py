@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, Self
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.serve.exceptions import RayServeException
 
 

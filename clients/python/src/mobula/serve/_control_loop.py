@@ -10,13 +10,10 @@ import time
 import traceback
 from collections.abc import Callable, Mapping
 
-from mobula._calls.options import HEAD
-from mobula._documents.traffic import History
-from mobula._gen import controlplane_pb2, state_pb2
-from mobula._program import cluster
-from mobula._program.capacity import Capacity, Machine, NodeGroup, is_removable, node_groups
-from mobula._program.node_demand import Need, NodeDemand, launch_failure
-from mobula._session.ask import ask_state
+from mobula._library_api.capacity import Capacity, Machine, NodeGroup, is_removable, node_groups
+from mobula._library_api.listings import live_nodes
+from mobula._library_api.node_demand import Need, NodeDemand, launch_failure
+from mobula._library_api.status.traffic import History
 from mobula.serve import _actors, _applications, _store
 from mobula.serve._controller_state import Deployment, Phase, State, decode, encode, snapshot
 from mobula.serve._growth import need_of
@@ -44,21 +41,10 @@ _FAILURE_GRACE_S = 5
 
 def list_nodes(groups: Mapping[str, NodeGroup]) -> dict[str, Node]:
     """Returns the live nodes by their ids."""
-    nodes = {}
-    for info in ask_state("ListNodes", state_pb2.ListNodesRequest(limit=10_000), timeout=10).nodes:
-        record = info.record
-        head = cluster.is_head(info)
-        draining = record.status == controlplane_pb2.NODE_STATUS_DRAINING
-        if draining or record.status == controlplane_pb2.NODE_STATUS_ALIVE:
-            node_id = record.ref.node_id.hex()
-            names = {f"node:{cluster.address_of(info)[0]}": 1.0} | ({HEAD: 1.0} if head else {})
-            total, free = (
-                cluster._quantities({u.name: getattr(u, which) for u in info.resources}) | names
-                for which in ("total", "free")
-            )
-            labels = {"ray.io/node-id": node_id} | {x.name: x.value for x in record.labels}
-            nodes[node_id] = Node(node_id, total, free, labels, head, draining, is_removable(labels, groups))
-    return nodes
+    return {
+        n.id: Node(n.id, n.total, n.free, n.labels, n.is_head, n.is_draining, is_removable(n.labels, groups))
+        for n in live_nodes()
+    }
 
 
 def _read_cluster() -> tuple[dict[str, Node], Capacity]:

@@ -12,9 +12,9 @@ import time
 from typing import Any
 
 from mobula import ActorHandle
-from mobula._documents import traffic
-from mobula._documents.last_error import LastError
-from mobula._program.node_demand import notice
+from mobula._library_api.node_demand import notice
+from mobula._library_api.status import traffic
+from mobula._library_api.status.last_error import LastError
 from mobula.serve import _actors, _applications, _details, _store
 from mobula.serve._control_loop import ControlLoop
 from mobula.serve._controller_state import Phase, Replica, State, decode, encode

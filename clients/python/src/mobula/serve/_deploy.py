@@ -10,8 +10,8 @@ import secrets
 from typing import Any
 
 import mobula
-from mobula import _runtime_env
-from mobula._program.remote import resolve_environment
+from mobula._library_api import environments
+from mobula._library_api.environments import resolve_environment
 from mobula.exceptions import RayError, RayTaskError
 from mobula.serve import _actors, _api
 from mobula.serve._manifest import ApplicationEntry, Manifest, as_json, parse_manifest
@@ -85,7 +85,7 @@ def _with_snapshots(entry: ApplicationEntry, path: str | None) -> ApplicationEnt
     replace the replicas.
     """
     try:
-        environment = _runtime_env.check_job(entry.runtime_env)
+        environment = environments.check_job(entry.runtime_env)
         if path is not None and os.path.isdir(directory := environment.get("working_dir", "")):
             environment["excludes"] = [
                 *environment.get("excludes", ()),

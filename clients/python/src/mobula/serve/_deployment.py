@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, NoReturn, TypedDict, Unpack, overload
 
 import mobula
-from mobula import _runtime_env
-from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api import environments
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
 from mobula.serve import _batch, _ingress
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve._store import StoredValue
@@ -276,7 +276,7 @@ def _plain(config: DeploymentConfig, logging_config: LoggingConfig | None) -> De
     """Returns the options that the controller needs, as data that JSON can hold."""
     options = dict(config.ray_actor_options)
     if options.get("runtime_env"):
-        options["runtime_env"] = json.loads(_runtime_env.encode(_runtime_env.check_task(options["runtime_env"])))
+        options["runtime_env"] = json.loads(environments.encode(environments.check_task(options["runtime_env"])))
     options, bundles = json.loads(json.dumps([options, config.placement_group_bundles], default=float, sort_keys=True))
     return dataclasses.replace(
         config,

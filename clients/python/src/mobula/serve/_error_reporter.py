@@ -7,8 +7,8 @@ import contextlib
 import contextvars
 from types import TracebackType
 
-from mobula._documents import last_error
-from mobula._documents.traffic import REPORT_EVERY_S
+from mobula._library_api.status import last_error
+from mobula._library_api.status.traffic import REPORT_EVERY_S
 from mobula.exceptions import RayError
 from mobula.serve import _actors
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from mobula._program.capacity import Capacity
-from mobula._program.node_demand import Need, other_nodes
+from mobula._library_api.capacity import Capacity
+from mobula._library_api.node_demand import Need, other_nodes
 from mobula.serve._specs import DeploymentSpec
 
 

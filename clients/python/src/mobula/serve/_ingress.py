@@ -13,7 +13,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping
 from types import MethodType
 from typing import Any, TypeVar, cast
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 from mobula.serve import _route_owners
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError
 

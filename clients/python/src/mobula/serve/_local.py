@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from concurrent.futures import CancelledError, Future
 from typing import Any, NoReturn
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 from mobula.serve import _child_calls, _context, _ingress, _threads
 from mobula.serve._deployment import Application, named_deployments
 from mobula.serve._replica import construct, resolved

@@ -18,10 +18,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from mobula._annotations import read_signature, read_type_hints
-from mobula._options import unsupported
-from mobula._runtime_env.fields import FIELDS
-from mobula._runtime_env.sources import digest_sources
+from mobula._library_api.environments import FIELDS
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.signatures import read_signature, read_type_hints
+from mobula._library_api.sources import digest_sources
 from mobula.serve._deployment import Application, Options, check_name, flatten, named_deployments
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve._substitute import substitute

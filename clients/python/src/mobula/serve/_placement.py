@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from mobula._calls.labels import matches
+from mobula._library_api.calls import matches
 from mobula.serve._context import ReplicaRank
 from mobula.serve._controller_state import Phase, Replica
 from mobula.serve._specs import DeploymentSpec, Settings

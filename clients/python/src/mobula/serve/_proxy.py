@@ -20,9 +20,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mobula import ActorHandle
-from mobula._documents import traffic
-from mobula._program.node import StartError, find_binary
-from mobula._session.process import session
+from mobula._library_api.local_node import StartError, find_binary
+from mobula._library_api.runtime import session
+from mobula._library_api.status import traffic
 from mobula.serve import _actors
 from mobula.serve._replica_set import FAILURES, spawn
 from mobula.serve._specs import Settings

@@ -9,7 +9,7 @@ import sys
 from collections import Counter
 from typing import Any
 
-from mobula._session.process import session
+from mobula._library_api.runtime import session
 from mobula.serve import _actors
 from mobula.serve.exceptions import RayServeException
 

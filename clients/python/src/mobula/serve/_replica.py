@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import mobula
-from mobula._annotations import read_signature
-from mobula._session.process import process
+from mobula._library_api.runtime import process
+from mobula._library_api.signatures import read_signature
 from mobula.serve import _asgi, _context, _ingress, _logs, _threads
 from mobula.serve._batch import batch
 from mobula.serve._child_calls import ChildCalls

@@ -12,13 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula import ActorHandle, get_runtime_context
-from mobula._calls.placement_group import (
-    get_placement_group,
-    placement_group,
-    placement_group_table,
-    remove_placement_group,
-)
-from mobula._session.process import process
+from mobula._library_api.runtime import process
 from mobula.exceptions import RayActorError, RayError, RayTaskError
 from mobula.serve import _actors
 from mobula.serve._applications import identify, options_of
@@ -28,6 +22,12 @@ from mobula.serve._policy import PolicyRunner
 from mobula.serve._replica import ServeReplica
 from mobula.serve._specs import CALLS_MAX, DeploymentSpec
 from mobula.serve.exceptions import RayServeException
+from mobula.util.placement_group import (
+    get_placement_group,
+    placement_group,
+    placement_group_table,
+    remove_placement_group,
+)
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 if TYPE_CHECKING:

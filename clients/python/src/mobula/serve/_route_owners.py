@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from types import FunctionType
 from typing import Literal
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 
 _OWNER = "__serve_route_owner__"
 _CLASS_IDS = "__serve_class_ids__"

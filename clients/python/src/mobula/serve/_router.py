@@ -17,16 +17,14 @@ import zlib
 from collections import OrderedDict
 from concurrent.futures import Future, InvalidStateError
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
-from mobula._calls.display_names import named_method
-from mobula._calls.refs import _deliver
-from mobula._documents import traffic
-from mobula._session.process import process, session, successor
-from mobula._session.protocols import Span
-from mobula._session.session import Session
+from mobula._library_api.calls import call_soon
+from mobula._library_api.display_names import named_method
+from mobula._library_api.runtime import process, session, successor
+from mobula._library_api.status import traffic
 from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancelledError
 from mobula.serve import _actors, _child_calls, _store
 from mobula.serve._context import Request
@@ -38,6 +36,9 @@ from mobula.serve.exceptions import (
     ReplicaUnavailableError,
     RequestCancelledError,
 )
+
+if TYPE_CHECKING:
+    from mobula._library_api.runtime import Session, Span
 
 _MISSES_MAX = 100
 """How many dead replicas one call may find."""
@@ -263,7 +264,7 @@ class Router:
                 raise
             return
         if call.stream:
-            sent._stream.on_next(partial(_deliver, partial(self._begun, call, sent)))
+            sent._stream.on_next(partial(call_soon, partial(self._begun, call, sent)))
         (sent._generator_ref if call.stream else sent).future().add_done_callback(partial(self._ended, call, replica))
 
     def _begun(self, call: Call, stream: ObjectRefGenerator[Any]) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from mobula._documents.deployments import publisher
-from mobula._documents.traffic import History
-from mobula._session.status import Document, StatusPublisher
+from mobula._library_api.status.deployments import publisher
+from mobula._library_api.status.publisher import Document, StatusPublisher
+from mobula._library_api.status.traffic import History
 from mobula.serve import _applications
 from mobula.serve._controller_state import State
 from mobula.serve._placement import Node

@@ -7,17 +7,18 @@ import hashlib
 import secrets
 import struct
 import warnings
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula import _values
-from mobula._gen import session_pb2, value_pb2
-from mobula._session.process import session
-from mobula._session.session import Session
-from mobula._values import errors
-from mobula._values.packed import ID_BYTES, Packed
+from mobula._library_api.key_table import Entry, KeyTable, KeyTableError
+from mobula._library_api.runtime import session
+from mobula._library_api.values import ID_BYTES, Packed, pack, unpack
 from mobula.serve.exceptions import RayServeException
+
+if TYPE_CHECKING:
+    from mobula._library_api.runtime import Session
 
 STATE = "state"
 """The key of the controller's state. Serve runs for as long as this key exists."""
@@ -30,41 +31,47 @@ _VALUE_BYTES_MAX = 16 << 20  # limits.md: serveClass
 """The size of the largest value that is stored. All keys of a cluster share 256 MiB."""
 
 
-def _ask(
-    op: Any, key: str, value: bytes = b"", version: int = 0, s: Session | None = None
-) -> list[session_pb2.KeyValueEntry]:
-    request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE, key=key, value=value, version=version)
+@contextlib.contextmanager
+def _using(key: str, s: Session | None = None) -> Iterator[KeyTable]:
+    """Gives Serve's keys to a block that uses one of them. Raises RayServeException if a request fails."""
     s = s or session()
-    reply = s.queries.ask(session_pb2.Query(key_value=request), timeout=None if s.gateway else _TIMEOUT_S)
-    if reply.HasField("error") and not (
-        op == session_pb2.KeyValue.OP_DELETE and reply.error.kind == value_pb2.ERROR_KIND_NOT_FOUND
-    ):
-        raise RayServeException(
-            f"Serve cannot use its key {key!r} in the control plane: {errors.from_error_value(reply.error)}"
-        )
-    return list(reply.entries)
+    try:
+        yield KeyTable(s, _NAMESPACE, None if s.gateway else _TIMEOUT_S)
+    except KeyTableError as e:
+        raise RayServeException(f"Serve cannot use its key {key!r} in the control plane: {e}") from None
 
 
-def read(key: str, s: Session | None = None) -> tuple[bytes, int]:
+def read(key: str, s: Session | None = None) -> Entry:
     """Returns the value and the version of a key. The version is 0 if the key does not exist."""
-    entries = _ask(session_pb2.KeyValue.OP_GET, key, s=s)
-    return (entries[0].value, entries[0].version) if entries else (b"", 0)
+    with _using(key, s) as table:
+        return table.get(key)
 
 
 def replace(key: str, value: bytes, version: int) -> None:
     """Writes a key. Raises RayServeException unless the key has the version that `read` returned."""
-    _ask(
-        session_pb2.KeyValue.OP_COMPARE_AND_SET if version else session_pb2.KeyValue.OP_PUT_IF_ABSENT,
-        key,
-        value,
-        version,
-    )
+    with _using(key) as table:
+        table.replace(key, value, version)
+
+
+def _put(key: str, value: bytes) -> None:
+    with _using(key) as table:
+        table.put(key, value)
+
+
+def _delete(key: str) -> None:
+    with _using(key) as table:
+        table.delete(key)
+
+
+def _value_keys() -> list[str]:
+    with _using("value/") as table:
+        return list(table.versions("value/"))
 
 
 def erase() -> None:
     """Deletes all keys, the state last."""
-    for key in [*(entry.key for entry in _ask(session_pb2.KeyValue.OP_LIST, "value/")), STATE]:
-        _ask(session_pb2.KeyValue.OP_DELETE, key)
+    for key in [*_value_keys(), STATE]:
+        _delete(key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,14 +95,14 @@ class StoredValue:
 
         A value that is too large, or for which there is no room, stays in the object store, and only its ref is stored.
         """
-        packed = _values.pack(value)
+        packed = pack(value)
         reason = f"Serve stores at most {_VALUE_BYTES_MAX >> 20} MiB"
         if packed.size <= _VALUE_BYTES_MAX:
             try:
                 return cls._write(packed)
             except RayServeException as e:
                 reason = str(e).removesuffix(".")
-        stored = cls._write(_values.pack(_InObjectStore(mobula.put(value))))
+        stored = cls._write(pack(_InObjectStore(mobula.put(value))))
         warnings.warn(
             f"{what} has {packed.size >> 20} MiB, and {reason}. "
             "New replicas cannot start after this node is lost or restarted. Load large data in "
@@ -113,7 +120,7 @@ class StoredValue:
         stored = cls(secrets.token_hex(8), len(starts), hashlib.sha256(data).hexdigest()[:32], packed.keep)
         try:
             for key, start in zip(stored._keys(), starts, strict=True):
-                _ask(session_pb2.KeyValue.OP_PUT, key, data[start : start + _PIECE_BYTES])
+                _put(key, data[start : start + _PIECE_BYTES])
         except RayServeException:
             stored.delete()
             raise
@@ -144,7 +151,7 @@ class StoredValue:
         """Deletes the value. If that fails, the value stays until Serve shuts down."""
         with contextlib.suppress(RayServeException, TimeoutError):
             for key in self._keys():
-                _ask(session_pb2.KeyValue.OP_DELETE, key)
+                _delete(key)
 
 
 @dataclass(frozen=True)
@@ -160,4 +167,4 @@ def decode_value(data: bytes) -> object:
     for length in [ID_BYTES] * ref_count + list(struct.unpack_from(f">{part_count}Q", data, struct.calcsize(">BII"))):
         fields.append(data[offset : offset + length])
         offset += length
-    return _values.unpack(value_format, fields[ref_count], fields[ref_count + 1 :], fields[:ref_count])
+    return unpack(value_format, fields[ref_count], fields[ref_count + 1 :], fields[:ref_count])

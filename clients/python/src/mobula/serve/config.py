@@ -15,9 +15,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from mobula._calls.labels import check_selectors
-from mobula._calls.options import check_actor
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.calls import check_actor, check_selectors
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance

@@ -12,7 +12,7 @@ RayServeException
 
 import functools
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.exceptions import TaskCancelledError
 
 __all__ = [

@@ -11,8 +11,8 @@ from typing import Any, NoReturn, Self, cast
 
 import mobula
 from mobula import ObjectRef
-from mobula._calls.refs import _deliver
-from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.calls import call_soon
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
 from mobula.exceptions import GetTimeoutError
 from mobula.serve import _context
 from mobula.serve._router import Call, router_of
@@ -143,7 +143,7 @@ class DeploymentResponseGenerator(_Response):
 
     def __del__(self) -> None:
         if not self._ended and self._call.router.connected:
-            _deliver(self._call.cancel)  # a finaliser may run while the router's lock is held
+            call_soon(self._call.cancel)  # a finaliser may run while the router's lock is held
 
 
 class _AmbiguousMethod:
@@ -262,7 +262,7 @@ def _submit_after_arguments(call: Call) -> None:
                 continue
             before = response._call
             if not before.outcome.done():
-                before.outcome.add_done_callback(lambda _: _deliver(lambda: _submit_after_arguments(call)))
+                before.outcome.add_done_callback(lambda _: call_soon(lambda: _submit_after_arguments(call)))
                 return
             if (error := before.outcome.exception()) is not None:
                 call.finish(error=error)

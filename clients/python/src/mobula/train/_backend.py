@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 
 if TYPE_CHECKING:
     from mobula.train._group import WorkerGroup

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Iterator
 from typing import Any, ClassVar
 
-from mobula._options import ray_keywords, unsupported
+from mobula._library_api.ray_options import ray_keywords, unsupported
 from mobula.air import Checkpoint, RunConfig, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.train._backend import BackendConfig

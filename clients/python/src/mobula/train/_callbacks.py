@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mobula import air
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.air import Checkpoint, RunConfig, ScalingConfig
 from mobula.air._metrics import Metrics
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
-from mobula._options import ray_keywords, unsupported
+from mobula._library_api.ray_options import ray_keywords, unsupported
 from mobula.train._deadline import say
 
 if TYPE_CHECKING:

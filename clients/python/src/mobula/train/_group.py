@@ -12,10 +12,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 import mobula
 from mobula import ObjectRef
-from mobula._calls.display_names import name_calls, name_output, named_class
-from mobula._calls.strategies import PlacementGroupSchedulingStrategy
-from mobula._program.context import visible_gpus
-from mobula._session.process import current
+from mobula._library_api.display_names import name_calls, name_output, named_class
+from mobula._library_api.runtime import current, visible_gpus
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.air._trial_label import trial_label
@@ -25,6 +23,7 @@ from mobula.train._backend import BackendConfig
 from mobula.train._network import listen, local_address
 from mobula.train._reservation import Reservation
 from mobula.train._session import Event, Session
+from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 if TYPE_CHECKING:
     from mobula.data import DataIterator

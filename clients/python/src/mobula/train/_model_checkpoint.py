@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, ClassVar, Self
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air import Checkpoint
 from mobula.air._storage import StrPath, local_path
 
@@ -45,7 +45,7 @@ class ModelCheckpoint(Checkpoint):
 
     def set_preprocessor(self, preprocessor: Preprocessor) -> None:
         """Stores a preprocessor in the metadata."""
-        self.update_metadata({_PREPROCESSOR_KEY: _cloudpickle.dumps(preprocessor).hex()})
+        self.update_metadata({_PREPROCESSOR_KEY: pickling.dumps(preprocessor).hex()})
 
     def get_preprocessor(self) -> Preprocessor | None:
         """Returns the stored preprocessor. It reads a pickle, so the checkpoint must be trusted."""

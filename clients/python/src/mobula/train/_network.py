@@ -7,7 +7,7 @@ import ipaddress
 import socket
 import sys
 
-from mobula._session.address import route_source
+from mobula._library_api.runtime import route_source
 
 __all__: list[str] = []
 

@@ -6,8 +6,8 @@ import itertools
 import time
 from collections import deque
 
-from mobula._documents.curves import numbers_of
-from mobula._notebook import LiveTable
+from mobula._library_api.display import LiveTable
+from mobula._library_api.status.curves import numbers_of
 from mobula.air._metrics import Metrics
 
 _ROWS_MAX = 10

@@ -10,14 +10,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 import mobula
-from mobula._calls.labels import matches
-from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
-from mobula._program.capacity import Capacity, Machine, total
-from mobula._program.cluster import available_resources_per_node
-from mobula._program.node_demand import Need, NodeDemand, other_nodes
+from mobula._library_api.calls import matches
+from mobula._library_api.capacity import Capacity, Machine, available_resources_per_node, total
+from mobula._library_api.node_demand import Need, NodeDemand, other_nodes
 from mobula.air import ScalingConfig
 from mobula.train import _deadline
 from mobula.train._errors import TrainingFailedError
+from mobula.util.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
 
 _LOOK_S = 3.0
 """How long a size is waited for before the free room is looked at again."""

@@ -10,12 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 import mobula
-from mobula._annotations import read_signature
-from mobula._calls.display_names import training_name
-from mobula._documents.training import TrainingStatus
-from mobula._notebook import in_notebook
-from mobula._program.capacity import Capacity
-from mobula._program.node_demand import NodeDemand
+from mobula._library_api.capacity import Capacity
+from mobula._library_api.display import in_notebook
+from mobula._library_api.display_names import training_name
+from mobula._library_api.node_demand import NodeDemand
+from mobula._library_api.signatures import read_signature
+from mobula._library_api.status.training import TrainingStatus
 from mobula.air import Checkpoint, Context
 from mobula.air._location import Location
 from mobula.air._metrics import Metrics, flatten, number

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, cast
 
 from mobula import air
-from mobula._options import ray_keywords, unsupported
+from mobula._library_api.ray_options import ray_keywords, unsupported
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.air._location import Location

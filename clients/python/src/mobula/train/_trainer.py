@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable
 from typing import NoReturn
 
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords, unsupported
-from mobula._session.process import session
+from mobula._library_api.ray_options import ray_keywords, unsupported
+from mobula._library_api.runtime import session
+from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
 from mobula.air._config import run_location
 from mobula.air._metrics import Metrics

@@ -12,7 +12,7 @@ import tempfile
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.air import Checkpoint, get_context
 from mobula.train._session import broadcast_from_rank_zero, report
 from mobula.train.torch import get_device

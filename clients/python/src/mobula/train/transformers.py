@@ -10,7 +10,7 @@ from typing import Any
 import transformers
 from torch.utils.data import DataLoader, IterableDataset
 
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.air import Checkpoint, get_context
 from mobula.train._session import barrier, report
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import xgboost
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.air import Checkpoint, get_checkpoint, get_context
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath

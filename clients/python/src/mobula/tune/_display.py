@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, TextIO
 
-from mobula._notebook import LiveTable, in_notebook
+from mobula._library_api.display import LiveTable, in_notebook
 from mobula.tune._analysis import ExperimentAnalysis
 from mobula.tune._errors import headline, summary
 from mobula.tune._plan import Plan

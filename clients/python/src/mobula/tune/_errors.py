@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Iterable
 
-from mobula._values.errors.text import one_line
+from mobula._library_api.errors import one_line
 from mobula.air._metrics import flatten
 from mobula.tune._text import pairs, shown
 from mobula.tune._trial import Trial

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from mobula._session.status import StatusPublisher
+from mobula._library_api.status.publisher import StatusPublisher
 from mobula.air._config import run_location
 from mobula.air._location import Location
 from mobula.air._storage import write_whole

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics, flatten, number
 from mobula.air._result import ERROR_PICKLE, PARAMS_FILE, RESULT_FILE, pickled_error, read_lines
@@ -32,7 +32,7 @@ _FORMULA = ("=", "+", "-", "@", "\t", "\r")
 def write_config(trial: Trial, origins: dict[str, str] | None) -> None:
     """Makes the directory of a trial, with its configuration, and with the ``SpaceObjects.origins`` of that."""
     os.makedirs(trial.local_path, exist_ok=True)
-    write_whole(os.path.join(trial.local_path, _PARAMS_PICKLE), _cloudpickle.dumps(trial.config))
+    write_whole(os.path.join(trial.local_path, _PARAMS_PICKLE), pickling.dumps(trial.config))
     write_whole(os.path.join(trial.local_path, PARAMS_FILE), to_json(trial.config).encode() + b"\n")
     if origins is not None:
         write_whole(os.path.join(trial.local_path, _ORIGINS_FILE), to_json(origins).encode())

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, _session, report
 from mobula.air._checkpoint import checkpoint_at
 from mobula.air._location import Location

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TextIO
 
-from mobula._calls.display_names import name_output
+from mobula._library_api.display_names import name_output
 from mobula.air import Checkpoint, _session
 from mobula.air._metrics import Metrics
 from mobula.air._replace import recover

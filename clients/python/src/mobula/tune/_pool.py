@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import mobula
-from mobula._calls import slow_imports
-from mobula._calls.display_names import named_class
-from mobula._program.capacity import Capacity, Machine, total
-from mobula._program.node_demand import COUNT_MAX, Need, NodeDemand
+from mobula._library_api import slow_imports
+from mobula._library_api.capacity import Capacity, Machine, total
+from mobula._library_api.display_names import named_class
+from mobula._library_api.node_demand import COUNT_MAX, Need, NodeDemand
 from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.tune._errors import TuneError

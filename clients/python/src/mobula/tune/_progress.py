@@ -8,8 +8,8 @@ import socket
 import time
 from dataclasses import dataclass, field
 
-from mobula._session.address import get_node_ip_address
 from mobula.air._metrics import Metrics
+from mobula.util import get_node_ip_address
 
 AUTO_RESULT_KEYS = (
     "timestamp", "checkpoint_dir_name", "done", "training_iteration", "trial_id", "date", "time_this_iter_s",

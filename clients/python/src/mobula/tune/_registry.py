@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 import mobula
-from mobula._annotations import read_signature
-from mobula._options import BRIDGE_ADVICE
+from mobula._library_api.ray_options import BRIDGE_ADVICE
+from mobula._library_api.signatures import read_signature
 from mobula.air import PlacementGroupFactory, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.tune._errors import TuneError

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune._metric_check import own_metrics
 from mobula.tune._text import shown

@@ -8,8 +8,8 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, TypedDict, Unpack
 
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.signatures import read_signature
 from mobula.air import CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath

@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass
 
 import mobula
-from mobula._calls.display_names import name_calls
+from mobula._library_api.display_names import name_calls
 from mobula.air import PlacementGroupFactory
 from mobula.air._checkpoint import checkpoint_at
 from mobula.air._metrics import Metrics, flatten, lookup

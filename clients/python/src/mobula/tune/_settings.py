@@ -11,8 +11,8 @@ import io
 import pickle
 from typing import NamedTuple
 
-from mobula import _cloudpickle
-from mobula._storage.uris import redact
+from mobula._library_api import pickling
+from mobula._library_api.storage import redact
 from mobula.air import RunConfig
 from mobula.air._location import Location
 from mobula.air._metrics import Metrics
@@ -36,7 +36,7 @@ class Settings(NamedTuple):
 def encode(plan: Plan) -> bytes | None:
     """Returns the content of the file. The space is pickled apart, because a later program may give one instead."""
     try:
-        space = _cloudpickle.dumps(plan.space)
+        space = pickling.dumps(plan.space)
     except Exception as e:
         raise TypeError(f"the search space cannot be sent to trials: {e}") from e
     run = copy.copy(plan.run)
@@ -46,7 +46,7 @@ def encode(plan: Plan) -> bytes | None:
         name: value for name, value in plan.options.items() if not isinstance(value, str) or redact(value) == value
     }
     try:
-        return _cloudpickle.dumps((space, plan.tune, run)) + _cloudpickle.dumps({"format": _FORMAT, "options": options})
+        return pickling.dumps((space, plan.tune, run)) + pickling.dumps({"format": _FORMAT, "options": options})
     except Exception as e:  # of a callback or a searcher, which stay in this process
         warn(f"the settings cannot be saved, so Tuner.restore will not work for this experiment: {e!r}")
         return None

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air._storage import write_whole
 from mobula.tune._generator import TrialGenerator
 from mobula.tune._journal import Journal
@@ -88,7 +88,7 @@ def _generator_of(module: object) -> object:
     return getattr(getattr(module, "random", None), "__self__", None)
 
 
-class _Writer(_cloudpickle.Pickler):  # type: ignore[misc]
+class _Writer(pickling.Pickler):  # type: ignore[misc]
     """Writes trials as their ids, since the journal has the rest.
 
     A function such as ``random.random`` stays bound to its global generator.
@@ -188,7 +188,7 @@ class Snapshots:
         They are pickled apart, since they may hold objects that a later program cannot load.
         """
         origins = self._generator.objects.origins
-        return _cloudpickle.dumps(
+        return pickling.dumps(
             [({name: getattr(trial, name) for name in _DESCRIPTION}, origins(trial.config)) for trial in trials]
         )
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from mobula._documents.trials import Row, describe
-from mobula._session.status import Document, StatusPublisher
+from mobula._library_api.status.publisher import Document, StatusPublisher
+from mobula._library_api.status.trials import Row, describe
 from mobula.air._location import Location
 from mobula.air._metrics import flatten, number
 from mobula.tune._errors import headline

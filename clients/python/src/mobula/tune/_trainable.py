@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from mobula import _cloudpickle
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api import pickling
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, PlacementGroupFactory, get_context
 from mobula.air._checkpoint import DICT_FILE, checkpoint_at
 from mobula.air._location import Location, locate
@@ -136,7 +136,7 @@ class Trainable:
         state = self._trial_progress.counts()
         saved = self.save_checkpoint(directory)
         if isinstance(saved, dict):
-            write_whole(os.path.join(directory, DICT_FILE), _cloudpickle.dumps(saved))
+            write_whole(os.path.join(directory, DICT_FILE), pickling.dumps(saved))
         elif isinstance(saved, str | os.PathLike) and Path(directory, saved).is_relative_to(directory):
             state["file"] = os.path.relpath(Path(directory, saved), directory)
         elif saved is not None:

@@ -7,8 +7,8 @@ import os
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from mobula._documents.curves import Curves
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
+from mobula._library_api.status.curves import Curves
 from mobula.air import Checkpoint, CheckpointConfig, PlacementGroupFactory
 from mobula.air._keeper import Keeper
 from mobula.air._location import Location, locate

@@ -1,4 +1,4 @@
-"""Each option and hook of Data has its effect. mobula/_options/data.py names these tests."""
+"""Each option and hook of Data has its effect. option_tables/data.py names these tests."""
 
 import datetime
 import gzip

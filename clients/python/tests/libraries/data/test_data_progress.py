@@ -15,8 +15,8 @@ from support.eventually import eventually
 import mobula
 from mobula import data
 from mobula._gen.session_pb2 import KeyValue
+from mobula._library_api.status.data import Pace, StageStatus
 from mobula._session.ask import ask
-from mobula._session.data_status import Pace, StageStatus
 from mobula.data._progress import displays, monitor, reports
 from mobula.data.datasource import BlockMetadata
 

@@ -181,7 +181,7 @@ def test_helper_actors_that_were_created_on_an_added_node_do_not_keep_it(scaled)
 
 def test_the_demand_of_a_killed_driver_expires_and_the_users_request_stays(scaled):
     program = (
-        "import mobula; from mobula._program.node_demand import *; mobula.init(); NodeDemand().wait([Need([{'GPU': "
+        "import mobula; from mobula._library_api.node_demand import *; mobula.init(); NodeDemand().wait([Need([{'GPU': "
         "1}], 2)], bool)"
     )
     request_resources(num_cpus=1)

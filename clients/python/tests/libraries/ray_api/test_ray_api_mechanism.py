@@ -7,7 +7,7 @@ import pytest
 from compare_ray_api import Comparison
 from read_ray_api import describe
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 
 
 class Theirs:

@@ -13,7 +13,6 @@ from support.eventually import eventually
 
 import mobula
 from mobula import serve
-from mobula._gen import session_pb2
 from mobula._session.process import session
 from mobula.serve import _manifest, _store
 from mobula.serve._deploy import deploy_config
@@ -60,7 +59,7 @@ def code(tmp_path):
 
 
 def stored_keys():
-    return _store._ask(session_pb2.KeyValue.OP_LIST, "value/")
+    return _store._value_keys()
 
 
 def test_a_change_of_a_module_that_only_the_constructor_imports_is_served(url, code):
@@ -153,14 +152,14 @@ def test_an_argument_that_cannot_be_pickled_leaves_no_keys():
 
 
 def test_a_value_for_which_the_control_plane_has_no_room_stays_in_the_object_store(monkeypatch):
-    ask = _store._ask
+    put = _store._put
 
-    def refuse_second_pieces(op, key, *args, **kwargs):
-        if op == session_pb2.KeyValue.OP_PUT and key.endswith("/1"):
+    def refuse_second_pieces(key, value):
+        if key.endswith("/1"):
             raise RayServeException("the keys are full")
-        return ask(op, key, *args, **kwargs)
+        put(key, value)
 
-    monkeypatch.setattr(_store, "_ask", refuse_second_pieces)
+    monkeypatch.setattr(_store, "_put", refuse_second_pieces)
     with pytest.warns(UserWarning, match="the keys are full"):
         stored = _store.StoredValue.of(bytes(1 << 20), "The model")
     assert stored.load() == bytes(1 << 20)

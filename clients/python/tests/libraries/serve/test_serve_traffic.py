@@ -7,9 +7,9 @@ from collections import defaultdict
 
 import pytest
 
-from mobula._documents.deployments import Row, fit
-from mobula._documents.traffic import STEP_S, STEPS_KEPT, History, Meter, Point
-from mobula._session.status import BYTES_MAX, encode
+from mobula._library_api.status.deployments import Row, fit
+from mobula._library_api.status.publisher import BYTES_MAX, encode
+from mobula._library_api.status.traffic import STEP_S, STEPS_KEPT, History, Meter, Point
 
 
 @pytest.mark.parametrize("seed", range(3))

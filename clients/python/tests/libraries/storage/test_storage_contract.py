@@ -26,7 +26,7 @@ from support.s3 import SECRET
 
 import mobula
 from mobula import data, train, tune
-from mobula._storage import whole
+from mobula._library_api import whole_files
 from mobula._storage.store import at_once
 from mobula.air._location import locate
 from mobula.data.checkpoint import CheckpointConfig
@@ -254,9 +254,9 @@ def test_a_checkpoint_keeps_its_empty_folders_and_its_metadata(faulty, tmp_path)
 def test_a_small_file_is_replaced_and_deleted(bucket):
     path = f"{bucket.root}/state"
     for content in b"first", b"", b"third", b"fourth":
-        whole.write(bucket.store, path, content)
-        assert whole.read(bucket.store, path) == content
-    whole.delete(bucket.store, path)
+        whole_files.write(bucket.store, path, content)
+        assert whole_files.read(bucket.store, path) == content
+    whole_files.delete(bucket.store, path)
     assert not bucket.keys()
 
 

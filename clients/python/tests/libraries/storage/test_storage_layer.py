@@ -13,7 +13,8 @@ from buckets import Flat, flat_bucket
 from pyarrow import fs
 
 from mobula import data, train
-from mobula._storage import disk, retries, whole
+from mobula._library_api import disk, whole_files
+from mobula._storage import retries
 from mobula._storage.store import Store
 from mobula._storage.uris import Resolver, Uri, redact
 from mobula.data._io import encoders, parquet
@@ -242,16 +243,16 @@ def dying_bucket(folder, kills):
 def test_a_file_has_its_old_or_new_content_after_any_series_of_kills(tmp_path):
     for series in itertools.product([[True], [False, True], []], repeat=3):
         store = dying_bucket(tmp_path, kills := []).store
-        whole.write(store, "bucket/state", old := b"start")
+        whole_files.write(store, "bucket/state", old := b"start")
         for number, plan in enumerate(series):
             kills[:] = plan
             try:
-                whole.write(store, "bucket/state", new := b"%d" % number)
+                whole_files.write(store, "bucket/state", new := b"%d" % number)
             except Killed:
                 allowed = old, new
             else:
                 allowed = (new,)
-            old = whole.read(store, "bucket/state")
+            old = whole_files.read(store, "bucket/state")
             assert old in allowed
 
 

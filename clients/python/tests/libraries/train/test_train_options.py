@@ -1,4 +1,4 @@
-"""The effect of each option and hook of Train that no other test shows. mobula/_options/train.py names the test of
+"""The effect of each option and hook of Train that no other test shows. option_tables/train.py names the test of
 each.
 """
 

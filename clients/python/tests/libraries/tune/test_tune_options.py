@@ -1,6 +1,6 @@
 """The effect of each option and hook of Tune that no other test shows.
 
-mobula/_options/tune.py names the test of each.
+option_tables/tune.py names the test of each.
 """
 
 import importlib

@@ -7,7 +7,7 @@ from typing import Any
 
 import mobula
 import mobula.data
-from mobula._session.status import StatusPublisher
+from mobula._library_api.status.publisher import StatusPublisher
 
 gate = Path(sys.argv[1])
 

@@ -10,7 +10,7 @@ from datetime import datetime
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.data._blocks import missing
 from mobula.data._lazy import is_frame, is_instance, np, pa, pc
 
@@ -220,7 +220,7 @@ def pickled(values: Sequence[object]) -> Column:
     """Returns a column that gives back exactly these objects."""
     from mobula.data._blocks.extensions import ObjectType
 
-    storage = pa.array([None if value is None else _cloudpickle.dumps(value) for value in values], pa.large_binary())
+    storage = pa.array([None if value is None else pickling.dumps(value) for value in values], pa.large_binary())
     return pa.ExtensionArray.from_storage(ObjectType(storage.type), storage)
 
 

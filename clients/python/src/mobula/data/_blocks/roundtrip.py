@@ -13,7 +13,7 @@ import pickle
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.data._blocks import columns, formats, missing, pandas_metadata, tables
 from mobula.data._blocks.categories import warn_of_lost_order
 from mobula.data._blocks.columns import Array, Column
@@ -269,7 +269,7 @@ def _fingerprint(value: object) -> bytes:
     if type(value) in (int, float, str):
         return pickle.dumps(value, protocol=4)  # which is many times faster than making a pickler
     file = io.BytesIO()
-    pickler = _cloudpickle.Pickler(file, protocol=4)
+    pickler = pickling.Pickler(file, protocol=4)
     pickler.fast = True  # so that it does not matter which parts of the value are the same object
     pickler.dump(value)
     return file.getvalue()

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
-from mobula._calls.options import check_actor, check_method_call, check_task
-from mobula._options import ray_keywords
+from mobula._library_api.calls import check_actor, check_method_call, check_task
+from mobula._library_api.ray_options import ray_keywords
 from mobula.data._arguments import check_count, check_known
 
 if TYPE_CHECKING:
-    from mobula._calls.strategies import SchedulingStrategyT
+    from mobula.util.scheduling_strategies import SchedulingStrategyT
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,16 +11,13 @@ from __future__ import annotations
 import contextlib
 import copy
 import time
-from collections.abc import Iterator
 
 import mobula
-from mobula._calls.options import UNITS
-from mobula._calls.strategies import NodeAffinitySchedulingStrategy
-from mobula._program import cluster
-from mobula._program.capacity import QUERY_TIMEOUT_S, Machine
-from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing, StateApiException
+from mobula._library_api.capacity import Machine
+from mobula._library_api.listings import StateApiException, held_cpus
 from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.exceptions import RayError
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 CHECK_S = 1.0
 _CHECK_MAX_S = 16.0
@@ -79,7 +76,7 @@ def _eligible_cpus(compute: Compute) -> dict[str, float]:
     selector = {} if compute.options.get("fallback_strategy") else compute.selector()
     return {
         node["NodeID"]: node["Resources"].get("CPU", 0)
-        for node in cluster.nodes()
+        for node in mobula.nodes()
         if node["Alive"]
         and required in (None, node["NodeID"])
         and Machine(node["Resources"], node["Labels"]).room(compute.needs(), selector)
@@ -92,28 +89,9 @@ def _are_all_held(planned: float, compute: Compute = DEFAULT) -> bool:
         left = _eligible_cpus(compute)
         holds_some = planned > 0 or max(left.values(), default=0) < 1
         own = mobula.get_runtime_context().get_job_id()
-        for job, node, units in _holders():
-            if node.hex() in left and units:
-                left[node.hex()] -= units / UNITS
-                holds_some |= job.hex() == own
+        for held in held_cpus():
+            if held.node_id in left and held.cpus:
+                left[held.node_id] -= held.cpus
+                holds_some |= held.job_id == own
         return holds_some and sum(int(cpus + 1e-9) for cpus in left.values()) - planned < 1
     return False
-
-
-class _PartialListing(Listing):
-    """A listing that accepts the silence of a node."""
-
-    def covers(self, coverage: object) -> None:
-        pass
-
-
-def _holders() -> Iterator[tuple[bytes, bytes, int]]:
-    """Yields the job, the node and the units of CPU of each bundle and of each actor outside a placement group."""
-    listing = _PartialListing(None, None, LIMIT_MAX, QUERY_TIMEOUT_S)
-    for actor in listing.ask("ListActors", "actors", most=SCAN_MAX):
-        if actor.record.pid and not actor.record.ended_unix_ns and not actor.placement_group_id:
-            yield actor.record.job_id, actor.record.node.node_id, actor.resources.get("CPU", 0)
-    for group in listing.ask("ListPlacementGroups", "groups", most=SCAN_MAX):
-        if group.info.state != group.info.STATE_REMOVED:
-            for node, bundle in zip(group.info.bundle_nodes, group.info.bundles, strict=False):
-                yield group.job_id, node, bundle.resources.get("CPU", 0)

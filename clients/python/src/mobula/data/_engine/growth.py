@@ -7,8 +7,8 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from mobula._program.capacity import Capacity
-from mobula._program.node_demand import Need, NodeDemand
+from mobula._library_api.capacity import Capacity
+from mobula._library_api.node_demand import Need, NodeDemand
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.shares import Shares
 from mobula.data.context import DataContext

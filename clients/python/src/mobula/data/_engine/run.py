@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula._session.process import process, session, successor
+from mobula._library_api.runtime import process, session, successor
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.cpus import CHECK_S, CpuPolicy
 from mobula.data._engine.growth import Growth

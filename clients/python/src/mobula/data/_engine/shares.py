@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 
-from mobula._program.capacity import Machine, total
+from mobula._library_api.capacity import Machine, total
 from mobula.data._engine.compute import Compute, TaskPoolStrategy
 from mobula.data.context import DataContext
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 import mobula
-from mobula._calls import slow_imports
-from mobula._calls.call import fitting_name
+from mobula._library_api import slow_imports
+from mobula._library_api.calls import fitting_name
 from mobula.data._engine.compute import ActorPoolStrategy, split_pool_options
 from mobula.data._engine.cpus import CpuPolicy
 from mobula.data._engine.parts import Work

@@ -13,9 +13,8 @@ import os
 import zlib
 from typing import NamedTuple
 
-from mobula._program.remote import gateway
-from mobula._runtime_env import copies
-from mobula._session.process import process
+from mobula._library_api.environments import AWAY, sent_directories
+from mobula._library_api.runtime import gateway, process
 
 
 class Identity(NamedTuple):
@@ -32,7 +31,7 @@ def identify(path: str) -> Identity | None:
     # A node that the program has started is alone.
     if not process.info.get("runtime_env") or (process.node is not None and not gateway()):
         return None
-    sent = copies.current()
+    sent = sent_directories()
     if not (name := sent.name_of(path)) or not os.path.isfile(path):
         return None
     status = os.stat(path)
@@ -52,7 +51,7 @@ def is_sent(path: str) -> bool:
 def locate(path: str, identity: Identity) -> str:
     """Returns the path at which this node has the file. Raises FileNotFoundError if it has only other content."""
     for candidate in (
-        [path] if identity.checksum is None else [path, os.path.join(copies.current().store, identity.name)]
+        [path] if identity.checksum is None else [path, os.path.join(sent_directories().store, identity.name)]
     ):
         with contextlib.suppress(OSError):
             status = os.stat(candidate)
@@ -78,12 +77,10 @@ def locate_unlisted(path: str) -> str:
 
     Raises OSError if the path can mean two contents.
     """
-    copy = copies.current().copy_of(path)
+    copy = sent_directories().copy_of(path)
     if copy is None or not os.path.exists(path):
         return copy or path
-    if (copies.AWAY in os.environ or "MOBULA_REMOTE_DRIVER" in os.environ) and not filecmp.cmp(
-        path, copy, shallow=False
-    ):
+    if (AWAY in os.environ or "MOBULA_REMOTE_DRIVER" in os.environ) and not filecmp.cmp(path, copy, shallow=False):
         raise OSError(
             f"this node's {path} differs from that in the job's working_dir: use a relative path, "
             "or leave the file out of the working_dir"

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Unpack
 
-from mobula._options import ray_keywords, refuse_attributes
-from mobula._storage.store import Store
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.storage import Store
 from mobula.data._arguments import check_known, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.formats import Batch, Row

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeAlias
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 from mobula.data._blocks import categories, columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._io.json_writing import to_lines

@@ -6,7 +6,7 @@ import posixpath
 from collections import Counter
 from collections.abc import Iterable
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 
 
 @refuse_attributes("get_filename_for_block get_filename_for_row")

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from mobula._options import ray_keywords, refuse_attributes
-from mobula._storage.uris import redact
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.storage import redact
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from mobula._storage.retries import Attempts
+from mobula._library_api.storage import Attempts
 from mobula.data._blocks import columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Work

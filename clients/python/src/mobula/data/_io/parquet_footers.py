@@ -6,8 +6,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from mobula._storage.lookup import evenly
-from mobula._storage.store import at_once
+from mobula._library_api.storage import at_once, evenly
 from mobula.data._blocks import columns, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._io.files import Files, reading, with_constants

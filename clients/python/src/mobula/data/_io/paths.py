@@ -10,11 +10,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from urllib.parse import unquote
 
-from mobula._options import ray_keywords, refuse_attributes
-from mobula._program.remote import first_unshared, gateway
-from mobula._storage.retries import TRANSIENT_ERRORS, is_transient
-from mobula._storage.store import Store, at_once
-from mobula._storage.uris import Resolver, Uri, redact
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.runtime import first_unshared, gateway
+from mobula._library_api.storage import TRANSIENT_ERRORS, Resolver, Store, Uri, at_once, is_transient, redact
 from mobula.data._io import copied
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import os
 from collections.abc import Mapping
 
 import mobula
-from mobula._calls.strategies import NodeAffinitySchedulingStrategy
 from mobula.data._io.paths import Paths
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 
 def is_node_local(paths: Paths) -> bool:

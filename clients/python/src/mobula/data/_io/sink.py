@@ -22,9 +22,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
 
-from mobula._options import unsupported
-from mobula._runtime_env.copies import warn_if_temporary
-from mobula._storage.store import Store, at_once
+from mobula._library_api.environments import warn_if_temporary
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.storage import Store, at_once
 from mobula.data._arguments import check_count, refuse_hooks
 from mobula.data._blocks import formats, tables, unify
 from mobula.data._blocks.keys import Groups

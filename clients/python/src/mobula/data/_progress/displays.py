@@ -10,9 +10,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Protocol, TextIO
 
-from mobula._notebook import LiveTable, in_notebook
-from mobula._program.footer import footer
-from mobula._session.data_status import StageStatus
+from mobula._library_api.display import LiveTable, footer, in_notebook
+from mobula._library_api.status.data import StageStatus
 
 _LOG_INTERVAL_S = 30.0
 _BAR_WIDTH = 22

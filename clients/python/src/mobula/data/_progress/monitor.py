@@ -10,10 +10,10 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 
-from mobula._session import data_status
-from mobula._session.data_status import StageStatus
-from mobula._session.process import process, session, successor
-from mobula._session.status import StatusPublisher
+from mobula._library_api.runtime import process, session, successor
+from mobula._library_api.status import data as data_status
+from mobula._library_api.status.data import StageStatus
+from mobula._library_api.status.publisher import StatusPublisher
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.task import Step
 from mobula.data._progress import displays

@@ -11,14 +11,14 @@ import json
 import threading
 import time
 from collections.abc import Callable, Container, Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from mobula._gen import session_pb2
-from mobula._session.process import process, successor
+from mobula._library_api.key_table import KeyTable
+from mobula._library_api.runtime import process, successor
 from mobula.data._progress.meter import Count
 
 if TYPE_CHECKING:
-    from mobula._session.session import Session
+    from mobula._library_api.runtime import Session
 
 NAMESPACE = "mobula.dev/data-progress"
 INTERVAL_S = 1.0
@@ -42,13 +42,18 @@ class Channel(NamedTuple):
         return cls(key, max(INTERVAL_S, width / _REPORTS_PER_S))
 
 
+def _table(session: Session) -> KeyTable:
+    return KeyTable(successor(session), NAMESPACE, _TIMEOUT_S)
+
+
 def _write(session: Session | None, key: str, count: Count | None) -> None:
     """Stores or deletes a report, and does not wait for the answer."""
-    write = session_pb2.KeyValue(op=session_pb2.KeyValue.OP_DELETE, namespace=NAMESPACE, key=key)
-    if count is not None:
-        write.op, write.value = write.OP_PUT, json.dumps([round(time.time()), *count]).encode()
-    if session is not None:
-        successor(session).queries.tell(session_pb2.Query(key_value=write))
+    if session is None:
+        return
+    if count is None:
+        _table(session).delete_nowait(key)
+    else:
+        _table(session).put_nowait(key, json.dumps([round(time.time()), *count]).encode())
 
 
 class _Reporter:
@@ -128,36 +133,34 @@ class Inbox:
         self._has_swept = False
 
     def read(self, running: Callable[[], Container[str]]) -> dict[str, Count]:
-        """Returns the latest counts by key, and deletes those of tasks that do not run any more. Raises GetTimeout."""
-        listed = self._ask(session_pb2.KeyValue.OP_LIST, self._prefix)
+        """Returns the latest counts by key, and deletes those of tasks that do not run any more.
+
+        Raises KeyTableError or TimeoutError while the control plane is unavailable.
+        """
+        table = _table(self._session)
+        versions = table.versions(self._prefix)
         keys = running()
         reports = {}
-        for entry in listed:
-            if entry.key not in keys:
-                _write(self._session, entry.key, None)
-            elif (known := self._reports.get(entry.key)) and known[0] == entry.version:
-                reports[entry.key] = known
-            elif stored := self._ask(session_pb2.KeyValue.OP_GET, entry.key):
-                reports[entry.key] = entry.version, Count(*json.loads(stored[0].value)[1:])
+        for key, version in versions.items():
+            if key not in keys:
+                table.delete_nowait(key)
+            elif (known := self._reports.get(key)) and known[0] == version:
+                reports[key] = known
+            elif stored := table.get(key).value:
+                reports[key] = version, Count(*json.loads(stored)[1:])
         self._reports = reports
-        if listed and not self._has_swept:
+        if versions and not self._has_swept:
             self._has_swept = True
-            self._sweep()
+            self._sweep(table)
         return {key: count for key, (_, count) in reports.items()}
 
-    def _sweep(self) -> None:
+    def _sweep(self, table: KeyTable) -> None:
         """Deletes the old reports of all runs, in the order in which they were written."""
-        for entry in sorted(self._ask(session_pb2.KeyValue.OP_LIST, ""), key=lambda entry: entry.version):
-            if any(
-                time.time() - json.loads(each.value)[0] < _AGE_MAX_S
-                for each in self._ask(session_pb2.KeyValue.OP_GET, entry.key)
-            ):
+        versions = table.versions("")
+        for key in sorted(versions, key=versions.__getitem__):
+            if (stored := table.get(key).value) and time.time() - json.loads(stored)[0] < _AGE_MAX_S:
                 return
-            _write(self._session, entry.key, None)
-
-    def _ask(self, op: Any, key: str) -> list[Any]:
-        query = session_pb2.Query(key_value=session_pb2.KeyValue(op=op, namespace=NAMESPACE, key=key))
-        return list(successor(self._session).queries.ask(query, timeout=_TIMEOUT_S).entries)
+            table.delete_nowait(key)
 
     def close(self) -> None:
         """Deletes the reports that were read last. A task that is killed cannot delete its own."""

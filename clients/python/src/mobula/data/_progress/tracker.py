@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from mobula._session.data_status import ESTIMATED_SHARE_MAX, Pace, StageStatus
+from mobula._library_api.status.data import ESTIMATED_SHARE_MAX, Pace, StageStatus
 from mobula.data._engine.parts import Work
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.task import Step

@@ -21,9 +21,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 import mobula
-from mobula._calls.handle import ActorHandle
-from mobula._cloudpickle import Pickler
-from mobula._runtime_env.sources import is_own
+from mobula import ActorHandle
+from mobula._library_api.pickling import Pickler
+from mobula._library_api.sources import is_own
 from mobula.data._blocks import tables
 from mobula.data._engine.functions import Function
 from mobula.data._lazy import is_instance, np, pa

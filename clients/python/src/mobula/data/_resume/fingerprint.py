@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import mobula
-from mobula._runtime_env.copies import temporary_root
-from mobula._runtime_env.sources import digest_sources
-from mobula._session.process import process
-from mobula._storage.store import Store, at_once
+from mobula._library_api.environments import temporary_root
+from mobula._library_api.runtime import process
+from mobula._library_api.sources import digest_sources
+from mobula._library_api.storage import Store, at_once
 from mobula.data._engine.source import Definition
 from mobula.data._engine.task import Step
 from mobula.data._io.paths import File, infos_of

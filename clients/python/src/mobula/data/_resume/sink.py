@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from mobula._storage.disk import sync, sync_folders
+from mobula._library_api.disk import sync, sync_folders
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.tables import Block
 from mobula.data._blocks.unify import BlockSchema

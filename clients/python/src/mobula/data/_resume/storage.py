@@ -11,9 +11,9 @@ import hashlib
 import json
 from typing import Any
 
-from mobula._storage import whole
-from mobula._storage.disk import sync, sync_folders
-from mobula._storage.store import Store
+from mobula._library_api import whole_files
+from mobula._library_api.disk import sync, sync_folders
+from mobula._library_api.storage import Store
 from mobula.data.checkpoint import CheckpointCorruptError, CheckpointError
 
 FORMAT_VERSION = 2
@@ -43,7 +43,7 @@ class Folder:
 
     def names(self) -> list[str]:
         """Returns the sorted names of the files and folders."""
-        return [info.base_name for info in self._store.listing(self.path) if not whole.is_spare(info.base_name)]
+        return [info.base_name for info in self._store.listing(self.path) if not whole_files.is_spare(info.base_name)]
 
     def has(self, name: str) -> bool:
         """Reports whether a file exists."""
@@ -63,7 +63,7 @@ class Folder:
         """
         path = f"{self.path}/{name}"
         try:
-            heading, _, rest = whole.read(self._store, path).partition(b"\n")
+            heading, _, rest = whole_files.read(self._store, path).partition(b"\n")
         except FileNotFoundError:
             raise corrupt(path, "is missing") from None
         if (
@@ -85,7 +85,7 @@ class Folder:
         """Creates or replaces a file."""
         body = json.dumps(value).encode() + b"\n" + data
         path = f"{self.path}/{name}"
-        whole.write(
+        whole_files.write(
             self._store,
             path,
             b"%s %d\n%s\n%s" % (_FORMAT_NAME, FORMAT_VERSION, hashlib.sha256(body).hexdigest().encode(), body),
@@ -95,9 +95,9 @@ class Folder:
         """Deletes the folder. The file ``last`` exists as long as any other does."""
         for name in self.names():
             if name != last:
-                whole.delete(self._store, f"{self.path}/{name}")
+                whole_files.delete(self._store, f"{self.path}/{name}")
         if self._store.is_local:
             sync([self.path])
-        whole.delete(self._store, f"{self.path}/{last}")
+        whole_files.delete(self._store, f"{self.path}/{last}")
         with contextlib.suppress(OSError):  # An object store has no empty folders.
             self._store.delete_folder(self.path)

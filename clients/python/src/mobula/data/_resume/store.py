@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from mobula._session.process import process
+from mobula._library_api.runtime import process
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.unify import BlockSchema
 from mobula.data._lazy import pa

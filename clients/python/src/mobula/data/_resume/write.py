@@ -10,8 +10,8 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Any
 
-from mobula._runtime_env.copies import warn_if_temporary
-from mobula._session.process import process, session
+from mobula._library_api.environments import warn_if_temporary
+from mobula._library_api.runtime import process, session
 from mobula.data._blocks import columns
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.plan import Map, Node, then

@@ -8,7 +8,7 @@ import reprlib
 from collections.abc import Sequence
 from typing import ClassVar
 
-from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
 from mobula.data._arguments import check_count, refuse_hooks
 from mobula.data._blocks import categories, columns, lists, tables
 from mobula.data._blocks.columns import Array, Column

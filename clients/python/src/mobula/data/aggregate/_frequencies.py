@@ -7,7 +7,7 @@ import math
 from collections import Counter
 from typing import Any
 
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.data._arguments import check_count
 from mobula.data._blocks import columns, lists, tables
 from mobula.data._blocks.keys import normalized

@@ -8,8 +8,8 @@ import pickle
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 
-from mobula import _cloudpickle
-from mobula._options import refuse_attributes
+from mobula._library_api import pickling
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.data._arguments import column_names
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import formats, tables
@@ -122,7 +122,7 @@ class Preprocessor:
 
     def serialize(self) -> str:
         """Returns the preprocessor, including its fitted state, as a pickle in Base64."""
-        return base64.b64encode(_cloudpickle.dumps(self)).decode()
+        return base64.b64encode(pickling.dumps(self)).decode()
 
     @staticmethod
     def deserialize(serialized: str) -> Preprocessor:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import tables
 from mobula.data._blocks.columns import Array, Column

@@ -9,9 +9,9 @@ from typing import Any
 
 import mobula
 from mobula._calls.call import fitting_name
-from mobula._session import data_status
-from mobula._session.data_status import ESTIMATED_SHARE_MAX, StageStatus
-from mobula._session.status import StatusPublisher
+from mobula._library_api.status import data as data_status
+from mobula._library_api.status.data import ESTIMATED_SHARE_MAX, StageStatus
+from mobula._library_api.status.publisher import StatusPublisher
 
 _FETCH_S = 1.0
 

@@ -16,9 +16,9 @@ from types import TracebackType
 from typing import Any
 
 import mobula
-from mobula._calls.display_names import named_class
-from mobula._documents import deployments, last_error, traffic
-from mobula._session.status import Document, StatusPublisher
+from mobula._library_api.display_names import named_class
+from mobula._library_api.status import deployments, last_error, traffic
+from mobula._library_api.status.publisher import Document, StatusPublisher
 from mobula.exceptions import RayError
 
 

@@ -6,8 +6,8 @@ import contextlib
 import importlib
 from typing import Any
 
-from mobula._calls.display_names import label, training_name
-from mobula._documents.training import TrainingStatus
+from mobula._library_api.display_names import label, training_name
+from mobula._library_api.status.training import TrainingStatus
 
 _EXECUTION = "ray.train.v2._internal.execution"
 

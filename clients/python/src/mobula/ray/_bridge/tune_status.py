@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from mobula._calls.display_names import name_calls, named_class
-from mobula._documents.curves import Curves, numbers_of
-from mobula._documents.trials import Row, describe
-from mobula._session.status import Document, StatusPublisher
+from mobula._library_api.display_names import name_calls, named_class
+from mobula._library_api.status.curves import Curves, numbers_of
+from mobula._library_api.status.publisher import Document, StatusPublisher
+from mobula._library_api.status.trials import Row, describe
 
 
 @dataclass(slots=True)

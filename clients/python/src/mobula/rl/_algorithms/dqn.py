@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Literal, Self
 import numpy as np
 from gymnasium import spaces
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._algorithm import Algorithm
 from mobula.rl._algorithms.replay import Replay, Transitions
 from mobula.rl._config import AlgorithmConfig

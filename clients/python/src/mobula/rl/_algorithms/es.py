@@ -19,7 +19,7 @@ from typing import ClassVar, Literal, NamedTuple
 import numpy as np
 
 import mobula
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._algorithm import Algorithm
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._learner import Learner

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypeAlias
 import numpy as np
 from gymnasium import spaces
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._models.dense import DenseNetwork
 from mobula.rl._models.network import CannotActError, Layout, Network
 from mobula.rl._models.observations import has_large_integers, one_hot_columns

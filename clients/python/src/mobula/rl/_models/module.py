@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from gymnasium import spaces
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.air._storage import StrPath
 from mobula.rl._models.observations import Encoder
 from mobula.rl._models.policy import Policy

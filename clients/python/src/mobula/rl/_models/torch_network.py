@@ -11,7 +11,7 @@ import torch
 from gymnasium import spaces
 from torch import Tensor, nn
 
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
 from mobula.rl._models.network import Layout
 from mobula.rl._models.observations import columns, has_large_integers
 from mobula.rl._settings import refuse_hooks

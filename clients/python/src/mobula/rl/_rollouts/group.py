@@ -10,10 +10,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import numpy as np
 
 import mobula
-from mobula._program.capacity import Capacity, Machine, total
-from mobula._program.cluster import available_resources_per_node
-from mobula._program.connection_state import needs_init
-from mobula._program.node_demand import Need, NodeDemand
+from mobula._library_api.capacity import Capacity, Machine, available_resources_per_node, total
+from mobula._library_api.node_demand import Need, NodeDemand
+from mobula._library_api.runtime import needs_init
 from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.rl._config import AlgorithmConfig

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 import gymnasium
 import numpy as np
 
-from mobula._annotations import read_signature
+from mobula._library_api.signatures import read_signature
 from mobula.rl._callbacks import tolerant
 from mobula.rl._rollouts.multi_agent import MultiAgentEnv
 from mobula.rl._types import DEFAULT_AGENT_ID, AgentID, Env, MultiAgentDict, MultiAgentStep, Space, State

@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, Literal, TypeVar
 
 import mobula
-from mobula._calls.refs import _deliver
-from mobula._options import unsupported
-from mobula._session.process import session
+from mobula._library_api.calls import call_soon
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.runtime import session
 from mobula.air import Context, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath, write_whole
@@ -100,8 +100,8 @@ class TorchTrainer:
         self._held = contextlib.ExitStack()
         # A finaliser may run while this thread is within a call of the session, so another thread gives the resources
         # back.
-        _deliver(lambda: None)
-        weakref.finalize(self, _deliver, self._held.close).atexit = False
+        call_soon(lambda: None)
+        weakref.finalize(self, call_soon, self._held.close).atexit = False
         self._on_workers(len)
 
     def _start(self) -> WorkerGroup:

@@ -7,7 +7,7 @@ from collections.abc import MutableMapping
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula._program.context import visible_gpus
+from mobula._library_api.runtime import visible_gpus
 
 if TYPE_CHECKING:
     import torch

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 
-from mobula._options import ray_keywords
-from mobula._torch_store import listening_on
+from mobula._library_api.ray_options import ray_keywords
+from mobula._library_api.torch_store import listening_on
 from mobula.air import Checkpoint, RunConfig, ScalingConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.train._backend import Backend, BackendConfig
@@ -173,9 +173,9 @@ class TorchCheckpoint(ModelCheckpoint):
     def _of(cls, value: object, preprocessor: Preprocessor | None) -> Self:
         import torch
 
-        from mobula import _cloudpickle
+        from mobula._library_api import pickling
 
-        return cls._create(lambda file: torch.save(value, file, pickle_module=_cloudpickle), preprocessor)
+        return cls._create(lambda file: torch.save(value, file, pickle_module=pickling), preprocessor)
 
     def get_model(self, model: torch.nn.Module | None = None) -> torch.nn.Module:
         """Returns the stored model, or the given one with the stored weights.

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from mobula._options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords
 from mobula.air import Checkpoint, get_context, report
 from mobula.air._metrics import Metrics
 from mobula.tune._text import warn

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics, flatten
 from mobula.tune._trial import Trial
 from mobula.tune.logger import LoggerCallback

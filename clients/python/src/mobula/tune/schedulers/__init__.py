@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.signatures import read_signature
 from mobula.tune.schedulers._asha import ASHAScheduler
 from mobula.tune.schedulers._hyperband import HyperBandScheduler
 from mobula.tune.schedulers._median import MedianStoppingRule

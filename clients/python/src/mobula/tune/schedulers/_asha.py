@@ -7,7 +7,7 @@ import math
 import pickle
 from pathlib import Path
 
-from mobula import _cloudpickle
+from mobula._library_api import pickling
 from mobula.air._metrics import Metrics
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
@@ -57,7 +57,7 @@ class ASHAScheduler(Ranking):
 
     def save(self, checkpoint_path: str) -> None:
         """Writes the settings and the recorded results to a file."""
-        Path(checkpoint_path).write_bytes(_cloudpickle.dumps(vars(self)))
+        Path(checkpoint_path).write_bytes(pickling.dumps(vars(self)))
 
     def restore(self, checkpoint_path: str) -> None:
         """Reads what ``save`` wrote. The file is a pickle, so it must be trusted."""

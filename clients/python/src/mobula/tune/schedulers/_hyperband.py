@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers._scheduler import Controller, Ranking

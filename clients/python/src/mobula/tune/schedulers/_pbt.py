@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune._errors import TuneError
 from mobula.tune._text import to_json, warn

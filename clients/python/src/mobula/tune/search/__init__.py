@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import importlib
 
-from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._library_api.ray_options import unsupported
+from mobula._library_api.signatures import read_signature
 from mobula.tune.search._searcher import TRIAL_INDEX, ConcurrencyLimiter, Repeater, Searcher
 from mobula.tune.search._variants import BasicVariantGenerator
 from mobula.tune.search.sample import grid_search

@@ -9,9 +9,9 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from mobula import _cloudpickle
-from mobula._annotations import read_signature
-from mobula._options import ray_keywords, refuse_attributes
+from mobula._library_api import pickling
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula._library_api.signatures import read_signature
 from mobula.air._location import locate
 from mobula.air._metrics import Metrics, lookup, number
 from mobula.air._storage import StrPath
@@ -67,7 +67,7 @@ class Searcher:
 
     def save(self, checkpoint_path: str) -> None:
         """Writes the state to a file; by default all attributes, pickled."""
-        Path(checkpoint_path).write_bytes(_cloudpickle.dumps(vars(self)))
+        Path(checkpoint_path).write_bytes(pickling.dumps(vars(self)))
 
     def restore(self, checkpoint_path: str) -> None:
         """Reads what ``save`` wrote."""

@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._options import refuse_attributes, unsupported
+from mobula._library_api.ray_options import refuse_attributes, unsupported
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune.search import _space
 from mobula.tune.search._axes import Span, axes

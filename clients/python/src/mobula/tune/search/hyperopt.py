@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune.search import _space
 from mobula.tune.search._axes import Span, axes

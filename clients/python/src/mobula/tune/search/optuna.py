@@ -7,7 +7,7 @@ import warnings
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from mobula._options import refuse_attributes, unsupported
+from mobula._library_api.ray_options import refuse_attributes, unsupported
 from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 from mobula.tune._text import warn
 from mobula.tune.search import _space

@@ -12,8 +12,8 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, Self
 
-from mobula._annotations import read_signature
-from mobula._options import refuse_attributes
+from mobula._library_api.ray_options import refuse_attributes
+from mobula._library_api.signatures import read_signature
 
 
 def seed_from(random_state: object = None) -> int:

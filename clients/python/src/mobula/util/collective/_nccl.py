@@ -11,8 +11,8 @@ import datetime
 import socket
 from typing import Any
 
+from mobula._library_api.torch_store import listening_on
 from mobula._session.address import advertised_host
-from mobula._torch_store import listening_on
 from mobula.util.collective._group import Group
 from mobula.util.collective.types import ReduceOp
 

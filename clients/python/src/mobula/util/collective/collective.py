@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import mobula
-from mobula._program.helper_actors import create_helper
+from mobula._library_api.helper_actors import create_helper
 from mobula._session.address import get_node_ip_address
 from mobula.util.collective import _nccl, _ring
 from mobula.util.collective._group import Group, Hub, form

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from mobula._options.table import Hint, Refused, Table, Tested
 from mobula.data import _settings
+from option_tables import Hint, Refused, Table, Tested
 
 
 def _config_keys() -> dict[str, Sequence[str]]:

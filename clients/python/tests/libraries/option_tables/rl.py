@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from mobula._options.table import Hint, Refused, Table, Tested
+from option_tables import Hint, Refused, Table, Tested
 
 
 def _config_keys() -> dict[str, Iterable[str]]:

@@ -16,7 +16,7 @@ import io
 import os
 import posixpath
 
-from mobula._storage.disk import sync
+from mobula._library_api.disk import sync
 from mobula._storage.store import Store
 
 _ATOMIC_UPLOADS = ("s3", "gcs")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._documents.curves import Curves, numbers_of
-from mobula._session.status import Document, StatusPublisher, Verbatim
+from mobula._library_api.status.curves import Curves, numbers_of
+from mobula._library_api.status.publisher import Document, StatusPublisher, Verbatim
 
 if TYPE_CHECKING:
     from mobula import ActorHandle

@@ -1,6 +1,6 @@
 """The options of Tune."""
 
-from mobula._options.table import Hint, Refused, Table, Tested
+from option_tables import Hint, Refused, Table, Tested
 
 _HOOKS = Tested("test_every_hook_of_the_driver_is_called")
 _SETTINGS = Tested("test_the_settings_of_a_tuner_reach_its_trials_and_results")

@@ -1,6 +1,6 @@
 """The options of Train, and of the classes that it shares with Tune."""
 
-from mobula._options.table import Hint, Refused, Table, Tested
+from option_tables import Hint, Refused, Table, Tested
 
 _TRAINER = Tested("test_the_settings_and_hooks_of_a_trainer_reach_its_workers")
 _TUNER = Tested("test_the_settings_of_a_tuner_reach_its_trials_and_results")

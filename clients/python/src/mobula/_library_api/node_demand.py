@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from mobula._calls.options import UNITS, units
 from mobula._gen import session_pb2
-from mobula._program.capacity import NAMESPACE, QUERY_TIMEOUT_S, Capacity, Machine
+from mobula._library_api.capacity import NAMESPACE, QUERY_TIMEOUT_S, Capacity, Machine
 from mobula._session.process import session
 from mobula.exceptions import RayError
 

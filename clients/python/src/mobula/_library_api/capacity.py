@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from mobula._calls.labels import matches
 from mobula._gen import session_pb2
 from mobula._program import cluster
+from mobula._program.cluster import available_resources_per_node as available_resources_per_node
 from mobula._program.context import ACCELERATORS
 from mobula._session.ask import ask
 from mobula._session.process import session

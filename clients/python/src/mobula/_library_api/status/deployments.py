@@ -7,9 +7,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from mobula._documents.last_error import LastError
-from mobula._documents.traffic import STEP_S, STEPS_KEPT, History, Point
-from mobula._session.status import BYTES_MAX, Document, StatusPublisher, Verbatim
+from mobula._library_api.status.last_error import LastError
+from mobula._library_api.status.publisher import BYTES_MAX, Document, StatusPublisher, Verbatim
+from mobula._library_api.status.traffic import STEP_S, STEPS_KEPT, History, Point
 
 _MINUTE = 60 // STEP_S
 _DETAILS = ((STEPS_KEPT, 50), (5 * _MINUTE, 20), (2 * _MINUTE, 10), (_MINUTE, 3), (0, 0))

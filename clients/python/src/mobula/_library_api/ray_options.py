@@ -6,8 +6,7 @@ A library refuses what it does not implement with ``unsupported``. ``ray_keyword
 keywords and the attributes that only Ray has. tests/libraries/ray_api compares the libraries with an installed Ray, and
 fails for a name that none of these covers.
 
-The modules ``data``, ``tune``, ``train`` and ``rl`` hold the table of Mobula's own options, whose format ``table``
-describes. Only tests import them.
+tests/libraries/option_tables lists Mobula's own options, each with its test.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple, TypedDict
 
-from mobula._documents.last_error import LastError
+from mobula._library_api.status.last_error import LastError
 
 STEP_S = 5
 """The time that one sample covers. Step n begins at the Unix time n * STEP_S."""

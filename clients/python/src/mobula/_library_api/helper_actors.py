@@ -8,7 +8,7 @@ from typing import Any
 
 from mobula._calls.decorator import remote
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy
-from mobula._program.capacity import node_for_helpers
+from mobula._library_api.capacity import node_for_helpers
 from mobula._session.process import session
 from mobula.exceptions import RayError
 

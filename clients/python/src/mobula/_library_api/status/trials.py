@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeVar
 
-from mobula._documents.curves import METRICS_MAX, Curves
-from mobula._session.status import Document, Verbatim
+from mobula._library_api.status.curves import METRICS_MAX, Curves
+from mobula._library_api.status.publisher import Document, Verbatim
 
 _ROWS_MAX = 300
 """More rows than a document holds. The other trials are only counted."""
