@@ -100,14 +100,31 @@ func TestNodeStartsOnAStoredBackupOfFormat2(t *testing.T) {
 	n.start().hasTheSample()
 }
 
-func TestStoredWorkOfVersion020Continues(t *testing.T) {
+func TestStoredWorkOfEachReleaseContinues(t *testing.T) {
 	t.Parallel()
+	backups, err := filepath.Glob(samples + "*.*.*.backup")
+	if err != nil || len(backups) == 0 {
+		t.Fatalf("%s has no backup of a release (%v)", samples, err)
+	}
+	for _, backup := range backups {
+		release := strings.TrimSuffix(filepath.Base(backup), ".backup")
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			continueStoredWork(t, release)
+		})
+	}
+}
+
+// continueStoredWork starts one node on the directory and one on the backup that write-sample has written for a
+// release.
+func continueStoredWork(t *testing.T, release string) {
+	t.Helper()
 	programs, err := filepath.Abs("../../.venv/bin")
 	check(t, err)
 	for name, fill := range map[string]func(*node){
-		"directory": func(n *node) { n.unpack("0.2.0.zip") },
+		"directory": func(n *node) { n.unpack(release + ".zip") },
 		"backup": func(n *node) {
-			must(n.t, "restore", samples+"0.2.0.backup", "--restart-detached", "--dir", n.Dir)
+			must(n.t, "restore", samples+release+".backup", "--restart-detached", "--dir", n.Dir)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
