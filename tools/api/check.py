@@ -1,7 +1,7 @@
 """Compares the public API with the records of earlier versions, and fails if anything was removed.
 
-    check.py                  checks this checkout against every folder in records/
-    check.py --record NAME    writes records/NAME with the features that the other records lack
+    check.py                     checks this checkout against every folder in records/
+    check.py --record VERSION    writes records/VERSION with the features that the other records lack
 
 It needs a Python that can import every module of the package, and the installed dependencies of clients/typescript.
 """
@@ -86,7 +86,7 @@ def record(name: str, checkout: Path) -> None:
 def main() -> int:
     """Runs the command and returns its exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--record", metavar="NAME", help="write a new record instead of checking")
+    parser.add_argument("--record", metavar="VERSION", help="write a new record instead of checking")
     parser.add_argument(
         "--checkout", type=Path, default=HERE.parents[1], help="the checkout to look at (default: this one)"
     )

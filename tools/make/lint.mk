@@ -1,7 +1,6 @@
 ##@ Checks that start no node
 
-# The commits of the releases, and the branch, with which the schemas must stay compatible.
-RELEASES := 3cc0805 688c983 70f1692 bc73409 53cfda2
+# The schemas must stay compatible with this branch, as well as with the releases.
 PROTO_BASE ?= main
 BUF := tools/buf/node_modules/.bin/buf
 
@@ -16,7 +15,7 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 	@echo "==> buf lint, format, breaking"
 	@$(BUF) lint
 	@$(BUF) format -d --exit-code
-	@tools/buf-breaking.sh "$(PROTO_BASE)" $(RELEASES)
+	@tools/buf-breaking.sh "$(PROTO_BASE)" $(RELEASE_COMMITS)
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \

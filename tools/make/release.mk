@@ -1,5 +1,7 @@
 ##@ Packages
 
+RELEASE_COMMITS := $(shell awk '/^[0-9]/ { print $$2 }' tools/make/releases.txt)
+
 # The name of the image that `make image` builds.
 IMAGE ?= mobula:dev
 

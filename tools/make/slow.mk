@@ -17,8 +17,8 @@ PROGRAM_SEEDS ?= 100
 PROGRAM_FLAGS ?=
 # How long `make search-test` keeps its service under load.
 LOAD_SECONDS ?= 600
-# The releases before PREVIOUS, whose clusters `make upgrade-test` upgrades. Commit 3cc0805 has only standalone nodes.
-UPGRADE_FROM ?= 688c983 70f1692 bc73409
+# The commits whose clusters `make upgrade-test` upgrades. The first release has no clusters, and CI upgrades the last.
+UPGRADE_FROM ?= $(filter-out $(firstword $(RELEASE_COMMITS)) $(lastword $(RELEASE_COMMITS)),$(RELEASE_COMMITS))
 
 # The Python tests of both tiers that neither run another tool nor are heavy. They are repeated in other configurations.
 LIGHT := not $(HEAVY) and not $(IN_CI)
@@ -76,7 +76,8 @@ long-jobs-test: python .venv-libraries/built ## Run submissions on three servers
 .PHONY: upgrade-test
 upgrade-test: python ## Restart the clusters of the releases before the previous one with the current program. It needs the git history.
 	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/cluster/test_upgrade.py); done
-	@echo "==> upgrade from 3cc0805"; $(call upgrade-from,3cc0805) tests/cluster/test_upgrade.py -k test_a_standalone_node
+	@echo "==> upgrade a standalone node of the first release"
+	@$(call upgrade-from,$(firstword $(RELEASE_COMMITS))) tests/cluster/test_upgrade.py -k test_a_standalone_node
 
 .PHONY: debugger-test
 debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task, and run the long tests of breakpoints. It needs micromamba.

@@ -4,8 +4,6 @@
 PKG ?= ./...
 # How many processes run the Python tests. Many tests wait, so it is one more than the number of cores.
 TEST_JOBS ?= $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 8 ? cores + 1 : 8)))
-# The commit of the previous release, whose clusters CI upgrades.
-PREVIOUS := 53cfda2
 
 # Every suite writes a JUnit report into this directory, if it is set. tools/stages reads the skips and the times from the reports.
 MOBULA_TEST_REPORTS ?=
@@ -138,7 +136,7 @@ upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EAR
 .PHONY: upgrade-smoke-test
 upgrade-smoke-test: python ## Restart a cluster of the previous release with the current program. It needs the git history.
 	@if [[ $$(git rev-parse --is-shallow-repository) == true ]]; then tools/skip.sh upgrade "the clone is shallow"; exit; fi; \
-	$(call upgrade-from,$(PREVIOUS)) tests/cluster/test_upgrade.py
+	$(call upgrade-from,$(lastword $(RELEASE_COMMITS))) tests/cluster/test_upgrade.py
 
 .PHONY: stages-test
 stages-test: .venv/dependencies .bin/gotestsum.built tools/buf/node_modules/.built ## Test the runner of the stages, and the scripts that make uses.
