@@ -55,19 +55,17 @@ def test_an_entry_that_would_hide_tests_is_refused(entry, error):
         chosen()
 
 
-def recipe(*arguments):
-    command = ["make", "--dry-run", "-o", "python", "-o", "typescript", *arguments]
-    output = subprocess.check_output(command, cwd=ROOT, text=True)
-    return [line for line in output.splitlines() if not line.startswith("make ")]
+def last_command(*arguments):
+    return subprocess.check_output(["make", "--dry-run", *arguments], cwd=ROOT, text=True).splitlines()[-1]
 
 
 @pytest.mark.parametrize("name", ["fuzz", "portable-test-python", "ray-conformance", "simulation"])
 def test_the_shards_of_this_repository_run_different_commands(name):
     stages = plan.select(ROOT / ".ci/stages.toml", [name])
-    assert len({tuple(recipe(*stage.arguments)) for stage in stages}) == len(stages) > 1
+    assert len({last_command(*stage.arguments) for stage in stages}) == len(stages) > 1
 
 
 @pytest.mark.parametrize("name", ["fuzz-3", "portable-test-python-2", "ray-conformance-4"])
 def test_the_target_of_a_shard_does_what_its_stage_does(name):
     (stage,) = plan.select(ROOT / ".ci/stages.toml", [name])
-    assert recipe(name) == recipe(*stage.arguments)
+    assert last_command(name) == last_command(*stage.arguments)

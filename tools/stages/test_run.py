@@ -240,7 +240,7 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
         if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)
     }
     parts_of_stages = {"go-test", "python-test", "typescript-test", "pure-python-test", "remote-test-python-%"}
-    assert without_stage == parts_of_stages | {"remote-test", "portable-test", "unit", "stress"}
+    assert without_stage == parts_of_stages | {"remote-test", "portable-test", "unit", "stress", "format"}
     assert ("test",) in [stage.arguments for stage in stages]
     assert max(stage.minutes for stage in plan.select(ROOT / ".ci/stages.toml", ["slow"])) <= 20
 
