@@ -34,13 +34,27 @@ export type Arguments<A extends readonly unknown[]> = { [I in keyof A]: A[I] | R
  */
 type ArgumentsOf<F extends AnyFunction> = Arguments<[...Parameters<F>]>;
 
-/** A function or a method that runs in another process. */
-export interface Remote<F extends AnyFunction, O> {
+/** The type of `call`. It is declared as a method, so that its parameters are compared like those of `remote`. */
+type Call<F extends AnyFunction> = { call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>> }["call"];
+
+interface OptionalCall {
   /**
-   * Submits a call and returns a promise of its value. The promise rejects with every error, including that of an
-   * argument that cannot be sent.
+   * Submits a call and returns a promise of its value, or of the list of its results if there are several. The promise
+   * rejects with every error, including that of an argument that cannot be sent.
    */
-  call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>>;
+  call?: unknown;
+}
+
+/**
+ * The method `call`. A fake that was written before that method existed must compile without it, so it is optional. A
+ * program must also be able to use it without a check, so its type must not include undefined. A mapped type adds
+ * undefined to an optional property unless the property's type mentions void. The second alternative has no other use.
+ */
+// biome-ignore lint/suspicious/noConfusingVoidType: an intersection with undefined would be never
+type Callable<F extends AnyFunction> = { [K in keyof OptionalCall]: Call<F> | (Call<F> & void) };
+
+/** A function or a method that runs in another process. */
+export interface Remote<F extends AnyFunction, O> extends Callable<F> {
   /**
    * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call
    * starts when that value is ready. It throws a MobulaError for arguments that cannot be sent. Every other error is
@@ -62,9 +76,7 @@ export interface Remote<F extends AnyFunction, O> {
 export type Yielded<R> = R extends AsyncIterable<infer T> | Iterable<infer T> ? T : unknown;
 
 /** A function with several results. */
-export interface RemoteSeveral<F extends AnyFunction, O> {
-  /** Submits a call and returns a promise of the list of its results. */
-  call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>>;
+export interface RemoteSeveral<F extends AnyFunction, O> extends Callable<F> {
   /** Submits a call and returns a ref to each of its results. */
   remote(...args: ArgumentsOf<F>): Refs<Awaited<ReturnType<F>>>;
   /** Returns a copy with additional options. */
