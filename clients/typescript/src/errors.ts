@@ -1,3 +1,5 @@
+import { isReceivedAggregate } from "./received-aggregates.js";
+
 /**
  * The kind of an error. The names are those of ErrorKind in proto/mobula/v1/value.proto. The one addition is
  * GET_TIMEOUT: a wait timed out, and the result may still arrive.
@@ -112,7 +114,10 @@ export class TaskError extends MobulaError {
   }
 }
 
-/** An error that was raised in another process. `name` is the name of its type in that process. */
+/**
+ * An error that was raised in another process. `name` is the name of its type in that process. An AggregateError that a
+ * task has thrown keeps its class, and is an instance of this class too.
+ */
 export class RemoteError extends Error {
   override readonly name: string;
 
@@ -120,5 +125,15 @@ export class RemoteError extends Error {
     super(message, cause === undefined ? undefined : { cause });
     this.name = name;
     this.stack = `${name}: ${message}`; // the local stack says nothing about where it was raised
+  }
+
+  static {
+    // A static method would be part of the declared type, and would change how programs narrow with instanceof.
+    Object.defineProperty(RemoteError, Symbol.hasInstance, {
+      value(this: unknown, value: unknown): boolean {
+        if (this === RemoteError && isReceivedAggregate(value)) return true;
+        return Function.prototype[Symbol.hasInstance].call(this, value);
+      },
+    });
   }
 }

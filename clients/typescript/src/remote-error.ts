@@ -13,6 +13,7 @@ import {
 } from "./gen/mobula/v1/value_pb.js";
 import { inTypeScript } from "./hints.js";
 import { knownErrors, receivedAs } from "./known-errors.js";
+import { addEarlierForm, asOne } from "./received-aggregates.js";
 import { restoreErrorFields } from "./values/error-fields.js";
 
 const EXECUTIONS: readonly Execution[] = ["", "not executed", "may have executed", "executed and failed"];
@@ -72,11 +73,8 @@ function complete(error: Error, link: ErrorLink, causes: Error[]): Error {
     setHidden(error, "errors", causes.splice(0, typeof count === "number" ? count : causes.length));
   }
   if (causes.length > 0) setHidden(error, "cause", asOne(causes));
+  if (Object.getPrototypeOf(error) === AggregateError.prototype) addEarlierForm(error as AggregateError);
   return error;
-}
-
-function asOne(causes: Error[]): Error | undefined {
-  return causes.length > 1 ? new AggregateError(causes) : causes[0];
 }
 
 /** Encodes an error of this package as the value of an object. */

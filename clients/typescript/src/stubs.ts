@@ -39,6 +39,7 @@ import type { GoFunction, GoHandle, GoParameters } from "./go-pointers.js";
 import { knownErrors } from "./known-errors.js";
 import type { ActorOptions, MethodOptions, TaskOptions } from "./options.js";
 import { getActor } from "./program.js";
+import { ownCause } from "./received-aggregates.js";
 import { heldBy, hold, Ref } from "./refs.js";
 import { unpack } from "./values/read.js";
 import { TYPED_ARRAYS } from "./values/types.js";
@@ -165,7 +166,7 @@ function programOf(goPackage: string): string {
  * line for each function and each type. If the program has changed so that a call could not work, `init` fails, or else
  * the call fails.
  */
-export function goPackage(path: string, believed = ""): GoSource {
+export function goPackage(path: string, believed = ""): GoSource & Source {
   return source(
     (name, contract) => goFunction(`${path}.${name}`, programOf(path), contract),
     (name, contract, maker) => goActor(`${path}.${name}`, programOf(path), maker, contract),
@@ -612,7 +613,7 @@ export function registerError<E extends RemoteError>(
 
 /** Searches an error and its causes for an instance of a class. Returns undefined if there is none. */
 export function findError<E extends Error>(error: unknown, of: abstract new (...args: never[]) => E): E | undefined {
-  for (let one = error, depth = 0; one instanceof Error && depth < 100; one = one.cause, depth++) {
+  for (let one = error, depth = 0; one instanceof Error && depth < 100; one = ownCause(one), depth++) {
     if (one instanceof of) return one;
     if (one instanceof AggregateError) {
       for (const inner of one.errors) {

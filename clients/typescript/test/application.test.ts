@@ -84,12 +84,33 @@ test("an AggregateError keeps its errors and its cause", async () => {
   for (const [count, why] of [[0], [1], [2], [0, "why"], [2, "why"]] as [number, string?][]) {
     const cause = await causeOf(app.throwSeveral.call(count, why));
     assert.ok(cause instanceof AggregateError);
-    assert.deepEqual(
-      [cause.message, cause.errors.length, (cause.cause as Error | undefined)?.message],
-      ["all have failed", count, why],
-    );
+    assert.deepEqual([cause.message, cause.errors.length], ["all have failed", count]);
+    if (why) assert.equal((cause.cause as Error).message, why);
     assert.ok(cause.errors.every((error) => error instanceof app.TooLong && error.limit === 5));
   }
+});
+
+test("an AggregateError is also a RemoteError whose cause has the errors, as in version 0.2.0", async () => {
+  const read = async (count: number, why?: string) => {
+    const error = await causeOf(app.throwSeveral.call(count, why));
+    assert.ok(error instanceof mobula.RemoteError);
+    assert.equal(error.name, "AggregateError");
+    assert.ok(!(error instanceof class extends mobula.RemoteError {}));
+    return error.cause;
+  };
+  assert.equal(await read(0), undefined);
+  assert.ok((await read(1)) instanceof app.TooLong);
+  const several = await read(2);
+  assert.ok(several instanceof AggregateError && !(several instanceof mobula.RemoteError));
+  assert.equal(several.errors.length, 2);
+  assert.equal(((await read(2, "why")) as AggregateError).errors.length, 2);
+});
+
+test("a received AggregateError can be thrown again or sent, and its errors are not repeated", async () => {
+  const error = await causeOf(app.passSeveralOn.call(20)); // A second copy would exceed the 32 errors of a chain.
+  assert.ok(error instanceof AggregateError && error.cause instanceof AggregateError);
+  assert.deepEqual([error.errors.length, error.cause.errors.length], [20, 20]);
+  assert.equal(await app.isAggregate.call(error), true);
 });
 
 test("a stray error does not fail the next task, and its worker is replaced", async () => {

@@ -44,6 +44,10 @@ export const throwSeveral = mobula.remote("throwSeveral", (count: number, cause?
     cause ? { cause: new Error(cause) } : {},
   );
 });
+export const passSeveralOn = mobula.remote("passSeveralOn", (count: number) =>
+  throwSeveral.call(count).catch((error: Error) => Promise.reject(error.cause)),
+);
+export const isAggregate = mobula.remote("isAggregate", (error: unknown) => error instanceof AggregateError);
 export const passOn = mobula.remote("passOn", () => throwTooLong.call());
 export const limitOf = mobula.remote("limitOf", (error: Error) =>
   error instanceof TooLong ? new TooLong(error.limit + 1) : undefined,

@@ -76,3 +76,46 @@ export function forward<F extends (...args: never[]) => unknown>(
 ): unknown {
   return f.remote(...args);
 }
+
+type Double = mobula.Remote<(n: number) => number, mobula.MethodOptions>;
+type Halves = mobula.RemoteSeveral<(n: number) => [number, number], mobula.MethodOptions>;
+
+function unused(): never {
+  throw new Error("the fake does not support this");
+}
+
+class FakeDouble implements Double {
+  remote = unused;
+  stream = unused;
+  options = unused;
+}
+
+/** A fake may omit `call`, as those for version 0.2.0 do. */
+export function fakes(): [Double[], Halves, mobula.Actor<Counter>] {
+  const without = { remote: unused, stream: unused, options: unused };
+  const doubles: Double[] = [without, new FakeDouble(), { ...without, call: async (n) => Number(n) }];
+
+  // @ts-expect-error: the result is no text
+  doubles.push({ ...without, call: async () => "x" });
+  return [doubles, { remote: unused, options: unused }, { add: without }];
+}
+
+/** A program needs no check before it uses `call`. */
+export async function injected(double: Double, halves: Halves): Promise<[number, [number, number], number]> {
+  const call: (n: number) => Promise<number> = double.call;
+  const result: Awaited<ReturnType<Double["call"]>> = await call(1);
+
+  // @ts-expect-error: the result is no text
+  (await double.call(1)).toUpperCase();
+  return [await double.call(1), await halves.call(2), result];
+}
+
+export function forwardCall<F extends (...args: never[]) => unknown>(
+  f: mobula.Remote<F, object>,
+  args: mobula.Arguments<Parameters<F>>,
+): Promise<Awaited<ReturnType<F>>> {
+  return f.call(...args);
+}
+
+/** In version 0.2.0, a Go package had the type of every other source. */
+export const goSource: mobula.stubs.Source = mobula.stubs.goPackage("example.com/grids");

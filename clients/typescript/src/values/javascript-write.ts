@@ -236,7 +236,8 @@ class Writer {
 
   #error(error: Error): void {
     const name = String(error.name);
-    const builtIn = !(error instanceof RemoteError) && ERROR_CLASSES.has(name) ? name : undefined;
+    const hasOnlyName = error instanceof RemoteError && !(error instanceof AggregateError);
+    const builtIn = !hasOnlyName && ERROR_CLASSES.has(name) ? name : undefined;
     const className = error.constructor === ERROR_CLASSES.get(name) ? builtIn : (registeredName(error) ?? builtIn);
     this.#tagged(
       Tag.ERROR,

@@ -15,6 +15,7 @@ import {
 } from "../gen/mobula/v1/value_pb.js";
 import { receivedAs } from "../known-errors.js";
 import { PACKAGE_DIRECTORY } from "../package-files.js";
+import { ownCause } from "../received-aggregates.js";
 import { FIELDS_BYTES, packErrorFields } from "../values/error-fields.js";
 import type { Execute } from "./messages.js";
 
@@ -87,7 +88,7 @@ function links(thrown: unknown): ErrorLink[] {
     const isAggregate = one instanceof AggregateError && Array.isArray(one.errors);
     if (isAggregate) for (const inner of one.errors) link.causes += add(inner, [...outer, one]);
     const errors = link.causes;
-    if (one instanceof Error && one.cause !== undefined) link.causes += add(one.cause, [...outer, one]);
+    if (one instanceof Error && ownCause(one) !== undefined) link.causes += add(one.cause, [...outer, one]);
     addClassAndFields(link, one, isAggregate && link.causes > errors ? { errors } : {});
     return 1;
   };
