@@ -75,16 +75,11 @@ def write(root: Path) -> None:
 
 
 def problems(root: Path) -> list[str]:
-    """Reports faults of the result pages.
-
-    They are stale pages, unknown names in markers, samples that no page shows, and results from different machines.
-    """
+    """Reports stale pages, unknown names in markers, samples that no page shows, and pages without their run."""
     results = recorded(root)
     pages = generate(root)
     stale = [path.relative_to(root) for path, text in pages.items() if path.read_text() != text]
     found = [f"{path} differs from the results: run `make bench BENCH_FLAGS=--pages`" for path in stale]
-    if len(machines := sorted({result.machine for result in results.values()})) > 1:
-        found.append(f"the results are from different machines: {'; '.join(machines)}")
     for path, text in pages.items():
         for marker in BLOCK.findall(text):
             suite, name, columns, peer = parse(marker)

@@ -71,13 +71,22 @@ def test_an_edited_figure_is_reported(root: Path, page: str) -> None:
     assert problem.startswith(f"{page} differs")
 
 
-def test_another_machine_and_hidden_samples_are_reported(root: Path) -> None:
-    save(root / pages.RESULTS / "two.json", [replace(RESULT, suite="two", machine="large", cells=CELLS[:1])])
+def test_a_missing_description_and_hidden_samples_are_reported(root: Path) -> None:
+    save(root / pages.RESULTS / "two.json", [replace(RESULT, suite="two", cells=CELLS[:1])])
     assert pages.problems(root) == [
-        "the results are from different machines: large; small",
         "two.md does not describe its run",
         "two.md does not show the column Mobula of the table t",
     ]
+
+
+def test_each_page_names_its_own_machine(root: Path) -> None:
+    results = root / pages.RESULTS
+    save(results / "two.json", [replace(RESULT, suite="two", machine="large", cells=[])])
+    (results / "two.md").write_text("<!-- bench two -->\n<!-- end bench -->\n")
+    pages.write(root)
+    assert pages.problems(root) == []
+    assert "Machine: small." in (results / "one.md").read_text()
+    assert "Machine: large." in (results / "two.md").read_text()
 
 
 def test_an_unknown_format_is_refused(root: Path) -> None:
