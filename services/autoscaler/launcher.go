@@ -95,18 +95,28 @@ func (t *tickets) get(ctx context.Context, valid time.Duration) (ticket, error) 
 	err := cluster.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		access := clusterv1.NewAccessServiceClient(conn)
 		known, err := access.ListTokens(ctx, new(clusterv1.ListTokensRequest))
-		if err != nil || time.Now().Before(last.renewAt) &&
-			slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool { return k.GetId() == last.id }) {
+		if err != nil {
 			return err
 		}
-		r, err := access.CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(valid + ticketReuse)})
-		if err == nil {
-			last = ticket{
-				strings.Join(r.GetServers(), ","), r.GetToken(), r.GetInfo().GetId(), time.Now().Add(ticketReuse),
-			}
-			t.current.Store(&last)
+		isFresh := time.Now().Before(last.renewAt)
+		isKnown := slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool {
+			return k.GetId() == last.id
+		})
+		if isFresh && isKnown {
+			return nil
 		}
-		return err
+		created, err := access.CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(valid + ticketReuse)})
+		if err != nil {
+			return err
+		}
+		last = ticket{
+			servers: strings.Join(created.GetServers(), ","),
+			token:   created.GetToken(),
+			id:      created.GetInfo().GetId(),
+			renewAt: time.Now().Add(ticketReuse),
+		}
+		t.current.Store(&last)
+		return nil
 	})
 	if err != nil {
 		return ticket{}, fmt.Errorf("create a join token: %w", err)
