@@ -16,6 +16,7 @@ generate-check: $(GENERATORS) ## Generate that code in a copy of the checkout, a
 	@$(FAST_GO) tools/generate-check.sh
 	@echo "==> test vectors"
 	@$(PYTHON) tests/vectors/generate.py --check
+	@$(PYTHON) tests/vectors/gitignore.py --check
 
 .PHONY: dashboard
 dashboard: $(WEB)/node_modules/.built ## Build the dashboard's pages into services/dashboard/web/dist. Commit them with their source.

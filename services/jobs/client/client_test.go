@@ -15,26 +15,6 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-func TestPatternsHaveTheMeaningOfGitignore(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		patterns, name string
-		want           bool
-	}{
-		{"*.log", "a/b.log", true}, {"*.log\n!keep.log", "a/keep.log", false}, {"# a", "# a", false},
-		{`\#a`, "#a", true}, {"/top", "top", true}, {"/top", "a/top", false}, {"a/b", "a/b", true},
-		{"a/b", "x/a/b", false}, {"build/", "x/build/", true}, {"build/", "x/build", false}, {"a/**/z", "a/z", true},
-		{"a/**/z", "a/b/c/z", true},
-		{"a/**", "a/", false}, {"a/**", "a/b/c", true}, {"[!a]x", "bx", true}, {"[!a]x", "ax", false},
-		{"[", "a", false}, {"a\r", "a", true},
-	} {
-		name, isDir := strings.CutSuffix(c.name, "/")
-		if got := parseIgnore("", strings.Split(c.patterns, "\n")).ignores(name, isDir); got != c.want {
-			t.Errorf("%q ignores %q: %v, want %v", c.patterns, c.name, got, c.want)
-		}
-	}
-}
-
 func TestAPackageHasTheFilesThatAreNotIgnored(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "module")

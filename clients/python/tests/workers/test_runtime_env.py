@@ -16,8 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from support.proc import PROC
 from support.wheels import wheel
 
@@ -151,37 +149,6 @@ def test_a_hook_goes_by_value_and_one_that_cannot_is_refused() -> None:
 
 # --- snapshots
 # ----------------------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("lines", "out", "kept"),
-    [
-        (["*.log"], ["a.log", "d/e.log"], ["a.txt", "log"]),
-        (["build/"], ["build/x", "d/build/x"], ["build", "rebuild/x"]),
-        (["/build"], ["build", "build/x"], ["d/build"]),
-        (["a/b"], ["a/b", "a/b/c"], ["d/a/b"]),
-        (["a/**/b"], ["a/b", "a/x/b", "a/x/y/b"], ["a/c"]),
-        (["**/a"], ["a", "d/a/b"], ["b"]),
-        (["*", "!keep.py"], ["a", "b/c"], ["keep.py", "d/keep.py"]),
-        (["data/*", "!data/keep"], ["data/a"], ["data/keep", "data"]),
-        (["[ab].c"], ["a.c", "d/b.c"], ["c.c"]),
-        (["[!ab].c"], ["c.c"], ["a.c"]),
-        (["a?"], ["ab"], ["a", "abc"]),
-        (["# a", "", "  ", "\\#b"], ["#b"], ["a", "# a"]),
-        (["[+--]", "[a&&b]x"], [",", "-", "&x"], ["a", "cx"]),
-        (["[?--]", "[z-a]", "[", "/"], [], ["a", "z"]),
-    ],
-)
-def test_patterns_leave_out_what_gitignore_says(lines: list[str], out: list[str], kept: list[str]) -> None:
-    matches = snapshot.matcher(lines)
-    assert [p for p in out if not matches(p)] == []
-    assert [p for p in kept if matches(p)] == []
-
-
-@pytest.mark.long
-@given(st.lists(st.text("ab*?/![]\\ #-", max_size=8), max_size=4), st.text("ab/.*", max_size=10))
-def test_no_pattern_breaks_the_matcher(lines: list[str], path: str) -> None:
-    assert snapshot.matcher(lines)(path) in (True, False)
 
 
 @pytest.fixture

@@ -1,8 +1,6 @@
 """Snapshots of directories, modules and archives: what a program sends to its workers, by the hash of its content.
 
-What is left out of a directory is told by patterns as in .gitignore: those of the option ``excludes``, and those of the
-files .gitignore and .rayignore in it and below. As with Ray, and unlike git, a pattern that ends in a slash leaves out
-what is in a directory, not the directory, so that a later ``!pattern`` can bring a part back.
+The option ``excludes``, and the files .gitignore and .rayignore in a directory and below it, say what is left out.
 """
 
 from __future__ import annotations
@@ -11,12 +9,13 @@ import contextlib
 import fcntl
 import hashlib
 import os
-import re
 import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
+
+from mobula._runtime_env.ignore import IgnoreList, Rules
 
 if TYPE_CHECKING:
     import tarfile
@@ -33,105 +32,6 @@ _IGNORE_FILES = (".gitignore", ".rayignore")
 
 class TooLarge(Exception):
     """What was to be sent to the workers is larger than allowed."""
-
-
-# --- patterns
-# -----------------------------------------------------------------------------------------------------------------
-
-
-def _members(inside: str) -> str:
-    """Escapes the characters and ranges of a set, because re gives "--", "&&", "||" and "~~" a meaning there."""
-    parts = re.findall(r".-.|.", inside, re.DOTALL)
-    return "".join("-".join(re.escape(char) for char in part[::2]) for part in parts)
-
-
-def _glob(segment: str) -> str:
-    """Returns the regular expression of a part of a pattern between slashes."""
-    out = ""
-    i = 0
-    while i < len(segment):
-        char = segment[i]
-        i += 1
-        if char == "\\" and i < len(segment):
-            out += re.escape(segment[i])
-            i += 1
-        elif char == "*":
-            out += "[^/]*"
-        elif char == "?":
-            out += "[^/]"
-        elif char == "[":
-            end = i + 1 if segment[i : i + 1] in ("!", "^") else i
-            end = segment.find("]", end + 1 if segment[end : end + 1] == "]" else end)
-            if end < 0:
-                out += "\\["
-                continue
-            inside, i = segment[i:end], end + 1
-            negated = inside[:1] in ("!", "^")
-            out += "[" + ("^" if negated else "") + _members(inside[1:] if negated else inside) + "]"
-        else:
-            out += re.escape(char)
-    return out
-
-
-def _pattern(line: str) -> tuple[re.Pattern[str], bool] | None:
-    """Returns what a line of an ignore file matches, and whether it brings back what it matches.
-
-    It returns None for a line without a pattern.
-    """
-    line = line.rstrip("\r\n")
-    line = line.lstrip() if line.endswith("\\ ") else line.strip()
-    if not line or line.startswith("#") or line == "/":
-        return None
-    negated = line.startswith("!")
-    segments = (line[1:] if negated else line).split("/")
-    if not segments[0]:
-        del segments[0]
-    elif (len(segments) == 1 or (len(segments) == 2 and not segments[1])) and segments[0] != "**":
-        segments.insert(0, "**")
-    if not segments or segments == [""]:
-        return None
-    if not segments[-1] and len(segments) > 1:
-        segments[-1] = "**"
-    segments = [s for i, s in enumerate(segments) if not (s == "**" and i and segments[i - 1] == "**")]
-    out = ""
-    slash = False
-    last = len(segments) - 1
-    for i, segment in enumerate(segments):
-        if segment == "**":
-            if i == last:
-                out += "[^/]+(?:/.*)?" if i == 0 else "/.*"
-            else:
-                out, slash = (out + "(?:/.+)?", True) if i else ("(?:.+/)?", False)
-            continue
-        out += ("/" if slash else "") + ("[^/]+" if segment == "*" else _glob(segment))
-        if i == last and segment != "*" and not negated:
-            # what a pattern leaves out it leaves out with all that is in it; what it brings back must match itself
-            out += "(?:/.*)?"
-        slash = True
-    try:
-        return re.compile(out, re.DOTALL), negated
-    except re.error:  # a range that goes backwards, which matches nothing
-        return None
-
-
-def matcher(lines: Iterable[str]) -> Callable[[str], bool]:
-    """Returns a function that reports whether the lines of an ignore file leave out a path.
-
-    The path is relative and has slashes. The last match decides.
-    """
-    patterns = [p for p in map(_pattern, lines) if p is not None]
-
-    def matches(path: str) -> bool:
-        for regex, negated in reversed(patterns):
-            if regex.fullmatch(path):
-                return not negated
-        return False
-
-    return matches
-
-
-# --- walking
-# ------------------------------------------------------------------------------------------------------------------
 
 
 class Entry(NamedTuple):
@@ -151,7 +51,8 @@ def walk(root: str, excludes: Iterable[str] = (), *, gitignore: bool = True) -> 
     Links are followed; sockets, pipes and devices are left out.
     """
     ignore_files = _IGNORE_FILES if gitignore else _IGNORE_FILES[1:]
-    entries = list(_below(root, "", [("", matcher(excludes))], (os.path.realpath(root),), ignore_files))
+    rules = Rules({"excludes": (IgnoreList(excludes),)})
+    entries = list(_below(root, "", rules, (os.path.realpath(root),), ignore_files))
     entries.sort(key=lambda e: e.name)
     return entries
 
@@ -159,24 +60,25 @@ def walk(root: str, excludes: Iterable[str] = (), *, gitignore: bool = True) -> 
 def _below(
     directory: str,
     prefix: str,
-    rules: list[tuple[str, Callable[[str], bool]]],
+    rules: Rules,
     above: tuple[str, ...],
     ignore_files: tuple[str, ...],
 ) -> Iterator[Entry]:
     for name in ignore_files:
         path = os.path.join(directory, name)
         if os.path.isfile(path):
-            with open(path, encoding="utf-8", errors="replace") as f:
-                rules = [*rules, (prefix, matcher(f))]
+            with open(path, encoding="utf-8-sig", errors="replace") as f:
+                rules = rules.with_file(name, IgnoreList(f, prefix))
     with os.scandir(directory) as found:
         children = list(found)
     for child in children:
         name = prefix + child.name
-        if any(matches(name[len(base) :]) for base, matches in rules):
-            continue
         try:
             info = child.stat()
         except OSError:  # a link to nothing
+            continue
+        inside = rules.enter(name, stat.S_ISDIR(info.st_mode))
+        if inside is None:
             continue
         if stat.S_ISREG(info.st_mode):
             yield Entry(name, child.path, info.st_size)
@@ -185,7 +87,7 @@ def _below(
             if real in above:
                 continue  # a link to a directory in which it is
             yield Entry(name, child.path, -1)
-            yield from _below(child.path, name + "/", rules, (*above, real), ignore_files)
+            yield from _below(child.path, name + "/", inside, (*above, real), ignore_files)
 
 
 def _limit() -> int:
@@ -208,10 +110,6 @@ def _check_size(what: str, entries: list[Entry]) -> None:
 def mib(size: int) -> str:
     """Writes a number of bytes for people."""
     return f"{size / (1 << 20):.2f}MiB"
-
-
-# --- snapshots
-# ----------------------------------------------------------------------------------------------------------------
 
 
 def _copy(entries: list[Entry], target: str, digest: hashlib._Hash) -> None:
@@ -388,10 +286,6 @@ def _strip(target: str) -> None:
     os.rmdir(target)
     os.rename(os.path.join(inner, "x"), target)
     os.rmdir(inner)
-
-
-# --- what is kept
-# -------------------------------------------------------------------------------------------------------------
 
 
 def sweep(store: str, keep: int) -> None:
