@@ -15,6 +15,7 @@ from typing import Any, TypeVar, cast
 
 from mobula._library_api.signatures import read_signature
 from mobula.serve import _route_owners
+from mobula.serve._route_copy import with_endpoint
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError
 
 T = TypeVar("T", bound=type)
@@ -118,11 +119,22 @@ def _evaluate_annotations(dependant: Any) -> None:
     call = dependant.call
     for function in (call, inspect.getattr_static(call, "__init__" if inspect.isclass(call) else "__call__", None)):
         if inspect.isfunction(function := getattr(function, "__func__", function)):
-            function = inspect.unwrap(function)
-            with contextlib.suppress(NameError):  # FastAPI could not evaluate them either
-                function.__annotations__.update(inspect.get_annotations(function, eval_str=True))
+            _evaluate_each_annotation(inspect.unwrap(function))
     for dependency in dependant.dependencies:
         _evaluate_annotations(dependency)
+
+
+def _evaluate_each_annotation(function: Any) -> None:
+    """Evaluates one annotation at a time, so that a name for type checkers does not cost the route its models."""
+    try:
+        annotations = inspect.get_annotations(function)
+    except NameError:  # From Python 3.14 on, annotations are evaluated when they are read. The pickler handles those.
+        return
+    parameters = {parameter.__name__: parameter for parameter in getattr(function, "__type_params__", ())}
+    for name, annotation in annotations.items():
+        if isinstance(annotation, str):
+            with contextlib.suppress(Exception):  # FastAPI has not evaluated it either.
+                function.__annotations__[name] = eval(annotation, getattr(function, "__globals__", {}), parameters)
 
 
 def _bind_routes(app: object, served: object) -> None:
@@ -135,8 +147,11 @@ def _bind_routes(app: object, served: object) -> None:
             if role == "foreign":
                 del routes[i]
             elif role == "method":
-                options = {name: getattr(route, name) for name in _parameters(type(route)) if hasattr(route, name)}
-                routes[i] = type(route)(**{**options, "endpoint": MethodType(endpoint, served)})
+                routes[i] = with_endpoint(route, MethodType(endpoint, served))
+    for layer in _layers(app, set()):
+        if hasattr(layer, "_effective_candidates_version"):
+            # FastAPI keeps copies of an included router's routes once they have been used, as by `url_path_for`.
+            layer._effective_candidates_version = None
 
 
 async def _service_unavailable(_request: object, _error: Exception) -> object:
@@ -156,13 +171,6 @@ def _handle_overload(app: object) -> None:
                 if not any(cls in layer.exception_handlers for cls in error.__mro__ if cls is not Exception):
                     layer.add_exception_handler(error, _service_unavailable)
                     layer.middleware_stack = None  # Starlette builds it again, with the new handler.
-
-
-def _parameters(cls: type) -> set[str]:
-    """Returns the names that a constructor takes, with those that it passes on to its base."""
-    parameters = read_signature(cls).parameters
-    passes_on = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
-    return set(parameters) | (_parameters(cls.__mro__[1]) if passes_on else set())
 
 
 class RunningApp:
