@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import glob
+import io
 import os
 import posixpath
+import shutil
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,6 +21,7 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar
 from mobula._storage.fsspec_listing import list_folder
 from mobula._storage.lookup import LISTED_FROM, trees_to_list
 from mobula._storage.retries import TRANSIENT_ERRORS, is_transient, retry
+from mobula._storage.temporary import Collector, has_room
 
 if TYPE_CHECKING:
     from pyarrow import NativeFile
@@ -28,6 +32,7 @@ _Item = TypeVar("_Item")
 
 _REQUESTS_AT_ONCE = 32
 _CHUNK_BYTES = 8 << 20
+_BUFFER_BYTES = 64 << 10
 _LISTS_TREES_AT_ONCE = ("gcs", "s3")
 """These file systems of Arrow list a tree without a request for each folder."""
 _CODECS = {".bz2": "bz2", ".gz": "gzip", ".lz4": "lz4", ".zst": "zstd"}
@@ -174,6 +179,36 @@ class Store:
         return pa.input_stream(raw, compression=_codec(path, compression), buffer_size=buffer_size or _CHUNK_BYTES // 2)
 
     @contextlib.contextmanager
+    def open_seekable(self, path: str) -> Iterator[NativeFile]:
+        """Opens a file for random access. A remote file is copied first, so that its reads cannot fail.
+
+        If the temporary directory has no room for the copy, the file is read in place, and reads are not retried.
+        """
+        import pyarrow as pa
+
+        with contextlib.ExitStack() as closer:
+            if not self.is_local and (copy := self._copy_here(path)) is not None:
+                yield pa.PythonFile(closer.enter_context(copy), mode="r")
+            else:
+                yield closer.enter_context(self.retry(lambda: self.open_once(path, seekable=True), path))
+
+    def _copy_here(self, path: str) -> IO[bytes] | None:
+        """Returns a temporary copy of a file, or None if there is no room for it."""
+        if not has_room(self.info(path).size or 0):
+            return None
+        try:
+            with contextlib.ExitStack() as undo, self.open(path) as stream:
+                copy = undo.enter_context(tempfile.TemporaryFile())
+                shutil.copyfileobj(stream, copy)
+                copy.flush()
+                undo.pop_all()
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            return None
+        return copy
+
+    @contextlib.contextmanager
     def create(
         self,
         path: str,
@@ -183,23 +218,32 @@ class Store:
     ) -> Iterator[NativeFile]:
         """Gives a stream for a new file.
 
-        A remote file is collected in a temporary file, because a failed upload must start again.
+        A remote file is collected in a temporary file, because a failed upload must start again. If the temporary
+        directory has no room, the file is uploaded while it is written, and that upload is not retried.
         """
         import pyarrow as pa
 
+        open_output = partial(self.filesystem.open_output_stream, path, metadata=metadata)
         if self._is_plain():
-            with self.filesystem.open_output_stream(
-                path, compression=compression, buffer_size=buffer_size, metadata=metadata
-            ) as stream:
+            with open_output(compression=compression, buffer_size=buffer_size) as stream:
                 yield stream
             return
-        with tempfile.TemporaryFile() as collected:
-            with open(collected.fileno(), "wb", closefd=False) as file:
-                with pa.output_stream(
-                    pa.PythonFile(file, mode="w"), compression=_codec(path, compression), buffer_size=buffer_size
-                ) as stream:
-                    yield stream
-            self.upload(lambda: _rewound(collected), path, metadata)
+        closer = contextlib.ExitStack()
+        collector = Collector(lambda: self.retry(lambda: open_output(compression=None), path), closer)
+        try:
+            with closer:
+                with io.BufferedWriter(collector, _BUFFER_BYTES) as file:
+                    raw = pa.PythonFile(file, mode="w")
+                    with pa.output_stream(
+                        raw, compression=_codec(path, compression), buffer_size=buffer_size
+                    ) as stream:
+                        yield stream
+                if collector.stream is None:
+                    self.upload(lambda: _rewound(collector.file or io.BytesIO()), path, metadata)
+        except BaseException:
+            if collector.stream is not None:  # Arrow cannot abort an upload, so a part of the content has been stored.
+                self.delete_file(path)
+            raise
 
     def upload(
         self, source: Callable[[], AbstractContextManager[Any]], path: str, metadata: Mapping[str, str] | None = None

@@ -5,6 +5,9 @@ import fcntl
 import io
 import itertools
 import os
+import shutil
+import tempfile
+from functools import partial
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -127,6 +130,66 @@ def test_an_upload_whose_source_fails_leaves_no_partial_file(tmp_path):
     with pytest.raises(OSError, match="the disk has failed"):
         bucket.store.upload(lambda: Failing(b"content"), bucket.path("a"))
     assert not bucket.keys()
+
+
+@pytest.fixture(params=["missing", "small", "quota"])
+def no_room(request, tmp_path_factory, monkeypatch):
+    """Gives this process a temporary directory that holds at most 256 KiB."""
+    folder = tmp_path_factory.mktemp("temporary")
+    room = 256 << 10
+
+    class Limited(io.FileIO):
+        fileno = None  # A write to the descriptor would escape the limit.
+
+        def write(self, content):
+            assert request.param == "quota" or self.tell() + len(content) <= room, "the directory was filled"
+            if self.tell() >= room:
+                raise OSError(errno.EDQUOT, "Disk quota exceeded")
+            return super().write(bytes(content)[: room - self.tell()])
+
+    def create(buffering=-1):
+        file = Limited(folder / os.urandom(8).hex(), "w+")
+        return io.BufferedRandom(file) if buffering else file
+
+    if request.param == "missing":
+        monkeypatch.setattr(tempfile, "tempdir", str(folder / "missing"))
+    else:
+        monkeypatch.setattr(tempfile, "TemporaryFile", create)
+    if request.param == "small":
+        usage = shutil.disk_usage(folder)
+        used = lambda: sum(file.stat().st_size for file in folder.iterdir())  # noqa: E731
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=room - used()))
+
+
+@pytest.mark.parametrize("name", ["a.bin", "a.bin.gz"])
+def test_a_file_is_uploaded_although_the_temporary_directory_has_no_room(tmp_path, no_room, name):
+    bucket = flat_bucket(tmp_path)
+    chunks = [os.urandom(50_000) for _ in range(20)]
+    with bucket.store.create(bucket.path(name)) as stream:
+        for chunk in chunks:
+            stream.write(chunk)
+    with bucket.store.open(bucket.path(name), "detect") as stream:
+        assert stream.read() == b"".join(chunks)
+
+
+def test_a_write_without_room_that_fails_leaves_no_partial_file(tmp_path, no_room):
+    bucket = flat_bucket(tmp_path)
+    with pytest.raises(KeyError), bucket.store.create(bucket.path("a")) as stream:
+        stream.write(bytes(1 << 20))
+        raise KeyError
+    assert not bucket.keys()
+
+
+def test_a_file_is_rewritten_although_the_temporary_directory_has_no_room(tmp_path, no_room):
+    bucket = flat_bucket(tmp_path)
+    content = os.urandom(1 << 20)
+    pq.write_table(pa.table({"id": [content]}), file := io.BytesIO())
+    bucket.put("out/a.parquet", file.getvalue())
+    sink = FileSink("bucket/out", "parquet", partial(encoders.parquet, {}), {"filesystem": bucket.given})
+    sink.begin()
+    sink._rewrite(encoders.parquet_blocks, "a.parquet", pa.schema({"id": pa.binary(), "note": pa.string()}))
+    rewritten = pq.read_table(pa.BufferReader(bucket.store.read("bucket/out/a.parquet")))
+    assert rewritten.to_pylist() == [{"id": content, "note": None}]
 
 
 def test_an_empty_object_does_not_hide_the_folder_of_its_name(tmp_path):

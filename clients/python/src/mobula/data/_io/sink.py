@@ -13,8 +13,6 @@ import itertools
 import logging
 import os
 import posixpath
-import shutil
-import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -309,7 +307,7 @@ class FileSink(Datasink[list[str]]):
         """Replaces a file by one with another schema. A retry finds either the old file or the new one."""
         new_name = self._replacement_name(name)
         path = f"{self._target}/{name}"
-        with self._local_copy(path) as source, contextlib.ExitStack() as closer:
+        with self._store.open_seekable(path) as source, contextlib.ExitStack() as closer:
             try:
                 blocks = decoder(source)
                 first = next(blocks)
@@ -323,18 +321,6 @@ class FileSink(Datasink[list[str]]):
                 file.append(unify.conform(block, schema))
         self._replace(f"{self._target}/{new_name}", path)
         return []
-
-    @contextlib.contextmanager
-    def _local_copy(self, path: str) -> Iterator[pa.NativeFile]:
-        """Opens a file for random access."""
-        if self._is_local:
-            with self._store.filesystem.open_input_file(path) as file:
-                yield file
-            return
-        with tempfile.TemporaryFile() as copy:
-            with self._store.open(path) as stream:
-                shutil.copyfileobj(stream, copy)
-            yield pa.PythonFile(copy, mode="r")
 
     def _finish_replacing(self, path: str) -> bool:
         """Replaces an incomplete file, if a task was killed while it copied the replacement over it.
