@@ -42,21 +42,46 @@ def read(node, tmp_path):
     return read
 
 
-def test_a_run_needs_only_a_sample_of_the_footers_and_a_count_needs_each_once(read):
+def test_a_run_over_named_columns_needs_only_a_sample_of_the_footers_and_a_count_needs_each_once(read):
     rows = read({"id": [1, 1], "price": [2, 3]})
     assert [row["id"] for row in rows.select_columns(["id"]).take(4)] == [0, 1, 1, 2] and len(opened) == 32
     assert rows.count() == FILES + 1 and rows.columns() == ["id", "price", "shop"]
     assert list(opened.values()) == [1] * FILES
 
 
-def test_a_file_outside_the_sample_keeps_its_columns_and_wider_types(read):
-    rows = read({"price": [1.5], "note": ["late"]})
-    expected = [
-        {"id": 0, "price": 1.0, "shop": "a", "note": None},
-        {"id": 1, "price": 1.5, "shop": "a", "note": "late"},
-    ]
-    assert rows.take_all()[:2] == expected and len(opened) == 32
-    assert rows.schema().types[1] == pa.float64() and rows.take(1) == expected[:1]
+def test_all_rows_get_the_columns_and_wider_types_of_a_file_outside_the_sample(read):
+    first = read({"price": [1.5], "note": ["late"]}).take(1)[0]
+    assert first == {"id": 0, "price": 1.0, "shop": "a", "note": None} and isinstance(first["price"], float)
+
+
+@pytest.mark.parametrize(
+    ("use", "expected"),
+    [
+        (lambda rows: rows.drop_columns(["note", "price", "shop"]).take(1), [{"id": 0}]),
+        (lambda rows: [row["text"] for row in rows.rename_columns({"note": "text"}).take(1)], [None]),
+        (lambda rows: [row["id"] for row in rows.filter(expr="note == 'late'").take_all()], [FILES - 2]),
+        (lambda rows: rows.map(lambda row: {"text": row["note"]}).take(1), [{"text": None}]),
+        (lambda rows: [row["id"] for row in rows.sort("note").take(1)], [FILES - 2]),
+    ],
+    ids=["drop_columns", "rename_columns", "filter", "map", "sort"],
+)
+def test_an_operator_knows_a_column_that_only_a_file_outside_the_sample_has(read, use, expected):
+    rows = read({"note": ["late"]}, odd_at=FILES - 2)
+    assert len(opened) == 32
+    assert use(rows) == expected
+
+
+def test_a_named_column_keeps_its_wider_values_outside_the_sample(read):
+    assert read({"price": [1.5]}, columns=["price"]).take(2) == [{"price": 1}, {"price": 1.5}] and len(opened) == 32
+
+
+def test_a_given_schema_needs_only_a_sample_of_the_footers(read):
+    rows = read({"note": ["late"]}, schema=pa.schema({"id": pa.int64(), "note": pa.string()}))
+    assert [row["note"] for row in rows.take(2)] == [None, "late"] and len(opened) == 32
+
+
+def test_a_conflict_does_not_fail_a_run_that_stops_before_its_file(read):
+    assert read({"price": ["free"]}, odd_at=FILES - 2).take(1) == [{"id": 0, "price": 1, "shop": "a"}]
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import math
 from collections.abc import Iterator, Mapping, Sequence
@@ -117,7 +118,8 @@ def tensors_from_bytes(layouts: Mapping[str, tuple[Any, tuple[int, ...]]], block
 class ParquetSource(Source):
     """Parquet files.
 
-    Of many remote files, a run needs only a sample of the footers. The row count and the schema need all of them.
+    Of many remote files, a run needs only a sample of the footers if the program has named its columns. A run over all
+    columns, the row count and the schema need every footer.
     """
 
     name = "ReadParquet"
@@ -174,7 +176,12 @@ class ParquetSource(Source):
 
     def _whole_files(self, block_bytes: int) -> list[tuple[Work, int]]:
         footers = self._footers
-        sample = self._footers.sample
+        sample = footers.sample
+        if not self._names and not footers.given:
+            # Every row needs the columns of all files. A file that is corrupt or has a conflicting type fails the run
+            # only when it is read, which a run with a limit may never do.
+            with contextlib.suppress(ValueError):
+                footers.complete()
         growth = sum(size for footer in footers.of(sample) for _, size in footer.groups) / sum(
             file.size for file in sample
         )
