@@ -5,6 +5,7 @@ import io
 import json
 import re
 import subprocess
+import sys
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -159,6 +160,15 @@ def test_a_terminal_shows_a_progress_bar(running, hold, monkeypatch):
     with contextlib.redirect_stderr(Terminal()) as terminal:
         ds.count()
     assert terminal.getvalue() == ""
+
+
+def test_a_bar_needs_no_tqdm(monkeypatch):
+    monkeypatch.setitem(sys.modules, "tqdm", None)
+    monkeypatch.setattr(displays, "_format_meter", displays._format_meter.__wrapped__)  # Its cache may have tqdm.
+    display = displays.Terminal(terminal := Terminal())
+    display.show([StageStatus("Read", 50, total_rows=100, share=0.5)], False)
+    display.hide()
+    assert "Read |######       | 50%" in terminal.getvalue()
 
 
 def test_a_log_gets_a_line_now_and_then(monkeypatch):

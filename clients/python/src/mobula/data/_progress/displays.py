@@ -170,14 +170,17 @@ def _fitted(name: str, width: int) -> str:
 
 
 def _bar(stage: StageStatus, width: int, glyphs: str) -> str:
-    if stage.share is None or width < 4 or (draw := _format_meter()) is None:
+    if stage.share is None or width < 4:
         return " " * width
-    return draw(stage.share, 1, 0, ncols=width, ascii=glyphs, bar_format="|{bar}|")
+    if (draw := _format_meter()) is not None:
+        return draw(stage.share, 1, 0, ncols=width, ascii=glyphs, bar_format="|{bar}|")
+    cells = width - 2
+    return "|" + (glyphs[-1] * int(stage.share * cells)).ljust(cells, glyphs[0]) + "|"
 
 
 @functools.cache
 def _format_meter() -> Callable[..., str] | None:
-    """Returns tqdm's function that draws a bar. Without tqdm, the figures are shown alone."""
+    """Returns tqdm's function that draws a bar. Without tqdm, a bar has only empty and full cells."""
     try:
         draw: Callable[..., str] = importlib.import_module("tqdm").tqdm.format_meter
     except ImportError:
