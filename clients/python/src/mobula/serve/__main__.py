@@ -18,8 +18,7 @@ import mobula
 from mobula import serve
 from mobula._library_api.environments import files_in, merge
 from mobula._library_api.local_node import long_running_address
-from mobula._library_api.storage import redact
-from mobula.serve import _actors, _api, _manifest, _rays_serve
+from mobula.serve import _actors, _api, _logins, _manifest, _rays_serve
 from mobula.serve._deploy import deploy_config
 from mobula.serve._specs import AppSpec
 from mobula.serve.config import ProxyLocation
@@ -169,7 +168,25 @@ def _deploy(options: argparse.Namespace, *, stays: bool) -> Sequence[AppSpec | s
     others = {
         path: changed for path, changed in watched.items() if os.path.abspath(path) != os.path.abspath(options.target)
     }
-    return deploy_config(config, path=options.target, revision=repr(others) if others else "")
+    return deploy_config(_with_deployed_logins(config), path=options.target, revision=repr(others) if others else "")
+
+
+def _with_deployed_logins(config: dict[str, Any]) -> dict[str, Any]:
+    """Gives the entries from ``serve config`` their logins back, from the applications that are deployed."""
+    if not _logins.has_hidden(config):
+        return config
+    deployed = _api.call_if_running("entries") or {}
+    entries = []
+    for given, parsed in zip(config["applications"], _manifest.parse_manifest(config).entries(), strict=True):
+        entries.append(_logins.restore(given, deployed.get(parsed.name)))
+        if _logins.has_hidden(entries[-1]):
+            print(
+                f"mobula serve: application {parsed.name!r} has a URI with ***, whose login is not known on this "
+                "cluster. Put the login into the file",
+                file=sys.stderr,
+                flush=True,
+            )
+    return {**config, "applications": entries}
 
 
 def _announce(applications: Sequence[AppSpec | serve.RunTarget]) -> None:
@@ -247,9 +264,7 @@ def _status(options: argparse.Namespace) -> None:
     status = _rays_serve.status() if _rays_serve.runs() else dataclasses.asdict(serve.status())
     if options.name is not None and options.name not in status["applications"]:
         raise RayServeException(f"there is no application {options.name!r}")
-    print(
-        json.dumps(_without_logins(status if options.name is None else status["applications"][options.name]), indent=2)
-    )
+    print(json.dumps(_logins.hide(status if options.name is None else status["applications"][options.name]), indent=2))
 
 
 def _config(options: argparse.Namespace) -> None:
@@ -259,18 +274,10 @@ def _config(options: argparse.Namespace) -> None:
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
     print(
-        "---\n".join(map(_manifest.to_yaml, _without_logins(entries)))
+        "---\n".join(map(_manifest.to_yaml, _logins.hide(entries)))
         or "# No application has been deployed from a file.\n",
         end="",
     )
-
-
-def _without_logins(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _without_logins(item) for key, item in value.items()}
-    if isinstance(value, list):
-        return list(map(_without_logins, value))
-    return redact(value) if isinstance(value, str) else value
 
 
 def _shutdown(options: argparse.Namespace) -> None:

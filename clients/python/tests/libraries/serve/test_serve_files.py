@@ -13,7 +13,7 @@ from support.eventually import eventually
 
 import mobula
 from mobula import serve
-from mobula.serve import _api, _manifest
+from mobula.serve import _api, _logins, _manifest
 from mobula.serve.__main__ import _parse
 from mobula.serve._deploy import deploy_config
 from mobula.serve.exceptions import RayServeException
@@ -201,3 +201,35 @@ def test_options_that_switch_nothing_on_are_accepted():
         {**config, "controller_options": None, "http_options": {"ssl_keyfile_password": None}}
     ).entries()
     assert entry.deployments == [{"name": "D"}]
+
+
+def test_the_output_of_config_is_deployed_with_the_logins_that_it_hides(command, capfd):
+    address = mobula.init(num_cpus=2)["address"]
+    Path("code/db.py").write_text(
+        "import os\nfrom mobula import serve\napp = serve.deployment(lambda: os.environ['DB'], name='Db').bind()\n"
+    )
+    environment = {"working_dir": "code", "env_vars": {"DB": "postgres://me:s3cret@db/shop"}}
+    entry = {"import_path": "db:app", "runtime_env": environment}
+    deploy_config({"http_options": {"port": 0}, "applications": [entry]})
+    url = serve.connect().root_url
+
+    shown = yaml.safe_load(command("config", "--address", address))
+    assert shown["runtime_env"]["env_vars"] == {"DB": "postgres://***@db/shop"}
+    Path("again.yaml").write_text(yaml.safe_dump({"applications": [shown]}))
+    command("deploy", "again.yaml", "--address", address)
+    assert _api.call("entries") == {"default": entry}
+    assert requests.get(url).text == "postgres://me:s3cret@db/shop"
+    assert "***" not in capfd.readouterr().err
+
+    Path("again.yaml").write_text(Path("again.yaml").read_text().replace("@db/", "@other/"))
+    command("deploy", "again.yaml", "--address", address)
+    assert "s3cret" not in json.dumps(_api.call("entries"))
+    assert "application 'default' has a URI with ***" in capfd.readouterr().err
+
+
+def test_each_hidden_login_is_restored_at_its_own_place():
+    reader = {"name": "reader", "args": ["pg://reader:1@db", "https://host/model?signature=2"]}
+    writer = {"name": "writer", "args": ["pg://writer:3@db"]}
+    assert _logins.restore(_logins.hide([writer, reader]), [reader, writer]) == [writer, reader]
+    renamed = _logins.hide([{**writer, "name": "other"}])
+    assert _logins.restore(renamed, [writer]) == renamed
