@@ -102,6 +102,30 @@ def _is_above_two_names(rows: Sequence[_Record]) -> bool:
     return row.line > above.line + 1 and len(row.cells) == 2 and all(map(_is_label, row.cells))
 
 
+def _is_title(rows: Sequence[_Record], at: int, width: int) -> bool:
+    """Reports whether a row is a title above a table with so many columns."""
+    row = rows[at]
+    has_only_first_cell = row.filled == 1 and bool(row.cells[0].strip())
+    # In a table of one or two columns, a row of the right width with one filled cell may be data or the header.
+    may_belong_to_table = width <= 2 and len(row.cells) == width
+    return has_only_first_cell and (not may_belong_to_table or _is_above_two_names(rows[at:]))
+
+
+def _is_comment(row: _Record, width: int) -> bool:
+    """Reports whether a row is a comment. A row of the table's width is not, because a name may begin with "#"."""
+    return row.cells[0].startswith("#") and len(row.cells) != width
+
+
+def _is_names_above_numbers(rows: Sequence[_Record], at: int) -> bool:
+    """Reports whether a row has only names, and one of the next two rows has a number.
+
+    That tells a header from a value in a single column of texts with commas or bars in them.
+    """
+    has_only_names = all(_is_label(cell) for cell in rows[at].cells if cell)
+    has_number_below = any(cell and not _is_label(cell) for row in rows[at + 1 : at + 3] for cell in row.cells)
+    return has_only_names and has_number_below
+
+
 def _header(rows: Sequence[_Record]) -> int:
     """Returns which row names the columns.
 
@@ -109,17 +133,11 @@ def _header(rows: Sequence[_Record]) -> int:
     """
     width = _usual_width(rows)
     for at, row in enumerate(rows[:_TITLE_ROWS_MAX]):
-        fits = len(row.cells) == width
-        is_title = (
-            row.filled == 1 and bool(row.cells[0].strip()) and (width > 2 or not fits or _is_above_two_names(rows[at:]))
-        )
-        if is_title or (row.cells[0].startswith("#") and not fits):
+        if _is_title(rows, at, width) or _is_comment(row, width):
             continue
-        # One column of texts with commas or bars in them looks the same, but has no gap below its name and no numbers
-        # below its first row.
-        numbers_below = any(cell and not _is_label(cell) for other in rows[at + 1 : at + 3] for cell in other.cells)
-        all_names = all(_is_label(cell) for cell in row.cells if cell)
-        return at if fits and (_is_set_apart(rows, at) or (all_names and numbers_below)) else 0
+        has_table_width = len(row.cells) == width
+        is_clearly_header = _is_set_apart(rows, at) or _is_names_above_numbers(rows, at)
+        return at if has_table_width and is_clearly_header else 0
     return 0
 
 
