@@ -123,9 +123,32 @@ func (n *node) hearsOf(other *node, after time.Time) {
 	})
 }
 
+// The README makes this promise, so the test belongs to the quick tests.
+func TestThreeServersSurviveTheLossOfTheirLeader(t *testing.T) {
+	t.Parallel()
+	all := startServers(t, 3, "--lease=1h") // Neither a lease nor a query can expire, however busy the machine is.
+	leader := healthy(all...)
+	p := startProgram(t, leader) // Its members have joined at the server that is lost.
+	p.near.knows(all...)
+	p.far.knows(all...)
+	put(p.ctx, t, "before")
+
+	leader.Kill()
+
+	ctx, cancel := context.WithTimeout(p.ctx, waitLimit)
+	defer cancel()
+	put(ctx, t, "later")
+	p.finish()
+	actor := work.NewLogRemote(p.ctx, "first", mobula.Resource("far", 1), mobula.Name("new"))
+	harness.Get(t, actor.AppendRemote(p.ctx, "line"))
+	survivors := slices.DeleteFunc(all, func(n *node) bool { return n == leader })
+	survivors[0].joiner().start().has("before", "later")
+	survivors[1].has("before", "later")
+}
+
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	t.Parallel()
-	long.Test(t, "it starts six nodes, and TestFailoverIsAPause kills a leader too")
+	long.Test(t, "it starts six nodes, and waits until a lease has expired")
 	first := newNode(t, "up", "--shards=2").start()
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
@@ -269,6 +292,7 @@ func count(ctx context.Context, t *testing.T) (stop func() int) {
 
 //nolint:paralleltest // It measures time.
 func TestFailoverIsAPause(t *testing.T) {
+	long.Test(t, "each fault needs five nodes, and package replica simulates all faults")
 	for _, fault := range []struct {
 		name         string
 		inject, heal func(victim)
@@ -286,14 +310,11 @@ func TestFailoverIsAPause(t *testing.T) {
 		},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
-			if fault.name != "killed" {
-				long.Test(t, "each fault needs five nodes, and package replica simulates all faults")
-			}
 			all, victims := startVictims(t)
 			p := startProgram(t, all[0])
 			stop := count(p.ctx, t)
 			var pauses []time.Duration
-			for len(pauses) == 0 || len(pauses) < *rounds && long.Enabled() {
+			for len(pauses) == 0 || len(pauses) < *rounds {
 				leader := victims[healthy(all...)]
 				injected := time.Now()
 				fault.inject(leader)
@@ -313,7 +334,7 @@ func TestFailoverIsAPause(t *testing.T) {
 			p99 := pauses[(len(pauses)*99+99)/100-1]
 			t.Logf("%d rounds, %d writes beside them; from the fault to the next write: median %v, p99 %v",
 				len(pauses), writes, pauses[len(pauses)/2], p99)
-			if long.Enabled() && p99 >= 3*time.Second {
+			if p99 >= 3*time.Second {
 				t.Errorf("p99 is not below three seconds: %v", pauses)
 			}
 		})
