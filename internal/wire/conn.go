@@ -324,7 +324,7 @@ func (c *Conn) writeFiles() (int, error) {
 	if len(c.files) > 1 {
 		end = c.files[1].offset
 	}
-	uc, ok := c.nc.(*net.UnixConn)
+	uc, ok := c.nc.(unixSocket)
 	if !ok {
 		return 0, errors.New("descriptors need a Unix socket")
 	}

@@ -21,11 +21,20 @@ type fileReader struct {
 
 // read reads once into b.
 func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
-	if _, ok := c.nc.(*net.UnixConn); !ok || c.raw == nil {
+	if _, ok := c.nc.(*net.UnixConn); ok && c.raw != nil {
+		return r.readSocket(c, b)
+	}
+	socket, ok := c.nc.(unixSocket)
+	if !ok {
 		n, err := c.nc.Read(b)
 		return n, nil, err
 	}
-	return r.readSocket(c, b)
+	n, oobn, _, _, err := socket.ReadMsgUnix(b, r.oob[:])
+	if err != nil {
+		return 0, nil, err
+	}
+	files, err := parseFiles(r.oob[:oobn])
+	return n, files, err
 }
 
 // readSocket reads once from the socket itself, beneath TLS if there is any.
@@ -93,7 +102,13 @@ func parseFiles(oob []byte) ([]*os.File, error) {
 	return files, nil
 }
 
-// messageWriter is a Unix socket.
+// unixSocket is a connection that can carry descriptors: a net.UnixConn, or a replacement in memory.
+type unixSocket interface {
+	messageWriter
+	ReadMsgUnix(b, oob []byte) (n, oobn, flags int, addr *net.UnixAddr, err error)
+}
+
+// messageWriter is the writing half of a unixSocket.
 type messageWriter interface {
 	WriteMsgUnix(b, oob []byte, addr *net.UnixAddr) (n, oobn int, err error)
 }

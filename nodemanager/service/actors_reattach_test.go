@@ -3,6 +3,7 @@ package service
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -65,45 +66,51 @@ func (h *hosted) claims(kind mobulav1.ClaimActor_Kind) int {
 
 func TestAnActorKeepsRunningWhenTheLinkToItsOwnerCloses(t *testing.T) {
 	t.Parallel()
-	h := openHosted(t)
-	h.start()
-	h.here.cutAndWait()
-	h.expectCall()
-	h.there.awaitKeptLinks(0)
-	h.d.release(h.actor.object(0))
-	expect[*mobulav1.ActorGone](h.far)
-	if h.claims(mobulav1.ClaimActor_KIND_HOST) != 1 || h.claims(mobulav1.ClaimActor_KIND_OWN) != 0 {
-		t.Errorf("the host has sent %v", h.there.control.sent(func(*mobulav1.Command) bool { return true }))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := openHosted(t)
+		h.start()
+		h.here.cutAndWait()
+		h.expectCall()
+		h.there.awaitKeptLinks(0)
+		h.d.release(h.actor.object(0))
+		expect[*mobulav1.ActorGone](h.far)
+		if h.claims(mobulav1.ClaimActor_KIND_HOST) != 1 || h.claims(mobulav1.ClaimActor_KIND_OWN) != 0 {
+			t.Errorf("the host has sent %v", h.there.control.sent(func(*mobulav1.Command) bool { return true }))
+		}
+	})
 }
 
 func TestAConstructorContinuesWhenTheLinkToItsOwnerCloses(t *testing.T) {
 	t.Parallel()
-	h := openHosted(t)
-	h.far = h.there.worker()
-	e := h.far.executes(h.actor)
-	h.here.cutAndWait()
-	h.far.done(e, "made")
-	h.d.result(h.actor, 0)
-	h.expectCall()
+	synctest.Test(t, func(t *testing.T) {
+		h := openHosted(t)
+		h.far = h.there.worker()
+		e := h.far.executes(h.actor)
+		h.here.cutAndWait()
+		h.far.done(e, "made")
+		h.d.result(h.actor, 0)
+		h.expectCall()
+	})
 }
 
 func TestARestartableActorStartsOnlyOnceItsHostHasClaimedIt(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	answer := there.control.hold()
-	d := here.driver()
-	created := d.submit(d.template(anActor, onFarNode, alwaysRestarts))
-	wait.UntilMet(t, func() (unmet string) {
-		there.locked(func(n *Node) {
-			if a := n.actors.get(created.id); a == nil || a.CreationTask().Missing() != 1 {
-				unmet = "the constructor does not wait on its host"
-			}
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		answer := there.control.hold()
+		d := here.driver()
+		created := d.submit(d.template(anActor, onFarNode, alwaysRestarts))
+		wait.UntilMet(t, func() (unmet string) {
+			there.locked(func(n *Node) {
+				if a := n.actors.get(created.id); a == nil || a.CreationTask().Missing() != 1 {
+					unmet = "the constructor does not wait on its host"
+				}
+			})
+			return unmet
 		})
-		return unmet
+		answer()
+		there.worker().executes(created)
 	})
-	answer()
-	there.worker().executes(created)
 }
 
 // cutAndWait is cut, and waits until the node has handled the end of those links.
@@ -137,52 +144,56 @@ func TestANodeThatDeclinesALaterIncarnationDoesNotEndTheActor(t *testing.T) {
 
 func TestAnAliasReachesAnActorOnAnotherNode(t *testing.T) {
 	t.Parallel()
-	here, there := openBoth(t)
-	d := here.driver()
-	class := d.template(anActor, onFarNode, options(func(o *mobulav1.Options) { o.GetIfExists = true }),
-		options(func(o *mobulav1.Options) { o.Name = "one" }))
-	first := d.submit(class)
-	host := there.worker()
-	host.done(host.executes(first), "made")
-	d.result(first, 0)
-	alias := d.submit(class)
-	d.result(alias, 0)
-	called := d.submit(d.template(aMethod), on(alias))
-	host.done(host.executes(called), "called")
-	if got := d.result(called, 0); got != "called" {
-		t.Errorf("the call gives %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openBoth(t)
+		d := here.driver()
+		class := d.template(anActor, onFarNode, options(func(o *mobulav1.Options) { o.GetIfExists = true }),
+			options(func(o *mobulav1.Options) { o.Name = "one" }))
+		first := d.submit(class)
+		host := there.worker()
+		host.done(host.executes(first), "made")
+		d.result(first, 0)
+		alias := d.submit(class)
+		d.result(alias, 0)
+		called := d.submit(d.template(aMethod), on(alias))
+		host.done(host.executes(called), "called")
+		if got := d.result(called, 0); got != "called" {
+			t.Errorf("the call gives %q", got)
+		}
+	})
 }
 
 // The record of a final death would free the actor's name, although the actor runs again on another node.
 func TestAClosingNodeLeavesTheRestartOfAnActorToItsOwner(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	d := here.driver()
-	created := d.submit(d.template(anActor, options(farActor), restarts(1)))
-	far := there.worker()
-	far.done(far.executes(created), "made")
-	d.result(created, 0)
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		d := here.driver()
+		created := d.submit(d.template(anActor, options(farActor), restarts(1)))
+		far := there.worker()
+		far.done(far.executes(created), "made")
+		d.result(created, 0)
 
-	var a *actor
-	// Close would stop the recorder before it has sent much.
-	there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true })
-	defer there.locked(func(n *Node) { n.loop.closed = false })
-	there.cut()
-	wait.UntilMet(t, func() (why string) {
-		there.locked(func(*Node) {
-			if a.State() != lifecycle.Dead {
-				why = "the actor has not stopped"
-			}
+		var a *actor
+		// Close would stop the recorder before it has sent much.
+		there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true })
+		defer there.locked(func(n *Node) { n.loop.closed = false })
+		there.cut()
+		wait.UntilMet(t, func() (why string) {
+			there.locked(func(*Node) {
+				if a.State() != lifecycle.Dead {
+					why = "the actor has not stopped"
+				}
+			})
+			return why
 		})
-		return why
+		if err := there.n.recorder.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if deaths := there.control.sent(func(c *mobulav1.Command) bool {
+			return c.GetMarkActorDead().GetNoRestart()
+		}); len(deaths) > 0 {
+			t.Errorf("the closing node has recorded %v", deaths)
+		}
 	})
-	if err := there.n.recorder.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if deaths := there.control.sent(func(c *mobulav1.Command) bool {
-		return c.GetMarkActorDead().GetNoRestart()
-	}); len(deaths) > 0 {
-		t.Errorf("the closing node has recorded %v", deaths)
-	}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -73,45 +74,51 @@ func (l *onceLane) permit() int64 {
 
 func TestAWorkerWithoutPermitsGetsOneTaskWithoutRetriesAtATime(t *testing.T) {
 	t.Parallel()
-	w := open(t, piped)
-	d := w.driver()
-	f := d.template(aFunction, onceAlone)
-	first := d.submit(f)
-	wk := w.worker()
-	wk.done(wk.executes(first), "first")
-	d.result(first, 0)
-	warm(d, wk, f)
-	head := d.submit(f)
-	d.submit(f)
-	d.silence()
-	wk.executes(head)
-	wk.silence()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, piped)
+		d := w.driver()
+		f := d.template(aFunction, onceAlone)
+		first := d.submit(f)
+		wk := w.worker()
+		wk.done(wk.executes(first), "first")
+		d.result(first, 0)
+		warm(d, wk, f)
+		head := d.submit(f)
+		d.submit(f)
+		d.silence()
+		wk.executes(head)
+		wk.silence()
+	})
 }
 
 func TestACrashFailsOnlyTheOldestUnfinishedTask(t *testing.T) {
 	t.Parallel()
-	l := openOnceLane(t)
-	l.wk.done(l.runs[0], "kept")
-	l.wk.hungUp() // The fake process would close the node's end too.
-	l.wk.crash()
-	if got := l.d.result(l.calls[0], 0); got != "kept" {
-		t.Error(got)
-	}
-	l.d.failure(l.calls[1], crashed)
-	l.runElsewhere(l.calls[2])
+	synctest.Test(t, func(t *testing.T) {
+		l := openOnceLane(t)
+		l.wk.done(l.runs[0], "kept")
+		l.wk.hungUp() // The fake process would close the node's end too.
+		l.wk.crash()
+		if got := l.d.result(l.calls[0], 0); got != "kept" {
+			t.Error(got)
+		}
+		l.d.failure(l.calls[1], crashed)
+		l.runElsewhere(l.calls[2])
+	})
 }
 
 func TestNoTaskRunsAgainIfTheWorkersLastFramesWereNotRead(t *testing.T) {
 	t.Parallel()
-	l := openOnceLane(t)
-	l.wk.send(&mobulav1.Welcome{}) // a violation, after which the node reads no more
-	l.wk.cutOff()
-	l.wk.crash()
-	for sequence, got := range l.d.results(l.calls[:]...) {
-		if got != crashed.String() {
-			t.Errorf("submission %d ends with %s", sequence, got)
+	synctest.Test(t, func(t *testing.T) {
+		l := openOnceLane(t)
+		l.wk.send(&mobulav1.Welcome{}) // a violation, after which the node reads no more
+		l.wk.cutOff()
+		l.wk.crash()
+		for sequence, got := range l.d.results(l.calls[:]...) {
+			if got != crashed.String() {
+				t.Errorf("submission %d ends with %s", sequence, got)
+			}
 		}
-	}
+	})
 }
 
 func TestAForcedCancellationKillsASilentWorkerAndSparesItsQueue(t *testing.T) {
@@ -134,48 +141,56 @@ func TestAnAbandonedTaskDoesNotHoldUpTheTasksBehindIt(t *testing.T) {
 
 func TestAForcedCancellationOfAQueuedTaskSparesTheRunningTask(t *testing.T) {
 	t.Parallel()
-	l := openOnceLane(t)
-	l.d.cancel(l.calls[2], true)
-	expect[*mobulav1.CancelTask](l.wk)
-	l.wk.done(l.runs[0], "spared")
-	if valid := l.permit(); valid != 0 {
-		t.Errorf("the worker may reach the cancelled task for %d ns", valid)
-	}
-	// It has ignored the cancellation.
-	l.wk.send(&mobulav1.Done{Handle: l.runs[1].GetHandle(), Results: [][]byte{value("also spared")}}, startPermit())
-	l.wk.order()
-	got := l.d.results(l.calls[:]...)
-	for i, want := range []string{"spared", "also spared", cancelled.String()} {
-		if got[l.calls[i].GetSequence()] != want {
-			t.Errorf("outcomes %v", got)
+	synctest.Test(t, func(t *testing.T) {
+		l := openOnceLane(t)
+		l.d.cancel(l.calls[2], true)
+		expect[*mobulav1.CancelTask](l.wk)
+		l.wk.done(l.runs[0], "spared")
+		if valid := l.permit(); valid != 0 {
+			t.Errorf("the worker may reach the cancelled task for %d ns", valid)
 		}
-	}
+		// It has ignored the cancellation.
+		l.wk.send(&mobulav1.Done{Handle: l.runs[1].GetHandle(), Results: [][]byte{value("also spared")}}, startPermit())
+		l.wk.order()
+		got := l.d.results(l.calls[:]...)
+		for i, want := range []string{"spared", "also spared", cancelled.String()} {
+			if got[l.calls[i].GetSequence()] != want {
+				t.Errorf("outcomes %v", got)
+			}
+		}
+	})
 }
 
 func TestAPermitCoversLaterTasks(t *testing.T) {
 	t.Parallel()
-	l := openOnceLane(t)
-	l.wk.done(l.runs[0], "done")
-	if valid := l.permit(); valid <= 0 {
-		t.Errorf("the permit is valid for %d ns", valid)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l := openOnceLane(t)
+		l.wk.done(l.runs[0], "done")
+		if valid := l.permit(); valid <= 0 {
+			t.Errorf("the permit is valid for %d ns", valid)
+		}
+	})
 }
 
 func TestADriverCannotAskForAPermit(t *testing.T) {
 	t.Parallel()
-	d := open(t).driver()
-	d.send(startPermit())
-	d.cutOff()
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t).driver()
+		d.send(startPermit())
+		d.cutOff()
+	})
 }
 
 func TestAForcedCancellationInterruptsAQueuedTaskThatMayBeRetried(t *testing.T) {
 	t.Parallel()
-	w := open(t, piped, func(c *Config) { c.Scheduler.RevokeAfterNs = int64(time.Hour) })
-	d, wk, _, behind, _, waits := w.fillLane()
-	d.cancel(behind, true)
-	if m := expect[*mobulav1.CancelTask](wk); m.GetHandle() != waits.GetHandle() {
-		t.Errorf("%v", m)
-	}
-	wk.order() // The worker does not return the task, so it may be running it.
-	d.failure(behind, cancelled)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, piped, func(c *Config) { c.Scheduler.RevokeAfterNs = int64(time.Hour) })
+		d, wk, _, behind, _, waits := w.fillLane()
+		d.cancel(behind, true)
+		if m := expect[*mobulav1.CancelTask](wk); m.GetHandle() != waits.GetHandle() {
+			t.Errorf("%v", m)
+		}
+		wk.order() // The worker does not return the task, so it may be running it.
+		d.failure(behind, cancelled)
+	})
 }

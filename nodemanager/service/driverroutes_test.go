@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -98,48 +99,52 @@ func TestWorkOfTheDriverSurvivesTheNodeThatBroughtTheJob(t *testing.T) {
 	for name, lose := range waysToLoseANode {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := openRelay(t, nil)
-			d := r.driver
-			actor := d.submit(d.template(anActor, only("third")))
-			host := r.third.worker()
-			host.done(host.executes(actor), "made")
-			r.resultOf(actor)
-			task := d.submit(d.template(aFunction, only("third"), noRetries))
-			worker := r.inner
-			running := worker.executes(task)
+			synctest.Test(t, func(t *testing.T) {
+				r := openRelay(t, nil)
+				d := r.driver
+				actor := d.submit(d.template(anActor, only("third")))
+				host := r.third.worker()
+				host.done(host.executes(actor), "made")
+				r.resultOf(actor)
+				task := d.submit(d.template(aFunction, only("third"), noRetries))
+				worker := r.inner
+				running := worker.executes(task)
 
-			r.loseMiddle(lose)
-			worker.done(running, "finished")
-			if got := r.resultOf(task); got != "finished" {
-				t.Errorf("the running task gives %q", got)
-			}
-			called := d.submit(d.template(aMethod), on(actor))
-			host.done(host.executes(called), "called")
-			if got := r.resultOf(called); got != "called" {
-				t.Errorf("the actor gives %q", got)
-			}
-			d.goodbye()
-			r.third.quiescent()
-			r.origin.quiescent()
+				r.loseMiddle(lose)
+				worker.done(running, "finished")
+				if got := r.resultOf(task); got != "finished" {
+					t.Errorf("the running task gives %q", got)
+				}
+				called := d.submit(d.template(aMethod), on(actor))
+				host.done(host.executes(called), "called")
+				if got := r.resultOf(called); got != "called" {
+					t.Errorf("the actor gives %q", got)
+				}
+				d.goodbye()
+				r.third.quiescent()
+				r.origin.quiescent()
+			})
 		})
 	}
 }
 
 func TestWorkOfTheLostNodeStopsThoughTheJobGoesOn(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, nil)
-	actor := r.outer.submit(r.outer.template(anActor, only("third")))
-	host := r.third.worker()
-	host.done(host.executes(actor), "made")
-	host.executes(r.outer.submit(r.outer.template(aMethod), on(actor))) // The call keeps the actor referenced.
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, nil)
+		actor := r.outer.submit(r.outer.template(anActor, only("third")))
+		host := r.third.worker()
+		host.done(host.executes(actor), "made")
+		host.executes(r.outer.submit(r.outer.template(aMethod), on(actor))) // The call keeps the actor referenced.
 
-	r.loseMiddle((*world).cut)
-	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
-		t.Errorf("the nested task is not cancelled: %v", got)
-	}
-	host.silence() // The actor's owner is not known to be dead.
-	r.driver.goodbye()
-	r.third.quiescent()
+		r.loseMiddle((*world).cut)
+		if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+			t.Errorf("the nested task is not cancelled: %v", got)
+		}
+		host.silence() // The actor's owner is not known to be dead.
+		r.driver.goodbye()
+		r.third.quiescent()
+	})
 }
 
 func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
@@ -161,14 +166,16 @@ func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
 		} {
 			t.Run(ending+" "+state, func(t *testing.T) {
 				t.Parallel()
-				r := openRelay(t, nil)
-				prepare(r)
-				end(r)
-				r.third.quiescent()
-				r.middle.quiescent()
-				if ending == "the driver exits" {
-					r.origin.quiescent()
-				}
+				synctest.Test(t, func(t *testing.T) {
+					r := openRelay(t, nil)
+					prepare(r)
+					end(r)
+					r.third.quiescent()
+					r.middle.quiescent()
+					if ending == "the driver exits" {
+						r.origin.quiescent()
+					}
+				})
 			})
 		}
 	}
@@ -176,125 +183,140 @@ func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
 
 func TestWorkOfTheDriverStopsOnAllNodesWithoutTheControlPlane(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, nil)
-	var releases []func()
-	for _, w := range []*world{r.origin, r.middle, r.third} {
-		releases = append(releases, w.control.hold())
-		t.Cleanup(releases[len(releases)-1])
-	}
-	r.driver.goodbye()
-	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
-		t.Errorf("the nested task is not cancelled: %v", got)
-	}
-	for _, release := range releases {
-		release()
-	}
-	for _, w := range []*world{r.origin, r.middle, r.third} {
-		w.quiescent()
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, nil)
+		var releases []func()
+		for _, w := range []*world{r.origin, r.middle, r.third} {
+			releases = append(releases, w.control.hold())
+			t.Cleanup(releases[len(releases)-1])
+		}
+		r.driver.goodbye()
+		if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+			t.Errorf("the nested task is not cancelled: %v", got)
+		}
+		for _, release := range releases {
+			release()
+		}
+		for _, w := range []*world{r.origin, r.middle, r.third} {
+			w.quiescent()
+		}
+	})
 }
 
 func TestJobStaysOnANodeForAsLongAsItsRecordIsOpen(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, nil)
-	r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, true)
-	r.middle.cut()
-	wait.UntilMet(t, func() (why string) {
-		r.third.locked(func(n *Node) {
-			if j := n.jobs.get(id.Job(r.driver.welcome.GetJobId())); j == nil || !j.Driverless() || n.follower.reading {
-				why = "the node has not kept the job without its driver"
-			}
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, nil)
+		r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, true)
+		r.middle.cut()
+		wait.UntilMet(t, func() (why string) {
+			r.third.locked(func(n *Node) {
+				if j := n.jobs.get(id.Job(r.driver.welcome.GetJobId())); j == nil || !j.Driverless() ||
+					n.follower.reading {
+					why = "the node has not kept the job without its driver"
+				}
+			})
+			return why
 		})
-		return why
+		r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false)
+		r.third.quiescent()
 	})
-	r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false)
-	r.third.quiescent()
 }
 
 // Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a
 // remote job there too.
 func TestJobEndsOnAllNodesIfItComesBackToTheNodeOfItsDriver(t *testing.T) {
 	t.Parallel()
-	former := relayNodes["unreached"]
-	r := openRelay(t, func(j *job) { j.driverNode = driverNode{node: former} })
-	r.third.locked(func(n *Node) {
-		for _, j := range n.jobs.byID {
-			n.peers.connect(j, former, "", 0)
+	synctest.Test(t, func(t *testing.T) {
+		former := relayNodes["unreached"]
+		r := openRelay(t, func(j *job) { j.driverNode = driverNode{node: former} })
+		r.third.locked(func(n *Node) {
+			for _, j := range n.jobs.byID {
+				n.peers.connect(j, former, "", 0)
+			}
+		})
+		if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+			t.Errorf("the nested task is not cancelled: %v", got)
+		}
+		r.record(mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, false)
+		for _, w := range []*world{r.middle, r.third, r.unreached} {
+			w.quiescent()
 		}
 	})
-	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
-		t.Errorf("the nested task is not cancelled: %v", got)
-	}
-	r.record(mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, false)
-	for _, w := range []*world{r.middle, r.third, r.unreached} {
-		w.quiescent()
-	}
 }
 
 func TestJobEndsWithItsDriverLinkIfTheNodeOfTheDriverIsUnknown(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, func(j *job) { j.driverNode = driverNode{} })
-	r.middle.cut()
-	r.third.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, func(j *job) { j.driverNode = driverNode{} })
+		r.middle.cut()
+		r.third.quiescent()
+	})
 }
 
 func TestTaskOnTheThirdNodeCanUseTheNodeOfTheDriver(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, nil)
-	back := r.inner.submit(r.inner.template(aFunction, only("origin")))
-	worker := r.origin.worker()
-	worker.done(worker.executes(back), "from the driver's node")
-	if got := r.inner.result(back, 0); got != "from the driver's node" {
-		t.Errorf("the result is %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, nil)
+		back := r.inner.submit(r.inner.template(aFunction, only("origin")))
+		worker := r.origin.worker()
+		worker.done(worker.executes(back), "from the driver's node")
+		if got := r.inner.result(back, 0); got != "from the driver's node" {
+			t.Errorf("the result is %q", got)
+		}
+	})
 }
 
 func TestNodeOfTheDriverTakesOverFromTheThirdNodeOverANewDriverLink(t *testing.T) {
 	t.Parallel()
-	r := openRelay(t, nil)
-	task := r.driver.submit(r.driver.template(aFunction, only("third")))
-	worker := r.inner
-	running := worker.executes(task)
-	put := worker.put(value("kept"))
-	wait.UntilMet(t, func() (why string) { // The lineage record is first written for the intermediate node.
-		r.third.locked(func(n *Node) {
-			if o := n.dir.Lookup(put); o == nil {
-				why = "the value has not arrived"
-			} else {
-				n.lineageRecords.persist(jobOf(o).driverLink, []*ownership.Object{o})
-			}
+	synctest.Test(t, func(t *testing.T) {
+		r := openRelay(t, nil)
+		task := r.driver.submit(r.driver.template(aFunction, only("third")))
+		worker := r.inner
+		running := worker.executes(task)
+		put := worker.put(value("kept"))
+		wait.UntilMet(t, func() (why string) { // The lineage record is first written for the intermediate node.
+			r.third.locked(func(n *Node) {
+				if o := n.dir.Lookup(put); o == nil {
+					why = "the value has not arrived"
+				} else {
+					n.lineageRecords.persist(jobOf(o).driverLink, []*ownership.Object{o})
+				}
+			})
+			return why
 		})
-		return why
-	})
-	r.loseMiddle((*world).cut)
-	worker.send(&mobulav1.Done{Handle: running.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", put)}})
-	r.resultOf(task)
-	r.third.cut()
-	r.driver.get(put)
-	for {
-		if got := expect[*mobulav1.Result](r.driver); string(got.GetObjectId()) == string(put[:]) {
-			if text(got.GetValue()) != "kept" {
-				t.Errorf("the value is %q", text(got.GetValue()))
+		r.loseMiddle((*world).cut)
+		worker.send(&mobulav1.Done{Handle: running.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", put)}})
+		r.resultOf(task)
+		r.third.cut()
+		r.driver.get(put)
+		for {
+			if got := expect[*mobulav1.Result](r.driver); string(got.GetObjectId()) == string(put[:]) {
+				if text(got.GetValue()) != "kept" {
+					t.Errorf("the value is %q", text(got.GetValue()))
+				}
+				return
 			}
-			return
 		}
-	}
+	})
 }
 
 func TestATaskOfAClosedLinkStopsUnlessSomebodyElseHoldsIt(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	c.start("third") // The driver link leads to the driver's node.
-	c.start("middle")
-	middle, third := c.worker("middle"), c.worker("third")
-	held := middle.submit(middle.template(aFunction, only("third")))
-	third.executes(held)
-	c.lendToThird(held.object(0))
-	running := third.executes(middle.submit(middle.template(aFunction, only("third"))))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		c.start("third") // The driver link leads to the driver's node.
+		c.start("middle")
+		middle, third := c.worker("middle"), c.worker("third")
+		held := middle.submit(middle.template(aFunction, only("third")))
+		third.executes(held)
+		c.lendToThird(held.object(0))
+		running := third.executes(middle.submit(middle.template(aFunction, only("third"))))
 
-	c.nodes["middle"].cut()
-	if got := expect[*mobulav1.CancelTask](third); got.GetHandle() != running.GetHandle() {
-		t.Errorf("the wrong task is cancelled: %v", got)
-	}
-	third.silence()
+		c.nodes["middle"].cut()
+		if got := expect[*mobulav1.CancelTask](third); got.GetHandle() != running.GetHandle() {
+			t.Errorf("the wrong task is cancelled: %v", got)
+		}
+		third.silence()
+	})
 }

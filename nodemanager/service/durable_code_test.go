@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -172,77 +173,83 @@ func storedActors(t *testing.T, count int) (*world, *peer, []call) {
 
 func TestActorsOfOneClassShareTheirLargeCodeUntilTheLastIsDead(t *testing.T) {
 	t.Parallel()
-	w, d, actors := storedActors(t, 2)
-	if parts := w.control.sent(func(c *mobulav1.Command) bool {
-		return strings.Contains(c.GetPutKey().GetKey(), "/")
-	}); len(parts) != 3 {
-		t.Errorf("%d parts were written, want 3", len(parts))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w, d, actors := storedActors(t, 2)
+		if parts := w.control.sent(func(c *mobulav1.Command) bool {
+			return strings.Contains(c.GetPutKey().GetKey(), "/")
+		}); len(parts) != 3 {
+			t.Errorf("%d parts were written, want 3", len(parts))
+		}
 
-	next := openWithKeys(t, w.durableKeys()...)
-	first, _ := next.restarts()
-	next.hasCode(first, largeCode)
-	wait.UntilMet(t, func() (unmet string) {
-		next.locked(func(n *Node) {
-			for _, actor := range actors {
-				if a := n.actors.get(actor.id); a == nil || a.tmpl.code.ID != first {
-					unmet = "an actor has not restarted with the code that is loaded already"
+		next := openWithKeys(t, w.durableKeys()...)
+		first, _ := next.restarts()
+		next.hasCode(first, largeCode)
+		wait.UntilMet(t, func() (unmet string) {
+			next.locked(func(n *Node) {
+				for _, actor := range actors {
+					if a := n.actors.get(actor.id); a == nil || a.tmpl.code.ID != first {
+						unmet = "an actor has not restarted with the code that is loaded already"
+					}
 				}
-			}
+			})
+			return unmet
 		})
-		return unmet
-	})
-	again := openWithKeys(t, next.durableKeys()...) // The new owner has stored the specs again.
-	oid, _ := again.restarts()
-	again.hasCode(oid, largeCode)
+		again := openWithKeys(t, next.durableKeys()...) // The new owner has stored the specs again.
+		oid, _ := again.restarts()
+		again.hasCode(oid, largeCode)
 
-	for i, left := range []int{4, 0} {
-		d.send(&mobulav1.KillActor{ActorId: actors[i].id[:], NoRestart: true})
-		d.silence()
-		w.awaitCodeKeys(left)
-	}
+		for i, left := range []int{4, 0} {
+			d.send(&mobulav1.KillActor{ActorId: actors[i].id[:], NoRestart: true})
+			d.silence()
+			w.awaitCodeKeys(left)
+		}
+	})
 }
 
 func TestAConstructorWaitsForTheLastPartOfItsCode(t *testing.T) {
 	t.Parallel()
-	w := openWithKeys(t)
-	d, class := w.classWith(largeCode)
-	wk := w.pythonWorker()
-	release := w.control.hold()
-	actor := d.submit(class)
-	d.silence()
-	wk.silence()
-	release()
-	wk.executes(actor)
-	if keys := w.keysIn(keyspace.Snapshots); len(keys) != 4 {
-		t.Errorf("when the constructor starts, the code has %d keys", len(keys))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := openWithKeys(t)
+		d, class := w.classWith(largeCode)
+		wk := w.pythonWorker()
+		release := w.control.hold()
+		actor := d.submit(class)
+		d.silence()
+		wk.silence()
+		release()
+		wk.executes(actor)
+		if keys := w.keysIn(keyspace.Snapshots); len(keys) != 4 {
+			t.Errorf("when the constructor starts, the code has %d keys", len(keys))
+		}
+	})
 }
 
 func TestCodeIsDeletedAfterACrashInTheMiddleOfStoringIt(t *testing.T) {
 	t.Parallel()
-	w, _, _ := storedActors(t, 1)
-	var written []*mobulav1.KeyRecord
-	// The incomplete spec, the parts and the index.
-	for _, c := range w.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey() != nil })[:5] {
-		written = append(written, &mobulav1.KeyRecord{
-			Namespace: c.GetPutKey().GetNamespace(),
-			Key:       c.GetPutKey().GetKey(),
-			Value:     c.GetPutKey().GetValue(),
-			Version:   1,
-		})
-		next := openWithKeys(t, written...)
-		wait.UntilMet(t, func() (unmet string) {
-			if len(next.keysIn(keyspace.DurableActors)) > 0 {
-				unmet = "the incomplete spec is not deleted"
+	synctest.Test(t, func(t *testing.T) {
+		w, _, _ := storedActors(t, 1)
+		var written []*mobulav1.KeyRecord
+		// The incomplete spec, the parts and the index.
+		for _, c := range w.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey() != nil })[:5] {
+			written = append(written, &mobulav1.KeyRecord{
+				Namespace: c.GetPutKey().GetNamespace(),
+				Key:       c.GetPutKey().GetKey(),
+				Value:     c.GetPutKey().GetValue(),
+				Version:   1,
+			})
+			next := openWithKeys(t, written...)
+			wait.UntilMet(t, func() (unmet string) {
+				if len(next.keysIn(keyspace.DurableActors)) > 0 {
+					unmet = "the incomplete spec is not deleted"
+				}
+				return unmet
+			})
+			next.awaitCodeKeys(0)
+			if left := next.durableKeys(); len(left) > 0 {
+				t.Errorf("after a crash at write %d, %d keys are left", len(written), len(left))
 			}
-			return unmet
-		})
-		next.awaitCodeKeys(0)
-		if left := next.durableKeys(); len(left) > 0 {
-			t.Errorf("after a crash at write %d, %d keys are left", len(written), len(left))
 		}
-	}
+	})
 }
 
 func TestAnActorWhoseCodeIsNotStoredRunsAndItsCreatorIsWarnedOnce(t *testing.T) {
@@ -260,52 +267,58 @@ func TestAnActorWhoseCodeIsNotStoredRunsAndItsCreatorIsWarnedOnce(t *testing.T) 
 	} {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
-			w := openWithKeys(t)
-			var code []byte
-			w.control.locked(func() { code = prepare(w.control) })
-			d, class := w.classWith(code)
-			actor := d.submit(class)
-			d.warnedOf(reason)
-			w.pythonWorker().resumes(actor)
-			d.result(actor, 0)
-			d.silence()
-			if specs := w.keysIn(keyspace.DurableActors); len(specs) > 0 {
-				t.Errorf("the actor has a spec")
-			}
+			synctest.Test(t, func(t *testing.T) {
+				w := openWithKeys(t)
+				var code []byte
+				w.control.locked(func() { code = prepare(w.control) })
+				d, class := w.classWith(code)
+				actor := d.submit(class)
+				d.warnedOf(reason)
+				w.pythonWorker().resumes(actor)
+				d.result(actor, 0)
+				d.silence()
+				if specs := w.keysIn(keyspace.DurableActors); len(specs) > 0 {
+					t.Errorf("the actor has a spec")
+				}
+			})
 		})
 	}
 }
 
 func TestLargeCodeIsNotStoredForAnActorWithALargeArgument(t *testing.T) {
 	t.Parallel()
-	w := open(t, persistent)
-	d, class := w.classWith(largeCode)
-	actor := d.submit(class, refs(d.put(d.write(largeCode))))
-	d.warnedOf("100 KiB")
-	wait.UntilMet(t, func() (unmet string) {
-		w.locked(func(n *Node) {
-			if n.actors.get(actor.id).creation.Missing() > 0 {
-				unmet = "the constructor waits"
-			}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, persistent)
+		d, class := w.classWith(largeCode)
+		actor := d.submit(class, refs(d.put(d.write(largeCode))))
+		d.warnedOf("100 KiB")
+		wait.UntilMet(t, func() (unmet string) {
+			w.locked(func(n *Node) {
+				if n.actors.get(actor.id).creation.Missing() > 0 {
+					unmet = "the constructor waits"
+				}
+			})
+			return unmet
 		})
-		return unmet
+		if keys := w.durableKeys(); len(keys) > 0 {
+			t.Errorf("%d keys were written", len(keys))
+		}
 	})
-	if keys := w.durableKeys(); len(keys) > 0 {
-		t.Errorf("%d keys were written", len(keys))
-	}
 }
 
 func TestCorruptCodeIsNeverRun(t *testing.T) {
 	t.Parallel()
-	keys := sampleKeys(t, 2)
-	part := keys[slices.IndexFunc(keys, func(k *mobulav1.KeyRecord) bool {
-		return strings.HasSuffix(k.GetKey(), "/1")
-	})]
-	part.Value[0] ^= 1
-	_, v := openWithKeys(t, keys...).restarts()
-	if e := errorvalue.Decode(must(v)); !strings.Contains(e.GetMessage(), "do not match their digest") {
-		t.Errorf("the code is %v", v)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		keys := sampleKeys(t, 2)
+		part := keys[slices.IndexFunc(keys, func(k *mobulav1.KeyRecord) bool {
+			return strings.HasSuffix(k.GetKey(), "/1")
+		})]
+		part.Value[0] ^= 1
+		_, v := openWithKeys(t, keys...).restarts()
+		if e := errorvalue.Decode(must(v)); !strings.Contains(e.GetMessage(), "do not match their digest") {
+			t.Errorf("the code is %v", v)
+		}
+	})
 }
 
 func TestASpecOfANewerFormatIsNotRead(t *testing.T) {
@@ -340,13 +353,15 @@ func sampleKeys(t *testing.T, format int) (keys []*mobulav1.KeyRecord) {
 
 func TestAStoredActorOfEachFormatRestarts(t *testing.T) {
 	t.Parallel()
-	for format := 2; format <= durableVersion; format++ {
-		keys := sampleKeys(t, format)
-		if o, err := decodeOwnerless(keys[0].GetValue()); err != nil || len(o.owners) != format-2 {
-			t.Errorf("format %d has the spec %v; error %v", format, o, err)
+	synctest.Test(t, func(t *testing.T) {
+		for format := 2; format <= durableVersion; format++ {
+			keys := sampleKeys(t, format)
+			if o, err := decodeOwnerless(keys[0].GetValue()); err != nil || len(o.owners) != format-2 {
+				t.Errorf("format %d has the spec %v; error %v", format, o, err)
+			}
+			w := openWithKeys(t, keys...)
+			oid, _ := w.restarts()
+			w.hasCode(oid, largeCode)
 		}
-		w := openWithKeys(t, keys...)
-		oid, _ := w.restarts()
-		w.hasCode(oid, largeCode)
-	}
+	})
 }

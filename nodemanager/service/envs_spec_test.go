@@ -3,6 +3,7 @@ package service
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -34,26 +35,28 @@ func TestARuntimeEnvironmentIsRead(t *testing.T) {
 
 func TestARuntimeEnvironmentChangesHowWorkersStart(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver(inPythonHello, func(h *mobulav1.Hello) {
-		h.WorkerEnv = map[string]string{
-			envRuntime: `{"config":{"start":"spawn"},"env_vars":{"A":"${B}/a","B":"${B}"}}`, "B": "b",
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver(inPythonHello, func(h *mobulav1.Hello) {
+			h.WorkerEnv = map[string]string{
+				envRuntime: `{"config":{"start":"spawn"},"env_vars":{"A":"${B}/a","B":"${B}"}}`, "B": "b",
+			}
+		})
+		if s := w.process().spec; s.Fork || s.Env["A"] != "b/a" || s.Env["B"] != "b" ||
+			s.Args[len(s.Args)-1] != "mobula._zygote" {
+			t.Errorf("started as %+v", s)
+		}
+		d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.RuntimeEnv = `{"env_vars":{"A":"other"}}` })))
+		for {
+			if s := w.process().spec; s.Env["A"] == "other" {
+				if !s.Fork || s.Env["B"] != "b" || s.Env[envRuntime] != `{"env_vars":{"A":"other"}}` {
+					t.Errorf("started as %+v", s)
+				}
+				return
+			}
 		}
 	})
-	if s := w.process().spec; s.Fork || s.Env["A"] != "b/a" || s.Env["B"] != "b" ||
-		s.Args[len(s.Args)-1] != "mobula._zygote" {
-		t.Errorf("started as %+v", s)
-	}
-	d.submit(d.template(aFunction, inPython,
-		options(func(o *mobulav1.Options) { o.RuntimeEnv = `{"env_vars":{"A":"other"}}` })))
-	for {
-		if s := w.process().spec; s.Env["A"] == "other" {
-			if !s.Fork || s.Env["B"] != "b" || s.Env[envRuntime] != `{"env_vars":{"A":"other"}}` {
-				t.Errorf("started as %+v", s)
-			}
-			return
-		}
-	}
 }
 
 func TestTheJobsOwnRuntimeEnvironmentIsItsDefault(t *testing.T) {
@@ -82,14 +85,16 @@ func TestTheJobsOwnRuntimeEnvironmentIsItsDefault(t *testing.T) {
 
 func TestARuntimeEnvironmentThatCannotBeReadIsRefused(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, _ := w.pythonDriver()
-	for _, text := range []string{
-		"[]", "{", "null", `{"working_dir":7}`, `{"config":{"start":"sideways"}}`, `{"env_vars":{"A=B":"x"}}`,
-	} {
-		c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.RuntimeEnv = text })))
-		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, _ := w.pythonDriver()
+		for _, text := range []string{
+			"[]", "{", "null", `{"working_dir":7}`, `{"config":{"start":"sideways"}}`, `{"env_vars":{"A=B":"x"}}`,
+		} {
+			c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.RuntimeEnv = text })))
+			d.failure(c, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV)
+		}
+	})
 }
 
 func FuzzRuntimeEnv(f *testing.F) {

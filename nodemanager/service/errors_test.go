@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -297,31 +298,33 @@ func TestEveryErrorSaysWhetherTheWorkMayHaveRun(t *testing.T) {
 
 func TestWhatAJobLeavesBehindSaysWhetherItRan(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	f := d.template(aFunction)
-	runs, waits := d.submit(f), d.submit(f)
-	w.worker().executes(runs)
-	d.silence()
-	other := w.driver()
-	for _, o := range []id.Object{runs.object(0), waits.object(0)} {
-		w.locked(func(n *Node) { n.dir.Lookup(o).SharedAcrossJobs = true })
-		other.hold(o)
-		other.get(o)
-	}
-	other.silence()
-	d.goodbye()
-	for range 2 {
-		r := expect[*mobulav1.Result](other)
-		want := notExecuted
-		if first := runs.object(0); string(r.GetObjectId()) == string(first[:]) {
-			want = mayHave
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		f := d.template(aFunction)
+		runs, waits := d.submit(f), d.submit(f)
+		w.worker().executes(runs)
+		d.silence()
+		other := w.driver()
+		for _, o := range []id.Object{runs.object(0), waits.object(0)} {
+			w.locked(func(n *Node) { n.dir.Lookup(o).SharedAcrossJobs = true })
+			other.hold(o)
+			other.get(o)
 		}
-		if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
-			e.GetExecution() != want {
-			t.Errorf("%v, %v, want %v", e.GetKind(), e.GetExecution(), want)
+		other.silence()
+		d.goodbye()
+		for range 2 {
+			r := expect[*mobulav1.Result](other)
+			want := notExecuted
+			if first := runs.object(0); string(r.GetObjectId()) == string(first[:]) {
+				want = mayHave
+			}
+			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
+				e.GetExecution() != want {
+				t.Errorf("%v, %v, want %v", e.GetKind(), e.GetExecution(), want)
+			}
 		}
-	}
+	})
 }
 
 // aboutNoWork are the functions whose errors need not say it.

@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -13,26 +14,28 @@ func inZoneB(q *mobulav1.CreatePlacementGroup) {
 
 func TestABundleWaitsOnAStandaloneNodeThatDoesNotMatch(t *testing.T) {
 	t.Parallel()
-	w := open(t, fourCPUs)
-	d := w.driver()
-	q := &mobulav1.CreatePlacementGroup{
-		PlacementGroupId: make([]byte, 16), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-		Bundles: []*mobulav1.Bundle{
-			{Resources: map[string]int64{"CPU": unit}}, {Resources: map[string]int64{"CPU": unit}},
-		},
-	}
-	inZoneB(q)
-	if e := d.ask(&mobulav1.Query{
-		Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q},
-	}).GetError(); e != nil {
-		t.Fatal(e)
-	}
-	waiting, _, err := w.n.reporter.Waiting(t.Context(), nil)
-	if err != nil || len(waiting) != 1 || !strings.Contains(waiting[0].Group.GetDetail(), "matches zone=b") {
-		t.Fatalf("the waiting work is %v, %v", waiting, err)
-	}
-	if b := waiting[0].Demand.GetBundles(); len(b) != 2 || b[0].GetLabelSelector()["zone"] != "b" ||
-		len(b[1].GetLabelSelector()) > 0 {
-		t.Errorf("the demand is %v", b)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, fourCPUs)
+		d := w.driver()
+		q := &mobulav1.CreatePlacementGroup{
+			PlacementGroupId: make([]byte, 16), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+			Bundles: []*mobulav1.Bundle{
+				{Resources: map[string]int64{"CPU": unit}}, {Resources: map[string]int64{"CPU": unit}},
+			},
+		}
+		inZoneB(q)
+		if e := d.ask(&mobulav1.Query{
+			Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q},
+		}).GetError(); e != nil {
+			t.Fatal(e)
+		}
+		waiting, _, err := w.n.reporter.Waiting(t.Context(), nil)
+		if err != nil || len(waiting) != 1 || !strings.Contains(waiting[0].Group.GetDetail(), "matches zone=b") {
+			t.Fatalf("the waiting work is %v, %v", waiting, err)
+		}
+		if b := waiting[0].Demand.GetBundles(); len(b) != 2 || b[0].GetLabelSelector()["zone"] != "b" ||
+			len(b[1].GetLabelSelector()) > 0 {
+			t.Errorf("the demand is %v", b)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +35,7 @@ type peer struct {
 	last    struct{ sequence, task, query, sites uint64 }
 	known   map[uint32]*mobulav1.Template // that the node has announced
 	credit  *mobulav1.Credit              // the last that came
+	ignored []mobulav1.FrameKind          // the frames that next passes over
 	process *proc                         // a worker's
 }
 
@@ -149,7 +151,10 @@ func (x *proc) hello() *mobulav1.Hello {
 }
 
 // hangUp closes the connection without a Goodbye.
-func (p *peer) hangUp() { _ = p.conn.Close() } // it may be closed already
+func (p *peer) hangUp() {
+	_ = p.conn.Close() // It may be closed already.
+	settle()
+}
 
 // hungUp closes the connection and waits until the node has dealt with that.
 func (p *peer) hungUp() {
@@ -192,7 +197,11 @@ func (p *peer) send(messages ...message) {
 	if err := p.conn.Flush(); err != nil {
 		p.t.Fatalf("send: %v", err)
 	}
+	settle()
 }
+
+// ignore makes the peer pass over a kind of frame from now on.
+func (p *peer) ignore(kind mobulav1.FrameKind) { p.ignored = append(p.ignored, kind) }
 
 // next reads one frame. Credit is noted and passed over, as are templates.
 func (p *peer) next() (mobulav1.FrameKind, []byte, error) {
@@ -211,7 +220,7 @@ func (p *peer) next() (mobulav1.FrameKind, []byte, error) {
 			m := new(mobulav1.Template)
 			err = m.UnmarshalVT(payload)
 			p.known[m.GetId()] = m
-		default:
+		case !slices.Contains(p.ignored, kind):
 			return kind, payload, nil
 		}
 		if err != nil {

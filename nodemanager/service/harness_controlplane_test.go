@@ -66,16 +66,18 @@ func (c *control) locked(f func()) {
 }
 
 // hold makes calls wait until the returned function is called.
-func (c *control) hold() (release func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (c *control) hold() (release func()) { return c.holdAt(&c.gate) }
+
+// holdCommands is like hold, but reads are still answered.
+func (c *control) holdCommands() (release func()) { return c.holdAt(&c.commandGate) }
+
+func (c *control) holdAt(field *chan struct{}) (release func()) {
 	gate := make(chan struct{})
-	c.gate = gate
+	c.locked(func() { *field = gate })
 	return sync.OnceFunc(func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.gate = nil
+		c.locked(func() { *field = nil })
 		close(gate)
+		settle()
 	})
 }
 

@@ -258,7 +258,7 @@ func (p *peer) failed(e *mobulav1.Execute, names ...string) {
 
 // crash ends the worker's process as a crash of the program does.
 func (p *peer) crash() {
-	p.hangUp()
+	_ = p.conn.Close() // It may be closed already.
 	p.process.exit(workerpool.ExitReason{
 		Kind: workerpool.Signaled, Signal: syscall.SIGSEGV, Code: -1, LastLines: []string{"its last line"},
 	})

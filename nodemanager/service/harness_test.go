@@ -4,21 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"log/slog"
 	"net"
-	"os"
 	"os/exec"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
@@ -54,7 +52,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 			RevokeAfterNs: int64(time.Hour), OverdueCheckNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1,
 		},
 		StoreBytes: 64 << 20, ControlPlane: w.control, Logger: slog.New(slog.DiscardHandler),
-		Memory: oom.Config{Source: new(fakeMemory)}, adjustLimits: patient,
+		Memory: oom.Config{Source: new(fakeMemory)}, adjustLimits: patient, inMemory: inVirtualTime(),
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -104,6 +102,7 @@ func (w *world) close() {
 	}
 	w.procs.wait()
 	w.declareDead()
+	settle()
 }
 
 // declareDead tells the other nodes of the fake network that this node is dead.
@@ -135,14 +134,18 @@ func learnOfDeath(n, dead *Node) {
 // lose cuts a node off for good. The other nodes consider it dead, and it considers them dead.
 func (w *world) lose() {
 	w.declareDead()
-	w.cut()
+	w.n.loop.locked(func() { cutLinks(w.n) })
 	for _, other := range w.otherNodes() {
 		learnOfDeath(w.n, other)
 	}
+	settle()
 }
 
 // locked calls f under the node's lock, as an event.
-func (w *world) locked(f func(n *Node)) { w.n.loop.locked(func() { f(w.n) }) }
+func (w *world) locked(f func(n *Node)) {
+	w.n.loop.locked(func() { f(w.n) })
+	settle()
+}
 
 // leftovers describes the state that a node still keeps. It is empty if the node is in its initial state.
 func leftovers(n *Node) string {
@@ -183,28 +186,6 @@ func (w *world) objects() int {
 	return w.n.dir.Len()
 }
 
-// socketpair returns two connected Unix sockets.
-func socketpair(t testing.TB) (a, b *net.UnixConn) {
-	t.Helper()
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var ends [2]*net.UnixConn
-	for i, fd := range fds {
-		f := os.NewFile(uintptr(fd), "socket")
-		nc, err := net.FileConn(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
-		ends[i], _ = nc.(*net.UnixConn)
-	}
-	return ends[0], ends[1]
-}
-
 // procs is a fake worker pool. A process that the node stops or kills exits at once, unless stubborn is set.
 type procs struct {
 	t       testing.TB
@@ -230,7 +211,7 @@ type proc struct {
 	spec      workerpool.Spec
 	pid       int
 	secret    takeover.Secret
-	near, far *net.UnixConn
+	near, far net.Conn
 	stubborn  bool
 	orphaned  atomic.Bool
 	ended     bool                       // guarded by procs.mu

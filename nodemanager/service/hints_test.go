@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -40,24 +41,26 @@ func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			here, there := openTwo(t, onlyThere)
-			d := here.driver()
-			actor, calls := keeping(t, d, there, c.actor, nil)
-			if c.before != nil {
-				c.before(d, actor)
-				d.silence()
-			}
-			there.lose()
-			here.alone()
-			d.get(calls[0].object(0))
-			r := expect[*mobulav1.Result](d)
-			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST ||
-				!strings.Contains(e.GetHint(), c.hint) {
-				t.Errorf("%v", e)
-			}
-			d.goodbye()
-			here.quiescent()
-			there.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				here, there := openTwo(t, onlyThere)
+				d := here.driver()
+				actor, calls := keeping(t, d, there, c.actor, nil)
+				if c.before != nil {
+					c.before(d, actor)
+					d.silence()
+				}
+				there.lose()
+				here.alone()
+				d.get(calls[0].object(0))
+				r := expect[*mobulav1.Result](d)
+				if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST ||
+					!strings.Contains(e.GetHint(), c.hint) {
+					t.Errorf("%v", e)
+				}
+				d.goodbye()
+				here.quiescent()
+				there.quiescent()
+			})
 		})
 	}
 }
@@ -86,67 +89,73 @@ func TestTheHintsOfACrashedActorFollowItsOptions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			d := w.driver()
-			actor := d.submit(d.template(anActor, restarts(c.restarts), callRetries(c.retries)))
-			called := d.submit(d.template(aMethod), on(actor))
-			for i := range c.crashes {
-				host := w.worker()
-				if host.done(host.executes(actor), "made"); i == 0 {
-					d.result(actor, 0)
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				d := w.driver()
+				actor := d.submit(d.template(anActor, restarts(c.restarts), callRetries(c.retries)))
+				called := d.submit(d.template(aMethod), on(actor))
+				for i := range c.crashes {
+					host := w.worker()
+					if host.done(host.executes(actor), "made"); i == 0 {
+						d.result(actor, 0)
+					}
+					host.executes(called)
+					host.crash()
 				}
-				host.executes(called)
-				host.crash()
-			}
-			if e := d.failure(called, c.kind); e.GetHint() != c.hint {
-				t.Errorf("the hint is %q, want %q", e.GetHint(), c.hint)
-			}
+				if e := d.failure(called, c.kind); e.GetHint() != c.hint {
+					t.Errorf("the hint is %q, want %q", e.GetHint(), c.hint)
+				}
+			})
 		})
 	}
 }
 
 func TestWorkThatIsLostDuringADrainSaysSo(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	d := here.driver()
-	actor, calls := keeping(t, d, there, nil, nil)
-	called := d.submit(d.template(aMethod), on(actor))
-	d.silence()
-	// A real notice would start to pull the results.
-	here.locked(func(n *Node) { linkBehind(n.actors.get(actor.id).Executor()).draining = true })
-	there.lose()
-	if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); !strings.HasPrefix(e.GetHint(),
-		errorreason.FinishDrain+"; set max_restarts") {
-		t.Errorf("the call fails with %v", e)
-	}
-	d.get(calls[0].object(0))
-	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); !strings.HasPrefix(e.GetHint(),
-		errorreason.FinishDrain+"; ") {
-		t.Errorf("the result fails with %v", e)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		d := here.driver()
+		actor, calls := keeping(t, d, there, nil, nil)
+		called := d.submit(d.template(aMethod), on(actor))
+		d.silence()
+		// A real notice would start to pull the results.
+		here.locked(func(n *Node) { linkBehind(n.actors.get(actor.id).Executor()).draining = true })
+		there.lose()
+		if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); !strings.HasPrefix(e.GetHint(),
+			errorreason.FinishDrain+"; set max_restarts") {
+			t.Errorf("the call fails with %v", e)
+		}
+		d.get(calls[0].object(0))
+		if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); !strings.HasPrefix(e.GetHint(),
+			errorreason.FinishDrain+"; ") {
+			t.Errorf("the result fails with %v", e)
+		}
+	})
 }
 
 func TestAMissingDirectoryIsNoticedBeforeTheRestartFails(t *testing.T) {
 	t.Parallel()
-	w, dir := open(t), t.TempDir()
-	d := w.driver(func(h *mobulav1.Hello) { h.WorkingDir = dir })
-	actor := d.submit(d.template(anActor, restarts(1)))
-	host := w.worker()
-	host.done(host.executes(actor), "made")
-	d.result(actor, 0)
-	if err := os.Remove(dir); err != nil {
-		t.Fatal(err)
-	}
-	host.crash()
-	w.worker().executes(actor)
-	w.locked(func(n *Node) {
-		if !n.actors.get(actor.id).job.workers.driverDirMissing.Load() {
-			t.Error("the directory has not been checked")
+	synctest.Test(t, func(t *testing.T) {
+		w, dir := open(t), t.TempDir()
+		d := w.driver(func(h *mobulav1.Hello) { h.WorkingDir = dir })
+		actor := d.submit(d.template(anActor, restarts(1)))
+		host := w.worker()
+		host.done(host.executes(actor), "made")
+		d.result(actor, 0)
+		if err := os.Remove(dir); err != nil {
+			t.Fatal(err)
 		}
-		restart := taskBehind(n.actors.get(actor.id).CreationTask())
-		if e := withMissingDirectory(restart, unknownActor(actor.id)); !strings.HasPrefix(e.GetHint(),
-			missingDirectoryHint+dir) {
-			t.Errorf("the error is %v", e)
-		}
+		host.crash()
+		w.worker().executes(actor)
+		w.locked(func(n *Node) {
+			if !n.actors.get(actor.id).job.workers.driverDirMissing.Load() {
+				t.Error("the directory has not been checked")
+			}
+			restart := taskBehind(n.actors.get(actor.id).CreationTask())
+			if e := withMissingDirectory(restart, unknownActor(actor.id)); !strings.HasPrefix(e.GetHint(),
+				missingDirectoryHint+dir) {
+				t.Errorf("the error is %v", e)
+			}
+		})
 	})
 }

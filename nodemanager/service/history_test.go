@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/keyspace"
@@ -12,44 +13,46 @@ import (
 
 func TestAFinishedSupervisorLeavesNoHistory(t *testing.T) {
 	t.Parallel()
-	for namespace, want := range map[string]string{
-		keyspace.Supervisors + "a": "0 tasks, 0 actors, 0 workers, 0 jobs; recorded actors: false",
-		"of a user":                "2 tasks, 1 actors, 1 workers, 1 jobs; recorded actors: true",
-	} {
-		w := open(t)
-		d := w.driver(func(h *mobulav1.Hello) { h.Namespace = namespace })
-		actor := d.submit(d.template(anActor))
-		wk := w.worker()
-		wk.done(wk.executes(actor), "actor")
-		d.result(actor, 0)
-		call := d.submit(d.template(aMethod), on(actor))
-		wk.done(wk.executes(call), "done")
-		d.result(call, 0)
-		d.goodbye()
-		wait.UntilMet(t, func() string {
-			var running int
-			var finished, recorded bool
-			var got string
-			w.control.locked(func() {
-				finished = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
-					return c.GetFinishJob() != nil
+	synctest.Test(t, func(t *testing.T) {
+		for namespace, want := range map[string]string{
+			keyspace.Supervisors + "a": "0 tasks, 0 actors, 0 workers, 0 jobs; recorded actors: false",
+			"of a user":                "2 tasks, 1 actors, 1 workers, 1 jobs; recorded actors: true",
+		} {
+			w := open(t)
+			d := w.driver(func(h *mobulav1.Hello) { h.Namespace = namespace })
+			actor := d.submit(d.template(anActor))
+			wk := w.worker()
+			wk.done(wk.executes(actor), "actor")
+			d.result(actor, 0)
+			call := d.submit(d.template(aMethod), on(actor))
+			wk.done(wk.executes(call), "done")
+			d.result(call, 0)
+			d.goodbye()
+			wait.UntilMet(t, func() string {
+				var running int
+				var finished, recorded bool
+				var got string
+				w.control.locked(func() {
+					finished = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
+						return c.GetFinishJob() != nil
+					})
+					recorded = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
+						return c.GetCreateActor() != nil
+					})
 				})
-				recorded = slices.ContainsFunc(w.control.commands, func(c *mobulav1.Command) bool {
-					return c.GetCreateActor() != nil
+				w.locked(func(n *Node) {
+					running = n.jobs.count() + len(slices.Collect(n.workers.values()))
+					got = fmt.Sprintf("%d tasks, %d actors, %d workers, %d jobs; recorded actors: %t",
+						len(n.history.all()), len(n.actors.recentlyDead()),
+						len(n.workers.recentExits()), len(slices.Collect(n.activity.records().Jobs())), recorded)
 				})
+				if !finished || running > 0 || got != want {
+					return fmt.Sprintf("the job %q has left %s", namespace, got)
+				}
+				return ""
 			})
-			w.locked(func(n *Node) {
-				running = n.jobs.count() + len(slices.Collect(n.workers.values()))
-				got = fmt.Sprintf("%d tasks, %d actors, %d workers, %d jobs; recorded actors: %t",
-					len(n.history.all()), len(n.actors.recentlyDead()),
-					len(n.workers.recentExits()), len(slices.Collect(n.activity.records().Jobs())), recorded)
-			})
-			if !finished || running > 0 || got != want {
-				return fmt.Sprintf("the job %q has left %s", namespace, got)
-			}
-			return ""
-		})
-	}
+		}
+	})
 }
 
 func TestTheHistoryForgetsTheTasksOfTheOldestJobs(t *testing.T) {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -76,13 +77,15 @@ func (p *peer) expectCallRuns(called call, host *peer) {
 
 func TestAPassedHandleIsFreedAfterItsActorStartsOnTheBorrower(t *testing.T) {
 	t.Parallel()
-	c := openPassedHandle(t)
-	host, e := c.construct()
-	host.done(e, "made")
-	c.nodes["middle"].awaitHandleFreed(c.actor.object(0))
-	third := c.worker("third")
-	third.expectCallRuns(third.submit(third.template(aMethod), on(c.actor)), host)
-	c.dropHandle()
+	synctest.Test(t, func(t *testing.T) {
+		c := openPassedHandle(t)
+		host, e := c.construct()
+		host.done(e, "made")
+		c.nodes["middle"].awaitHandleFreed(c.actor.object(0))
+		third := c.worker("third")
+		third.expectCallRuns(third.submit(third.template(aMethod), on(c.actor)), host)
+		c.dropHandle()
+	})
 }
 
 func TestAPassedHandleIsFreedAfterACallThatWaitedForAnArgument(t *testing.T) {
@@ -90,40 +93,44 @@ func TestAPassedHandleIsFreedAfterACallThatWaitedForAnArgument(t *testing.T) {
 	for name, cancelled := range map[string]bool{"the call runs": false, "the call is cancelled": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := openPassedHandle(t)
-			third := c.worker("third")
-			argument := third.submit(third.template(aFunction, only("third")))
-			running := third.executes(argument)
-			called := third.submit(third.template(aMethod), on(c.actor), refs(argument.object(0)))
-			third.silence()
-			host, e := c.construct()
-			host.done(e, "made")
-			host.silence()
-			if cancelled {
-				third.cancel(called, false)
-				third.failure(called, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
-			} else {
-				third.done(running, "argument")
-				third.result(argument, 0)
-				third.expectCallRuns(called, host)
-			}
-			c.dropHandle()
+			synctest.Test(t, func(t *testing.T) {
+				c := openPassedHandle(t)
+				third := c.worker("third")
+				argument := third.submit(third.template(aFunction, only("third")))
+				running := third.executes(argument)
+				called := third.submit(third.template(aMethod), on(c.actor), refs(argument.object(0)))
+				third.silence()
+				host, e := c.construct()
+				host.done(e, "made")
+				host.silence()
+				if cancelled {
+					third.cancel(called, false)
+					third.failure(called, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
+				} else {
+					third.done(running, "argument")
+					third.result(argument, 0)
+					third.expectCallRuns(called, host)
+				}
+				c.dropHandle()
+			})
 		})
 	}
 }
 
 func TestTheOwnerKillsAnActorWhoseNodeHasAPassedHandle(t *testing.T) {
 	t.Parallel()
-	c := openPassedHandle(t)
-	middle := c.worker("middle")
-	middle.hold(c.actor.object(0))
-	host, e := c.construct()
-	host.done(e, "made")
-	host.silence()
-	middle.send(&mobulav1.KillActor{ActorId: c.actor.id[:], NoRestart: true})
-	expect[*mobulav1.ActorGone](host)
-	middle.release(c.actor.object(0))
-	c.dropHandle()
+	synctest.Test(t, func(t *testing.T) {
+		c := openPassedHandle(t)
+		middle := c.worker("middle")
+		middle.hold(c.actor.object(0))
+		host, e := c.construct()
+		host.done(e, "made")
+		host.silence()
+		middle.send(&mobulav1.KillActor{ActorId: c.actor.id[:], NoRestart: true})
+		expect[*mobulav1.ActorGone](host)
+		middle.release(c.actor.object(0))
+		c.dropHandle()
+	})
 }
 
 func TestAnActorWhoseOwnerFreesTheHandleDuringARestartLivesWhileItsNodeNeedsIt(t *testing.T) {

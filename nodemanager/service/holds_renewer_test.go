@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -79,24 +80,26 @@ func TestAThirdNodeFollowsAnObjectToItsNewOwner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := openThreeNodes(t)
-			if direct {
-				c.start("third")
-			}
-			parent, e := c.start("middle")
-			short, long := c.worker("middle").put(value("short")),
-				c.worker("middle").put(value(strings.Repeat("x", lineageValueMax)))
-			c.lendToThird(short)
-			c.lendToThird(long)
-			c.worker("middle").send(&mobulav1.Done{
-				Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", short, long)},
-			})
-			c.d.result(parent, 0)
+			synctest.Test(t, func(t *testing.T) {
+				c := openThreeNodes(t)
+				if direct {
+					c.start("third")
+				}
+				parent, e := c.start("middle")
+				short, long := c.worker("middle").put(value("short")),
+					c.worker("middle").put(value(strings.Repeat("x", lineageValueMax)))
+				c.lendToThird(short)
+				c.lendToThird(long)
+				c.worker("middle").send(&mobulav1.Done{
+					Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", short, long)},
+				})
+				c.d.result(parent, 0)
 
-			c.nodes["middle"].lose()
-			c.worker("third").expectValue(short, "short")
-			c.worker("third").expectValue(long, objectLost)
-			c.end()
+				c.nodes["middle"].lose()
+				c.worker("third").expectValue(short, "short")
+				c.worker("third").expectValue(long, objectLost)
+				c.end()
+			})
 		})
 	}
 }
@@ -121,49 +124,57 @@ func TestALostObjectIsFoundAgainWhenAPeerNamesIt(t *testing.T) {
 	t.Parallel()
 	t.Run("as an argument", func(t *testing.T) {
 		t.Parallel()
-		c := openThreeNodes(t)
-		if _, e := c.start("third", refs(c.lostOnThird())); text(e.GetResolved()[0].GetValue()) != "kept" {
-			t.Errorf("the argument is %q", text(e.GetResolved()[0].GetValue()))
-		}
-		c.end()
+		synctest.Test(t, func(t *testing.T) {
+			c := openThreeNodes(t)
+			if _, e := c.start("third", refs(c.lostOnThird())); text(e.GetResolved()[0].GetValue()) != "kept" {
+				t.Errorf("the argument is %q", text(e.GetResolved()[0].GetValue()))
+			}
+			c.end()
+		})
 	})
 	t.Run("inside an argument", func(t *testing.T) {
 		t.Parallel()
-		c := openThreeNodes(t)
-		put := c.lostOnThird()
-		c.start("third", inside(put))
-		c.worker("third").expectValue(put, "kept")
-		c.end()
+		synctest.Test(t, func(t *testing.T) {
+			c := openThreeNodes(t)
+			put := c.lostOnThird()
+			c.start("third", inside(put))
+			c.worker("third").expectValue(put, "kept")
+			c.end()
+		})
 	})
 }
 
 func TestALostObjectGetsTheValueThatARetryPutsAgain(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	put := c.lostOnThird()
-	c.worker("third").send(&mobulav1.Put{ObjectId: put[:], Value: value("put again")})
-	c.worker("third").expectValue(put, "put again")
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		put := c.lostOnThird()
+		c.worker("third").send(&mobulav1.Put{ObjectId: put[:], Value: value("put again")})
+		c.worker("third").expectValue(put, "put again")
+		c.end()
+	})
 }
 
 func TestANodeDoesNotBorrowAnObjectFromItsOwnBorrower(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	c.start("third")
-	relay, e := c.start("third")
-	parent, running := c.start("middle")
-	put := c.worker("middle").put(value(strings.Repeat("never read", lineageValueMax)))
-	c.lendToThird(put)
-	c.worker("middle").done(running, "no refs")
-	c.d.result(parent, 0)
-	c.returnRef("third", relay, e, put)
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		c.start("third")
+		relay, e := c.start("third")
+		parent, running := c.start("middle")
+		put := c.worker("middle").put(value(strings.Repeat("never read", lineageValueMax)))
+		c.lendToThird(put)
+		c.worker("middle").done(running, "no refs")
+		c.d.result(parent, 0)
+		c.returnRef("third", relay, e, put)
 
-	c.nodes["middle"].lose()
-	c.worker("third").expectValue(put, objectLost)
-	c.start("third", inside(put))
-	c.worker("third").expectValue(put, objectLost)
-	c.d.expectValue(put, objectLost)
-	c.end()
+		c.nodes["middle"].lose()
+		c.worker("third").expectValue(put, objectLost)
+		c.start("third", inside(put))
+		c.worker("third").expectValue(put, objectLost)
+		c.d.expectValue(put, objectLost)
+		c.end()
+	})
 }
 
 func TestCallsOnAThirdNodeFollowAnActorToItsNewOwner(t *testing.T) {
@@ -171,39 +182,41 @@ func TestCallsOnAThirdNodeFollowAnActorToItsNewOwner(t *testing.T) {
 	for restartsOn, placement := range map[string]func(*mobulav1.Template){"origin": noCPU, "third": only("member")} {
 		t.Run("it restarts on "+restartsOn, func(t *testing.T) {
 			t.Parallel()
-			c := openThreeNodes(t)
-			c.start("third")
-			parent, e := c.start("middle")
-			middle, third := c.worker("middle"), c.worker("third")
-			actor := middle.submit(middle.template(anActor, placement, restarts(1)))
-			host := c.nodes["middle"].worker()
-			host.done(host.executes(actor), "made")
-			middle.result(actor, 0)
-			c.lendToThird(actor.object(0))
-			c.returnRef("middle", parent, e, actor.object(0))
+			synctest.Test(t, func(t *testing.T) {
+				c := openThreeNodes(t)
+				c.start("third")
+				parent, e := c.start("middle")
+				middle, third := c.worker("middle"), c.worker("third")
+				actor := middle.submit(middle.template(anActor, placement, restarts(1)))
+				host := c.nodes["middle"].worker()
+				host.done(host.executes(actor), "made")
+				middle.result(actor, 0)
+				c.lendToThird(actor.object(0))
+				c.returnRef("middle", parent, e, actor.object(0))
 
-			answer := c.nodes["origin"].control.hold()
-			loseActor(actor.id, c.nodes["middle"])
-			claims := c.nodes["third"].control.hold()
-			c.nodes["middle"].close()
-			c.partition("third", "middle")
-			called := third.submit(third.template(aMethod), on(actor))
-			third.silence()
-			answer()
-			wait.UntilMet(t, func() string {
-				if isLost(lostActor(actor.id[:])) {
-					return "the driver's node has not claimed the actor"
+				answer := c.nodes["origin"].control.hold()
+				loseActor(actor.id, c.nodes["middle"])
+				claims := c.nodes["third"].control.hold()
+				c.nodes["middle"].close()
+				c.partition("third", "middle")
+				called := third.submit(third.template(aMethod), on(actor))
+				third.silence()
+				answer()
+				wait.UntilMet(t, func() string {
+					if isLost(lostActor(actor.id[:])) {
+						return "the driver's node has not claimed the actor"
+					}
+					return ""
+				})
+				claims()
+				host = c.nodes[restartsOn].worker()
+				host.done(host.executes(actor), "restarted")
+				host.done(host.executes(called), "called")
+				if got := third.result(called, 0); got != "called" {
+					t.Errorf("the call gives %q", got)
 				}
-				return ""
+				c.end()
 			})
-			claims()
-			host = c.nodes[restartsOn].worker()
-			host.done(host.executes(actor), "restarted")
-			host.done(host.executes(called), "called")
-			if got := third.result(called, 0); got != "called" {
-				t.Errorf("the call gives %q", got)
-			}
-			c.end()
 		})
 	}
 }
@@ -235,26 +248,30 @@ func (w *world) awaitKeptLinks(want int) {
 
 func TestAValueOutlivesTheNodeThatHasPassedItsRefOn(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t, withLimits(func(l *limits) { l.settle = time.Hour }))
-	put, origin := c.passedOn(), c.nodes["origin"]
-	c.nodes["middle"].lose()
-	c.worker("third").expectValue(put, "passed on")
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t, withLimits(func(l *limits) { l.settle = time.Hour }))
+		put, origin := c.passedOn(), c.nodes["origin"]
+		c.nodes["middle"].lose()
+		c.worker("third").expectValue(put, "passed on")
 
-	origin.awaitKeptLinks(1)
-	origin.locked(func(n *Node) {
-		dead := &mobulav1.NodeRecord{Ref: c.nodes["middle"].n.nodeRef(), Status: mobulav1.NodeStatus_NODE_STATUS_DEAD}
-		n.settler.onNodeRecords(map[id.Node]*mobulav1.NodeRecord{relayNodes["middle"]: dead}, true)
+		origin.awaitKeptLinks(1)
+		origin.locked(func(n *Node) {
+			dead := &mobulav1.NodeRecord{
+				Ref: c.nodes["middle"].n.nodeRef(), Status: mobulav1.NodeStatus_NODE_STATUS_DEAD,
+			}
+			n.settler.onNodeRecords(map[id.Node]*mobulav1.NodeRecord{relayNodes["middle"]: dead}, true)
+		})
+		wait.UntilMet(t, func() string {
+			handled, awaits := origin.n.Membership().Deaths()
+			if handled == 0 || !awaits {
+				return "the node does not ask whether the death is settled"
+			}
+			origin.n.Membership().DeathsSettled(handled)
+			return ""
+		})
+		origin.awaitKeptLinks(0)
+		c.end()
 	})
-	wait.UntilMet(t, func() string {
-		handled, awaits := origin.n.Membership().Deaths()
-		if handled == 0 || !awaits {
-			return "the node does not ask whether the death is settled"
-		}
-		origin.n.Membership().DeathsSettled(handled)
-		return ""
-	})
-	origin.awaitKeptLinks(0)
-	c.end()
 }
 
 func TestAClosedLinkBetweenLiveNodesLosesNoHold(t *testing.T) {
@@ -262,35 +279,41 @@ func TestAClosedLinkBetweenLiveNodesLosesNoHold(t *testing.T) {
 	for _, ends := range [][2]string{{"origin", "middle"}, {"middle", "third"}} {
 		t.Run(ends[0]+" and "+ends[1], func(t *testing.T) {
 			t.Parallel()
-			c := openThreeNodes(t)
-			put := c.passedOn()
-			c.partition(ends[0], ends[1])
-			c.nodes[ends[0]].awaitKeptLinks(0)
-			c.worker("third").expectValue(put, "passed on")
-			c.end()
-			c.nodes["middle"].quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				c := openThreeNodes(t)
+				put := c.passedOn()
+				c.partition(ends[0], ends[1])
+				c.nodes[ends[0]].awaitKeptLinks(0)
+				c.worker("third").expectValue(put, "passed on")
+				c.end()
+				c.nodes["middle"].quiescent()
+			})
 		})
 	}
 }
 
 func TestAResultWithoutRetriesOutlivesAClosedLink(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 64<<20)
-	made := c.produce(noRetries)
-	c.members[0].cut()
-	c.read(1, made).started().finish()
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 64<<20)
+		made := c.produce(noRetries)
+		c.members[0].cut()
+		c.read(1, made).started().finish()
+		c.end()
+	})
 }
 
 func TestOnlyANodeMayAskToBorrowObjects(t *testing.T) {
 	t.Parallel()
-	d := open(t).driver()
-	put := d.put(value("mine"))
-	d.send(&mobulav1.Query{
-		Id: 1, Kind: &mobulav1.Query_RenewHolds{RenewHolds: &mobulav1.RenewHolds{ObjectIds: put[:]}},
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t).driver()
+		put := d.put(value("mine"))
+		d.send(&mobulav1.Query{
+			Id: 1, Kind: &mobulav1.Query_RenewHolds{RenewHolds: &mobulav1.RenewHolds{ObjectIds: put[:]}},
+		})
+		if r := expect[*mobulav1.Reply](d); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT ||
+			len(r.GetObjectIds()) > 0 {
+			t.Errorf("the reply is %v", r)
+		}
 	})
-	if r := expect[*mobulav1.Reply](d); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT ||
-		len(r.GetObjectIds()) > 0 {
-		t.Errorf("the reply is %v", r)
-	}
 }

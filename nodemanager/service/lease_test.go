@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -24,30 +25,32 @@ func TestALeaseThatWasSeenToBeOverIsNotRenewed(t *testing.T) {
 
 func TestANodeWhoseLeaseIsOverStopsWithoutSendingAnything(t *testing.T) {
 	t.Parallel()
-	_, w := openTwo(t)
-	w.n.Membership().RenewLease(time.Hour)
-	other := w.dialedBy()
-	expect[*mobulav1.Welcome](other)
-	d, host := w.pythonDriver()
-	actor := d.submit(d.template(anActor, detachedActor))
-	host.done(host.executes(actor), "made")
-	d.result(actor, 0)
-	if err := w.n.recorder.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		_, w := openTwo(t)
+		w.n.Membership().RenewLease(time.Hour)
+		other := w.dialedBy()
+		expect[*mobulav1.Welcome](other)
+		d, host := w.pythonDriver()
+		actor := d.submit(d.template(anActor, detachedActor))
+		host.done(host.executes(actor), "made")
+		d.result(actor, 0)
+		if err := w.n.recorder.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 
-	w.n.Membership().RenewLease(0)
-	host.process.exit(workerpool.ExitReason{Kind: workerpool.Signaled, Code: -1}) // The guard kills it.
-	d.silence()
-	if err := w.n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if kind, _, err := other.next(); err == nil {
-		t.Errorf("the peer gets %v", kind)
-	}
-	if sent := w.control.sent(func(c *mobulav1.Command) bool {
-		return c.GetMarkActorDead() != nil || c.GetDeleteKey() != nil
-	}); len(sent) > 0 {
-		t.Errorf("the control plane gets %v", sent)
-	}
+		w.n.Membership().RenewLease(0)
+		host.process.exit(workerpool.ExitReason{Kind: workerpool.Signaled, Code: -1}) // The guard kills it.
+		d.silence()
+		if err := w.n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if kind, _, err := other.next(); err == nil {
+			t.Errorf("the peer gets %v", kind)
+		}
+		if sent := w.control.sent(func(c *mobulav1.Command) bool {
+			return c.GetMarkActorDead() != nil || c.GetDeleteKey() != nil
+		}); len(sent) > 0 {
+			t.Errorf("the control plane gets %v", sent)
+		}
+	})
 }

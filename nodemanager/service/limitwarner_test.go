@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -64,31 +65,33 @@ func TestAWaitForALimitIsReportedOnceWithItsFlag(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, fourCPUs, c.config)
-			d := c.wait(w)
-			d.silence()
-			wait.UntilMet(t, func() string {
-				unmet := "nothing waits"
-				w.locked(func(n *Node) {
-					if len(n.limitWarner.find()) > 0 && !n.overflow.moving {
-						unmet = ""
-					}
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t, fourCPUs, c.config)
+				d := c.wait(w)
+				d.silence()
+				wait.UntilMet(t, func() string {
+					unmet := "nothing waits"
+					w.locked(func(n *Node) {
+						if len(n.limitWarner.find()) > 0 && !n.overflow.moving {
+							unmet = ""
+						}
+					})
+					return unmet
 				})
-				return unmet
-			})
-			look := func(times int) {
-				for range times {
-					w.locked(func(n *Node) { n.limitWarner.check() })
+				look := func(times int) {
+					for range times {
+						w.locked(func(n *Node) { n.limitWarner.check() })
+					}
 				}
-			}
-			look(waitChecks - 1)
-			d.silence()
-			look(1)
-			if got := strings.Join(expect[*mobulav1.Notice](d).GetLines(), " "); !strings.Contains(got, c.flag) {
-				t.Errorf("the warning is %q", got)
-			}
-			look(2 * waitChecks)
-			d.silence()
+				look(waitChecks - 1)
+				d.silence()
+				look(1)
+				if got := strings.Join(expect[*mobulav1.Notice](d).GetLines(), " "); !strings.Contains(got, c.flag) {
+					t.Errorf("the warning is %q", got)
+				}
+				look(2 * waitChecks)
+				d.silence()
+			})
 		})
 	}
 }
@@ -102,19 +105,21 @@ func (w *world) look(times int) {
 
 func TestTheProgressOfAnotherJobDoesNotHideAWait(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.JobBytes = 1 })
-	d, other := w.driver(), w.driver()
-	f := d.template(aFunction)
-	for range creditWindow/len(large) - 2 {
-		d.submit(f, func(m *mobulav1.Submit) { m.Args = value(large) })
-	}
-	d.silence()
-	for i := range uint64(waitChecks) {
-		other.send(&mobulav1.GrantRequest{Id: i + 1, Bytes: 1 << 20})
-		expect[*mobulav1.Grant](other)
-		w.look(1)
-	}
-	d.warnedOfLimit("--job-bytes")
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.JobBytes = 1 })
+		d, other := w.driver(), w.driver()
+		f := d.template(aFunction)
+		for range creditWindow/len(large) - 2 {
+			d.submit(f, func(m *mobulav1.Submit) { m.Args = value(large) })
+		}
+		d.silence()
+		for i := range uint64(waitChecks) {
+			other.send(&mobulav1.GrantRequest{Id: i + 1, Bytes: 1 << 20})
+			expect[*mobulav1.Grant](other)
+			w.look(1)
+		}
+		d.warnedOfLimit("--job-bytes")
+	})
 }
 
 // warnedOfLimit checks that the next frame is a warning that names a limit.
@@ -127,28 +132,30 @@ func (p *peer) warnedOfLimit(limit string) {
 
 func TestAWaitForTheWorkerLimitOfAnotherNodeIsReported(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, func(_, there *Config) {
-		fourCPUs(there)
-		there.Resources.Custom, there.Scheduler.MaxWorkers = map[string]int64{"far": 2 * unit}, 1
-	})
-	d := here.driver()
-	f := d.template(aFunction, only("far"),
-		options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
-	d.submit(f)
-	there.worker().execute()
-	there.look(waitChecks)
-	d.silence()
-	d.submit(f)
-	for range waitChecks {
-		wait.UntilMet(t, func() (unmet string) {
-			there.locked(func(n *Node) {
-				if len(n.limitWarner.find()) == 0 {
-					unmet = "nothing waits"
-				}
-			})
-			return unmet
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, func(_, there *Config) {
+			fourCPUs(there)
+			there.Resources.Custom, there.Scheduler.MaxWorkers = map[string]int64{"far": 2 * unit}, 1
 		})
-		there.look(1)
-	}
-	d.warnedOfLimit("--max-workers")
+		d := here.driver()
+		f := d.template(aFunction, only("far"),
+			options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+		d.submit(f)
+		there.worker().execute()
+		there.look(waitChecks)
+		d.silence()
+		d.submit(f)
+		for range waitChecks {
+			wait.UntilMet(t, func() (unmet string) {
+				there.locked(func(n *Node) {
+					if len(n.limitWarner.find()) == 0 {
+						unmet = "nothing waits"
+					}
+				})
+				return unmet
+			})
+			there.look(1)
+		}
+		d.warnedOfLimit("--max-workers")
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,17 +23,19 @@ import (
 // The scan finishes only after another goroutine has taken the lock, so the test hangs if the scan never releases it.
 func TestALiveActorIsListedAsDetachedIfItIs(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	d.submit(d.template(anActor, func(m *mobulav1.Template) {
-		m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
-	}))
-	wait.UntilMet(t, func() string {
-		r, err := w.state().ListActors(t.Context(), &mobulav1.ListActorsRequest{})
-		if len(r.GetActors()) != 1 || !r.GetActors()[0].GetRecord().GetDetached() {
-			return fmt.Sprintf("the actors are %v, %v", r, err)
-		}
-		return ""
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		d.submit(d.template(anActor, func(m *mobulav1.Template) {
+			m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
+		}))
+		wait.UntilMet(t, func() string {
+			r, err := w.state().ListActors(t.Context(), &mobulav1.ListActorsRequest{})
+			if len(r.GetActors()) != 1 || !r.GetActors()[0].GetRecord().GetDetached() {
+				return fmt.Sprintf("the actors are %v, %v", r, err)
+			}
+			return ""
+		})
 	})
 }
 
@@ -133,78 +136,83 @@ func TestObjectsAreListedLargestFirstAndCounted(t *testing.T) {
 
 func TestFinishedTasksAreListedAfterTheirResultsAreReleased(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	state := stateapi.New(stateapi.Config{})
-	w.n.AttachState(state)
-	d := w.driver()
-	f := d.template(aFunction)
-	good := d.submit(f)
-	wk := w.worker()
-	wk.done(wk.executes(good), "good")
-	d.result(good, 0)
-	bad := d.submit(f)
-	wk.failed(wk.executes(bad))
-	d.failure(bad, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
-	hidden := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) { o.NoTaskEvents = true })))
-	wk.done(wk.executes(hidden), "hidden")
-	d.result(hidden, 0)
-	d.release(good.object(0), bad.object(0), hidden.object(0))
-	waits := d.submit(f)
-	wk.execute()
-	r, err := state.ListTasks(t.Context(), &mobulav1.ListTasksRequest{})
-	if err != nil || len(r.GetTasks()) != 3 || r.GetTotal() != 3 {
-		t.Fatal(r, err)
-	}
-	for _, row := range r.GetTasks() {
-		var want mobulav1.TaskState
-		switch id.Task(row.GetTaskId()) {
-		case good.id:
-			want = mobulav1.TaskState_TASK_STATE_FINISHED
-		case bad.id:
-			want = mobulav1.TaskState_TASK_STATE_FAILED
-		case waits.id:
-			want = mobulav1.TaskState_TASK_STATE_RUNNING
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		state := stateapi.New(stateapi.Config{})
+		w.n.AttachState(state)
+		d := w.driver()
+		f := d.template(aFunction)
+		good := d.submit(f)
+		wk := w.worker()
+		wk.done(wk.executes(good), "good")
+		d.result(good, 0)
+		bad := d.submit(f)
+		wk.failed(wk.executes(bad))
+		d.failure(bad, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
+		hidden := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) { o.NoTaskEvents = true })))
+		wk.done(wk.executes(hidden), "hidden")
+		d.result(hidden, 0)
+		d.release(good.object(0), bad.object(0), hidden.object(0))
+		waits := d.submit(f)
+		wk.execute()
+		r, err := state.ListTasks(t.Context(), &mobulav1.ListTasksRequest{})
+		if err != nil || len(r.GetTasks()) != 3 || r.GetTotal() != 3 {
+			t.Fatal(r, err)
 		}
-		ended := want != mobulav1.TaskState_TASK_STATE_RUNNING
-		if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) ||
-			row.GetBegunUnixNs() == 0 || row.GetPid() == 0 {
-			t.Error(row)
+		for _, row := range r.GetTasks() {
+			var want mobulav1.TaskState
+			switch id.Task(row.GetTaskId()) {
+			case good.id:
+				want = mobulav1.TaskState_TASK_STATE_FINISHED
+			case bad.id:
+				want = mobulav1.TaskState_TASK_STATE_FAILED
+			case waits.id:
+				want = mobulav1.TaskState_TASK_STATE_RUNNING
+			}
+			ended := want != mobulav1.TaskState_TASK_STATE_RUNNING
+			if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) ||
+				row.GetBegunUnixNs() == 0 || row.GetPid() == 0 {
+				t.Error(row)
+			}
 		}
-	}
+	})
 }
 
 func TestActorsThatWaitForEachOtherAreExplainedAsADeadlock(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	own := options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })
-	actor, m := d.template(anActor, own), d.template(aMethod)
-	made, other := d.submit(actor), d.submit(actor)
-	w1 := w.worker()
-	w1.done(w1.executes(made), "made")
-	d.result(made, 0)
-	w2 := w.worker()
-	w2.done(w2.executes(other), "other")
-	d.result(other, 0)
-	a, b, c := d.submit(m, on(made)), d.submit(m, on(other)), d.submit(m, on(made))
-	ea, eb := w1.executes(a), w2.executes(b)
-	w1.executes(c) // behind a, in the same process
-	ob, oc := b.object(0), c.object(0)
-	w1.send(&mobulav1.Get{ObjectIds: ob[:]}, blocked(ea))
-	w2.send(&mobulav1.Get{ObjectIds: oc[:]}, blocked(eb))
-	w1.silence()
-	w2.silence()
-	s := stateapi.New(stateapi.Config{})
-	w.n.AttachState(s)
-	oa := a.object(0)
-	r, err := s.Explain(t.Context(), &mobulav1.ExplainRequest{Id: oa[:]})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if lines := strings.Split(r.GetText(), "\n"); len(lines) != 8 || !strings.Contains(lines[0], "waits in a get") ||
-		!strings.Contains(lines[1], "waits in a get") ||
-		!strings.Contains(lines[2], "for its turn at actor") || !strings.Contains(lines[3], "deadlock") ||
-		!strings.Contains(lines[4], "deadlock: 3 calls wait for each other") {
-		t.Errorf("%s", r.GetText())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		own := options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })
+		actor, m := d.template(anActor, own), d.template(aMethod)
+		made, other := d.submit(actor), d.submit(actor)
+		w1 := w.worker()
+		w1.done(w1.executes(made), "made")
+		d.result(made, 0)
+		w2 := w.worker()
+		w2.done(w2.executes(other), "other")
+		d.result(other, 0)
+		a, b, c := d.submit(m, on(made)), d.submit(m, on(other)), d.submit(m, on(made))
+		ea, eb := w1.executes(a), w2.executes(b)
+		w1.executes(c) // behind a, in the same process
+		ob, oc := b.object(0), c.object(0)
+		w1.send(&mobulav1.Get{ObjectIds: ob[:]}, blocked(ea))
+		w2.send(&mobulav1.Get{ObjectIds: oc[:]}, blocked(eb))
+		w1.silence()
+		w2.silence()
+		s := stateapi.New(stateapi.Config{})
+		w.n.AttachState(s)
+		oa := a.object(0)
+		r, err := s.Explain(t.Context(), &mobulav1.ExplainRequest{Id: oa[:]})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lines := strings.Split(r.GetText(), "\n"); len(lines) != 8 ||
+			!strings.Contains(lines[0], "waits in a get") ||
+			!strings.Contains(lines[1], "waits in a get") ||
+			!strings.Contains(lines[2], "for its turn at actor") || !strings.Contains(lines[3], "deadlock") ||
+			!strings.Contains(lines[4], "deadlock: 3 calls wait for each other") {
+			t.Errorf("%s", r.GetText())
+		}
+	})
 }

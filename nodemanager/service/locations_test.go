@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -286,47 +287,52 @@ func (c *valueCluster) awaitCopy(r *reading) {
 
 func TestABroadcastSparesItsSourceAndTheHead(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 9, 1<<20)
-	made := c.produce()
-	resume := c.delay(c.members[0])
-	var readers []*reading
-	for i := 1; i < len(c.members); i++ {
-		readers = append(readers, c.read(i, made))
-	}
-	for _, w := range c.members[1:] {
-		w.awaitReceived(firstRange) // No node has the whole value yet, so they serve parts.
-	}
-	resume()
-	for _, r := range readers {
-		r.started()
-	}
-	if source, head := c.members[0].sent(), c.head.sent()+c.head.received(); source < valueBytes ||
-		source > 2*valueBytes || head != 0 {
-		t.Errorf("the source has sent %d bytes of a value of %d, and the head has carried %d", source, valueBytes, head)
-	}
-	for _, r := range readers {
-		r.finish()
-	}
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 9, 1<<20)
+		made := c.produce()
+		resume := c.delay(c.members[0])
+		var readers []*reading
+		for i := 1; i < len(c.members); i++ {
+			readers = append(readers, c.read(i, made))
+		}
+		for _, w := range c.members[1:] {
+			w.awaitReceived(firstRange) // No node has the whole value yet, so they serve parts.
+		}
+		resume()
+		for _, r := range readers {
+			r.started()
+		}
+		if source, head := c.members[0].sent(), c.head.sent()+c.head.received(); source < valueBytes ||
+			source > 2*valueBytes || head != 0 {
+			t.Errorf("the source has sent %d bytes of a value of %d, and the head has carried %d",
+				source, valueBytes, head)
+		}
+		for _, r := range readers {
+			r.finish()
+		}
+		c.end()
+	})
 }
 
 func TestAPullContinuesFromAnotherCopy(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 3, 1<<20)
-	made := c.produce()
-	first := c.read(1, made).started()
-	resume := c.delay(c.members[1])
-	second := c.read(2, made)
-	c.members[2].awaitReceived(firstRange)
-	c.breakPath(c.members[2], c.members[1])
-	resume()
-	second.started().finish()
-	if source, got := c.members[0].sent(), c.members[2].received(); source != 2*valueBytes-firstRange ||
-		got != valueBytes {
-		t.Errorf("the source has sent %d bytes, and the second reader has received %d", source, got)
-	}
-	first.finish()
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 3, 1<<20)
+		made := c.produce()
+		first := c.read(1, made).started()
+		resume := c.delay(c.members[1])
+		second := c.read(2, made)
+		c.members[2].awaitReceived(firstRange)
+		c.breakPath(c.members[2], c.members[1])
+		resume()
+		second.started().finish()
+		if source, got := c.members[0].sent(), c.members[2].received(); source != 2*valueBytes-firstRange ||
+			got != valueBytes {
+			t.Errorf("the source has sent %d bytes, and the second reader has received %d", source, got)
+		}
+		first.finish()
+		c.end()
+	})
 }
 
 func TestACopyReplacesALostPrimaryCopy(t *testing.T) {
@@ -334,26 +340,28 @@ func TestACopyReplacesALostPrimaryCopy(t *testing.T) {
 	for _, cached := range []bool{false, true} {
 		t.Run(fmt.Sprint("cached=", cached), func(t *testing.T) {
 			t.Parallel()
-			c := openValueCluster(t, 3, 1<<20)
-			made := c.produce(options(func(o *mobulav1.Options) { o.MaxRetries = new(int32) }))
-			c.members[1].locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
-			first := c.read(1, made).started()
-			if cached {
-				first.finish()
-				c.members[1].awaitObjects(0)
-			} else {
-				c.awaitCopy(first)
-			}
-			c.members[0].lose()
-			c.members[0].quiescent()
-			c.read(2, made).started().finish()
-			if !cached {
-				first.finish()
-			}
-			if c.members[1].sent() != valueBytes {
-				t.Errorf("the node with the copy has sent %d bytes", c.members[1].sent())
-			}
-			c.end()
+			synctest.Test(t, func(t *testing.T) {
+				c := openValueCluster(t, 3, 1<<20)
+				made := c.produce(options(func(o *mobulav1.Options) { o.MaxRetries = new(int32) }))
+				c.members[1].locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
+				first := c.read(1, made).started()
+				if cached {
+					first.finish()
+					c.members[1].awaitObjects(0)
+				} else {
+					c.awaitCopy(first)
+				}
+				c.members[0].lose()
+				c.members[0].quiescent()
+				c.read(2, made).started().finish()
+				if !cached {
+					first.finish()
+				}
+				if c.members[1].sent() != valueBytes {
+					t.Errorf("the node with the copy has sent %d bytes", c.members[1].sent())
+				}
+				c.end()
+			})
 		})
 	}
 }
@@ -370,30 +378,32 @@ func (w *world) awaitObjects(count int) {
 
 func TestAValueIsReconstructedIfItsCopyWasFreed(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 3, 1<<20)
-	made := c.produce()
-	c.read(1, made).started().finish()
-	c.members[1].awaitObjects(0)
-	wait.UntilMet(t, func() (unmet string) {
-		c.members[1].locked(func(n *Node) {
-			n.remote.evictCache()
-			if _, ok := n.store.Lookup(made.object(0)); ok {
-				unmet = "the copy is still cached"
-			}
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 3, 1<<20)
+		made := c.produce()
+		c.read(1, made).started().finish()
+		c.members[1].awaitObjects(0)
+		wait.UntilMet(t, func() (unmet string) {
+			c.members[1].locked(func(n *Node) {
+				n.remote.evictCache()
+				if _, ok := n.store.Lookup(made.object(0)); ok {
+					unmet = "the copy is still cached"
+				}
+			})
+			return unmet
 		})
-		return unmet
+		resume := c.delay(c.members[0])
+		second := c.read(2, made)
+		c.members[2].awaitReceived(firstRange)
+		c.members[0].cut()
+		w := c.members[0].worker()
+		e := w.executes(made)
+		resume()
+		c.data = bytes.Repeat([]byte{7}, valueBytes) // The first range of the lost value must not be used.
+		w.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data)}})
+		second.awaitBytes()
+		c.d.goodbye()
 	})
-	resume := c.delay(c.members[0])
-	second := c.read(2, made)
-	c.members[2].awaitReceived(firstRange)
-	c.members[0].cut()
-	w := c.members[0].worker()
-	e := w.executes(made)
-	resume()
-	c.data = bytes.Repeat([]byte{7}, valueBytes) // The first range of the lost value must not be used.
-	w.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data)}})
-	second.awaitBytes()
-	c.d.goodbye()
 }
 
 // awaitBytes is like started, for a task that may be sent before its argument has been reconstructed.
@@ -422,105 +432,115 @@ func (r *reading) awaitBytes() {
 
 func TestAPullMakesRoomOnlyWhileItProgresses(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 1<<20)
-	made := c.produce()
-	resume := c.delay(c.members[0])
-	r := c.read(1, made)
-	c.members[1].awaitReceived(firstRange)
-	c.members[1].locked(func(n *Node) {
-		fresh := n.locations.receiving()
-		n.locations.progress.at -= int64(pullsStalledAfter)
-		if stalled := n.locations.receiving(); !fresh || stalled {
-			t.Errorf("the pull counts as work: %v at first, and %v after a stall", fresh, stalled)
-		}
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 1<<20)
+		made := c.produce()
+		resume := c.delay(c.members[0])
+		r := c.read(1, made)
+		c.members[1].awaitReceived(firstRange)
+		c.members[1].locked(func(n *Node) {
+			fresh := n.locations.receiving()
+			n.locations.progress.at -= int64(pullsStalledAfter)
+			if stalled := n.locations.receiving(); !fresh || stalled {
+				t.Errorf("the pull counts as work: %v at first, and %v after a stall", fresh, stalled)
+			}
+		})
+		resume()
+		r.started().finish()
+		c.end()
 	})
-	resume()
-	r.started().finish()
-	c.end()
 }
 
 func TestTheOwnerRelaysAValueIfTheReaderCannotReachItsSource(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 64<<20)
-	made := c.produce()
-	c.breakPath(c.members[1], c.members[0])
-	c.read(1, made).started().finish()
-	if c.head.sent() != valueBytes {
-		t.Errorf("the head has sent %d bytes", c.head.sent())
-	}
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 64<<20)
+		made := c.produce()
+		c.breakPath(c.members[1], c.members[0])
+		c.read(1, made).started().finish()
+		if c.head.sent() != valueBytes {
+			t.Errorf("the head has sent %d bytes", c.head.sent())
+		}
+		c.end()
+	})
 }
 
 func TestATaskFailsIfItsArgumentCannotBeFetched(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 1<<20)
-	made := c.produce()
-	c.breakPath(c.members[1], c.members[0])
-	r := c.read(1, made)
-	e := c.d.failure(r.call, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST)
-	if e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED ||
-		e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
-		t.Errorf("%v", e)
-	}
-	r.worker.silence()
-	c.end()
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 1<<20)
+		made := c.produce()
+		c.breakPath(c.members[1], c.members[0])
+		r := c.read(1, made)
+		e := c.d.failure(r.call, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST)
+		if e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED ||
+			e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+			t.Errorf("%v", e)
+		}
+		r.worker.silence()
+		c.end()
+	})
 }
 
 func TestACachedCopyIsListedAndIsServedOnlyWithItsStamp(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 1<<20)
-	made := c.produce()
-	reader, oid := c.members[1], made.object(0)
-	reader.locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
-	c.read(1, made).started().finish()
-	reader.awaitObjects(0)
-	var stamp uint32
-	c.head.locked(func(n *Node) { stamp = n.dir.Lookup(oid).Value().Stamp })
-	client := c.head.n.transferClient(reader.n.id, "")
-	defer client.Close() //nolint:errcheck // it never fails
-	for given, want := range map[uint32]error{0: transfer.ErrGone, stamp ^ 2: transfer.ErrGone, stamp: nil} {
-		if err := client.Fetch(t.Context(), transfer.Key{Kind: transfer.KindObject, ID: oid, Stamp: given},
-			make([]byte, valueBytes)); !errors.Is(err, want) {
-			t.Errorf("with the stamp %d for %d, the error is %v", given, stamp, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 1<<20)
+		made := c.produce()
+		reader, oid := c.members[1], made.object(0)
+		reader.locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
+		c.read(1, made).started().finish()
+		reader.awaitObjects(0)
+		var stamp uint32
+		c.head.locked(func(n *Node) { stamp = n.dir.Lookup(oid).Value().Stamp })
+		client := c.head.n.transferClient(reader.n.id, "")
+		defer client.Close() //nolint:errcheck // it never fails
+		for given, want := range map[uint32]error{0: transfer.ErrGone, stamp ^ 2: transfer.ErrGone, stamp: nil} {
+			if err := client.Fetch(t.Context(), transfer.Key{Kind: transfer.KindObject, ID: oid, Stamp: given},
+				make([]byte, valueBytes)); !errors.Is(err, want) {
+				t.Errorf("with the stamp %d for %d, the error is %v", given, stamp, err)
+			}
 		}
-	}
-	for w, copies := range map[*world]int{c.head: 0, c.members[0]: 1, reader: 1} {
-		state := stateapi.New(stateapi.Config{})
-		w.n.AttachState(state)
-		resp, err := state.ListObjects(t.Context(), &mobulav1.ListObjectsRequest{ObjectId: oid[:], Copies: true})
-		if err != nil || len(resp.GetObjects()) != 1 || len(resp.GetObjects()[0].GetCopyNodeIds()) != copies {
-			t.Errorf("node %v lists %v, error %v", w.n.id, resp, err)
+		for w, copies := range map[*world]int{c.head: 0, c.members[0]: 1, reader: 1} {
+			state := stateapi.New(stateapi.Config{})
+			w.n.AttachState(state)
+			resp, err := state.ListObjects(t.Context(), &mobulav1.ListObjectsRequest{ObjectId: oid[:], Copies: true})
+			if err != nil || len(resp.GetObjects()) != 1 || len(resp.GetObjects()[0].GetCopyNodeIds()) != copies {
+				t.Errorf("node %v lists %v, error %v", w.n.id, resp, err)
+			}
 		}
-	}
-	c.end()
+		c.end()
+	})
 }
 
 func TestAReconstructionKeepsTheResultsThatItsNodeAlreadyHas(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 3, 1<<20)
-	c.members[1].locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
-	made := c.d.submit(c.d.template(aFunction, returns(2), only("either")))
-	w := c.members[0].worker()
-	e := w.executes(made)
-	w.send(&mobulav1.Done{
-		Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data), stored(w.room(1<<20), 0)},
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 3, 1<<20)
+		c.members[1].locked(func(n *Node) { n.remote.cache.armed = true }) // No sweep evicts the copy.
+		made := c.d.submit(c.d.template(aFunction, returns(2), only("either")))
+		w := c.members[0].worker()
+		e := w.executes(made)
+		w.send(&mobulav1.Done{
+			Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.write(c.data), stored(w.room(1<<20), 0)},
+		})
+		c.d.result(made, 0)
+		c.d.result(made, 1)
+		first := c.read(1, made).started()
+		first.finish()
+		c.members[0].procs.mu.Lock()
+		c.members[0].procs.refuse = errors.New("the node is lost")
+		c.members[0].procs.mu.Unlock()
+		c.members[0].lose()
+		e = first.worker.executes(made)
+		c.read(2, made).started().finish() // The copy serves readers while the task runs again on its node.
+		first.worker.done(e, "another value", "again")
+		c.d.get(made.object(1))
+		if got := c.d.answer(made.object(1)); got != "again" {
+			t.Errorf("the lost result is %q", got)
+		}
+		c.end()
 	})
-	c.d.result(made, 0)
-	c.d.result(made, 1)
-	first := c.read(1, made).started()
-	first.finish()
-	c.members[0].procs.mu.Lock()
-	c.members[0].procs.refuse = errors.New("the node is lost")
-	c.members[0].procs.mu.Unlock()
-	c.members[0].lose()
-	e = first.worker.executes(made)
-	c.read(2, made).started().finish() // The copy serves readers while the task runs again on its node.
-	first.worker.done(e, "another value", "again")
-	c.d.get(made.object(1))
-	if got := c.d.answer(made.object(1)); got != "again" {
-		t.Errorf("the lost result is %q", got)
-	}
-	c.end()
 }
 
 // loseItem runs a stream on the second node that yields one stored item, and then cuts the link. It returns the
@@ -573,63 +593,69 @@ func TestALostItemHasTheErrorOfItsFailedReconstruction(t *testing.T) {
 
 func TestLineageIsDroppedIfItsResultIsFreedAsItsNodeIsLost(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 1, 1<<20)
-	made := c.produce()
-	c.head.locked(func(n *Node) {
-		o := n.dir.Lookup(made.object(0))
-		j, l := jobOf(o), n.remote.upstreamOf(o)
-		if err := n.dir.Release(o, j.driver.id); err != nil || j.lineage.Bytes() == 0 {
-			t.Errorf("the lineage has %d bytes, error %v", j.lineage.Bytes(), err)
-		}
-		n.remote.nodeLost(l, l.lost(nil))
-		n.applyEffects()
-		if j.lineage.Bytes() != 0 {
-			t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
-		}
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 1, 1<<20)
+		made := c.produce()
+		c.head.locked(func(n *Node) {
+			o := n.dir.Lookup(made.object(0))
+			j, l := jobOf(o), n.remote.upstreamOf(o)
+			if err := n.dir.Release(o, j.driver.id); err != nil || j.lineage.Bytes() == 0 {
+				t.Errorf("the lineage has %d bytes, error %v", j.lineage.Bytes(), err)
+			}
+			n.remote.nodeLost(l, l.lost(nil))
+			n.applyEffects()
+			if j.lineage.Bytes() != 0 {
+				t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
+			}
+		})
+		c.end()
 	})
-	c.end()
 }
 
 func TestTheResultOfASupersededTaskLeavesItsSuccessorRemote(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 2, 1<<20)
-	made := c.produce()
-	c.members[0].locked(func(n *Node) { // The superseded task has given the head a second hold.
-		o := n.dir.Lookup(made.object(0))
-		n.dir.Hold(o, taskOfObject(o).from.id)
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 2, 1<<20)
+		made := c.produce()
+		c.members[0].locked(func(n *Node) { // The superseded task has given the head a second hold.
+			o := n.dir.Lookup(made.object(0))
+			n.dir.Hold(o, taskOfObject(o).from.id)
+		})
+		c.head.locked(func(n *Node) {
+			o := n.dir.Lookup(made.object(0))
+			l := n.remote.upstreamOf(o)
+			n.remote.trackResult(l, &ownership.Object{ID: o.ID}, o.Value(), false)
+			if n.remote.upstreamOf(o) != l {
+				t.Error("the result has lost its upstream")
+			}
+		})
+		c.read(1, made).started().finish()
+		oid := made.object(0)
+		c.d.send(&mobulav1.Release{ObjectIds: oid[:]})
+		c.members[0].awaitObjects(0)
+		c.end()
 	})
-	c.head.locked(func(n *Node) {
-		o := n.dir.Lookup(made.object(0))
-		l := n.remote.upstreamOf(o)
-		n.remote.trackResult(l, &ownership.Object{ID: o.ID}, o.Value(), false)
-		if n.remote.upstreamOf(o) != l {
-			t.Error("the result has lost its upstream")
-		}
-	})
-	c.read(1, made).started().finish()
-	oid := made.object(0)
-	c.d.send(&mobulav1.Release{ObjectIds: oid[:]})
-	c.members[0].awaitObjects(0)
-	c.end()
 }
 
 func TestLineageIsDroppedIfItsResultIsFreedAsAnotherObjectTakesItsID(t *testing.T) {
 	t.Parallel()
-	c := openValueCluster(t, 1, 1<<20)
-	made := c.produce()
-	c.head.locked(func(n *Node) {
-		o := n.dir.Lookup(made.object(0))
-		j, l := jobOf(o), n.remote.upstreamOf(o)
-		if err := n.dir.Release(o, j.driver.id); err != nil || j.lineage.Bytes() == 0 {
-			t.Errorf("the lineage has %d bytes, error %v", j.lineage.Bytes(), err)
-		}
-		n.remote.trackHeld(l, &ownership.Object{ID: o.ID})
-		n.applyEffects()
-		if j.lineage.Bytes() != 0 {
-			t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
-		}
-		n.remote.forget(o.ID)
+	synctest.Test(t, func(t *testing.T) {
+		c := openValueCluster(t, 1, 1<<20)
+		made := c.produce()
+		c.head.locked(func(n *Node) {
+			o := n.dir.Lookup(made.object(0))
+			j, l := jobOf(o), n.remote.upstreamOf(o)
+			if err := n.dir.Release(o, j.driver.id); err != nil || j.lineage.Bytes() == 0 {
+				t.Errorf("the lineage has %d bytes, error %v", j.lineage.Bytes(), err)
+			}
+			n.remote.trackHeld(l, &ownership.Object{ID: o.ID})
+			n.applyEffects()
+			if j.lineage.Bytes() != 0 {
+				t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
+			}
+			n.remote.forget(o.ID)
+		})
+		c.members[0].awaitObjects(0)
+		c.end()
 	})
-	c.members[0].awaitObjects(0)
-	c.end()
 }

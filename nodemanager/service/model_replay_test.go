@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -308,57 +309,61 @@ func TestNodesDoWhatTheModelDoes(t *testing.T) {
 	for seed := range plays {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			p := openStage(t)
-			luck := rand.New(rand.NewPCG(uint64(seed), 0))
-			for range 30 {
-				acts := p.model.acts(bounds{nodes: 2, objects: modelObjects, tasks: modelTasks, holds: 1})
-				if len(acts) == 0 {
-					break
+			synctest.Test(t, func(t *testing.T) {
+				p := openStage(t)
+				luck := rand.New(rand.NewPCG(uint64(seed), 0))
+				for range 30 {
+					acts := p.model.acts(bounds{nodes: 2, objects: modelObjects, tasks: modelTasks, holds: 1})
+					if len(acts) == 0 {
+						break
+					}
+					a := acts[luck.IntN(len(acts))]
+					if m, ok := p.next(a); ok {
+						p.model, p.story = m, append(p.story, a.String())
+						p.act(a)
+						p.agrees()
+					}
 				}
-				a := acts[luck.IntN(len(acts))]
-				if m, ok := p.next(a); ok {
-					p.model, p.story = m, append(p.story, a.String())
-					p.act(a)
-					p.agrees()
+				for _, g := range p.gates {
+					g.let(0, true)
 				}
-			}
-			for _, g := range p.gates {
-				g.let(0, true)
-			}
+			})
 		})
 	}
 }
 
 func TestAnArgumentThatReturnsToItsFormerOwnerIsFreed(t *testing.T) {
 	t.Parallel()
-	p := openStage(t)
-	toFirst, toSecond := act{kind: actReceive, node: 1, together: 1}, act{kind: actReceive, to: 1, together: 1}
-	for _, a := range []act{
-		{kind: actPut},
-		{kind: actSubmit, to: 1, object: 1, args: 1},
-		{kind: actRelease},
-		{kind: actRelease, object: 1},
-		toSecond, toSecond,
-		{kind: actHold, node: 1},
-		{kind: actFinish, node: 1},
-		toFirst,
-		{kind: actSubmit, node: 1, task: 1, object: 2, refs: 1},
-		{kind: actRelease, node: 1},
-		toFirst,
-		{kind: actFinish, task: 1, refs: 1},
-		toSecond, toSecond,
-		{kind: actRelease, node: 1, object: 2},
-	} {
-		m, ok := p.next(a)
-		if !ok {
-			t.Fatalf("this step cannot be replayed: %v", a)
+	synctest.Test(t, func(t *testing.T) {
+		p := openStage(t)
+		toFirst, toSecond := act{kind: actReceive, node: 1, together: 1}, act{kind: actReceive, to: 1, together: 1}
+		for _, a := range []act{
+			{kind: actPut},
+			{kind: actSubmit, to: 1, object: 1, args: 1},
+			{kind: actRelease},
+			{kind: actRelease, object: 1},
+			toSecond, toSecond,
+			{kind: actHold, node: 1},
+			{kind: actFinish, node: 1},
+			toFirst,
+			{kind: actSubmit, node: 1, task: 1, object: 2, refs: 1},
+			{kind: actRelease, node: 1},
+			toFirst,
+			{kind: actFinish, task: 1, refs: 1},
+			toSecond, toSecond,
+			{kind: actRelease, node: 1, object: 2},
+		} {
+			m, ok := p.next(a)
+			if !ok {
+				t.Fatalf("this step cannot be replayed: %v", a)
+			}
+			p.model, p.story = m, append(p.story, a.String())
+			p.act(a)
+			p.agrees()
 		}
-		p.model, p.story = m, append(p.story, a.String())
-		p.act(a)
-		p.agrees()
-	}
-	for _, g := range p.gates {
-		g.let(0, true)
-	}
-	wait.UntilMet(t, func() string { return p.seen(p.nodes[0]) + p.seen(p.nodes[1]) })
+		for _, g := range p.gates {
+			g.let(0, true)
+		}
+		wait.UntilMet(t, func() string { return p.seen(p.nodes[0]) + p.seen(p.nodes[1]) })
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -58,160 +59,181 @@ func openWithFakeMemory(t *testing.T, retries int) (*world, *fakeMemory) {
 
 func TestAnOOMKilledTaskIsRetried(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 2)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(1)) })))
-	for range 2 { // these retries do not count against max_retries
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 2)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(1)) })))
+		for range 2 { // these retries do not count against max_retries
+			wk.execute()
+			m.set(96 << 30)
+			if cause := wk.order(); cause != string(workerpool.CauseMemory) {
+				t.Errorf("the worker is killed because %s", cause)
+			}
+			m.set(10 << 30)
+			wk = w.pythonWorker()
+		}
 		wk.execute()
 		m.set(96 << 30)
-		if cause := wk.order(); cause != string(workerpool.CauseMemory) {
-			t.Errorf("the worker is killed because %s", cause)
+		e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+		for _, words := range []string{
+			"96.00 GiB of 100.00 GiB", "95 %", "that ran f and had 7.00 GiB", "f did not finish",
+		} {
+			if !strings.Contains(e.GetMessage(), words) {
+				t.Errorf("%q does not say %q", e.GetMessage(), words)
+			}
 		}
-		m.set(10 << 30)
-		wk = w.pythonWorker()
-	}
-	wk.execute()
-	m.set(96 << 30)
-	e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
-	for _, words := range []string{
-		"96.00 GiB of 100.00 GiB", "95 %", "that ran f and had 7.00 GiB", "f did not finish",
-	} {
-		if !strings.Contains(e.GetMessage(), words) {
-			t.Errorf("%q does not say %q", e.GetMessage(), words)
+		if !strings.Contains(e.GetHint(), "3 times") {
+			t.Errorf("its hint is %q", e.GetHint())
 		}
-	}
-	if !strings.Contains(e.GetHint(), "3 times") {
-		t.Errorf("its hint is %q", e.GetHint())
-	}
+	})
 }
 
 func TestATaskWithUnlimitedRetriesThatNeverFitsFails(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 1)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(-1)) })))
-	wk.execute()
-	m.set(96 << 30)
-	wk.order()
-	m.set(10 << 30)
-	w.pythonWorker().execute()
-	m.set(96 << 30)
-	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 1)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(-1)) })))
+		wk.execute()
+		m.set(96 << 30)
+		wk.order()
+		m.set(10 << 30)
+		w.pythonWorker().execute()
+		m.set(96 << 30)
+		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+	})
 }
 
 func TestAnOOMKilledTaskWithoutRetriesFails(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 0)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
-	wk.execute()
-	m.set(96 << 30)
-	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 0)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
+		wk.execute()
+		m.set(96 << 30)
+		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+	})
 }
 
 func TestNoWorkerIsKilledJustBelowTheThreshold(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 0)
-	m.set(95<<30 - 1<<20)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
-	e := wk.execute()
-	for range 3 {
-		select {
-		case <-m.checks:
-		case <-time.After(time.Minute):
-			t.Fatal("the monitor stopped checking, so the task no longer runs")
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 0)
+		m.set(95<<30 - 1<<20)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
+		e := wk.execute()
+		for range 3 {
+			select {
+			case <-m.checks:
+			case <-time.After(time.Minute):
+				t.Fatal("the monitor stopped checking, so the task no longer runs")
+			}
 		}
-	}
-	wk.done(e, "fits")
-	if got := d.result(c, 0); got != "fits" {
-		t.Error(got)
-	}
+		wk.done(e, "fits")
+		if got := d.result(c, 0); got != "fits" {
+			t.Error(got)
+		}
+	})
 }
 
 func TestAnActorDiesForLackOfMemory(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 0)
-	d, wk := w.pythonDriver()
-	a := d.submit(d.template(anActor, inPython))
-	wk.done(wk.execute(), "made")
-	d.result(a, 0)
-	c := d.submit(d.template(aMethod, inPython), on(a))
-	wk.execute()
-	m.set(96 << 30)
-	if e := d.failure(
-		c,
-		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
-	); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY {
-		t.Errorf("the actor's death has the cause %v", e.GetCause())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 0)
+		d, wk := w.pythonDriver()
+		a := d.submit(d.template(anActor, inPython))
+		wk.done(wk.execute(), "made")
+		d.result(a, 0)
+		c := d.submit(d.template(aMethod, inPython), on(a))
+		wk.execute()
+		m.set(96 << 30)
+		if e := d.failure(
+			c,
+			mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+		); e.GetCause().GetKind() != mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY {
+			t.Errorf("the actor's death has the cause %v", e.GetCause())
+		}
+	})
 }
 
 func TestAKernelOOMKillIsReportedAsOutOfMemory(t *testing.T) {
 	t.Parallel()
-	w, _ := openWithFakeMemory(t, 0)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
-	wk.execute()
-	wk.process.exit(workerpool.ExitReason{Kind: workerpool.OOMSuspected, Signal: syscall.SIGKILL, Code: -1})
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY); !strings.Contains(e.GetMessage(), "kernel") {
-		t.Errorf("it says %q", e.GetMessage())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := openWithFakeMemory(t, 0)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython,
+			options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
+		wk.execute()
+		wk.process.exit(workerpool.ExitReason{Kind: workerpool.OOMSuspected, Signal: syscall.SIGKILL, Code: -1})
+		if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY); !strings.Contains(e.GetMessage(), "kernel") {
+			t.Errorf("it says %q", e.GetMessage())
+		}
+	})
 }
 
 func TestATaskInOOMBackoffCanBeCancelledAndStopsWithItsJob(t *testing.T) {
 	t.Parallel()
-	m := &fakeMemory{checks: make(chan struct{}, 1)}
-	w := open(t, func(c *Config) {
-		c.Memory = oom.Config{Interval: time.Millisecond, RetryDelay: time.Hour, Source: m}
-	})
-	d, wk := w.pythonDriver()
-	f := d.template(aFunction, inPython)
-	pause := func(wk *peer) call {
-		c := d.submit(f)
-		wk.executes(c)
-		m.set(96 << 30)
-		wk.order()
-		m.set(0)
-		wait.UntilMet(t, func() string {
-			w.n.loop.mu.Lock()
-			defer w.n.loop.mu.Unlock()
-			if len(w.n.tasks.paused) == 0 {
-				return "no task is paused"
-			}
-			return ""
+	synctest.Test(t, func(t *testing.T) {
+		m := &fakeMemory{checks: make(chan struct{}, 1)}
+		w := open(t, func(c *Config) {
+			c.Memory = oom.Config{Interval: time.Millisecond, RetryDelay: time.Hour, Source: m}
 		})
-		w.unfinishedAgrees()
-		return c
-	}
-	d.cancel(pause(wk), false)
-	expect[*mobulav1.Result](d)
-	w.locked(func(n *Node) { clear(n.tasks.paused) })
-	f2 := d.submit(f)
-	wk = w.pythonWorker()
-	wk.done(wk.executes(f2), "done")
-	d.result(f2, 0)
-	pause(wk)
-	d.goodbye()
-	w.quiescent()
+		d, wk := w.pythonDriver()
+		f := d.template(aFunction, inPython)
+		pause := func(wk *peer) call {
+			c := d.submit(f)
+			wk.executes(c)
+			m.set(96 << 30)
+			wk.order()
+			m.set(0)
+			wait.UntilMet(t, func() string {
+				w.n.loop.mu.Lock()
+				defer w.n.loop.mu.Unlock()
+				if len(w.n.tasks.paused) == 0 {
+					return "no task is paused"
+				}
+				return ""
+			})
+			w.unfinishedAgrees()
+			return c
+		}
+		d.cancel(pause(wk), false)
+		expect[*mobulav1.Result](d)
+		w.locked(func(n *Node) { clear(n.tasks.paused) })
+		f2 := d.submit(f)
+		wk = w.pythonWorker()
+		wk.done(wk.executes(f2), "done")
+		d.result(f2, 0)
+		pause(wk)
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestAnIdleNodeDoesNotCheckItsMemory(t *testing.T) {
 	t.Parallel()
-	w, m := openWithFakeMemory(t, 0)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, inPython))
-	e := wk.execute()
-	<-m.checks
-	<-m.checks
-	wk.done(e, "done")
-	d.result(c, 0)
-	wait.UntilMet(t, func() string {
-		w.n.loop.mu.Lock()
-		defer w.n.loop.mu.Unlock()
-		if w.n.oom.Watching() {
-			return "the monitor is still checking"
-		}
-		return ""
+	synctest.Test(t, func(t *testing.T) {
+		w, m := openWithFakeMemory(t, 0)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, inPython))
+		e := wk.execute()
+		<-m.checks
+		<-m.checks
+		wk.done(e, "done")
+		d.result(c, 0)
+		wait.UntilMet(t, func() string {
+			w.n.loop.mu.Lock()
+			defer w.n.loop.mu.Unlock()
+			if w.n.oom.Watching() {
+				return "the monitor is still checking"
+			}
+			return ""
+		})
 	})
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -132,30 +133,32 @@ func decisions() map[protoreflect.Name]decision {
 // A new field of Options fails this test until it has a decision.
 func TestEveryOptionIsHonouredOrRefused(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	all := decisions()
-	fields := new(mobulav1.Options).ProtoReflect().Descriptor().Fields()
-	for i := range fields.Len() {
-		name := fields.Get(i).Name()
-		decided, ok := all[name]
-		if !ok {
-			t.Errorf("option %s: is it honoured or refused?", name)
-			continue
-		}
-		for kind := aFunction; kind <= aMethod; kind++ {
-			refused := w.refusalOf(t, kind, options(decided.set))
-			honoured := decided.honours[kind] != ""
-			switch {
-			case honoured && refused != "":
-				t.Errorf("option %s of %s is refused: %s", name, kindName(kind), refused)
-			case !honoured && refused == "":
-				t.Errorf("option %s of %s is accepted, and nothing honours it", name, kindName(kind))
-			case !honoured && !strings.Contains(refused,
-				strings.TrimSuffix(strings.TrimSuffix(string(name), "_names"), "_ns")):
-				t.Errorf("option %s of %s is refused without being named: %s", name, kindName(kind), refused)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		all := decisions()
+		fields := new(mobulav1.Options).ProtoReflect().Descriptor().Fields()
+		for i := range fields.Len() {
+			name := fields.Get(i).Name()
+			decided, ok := all[name]
+			if !ok {
+				t.Errorf("option %s: is it honoured or refused?", name)
+				continue
+			}
+			for kind := aFunction; kind <= aMethod; kind++ {
+				refused := w.refusalOf(t, kind, options(decided.set))
+				honoured := decided.honours[kind] != ""
+				switch {
+				case honoured && refused != "":
+					t.Errorf("option %s of %s is refused: %s", name, kindName(kind), refused)
+				case !honoured && refused == "":
+					t.Errorf("option %s of %s is accepted, and nothing honours it", name, kindName(kind))
+				case !honoured && !strings.Contains(refused,
+					strings.TrimSuffix(strings.TrimSuffix(string(name), "_names"), "_ns")):
+					t.Errorf("option %s of %s is refused without being named: %s", name, kindName(kind), refused)
+				}
 			}
 		}
-	}
+	})
 }
 
 // refusalOf is why a template is refused; nothing when it is accepted.
@@ -199,99 +202,109 @@ func (w *world) refusalIn(
 
 func TestTemplatesThatMakeNoSenseAreRefused(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	long := strings.Repeat("x", 257)
-	below := int32(-2)
-	for name, change := range map[string]func(*mobulav1.Template){
-		"no kind":                  func(m *mobulav1.Template) { m.Kind = 0 },
-		"a kind that nobody knows": func(m *mobulav1.Template) { m.Kind = 9 },
-		"no name":                  func(m *mobulav1.Template) { m.Name = "" },
-		"a long name":              func(m *mobulav1.Template) { m.Name = long },
-		"an unknown function":      func(m *mobulav1.Template) { m.Name = "g" },
-		"another signature":        func(m *mobulav1.Template) { m.Fingerprint = 8 },
-		"a language without workers": func(m *mobulav1.Template) {
-			m.Language = mobulav1.Language_LANGUAGE_UNSPECIFIED
-		},
-		"a program that is none":  func(m *mobulav1.Template) { m.Executable = "/bin" },
-		"a long name of an actor": func(m *mobulav1.Template) { m.Kind, m.Options.Name = anActor, long },
-		"a long namespace": func(m *mobulav1.Template) {
-			m.Kind, m.Options.Name, m.Options.Namespace = anActor, "n", long
-		},
-		"a namespace without name": func(m *mobulav1.Template) { m.Kind, m.Options.Namespace = anActor, "s" },
-		"get_if_exists of no name": func(m *mobulav1.Template) { m.Kind, m.Options.GetIfExists = anActor, true },
-		"retries below -1":         func(m *mobulav1.Template) { m.Options.MaxRetries = &below },
-		"restarts below -1":        func(m *mobulav1.Template) { m.Kind, m.Options.MaxRestarts = anActor, &below },
-		"task retries below -1":    func(m *mobulav1.Template) { m.Kind, m.Options.MaxTaskRetries = aMethod, &below },
-		"pending calls below -1": func(m *mobulav1.Template) {
-			m.Kind, m.Options.MaxPendingCalls = anActor, &below
-		},
-		"negative concurrency": func(m *mobulav1.Template) { m.Kind, m.Options.MaxConcurrency = anActor, -1 },
-		"negative CPUs":        func(m *mobulav1.Template) { q := int64(-1); m.Options.NumCpus = &q },
-		"one GPU and a half":   func(m *mobulav1.Template) { q := int64(unit * 3 / 2); m.Options.NumGpus = &q },
-		"a GPU in a shared process": func(m *mobulav1.Template) {
-			q := int64(unit)
-			m.Options.NumGpus, m.Options.Isolation = &q, mobulav1.Isolation_ISOLATION_SHARED
-		},
-		"an unknown isolation": func(m *mobulav1.Template) { m.Options.Isolation = 9 },
-		"an unknown lifetime":  func(m *mobulav1.Template) { m.Kind, m.Options.Lifetime = anActor, 9 },
-		"a detached task": func(m *mobulav1.Template) {
-			m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
-		},
-		"a variable of no name": func(m *mobulav1.Template) { m.Options.Env = map[string]string{"": "x"} },
-		"a variable with =":     func(m *mobulav1.Template) { m.Options.Env = map[string]string{"A=B": "x"} },
-	} {
-		if w.refusalOf(t, aFunction, change) == "" {
-			t.Errorf("%s is accepted", name)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		long := strings.Repeat("x", 257)
+		below := int32(-2)
+		for name, change := range map[string]func(*mobulav1.Template){
+			"no kind":                  func(m *mobulav1.Template) { m.Kind = 0 },
+			"a kind that nobody knows": func(m *mobulav1.Template) { m.Kind = 9 },
+			"no name":                  func(m *mobulav1.Template) { m.Name = "" },
+			"a long name":              func(m *mobulav1.Template) { m.Name = long },
+			"an unknown function":      func(m *mobulav1.Template) { m.Name = "g" },
+			"another signature":        func(m *mobulav1.Template) { m.Fingerprint = 8 },
+			"a language without workers": func(m *mobulav1.Template) {
+				m.Language = mobulav1.Language_LANGUAGE_UNSPECIFIED
+			},
+			"a program that is none":  func(m *mobulav1.Template) { m.Executable = "/bin" },
+			"a long name of an actor": func(m *mobulav1.Template) { m.Kind, m.Options.Name = anActor, long },
+			"a long namespace": func(m *mobulav1.Template) {
+				m.Kind, m.Options.Name, m.Options.Namespace = anActor, "n", long
+			},
+			"a namespace without name": func(m *mobulav1.Template) { m.Kind, m.Options.Namespace = anActor, "s" },
+			"get_if_exists of no name": func(m *mobulav1.Template) { m.Kind, m.Options.GetIfExists = anActor, true },
+			"retries below -1":         func(m *mobulav1.Template) { m.Options.MaxRetries = &below },
+			"restarts below -1":        func(m *mobulav1.Template) { m.Kind, m.Options.MaxRestarts = anActor, &below },
+			"task retries below -1": func(m *mobulav1.Template) {
+				m.Kind, m.Options.MaxTaskRetries = aMethod, &below
+			},
+			"pending calls below -1": func(m *mobulav1.Template) {
+				m.Kind, m.Options.MaxPendingCalls = anActor, &below
+			},
+			"negative concurrency": func(m *mobulav1.Template) { m.Kind, m.Options.MaxConcurrency = anActor, -1 },
+			"negative CPUs":        func(m *mobulav1.Template) { q := int64(-1); m.Options.NumCpus = &q },
+			"one GPU and a half":   func(m *mobulav1.Template) { q := int64(unit * 3 / 2); m.Options.NumGpus = &q },
+			"a GPU in a shared process": func(m *mobulav1.Template) {
+				q := int64(unit)
+				m.Options.NumGpus, m.Options.Isolation = &q, mobulav1.Isolation_ISOLATION_SHARED
+			},
+			"an unknown isolation": func(m *mobulav1.Template) { m.Options.Isolation = 9 },
+			"an unknown lifetime":  func(m *mobulav1.Template) { m.Kind, m.Options.Lifetime = anActor, 9 },
+			"a detached task": func(m *mobulav1.Template) {
+				m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
+			},
+			"a variable of no name": func(m *mobulav1.Template) { m.Options.Env = map[string]string{"": "x"} },
+			"a variable with =":     func(m *mobulav1.Template) { m.Options.Env = map[string]string{"A=B": "x"} },
+		} {
+			if w.refusalOf(t, aFunction, change) == "" {
+				t.Errorf("%s is accepted", name)
+			}
 		}
-	}
+	})
 }
 
 func TestACallOfARefusedTemplateSaysWhy(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	c := d.submit(d.template(aFunction, func(m *mobulav1.Template) { m.Name = "unknown" }))
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT); !strings.Contains(e.GetMessage(),
-		"unknown") || e.GetExecution() != notExecuted {
-		t.Errorf("%v", e)
-	}
-	d.goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		c := d.submit(d.template(aFunction, func(m *mobulav1.Template) { m.Name = "unknown" }))
+		if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT); !strings.Contains(e.GetMessage(),
+			"unknown") || e.GetExecution() != notExecuted {
+			t.Errorf("%v", e)
+		}
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestTasksAreToldWhatTheyWereGiven(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	gpu, half := int64(unit), int64(unit/2)
-	c := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) {
-		o.NumGpus, o.NumCpus, o.Env, o.Resources = &gpu, &half, map[string]string{"MODE": "fast"},
-			map[string]int64{"pump": unit}
-	})))
-	wk := w.worker()
-	if s := wk.process.spec; !s.Isolated || s.Env["MODE"] != "fast" || s.Env["GOMAXPROCS"] != "1" {
-		t.Errorf("started as %v", s)
-	}
-	e := wk.executes(c)
-	if r := e.GetResources(); len(e.GetGpus()) != 1 || r["GPU"] != gpu || r["CPU"] != half || r["pump"] != unit {
-		t.Errorf("given %v, GPUs %v", r, e.GetGpus())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		gpu, half := int64(unit), int64(unit/2)
+		c := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) {
+			o.NumGpus, o.NumCpus, o.Env, o.Resources = &gpu, &half, map[string]string{"MODE": "fast"},
+				map[string]int64{"pump": unit}
+		})))
+		wk := w.worker()
+		if s := wk.process.spec; !s.Isolated || s.Env["MODE"] != "fast" || s.Env["GOMAXPROCS"] != "1" {
+			t.Errorf("started as %v", s)
+		}
+		e := wk.executes(c)
+		if r := e.GetResources(); len(e.GetGpus()) != 1 || r["GPU"] != gpu || r["CPU"] != half || r["pump"] != unit {
+			t.Errorf("given %v, GPUs %v", r, e.GetGpus())
+		}
+	})
 }
 
 // A call that asks for too much fails, each of its results, and the session goes on.
 func TestACallWithTooManyResultsFailsAlone(t *testing.T) {
 	t.Parallel()
-	d := open(t).driver()
-	for _, many := range []func(*mobulav1.Template){
-		returns(10_001), options(func(o *mobulav1.Options) { o.NumReturns = new(int32(10_001)) }),
-	} {
-		c := d.submit(d.template(aFunction, many))
-		for range 10_001 {
-			if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT); !strings.Contains(e.GetMessage(),
-				"10001") {
-				t.Fatal(e)
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t).driver()
+		for _, many := range []func(*mobulav1.Template){
+			returns(10_001), options(func(o *mobulav1.Options) { o.NumReturns = new(int32(10_001)) }),
+		} {
+			c := d.submit(d.template(aFunction, many))
+			for range 10_001 {
+				if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT); !strings.Contains(e.GetMessage(),
+					"10001") {
+					t.Fatal(e)
+				}
 			}
 		}
-	}
-	d.silence()
+		d.silence()
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
@@ -73,49 +74,51 @@ func TestOverflowingValuesAgreeWithAMap(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			w, r := openOverflowing(t), rand.New(rand.NewPCG(seed, 0))
-			d, wk := w.pythonDriver()
-			f := d.template(aFunction, inPython)
-			model := make(map[id.Object]string)
-			var held []id.Object
-			keep := func(o id.Object, content string) { model[o], held = content, append(held, o) }
-			for step := range 700 {
-				content, at := strings.Repeat(fmt.Sprintf("%4d", step), 1<<r.IntN(15)), r.IntN(max(1, len(held)))
-				switch op := r.IntN(7); {
-				case op < 3 || len(held) == 0:
-					keep(d.put(value(content)), content)
-				case op == 3:
-					c := d.submit(f, refs(held[at]))
-					e := wk.executes(c)
-					if wk.argument(e) != model[held[at]] {
-						t.Fatalf("step %d: wrong argument", step)
-					}
-					wk.done(e, content)
-					if got := d.result(c, 0); got != content && got != "ready" {
-						t.Fatalf("step %d: wrong result", step)
-					}
-					keep(c.object(0), content)
-				case op == 4:
-					d.release(held[at])
-					held = append(held[:at], held[at+1:]...)
-				default:
-					some := held[at:min(at+5, len(held))]
-					d.get(some...)
-					for _, o := range some {
-						if d.answer(o) != model[o] {
-							t.Fatalf("step %d: wrong value", step)
+			synctest.Test(t, func(t *testing.T) {
+				w, r := openOverflowing(t), rand.New(rand.NewPCG(seed, 0))
+				d, wk := w.pythonDriver()
+				f := d.template(aFunction, inPython)
+				model := make(map[id.Object]string)
+				var held []id.Object
+				keep := func(o id.Object, content string) { model[o], held = content, append(held, o) }
+				for step := range 700 {
+					content, at := strings.Repeat(fmt.Sprintf("%4d", step), 1<<r.IntN(15)), r.IntN(max(1, len(held)))
+					switch op := r.IntN(7); {
+					case op < 3 || len(held) == 0:
+						keep(d.put(value(content)), content)
+					case op == 3:
+						c := d.submit(f, refs(held[at]))
+						e := wk.executes(c)
+						if wk.argument(e) != model[held[at]] {
+							t.Fatalf("step %d: wrong argument", step)
+						}
+						wk.done(e, content)
+						if got := d.result(c, 0); got != content && got != "ready" {
+							t.Fatalf("step %d: wrong result", step)
+						}
+						keep(c.object(0), content)
+					case op == 4:
+						d.release(held[at])
+						held = append(held[:at], held[at+1:]...)
+					default:
+						some := held[at:min(at+5, len(held))]
+						d.get(some...)
+						for _, o := range some {
+							if d.answer(o) != model[o] {
+								t.Fatalf("step %d: wrong value", step)
+							}
 						}
 					}
 				}
-			}
-			w.settled()
-			w.locked(func(n *Node) {
-				if n.store.Stats().DiskBytes == 0 {
-					t.Error("nothing was spilled")
-				}
+				w.settled()
+				w.locked(func(n *Node) {
+					if n.store.Stats().DiskBytes == 0 {
+						t.Error("nothing was spilled")
+					}
+				})
+				d.goodbye()
+				w.quiescent()
 			})
-			d.goodbye()
-			w.quiescent()
 		})
 	}
 }
@@ -133,64 +136,72 @@ func (p *peer) argument(e *mobulav1.Execute) string {
 
 func TestAClientIsToldNotToKeepOverflowingValues(t *testing.T) {
 	t.Parallel()
-	w := openOverflowing(t)
-	d := w.driver()
-	var last id.Object
-	for range 45 {
-		last = d.put(value(large))
-	}
-	d.silence()
-	w.settled()
-	d.get(last)
-	if r := expect[*mobulav1.Result](d); !r.GetOverflowing() || !d.credit.GetOverflowing() {
-		t.Errorf("the answer says %t, and the credit is %v", r.GetOverflowing(), d.credit)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := openOverflowing(t)
+		d := w.driver()
+		var last id.Object
+		for range 45 {
+			last = d.put(value(large))
+		}
+		d.silence()
+		w.settled()
+		d.get(last)
+		if r := expect[*mobulav1.Result](d); !r.GetOverflowing() || !d.credit.GetOverflowing() {
+			t.Errorf("the answer says %t, and the credit is %v", r.GetOverflowing(), d.credit)
+		}
+	})
 }
 
 func TestACorruptOverflowingValueIsLost(t *testing.T) {
 	t.Parallel()
-	w := openOverflowing(t)
-	d := w.driver()
-	o := w.spilledPut(d)
-	var r batchRead
-	w.locked(func(n *Node) { r = n.overflow.pin(n.dir.Lookup(o)) })
-	number, err := descriptor.Publish(r.file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(fmt.Sprintf("/proc/self/fd/%d", number), make([]byte, 1<<20), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	d.get(o)
-	if e := errorvalue.Decode(
-		expect[*mobulav1.Result](d).GetValue(),
-	); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
-		t.Errorf("got %v", e)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := openOverflowing(t)
+		d := w.driver()
+		o := w.spilledPut(d)
+		var r batchRead
+		w.locked(func(n *Node) { r = n.overflow.pin(n.dir.Lookup(o)) })
+		number, err := descriptor.Publish(r.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(fmt.Sprintf("/proc/self/fd/%d", number), make([]byte, 1<<20), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d.get(o)
+		if e := errorvalue.Decode(
+			expect[*mobulav1.Result](d).GetValue(),
+		); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
+			t.Errorf("got %v", e)
+		}
+	})
 }
 
 func TestADriverMayExitWhileItsValuesAreReadBack(t *testing.T) {
 	t.Parallel()
-	w := openOverflowing(t)
-	d := w.driver()
-	d.get(w.spilledPut(d))
-	d.hangUp()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := openOverflowing(t)
+		d := w.driver()
+		d.get(w.spilledPut(d))
+		d.hangUp()
+		w.quiescent()
+	})
 }
 
 func TestOnlyASenderThatOutrunsTheStoreIsThrottled(t *testing.T) {
 	t.Parallel()
-	w := openOverflowing(t)
-	w.driver()
-	w.locked(func(n *Node) {
-		j := n.loop.sessions[1].job
-		for size, want := range map[int]bool{60 << 10: false, 70 << 10: true} {
-			v := &ownership.Value{Encoded: make([]byte, size), Size: uint64(size)}
-			n.overflow.add(j, v)
-			if got := n.overflow.throttle() != nil; got != want {
-				t.Errorf("after %d bytes: throttled %t", size, got)
+	synctest.Test(t, func(t *testing.T) {
+		w := openOverflowing(t)
+		w.driver()
+		w.locked(func(n *Node) {
+			j := n.loop.sessions[1].job
+			for size, want := range map[int]bool{60 << 10: false, 70 << 10: true} {
+				v := &ownership.Value{Encoded: make([]byte, size), Size: uint64(size)}
+				n.overflow.add(j, v)
+				if got := n.overflow.throttle() != nil; got != want {
+					t.Errorf("after %d bytes: throttled %t", size, got)
+				}
+				n.overflow.remove(j, v)
 			}
-			n.overflow.remove(j, v)
-		}
+		})
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -71,106 +72,116 @@ func isResubmitted(o *ownership.Object) bool { return o.Value() == nil && taskOf
 // The winner sends a task that needs a recorded value, such as code, before the other holder learns who has won.
 func TestAHolderThatLosesAClaimCanReadTheValuesOfTheTask(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	var put id.Object
-	child := c.returnFromMiddle(func(w *peer) call {
-		put = w.put(value("recorded"))
-		return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0)), inside(put))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		var put id.Object
+		child := c.returnFromMiddle(func(w *peer) call {
+			put = w.put(value("recorded"))
+			return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0)), inside(put))
+		})
+		w := c.holdOnThird(c.d, child.object(0))
+
+		third, commands := c.nodes["third"], make(chan struct{})
+		commit := sync.OnceFunc(func() { close(commands) })
+		defer commit()
+		third.control.locked(func() { third.control.commandGate = commands })
+		c.nodes["middle"].lose()
+		third.locked(func(n *Node) { n.renewer.onDeath() })
+		c.awaitObject(t, "third", put, "waiting for an owner", awaitingOwner)
+		c.awaitObject(t, "origin", child.object(0), "resubmitted", isResubmitted)
+
+		w.executes(c.d.submit(c.d.template(aFunction, only("third")), inside(put)))
+		w.get(put)
+		commit()
+		if got := w.answer(put); got != "recorded" {
+			t.Errorf("the value is %q", got)
+		}
 	})
-	w := c.holdOnThird(c.d, child.object(0))
-
-	third, commands := c.nodes["third"], make(chan struct{})
-	commit := sync.OnceFunc(func() { close(commands) })
-	defer commit()
-	third.control.locked(func() { third.control.commandGate = commands })
-	c.nodes["middle"].lose()
-	third.locked(func(n *Node) { n.renewer.onDeath() })
-	c.awaitObject(t, "third", put, "waiting for an owner", awaitingOwner)
-	c.awaitObject(t, "origin", child.object(0), "resubmitted", isResubmitted)
-
-	w.executes(c.d.submit(c.d.template(aFunction, only("third")), inside(put)))
-	w.get(put)
-	commit()
-	if got := w.answer(put); got != "recorded" {
-		t.Errorf("the value is %q", got)
-	}
 }
 
 // Claims go to several shards, so two holders can each win one task of a chain.
 func TestAnArgumentIsReplayedIfTheWinnerOfItsClaimDoesNotNeedIt(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	var first call
-	second := c.returnFromMiddle(func(w *peer) call {
-		function := w.template(aFunction, noCPU)
-		first = w.submit(function, refs(c.gate.object(0)))
-		return w.submit(function, refs(first.object(0)))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		var first call
+		second := c.returnFromMiddle(func(w *peer) call {
+			function := w.template(aFunction, noCPU)
+			first = w.submit(function, refs(c.gate.object(0)))
+			return w.submit(function, refs(first.object(0)))
+		})
+		c.claimOnThird(t, first)
+		c.nodes["middle"].lose()
+		c.awaitObject(t, "origin", first.object(0), "resubmitted", isResubmitted)
+		c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
 	})
-	c.claimOnThird(t, first)
-	c.nodes["middle"].lose()
-	c.awaitObject(t, "origin", first.object(0), "resubmitted", isResubmitted)
-	c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
 }
 
 func TestASecondClaimDoesNotReplayAnArgumentThatHasANewOwner(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	var first, second call
-	c.returnFromMiddle(func(w *peer) call {
-		function := w.template(aFunction, noCPU)
-		first = w.submit(function, refs(c.gate.object(0)))
-		second = w.submit(function, refs(first.object(0)))
-		c.holdOnThird(w, first.object(0))
-		return w.submit(function, refs(second.object(0)))
-	})
-	c.claimOnThird(t, first, second)
-	c.nodes["middle"].lose()
-	c.awaitObject(t, "third", first.object(0), "resubmitted", isResubmitted)
-	c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
-	c.awaitObject(t, "origin", first.object(0), "borrowed from its new owner", func(o *ownership.Object) bool {
-		return isBorrowed(o) && c.nodes["origin"].n.remote.upstreamOf(o) != nil
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		var first, second call
+		c.returnFromMiddle(func(w *peer) call {
+			function := w.template(aFunction, noCPU)
+			first = w.submit(function, refs(c.gate.object(0)))
+			second = w.submit(function, refs(first.object(0)))
+			c.holdOnThird(w, first.object(0))
+			return w.submit(function, refs(second.object(0)))
+		})
+		c.claimOnThird(t, first, second)
+		c.nodes["middle"].lose()
+		c.awaitObject(t, "third", first.object(0), "resubmitted", isResubmitted)
+		c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
+		c.awaitObject(t, "origin", first.object(0), "borrowed from its new owner", func(o *ownership.Object) bool {
+			return isBorrowed(o) && c.nodes["origin"].n.remote.upstreamOf(o) != nil
+		})
 	})
 }
 
 func TestAGrantedActorRestartsIfAnotherNodeWinsTheTaskThatNeedsIt(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	middle := c.nodes["middle"]
-	var actor call
-	child := c.returnFromMiddle(func(w *peer) call {
-		actor = w.submit(w.template(anActor, noCPU, restarts(1)))
-		host := middle.worker()
-		host.done(host.executes(actor), "made")
-		w.result(actor, 0)
-		return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0)), inside(actor.object(0)))
-	})
-	c.claimOnThird(t, child)
-	loseActor(actor.id, middle)
-	middle.lose()
-	c.awaitObject(t, "origin", actor.object(0),
-		"a local actor that is held for the winner", func(o *ownership.Object) bool {
-			sessions, _ := o.Holders()
-			return isHandleOfLocal(o) && len(sessions) > 0 && !c.nodes["origin"].n.ownerTransfers.underWay()
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		middle := c.nodes["middle"]
+		var actor call
+		child := c.returnFromMiddle(func(w *peer) call {
+			actor = w.submit(w.template(anActor, noCPU, restarts(1)))
+			host := middle.worker()
+			host.done(host.executes(actor), "made")
+			w.result(actor, 0)
+			return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0)), inside(actor.object(0)))
 		})
+		c.claimOnThird(t, child)
+		loseActor(actor.id, middle)
+		middle.lose()
+		c.awaitObject(t, "origin", actor.object(0),
+			"a local actor that is held for the winner", func(o *ownership.Object) bool {
+				sessions, _ := o.Holders()
+				return isHandleOfLocal(o) && len(sessions) > 0 && !c.nodes["origin"].n.ownerTransfers.underWay()
+			})
+	})
 }
 
 func TestATaskWaitsForAnArgumentThatAnotherTransferRestores(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	var put id.Object
-	child := c.returnFromMiddle(func(w *peer) call {
-		put = w.put(value("recorded"))
-		return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0), put))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		var put id.Object
+		child := c.returnFromMiddle(func(w *peer) call {
+			put = w.put(value("recorded"))
+			return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0), put))
+		})
+		origin := c.nodes["origin"]
+		var other *ownerSearch
+		origin.locked(func(n *Node) {
+			j := jobOf(n.dir.Lookup(child.object(0)))
+			other = &ownerSearch{job: j, transfer: n.ownerTransfers.activate(newLink(relayNodes["middle"], j), nil)}
+			n.ownerTransfers.prepareReplay(other.transfer, j)
+			n.claimer.provide(other, put)
+		})
+		defer origin.locked(func(n *Node) { n.ownerTransfers.replay(other.transfer, nil, nil) })
+		c.nodes["middle"].lose()
+		c.awaitObject(t, "origin", child.object(0), "resubmitted", isResubmitted)
 	})
-	origin := c.nodes["origin"]
-	var other *ownerSearch
-	origin.locked(func(n *Node) {
-		j := jobOf(n.dir.Lookup(child.object(0)))
-		other = &ownerSearch{job: j, transfer: n.ownerTransfers.activate(newLink(relayNodes["middle"], j), nil)}
-		n.ownerTransfers.prepareReplay(other.transfer, j)
-		n.claimer.provide(other, put)
-	})
-	defer origin.locked(func(n *Node) { n.ownerTransfers.replay(other.transfer, nil, nil) })
-	c.nodes["middle"].lose()
-	c.awaitObject(t, "origin", child.object(0), "resubmitted", isResubmitted)
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -23,17 +24,19 @@ func TestOnlyTheLinksOfADeadEpochAreClosedAndRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, w := openTwo(t)
-			old := welcomed(w.dialedBy())
-			w.locked(func(n *Node) { n.peers.onNodeRecord(record) })
-			old.cutOff()
-			if _, err := w.playNode(id.Node{9}, 1).pool.Open(t.Context(), w.n.id, ""); err == nil ||
-				!strings.Contains(err.Error(), "declared dead") {
-				t.Errorf("the refusal is %v", err)
-			}
-			current := welcomed(w.playNode(id.Node{9}, 2).link(id.Job{9, 2}))
-			w.locked(func(n *Node) { n.peers.onNodeRecord(record) })
-			current.silence()
+			synctest.Test(t, func(t *testing.T) {
+				_, w := openTwo(t)
+				old := welcomed(w.dialedBy())
+				w.locked(func(n *Node) { n.peers.onNodeRecord(record) })
+				old.cutOff()
+				if _, err := w.playNode(id.Node{9}, 1).pool.Open(t.Context(), w.n.id, ""); err == nil ||
+					!strings.Contains(err.Error(), "declared dead") {
+					t.Errorf("the refusal is %v", err)
+				}
+				current := welcomed(w.playNode(id.Node{9}, 2).link(id.Job{9, 2}))
+				w.locked(func(n *Node) { n.peers.onNodeRecord(record) })
+				current.silence()
+			})
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -36,35 +37,38 @@ func (w *world) driverOf(content string) *peer {
 
 func TestAProgramIsSentToANodeOnce(t *testing.T) {
 	t.Parallel()
-	here, there := openBoth(t)
-	e, ok := here.n.cfg.Network.(port)
-	if !ok {
-		t.Fatalf("the network is a %T", here.n.cfg.Network)
-	}
-	for i, run := range []struct {
-		content string
-		fetched bool
-	}{
-		{"ten bytes.", true},
-		{"ten bytes.", false},
-		{"ten others", true},
-		{"ten bytes.", false},
-	} {
-		before := e.fetches.Load()
-		d := here.driverOf(run.content)
-		c := d.submit(d.template(aFunction, only("far")))
-		w := there.worker()
-		started := w.process.spec.Executable
-		if got, err := io.ReadAll(io.NewSectionReader(started, 0, 1<<20)); err != nil || string(got) != run.content {
-			t.Errorf("job %d: the worker is started from %q, %v", i, got, err)
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openBoth(t)
+		e, ok := here.n.cfg.Network.(port)
+		if !ok {
+			t.Fatalf("the network is a %T", here.n.cfg.Network)
 		}
-		if fetched := e.fetches.Load() > before; fetched != run.fetched {
-			t.Errorf("job %d: fetched %v, want %v", i, fetched, run.fetched)
+		for i, run := range []struct {
+			content string
+			fetched bool
+		}{
+			{"ten bytes.", true},
+			{"ten bytes.", false},
+			{"ten others", true},
+			{"ten bytes.", false},
+		} {
+			before := e.fetches.Load()
+			d := here.driverOf(run.content)
+			c := d.submit(d.template(aFunction, only("far")))
+			w := there.worker()
+			started := w.process.spec.Executable
+			if got, err := io.ReadAll(io.NewSectionReader(started, 0, 1<<20)); err != nil ||
+				string(got) != run.content {
+				t.Errorf("job %d: the worker is started from %q, %v", i, got, err)
+			}
+			if fetched := e.fetches.Load() > before; fetched != run.fetched {
+				t.Errorf("job %d: fetched %v, want %v", i, fetched, run.fetched)
+			}
+			w.done(w.executes(c), "done")
+			d.result(c, 0)
+			d.goodbye()
+			there.quiescent()
 		}
-		w.done(w.executes(c), "done")
-		d.result(c, 0)
-		d.goodbye()
-		there.quiescent()
-	}
-	here.quiescent()
+		here.quiescent()
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -17,29 +18,31 @@ import (
 
 func TestALostResultOverTheLineageBudgetFailsAsEvicted(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	d := here.driver()
-	here.locked(func(n *Node) {
-		for _, j := range n.jobs.byID {
-			j.lineage.records.Add(id.Object{}, &mobulav1.Will{Value: make([]byte, 1000<<10)}, nil,
-				func(int) bool { return true })
-			j.lineage.ChargeRecord(j.lineage.records.Bytes())
-			j.MaxBytes = 4 * uint64(j.lineage.Bytes()) // The record fills the lineage budget.
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		d := here.driver()
+		here.locked(func(n *Node) {
+			for _, j := range n.jobs.byID {
+				j.lineage.records.Add(id.Object{}, &mobulav1.Will{Value: make([]byte, 1000<<10)}, nil,
+					func(int) bool { return true })
+				j.lineage.ChargeRecord(j.lineage.records.Bytes())
+				j.MaxBytes = 4 * uint64(j.lineage.Bytes()) // The record fills the lineage budget.
+			}
+		})
+		c := d.submit(d.template(aFunction, options(farActor)))
+		far := there.worker()
+		e := far.executes(c)
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
+		d.result(c, 0)
+		there.lose()
+		here.alone()
+		d.get(c.object(0))
+		lost, oid := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()), c.object(0)
+		if lost.GetReason() != mobulav1.ErrorReason_ERROR_REASON_LINEAGE_EVICTED ||
+			!bytes.Equal(lost.GetObjectId(), oid[:]) {
+			t.Errorf("%v", lost)
 		}
 	})
-	c := d.submit(d.template(aFunction, options(farActor)))
-	far := there.worker()
-	e := far.executes(c)
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
-	d.result(c, 0)
-	there.lose()
-	here.alone()
-	d.get(c.object(0))
-	lost, oid := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()), c.object(0)
-	if lost.GetReason() != mobulav1.ErrorReason_ERROR_REASON_LINEAGE_EVICTED ||
-		!bytes.Equal(lost.GetObjectId(), oid[:]) {
-		t.Errorf("%v", lost)
-	}
 }
 
 func TestTheExplanationOfALostResultFollowsItsReconstruction(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -42,16 +43,19 @@ func TestARefusedClientIsToldWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
-			h := hello()
-			c.change(h)
-			p.send(h)
-			if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != c.want || r.GetError().GetMessage() == "" {
-				t.Errorf("%v", r)
-			}
-			p.cutOff()
-			w.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
+				h := hello()
+				c.change(h)
+				p.send(h)
+				if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != c.want ||
+					r.GetError().GetMessage() == "" {
+					t.Errorf("%v", r)
+				}
+				p.cutOff()
+				w.quiescent()
+			})
 		})
 	}
 }
@@ -71,32 +75,38 @@ func TestOnlyAControlPlaneThatCanFailIsGivenUpOnSoon(t *testing.T) {
 
 func TestANodeWithoutASecretLetsNobodyIn(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.Secret = nil })
-	p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
-	h := hello()
-	h.Secret = nil
-	p.send(h)
-	expect[*mobulav1.Refused](p)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.Secret = nil })
+		p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
+		h := hello()
+		h.Secret = nil
+		p.send(h)
+		expect[*mobulav1.Refused](p)
+	})
 }
 
 func TestTheOwnerNeedsNoSecretAndTakesTheNodeWithIt(t *testing.T) {
 	t.Parallel()
-	gone := make(chan struct{})
-	w := open(t, func(c *Config) { c.OwnerGone = func() { close(gone) } })
-	p := w.connect(w.n.ServeOwner)
-	h := hello()
-	h.Secret, h.OwnsNode = nil, true
-	p.send(h)
-	expect[*mobulav1.Welcome](p)
-	p.hangUp()
-	p.wait(gone, "the node is not told that its owner has gone")
+	synctest.Test(t, func(t *testing.T) {
+		gone := make(chan struct{})
+		w := open(t, func(c *Config) { c.OwnerGone = func() { close(gone) } })
+		p := w.connect(w.n.ServeOwner)
+		h := hello()
+		h.Secret, h.OwnsNode = nil, true
+		p.send(h)
+		expect[*mobulav1.Welcome](p)
+		p.hangUp()
+		p.wait(gone, "the node is not told that its owner has gone")
+	})
 }
 
 func TestADriverThatIsNotTheOwnerDoesNotTakeTheNodeWithIt(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.OwnerGone = func() { t.Error("the node ends") } })
-	w.driver(func(h *mobulav1.Hello) { h.OwnsNode = true }).goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.OwnerGone = func() { t.Error("the node ends") } })
+		w.driver(func(h *mobulav1.Hello) { h.OwnsNode = true }).goodbye()
+		w.quiescent()
+	})
 }
 
 func TestAFirstFrameThatIsNoHelloEndsTheConnection(t *testing.T) {
@@ -110,85 +120,95 @@ func TestAFirstFrameThatIsNoHelloEndsTheConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
-			if _, err := p.conn.NetConn().Write(bytes); err != nil {
-				t.Fatal(err)
-			}
-			if uc, ok := p.conn.NetConn().(*net.UnixConn); ok && uc.CloseWrite() != nil {
-				t.Fatal("close")
-			}
-			p.wait(p.served, "the node waits for more")
-			w.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
+				if _, err := p.conn.NetConn().Write(bytes); err != nil {
+					t.Fatal(err)
+				}
+				if uc, ok := p.conn.NetConn().(interface{ CloseWrite() error }); ok && uc.CloseWrite() != nil {
+					t.Fatal("close")
+				}
+				p.wait(p.served, "the node waits for more")
+				w.quiescent()
+			})
 		})
 	}
 }
 
 func TestStaleStubsAreNamed(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.Scheduler.StartBackoffNs = 1 })
-	d := w.driver()
-	c := d.submit(d.template(aFunction))
-	for range 3 {
-		x := w.process()
-		p := x.peer(w)
-		h := x.hello()
-		h.Functions = []*mobulav1.FunctionInfo{{Name: "f", Fingerprint: 1}, {Name: "A", Fingerprint: 8}}
-		p.send(h)
-		if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS ||
-			!strings.Contains(r.GetError().GetMessage(), "f (signature changed)") ||
-			!strings.Contains(r.GetError().GetMessage(), "A.m (missing)") {
-			t.Errorf("%v", r)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.Scheduler.StartBackoffNs = 1 })
+		d := w.driver()
+		c := d.submit(d.template(aFunction))
+		for range 3 {
+			x := w.process()
+			p := x.peer(w)
+			h := x.hello()
+			h.Functions = []*mobulav1.FunctionInfo{{Name: "f", Fingerprint: 1}, {Name: "A", Fingerprint: 8}}
+			p.send(h)
+			if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS ||
+				!strings.Contains(r.GetError().GetMessage(), "f (signature changed)") ||
+				!strings.Contains(r.GetError().GetMessage(), "A.m (missing)") {
+				t.Errorf("%v", r)
+			}
 		}
-	}
-	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS); !strings.Contains(e.GetMessage(),
-		"A.m (missing)") {
-		t.Errorf("%v", e)
-	}
-	d.goodbye()
-	w.quiescent()
+		if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS); !strings.Contains(e.GetMessage(),
+			"A.m (missing)") {
+			t.Errorf("%v", e)
+		}
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestAWorkerNeedsTheSecretOfItsProcess(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	c := d.submit(d.template(aFunction))
-	x := w.process()
-	p := x.peer(w)
-	h := x.hello()
-	h.Secret = secret
-	p.send(h)
-	if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED {
-		t.Errorf("%v", r)
-	}
-	wk := w.worker()
-	wk.done(wk.executes(c), "by another")
-	d.result(c, 0)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		c := d.submit(d.template(aFunction))
+		x := w.process()
+		p := x.peer(w)
+		h := x.hello()
+		h.Secret = secret
+		p.send(h)
+		if r := expect[*mobulav1.Refused](
+			p,
+		); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED {
+			t.Errorf("%v", r)
+		}
+		wk := w.worker()
+		wk.done(wk.executes(c), "by another")
+		d.result(c, 0)
+	})
 }
 
 func TestANodeThatDrainsTakesNoNewDrivers(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	w.control.effects <- &mobulav1.Effect{
-		Id: 1, Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: "maintenance"}},
-	}
-	wait.UntilMet(t, func() string {
-		w.n.loop.mu.Lock()
-		defer w.n.loop.mu.Unlock()
-		if w.n.drainer.reason == "" {
-			return "the node does not drain"
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		w.control.effects <- &mobulav1.Effect{
+			Id: 1, Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: "maintenance"}},
 		}
-		return ""
+		wait.UntilMet(t, func() string {
+			w.n.loop.mu.Lock()
+			defer w.n.loop.mu.Unlock()
+			if w.n.drainer.reason == "" {
+				return "the node does not drain"
+			}
+			return ""
+		})
+		p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
+		p.send(hello())
+		if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE ||
+			!strings.Contains(r.GetError().GetMessage(), "maintenance") {
+			t.Errorf("%v", r)
+		}
+		d.silence() // those that are there go on
 	})
-	p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
-	p.send(hello())
-	if r := expect[*mobulav1.Refused](p); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE ||
-		!strings.Contains(r.GetError().GetMessage(), "maintenance") {
-		t.Errorf("%v", r)
-	}
-	d.silence() // those that are there go on
 }
 
 func TestDriversAreAcceptedOnASocket(t *testing.T) {
@@ -226,23 +246,25 @@ func TestDriversAreAcceptedOnASocket(t *testing.T) {
 
 func TestANodeThatClosesSaysGoodbye(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	d.submit(d.template(aFunction))
-	wk := w.worker()
-	wk.execute()
-	if err := w.n.Close(); err != nil {
-		t.Error(err)
-	}
-	if g := expect[*mobulav1.Goodbye](d); g.GetReason() == "" {
-		t.Error("without a reason")
-	}
-	if _, _, err := wk.next(); err == nil {
-		t.Error("the worker's session goes on")
-	}
-	if err := w.n.Close(); err != nil {
-		t.Errorf("closed twice: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		d.submit(d.template(aFunction))
+		wk := w.worker()
+		wk.execute()
+		if err := w.n.Close(); err != nil {
+			t.Error(err)
+		}
+		if g := expect[*mobulav1.Goodbye](d); g.GetReason() == "" {
+			t.Error("without a reason")
+		}
+		if _, _, err := wk.next(); err == nil {
+			t.Error("the worker's session goes on")
+		}
+		if err := w.n.Close(); err != nil {
+			t.Errorf("closed twice: %v", err)
+		}
+	})
 }
 
 func TestFramesThatBreakTheRulesEndTheSession(t *testing.T) {
@@ -292,73 +314,82 @@ func TestFramesThatBreakTheRulesEndTheSession(t *testing.T) {
 	for name, f := range bad {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			d, other := w.driver(), w.driver()
-			d.put(value("goes with it"))
-			f(d)
-			d.cutOff()
-			other.silence() // others are not affected
-			other.goodbye()
-			w.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				d, other := w.driver(), w.driver()
+				d.put(value("goes with it"))
+				f(d)
+				d.cutOff()
+				other.silence() // others are not affected
+				other.goodbye()
+				w.quiescent()
+			})
 		})
 	}
 }
 
 func TestASpecThatCannotRunIsAnErrorNotAViolation(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	f, m := d.template(aFunction), d.template(aMethod)
-	invalid := mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
-	d.failure(d.submit(f, func(s *mobulav1.Submit) { s.Args = []byte{0xff} }), invalid)
-	d.failure(d.submit(f, func(s *mobulav1.Submit) { s.RefArgs = []*mobulav1.RefArg{{ObjectId: []byte{1}}} }), invalid)
-	d.failure(d.submit(f, func(s *mobulav1.Submit) {
-		s.Args = must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: []byte{1}})
-	}), invalid)
-	d.failure(d.submit(m), invalid)
-	unknown := id.Task{9}
-	d.failure(d.submit(m, func(s *mobulav1.Submit) { s.ActorId = unknown[:] }), died)
-	d.goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		f, m := d.template(aFunction), d.template(aMethod)
+		invalid := mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT
+		d.failure(d.submit(f, func(s *mobulav1.Submit) { s.Args = []byte{0xff} }), invalid)
+		d.failure(d.submit(f, func(s *mobulav1.Submit) { s.RefArgs = []*mobulav1.RefArg{{ObjectId: []byte{1}}} }),
+			invalid)
+		d.failure(d.submit(f, func(s *mobulav1.Submit) {
+			s.Args = must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: []byte{1}})
+		}), invalid)
+		d.failure(d.submit(m), invalid)
+		unknown := id.Task{9}
+		d.failure(d.submit(m, func(s *mobulav1.Submit) { s.ActorId = unknown[:] }), died)
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestThePlaceOfASubmissionIsInItsError(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	d.send(&mobulav1.CallSite{Id: 1, Location: "main.go:7"})
-	c := d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.CallSite = 1 })
-	wk := w.worker()
-	wk.failed(wk.executes(c))
-	e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
-	if e.GetCallSite() != "main.go:7" || e.GetNode() != w.n.id.String() || e.GetFunction() != "f" {
-		t.Errorf("%v", e)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		d.send(&mobulav1.CallSite{Id: 1, Location: "main.go:7"})
+		c := d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.CallSite = 1 })
+		wk := w.worker()
+		wk.failed(wk.executes(c))
+		e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
+		if e.GetCallSite() != "main.go:7" || e.GetNode() != w.n.id.String() || e.GetFunction() != "f" {
+			t.Errorf("%v", e)
+		}
+	})
 }
 
 // A program in a pid namespace of its own, such as a container, knows itself by another number than the node's kernel.
 func TestADriverMayHaveAnotherPIDThanTheNodeSees(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver(func(h *mobulav1.Hello) { h.Pid = 7 })
-	d.silence()
-	path := filepath.Join(t.TempDir(), "s")
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close() //nolint:errcheck // it ends with the test
-	dialled, err := net.Dial("unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer dialled.Close() //nolint:errcheck // nothing was written
-	accepted, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer accepted.Close() //nolint:errcheck // nothing was written
-	if err := SamePeer(accepted); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver(func(h *mobulav1.Hello) { h.Pid = 7 })
+		d.silence()
+		path := filepath.Join(t.TempDir(), "s")
+		l, err := net.Listen("unix", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close() //nolint:errcheck // it ends with the test
+		dialled, err := net.Dial("unix", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer dialled.Close() //nolint:errcheck // nothing was written
+		accepted, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer accepted.Close() //nolint:errcheck // nothing was written
+		if err := SamePeer(accepted); err != nil {
+			t.Error(err)
+		}
+	})
 }

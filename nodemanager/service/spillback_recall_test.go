@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
@@ -121,116 +122,126 @@ func TestAnIdleNodeRecallsATaskThatWaitsOnAPeer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := openOverloaded(t, true, change)
-			p.becomeIdle()
-			e := p.near.executes(p.queued)
-			if e.GetAttempt() != 1 {
-				t.Errorf("the recalled task runs as attempt %d", e.GetAttempt())
-			}
-			p.near.done(e, "here")
-			if got := p.d.result(p.queued, 0); got != "here" {
-				t.Errorf("the result is %q", got)
-			}
-			p.there.locked(func(n *Node) {
-				if n.history.find(p.queued.id) != nil {
-					t.Error("the peer lists the recalled task as finished")
+			synctest.Test(t, func(t *testing.T) {
+				p := openOverloaded(t, true, change)
+				p.becomeIdle()
+				e := p.near.executes(p.queued)
+				if e.GetAttempt() != 1 {
+					t.Errorf("the recalled task runs as attempt %d", e.GetAttempt())
 				}
+				p.near.done(e, "here")
+				if got := p.d.result(p.queued, 0); got != "here" {
+					t.Errorf("the result is %q", got)
+				}
+				p.there.locked(func(n *Node) {
+					if n.history.find(p.queued.id) != nil {
+						t.Error("the peer lists the recalled task as finished")
+					}
+				})
+				p.finish(p.runningThere, p.long)
 			})
-			p.finish(p.runningThere, p.long)
 		})
 	}
 }
 
 func TestATaskIsNotRecalledWhileNoNodeIsIdle(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false)
-	if p.reportOverdue(); !p.isThere(p.queued) {
-		t.Fatal("the task was recalled")
-	}
-	p.becomeIdle()
-	p.reportOverdue()
-	p.near.done(p.near.executes(p.queued), "here")
-	p.d.result(p.queued, 0)
-	p.finish(p.runningThere, p.long)
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false)
+		if p.reportOverdue(); !p.isThere(p.queued) {
+			t.Fatal("the task was recalled")
+		}
+		p.becomeIdle()
+		p.reportOverdue()
+		p.near.done(p.near.executes(p.queued), "here")
+		p.d.result(p.queued, 0)
+		p.finish(p.runningThere, p.long)
+	})
 }
 
 func TestATaskIsNotRecalledWhileItsResultIsAwaitedOnThePeer(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false)
-	reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
-		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
-			NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false)
+		reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
+			affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+				NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+			}
+			o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
+		})), inside(p.queued.object(0)))
+		reading := p.far.executes(reader)
+		p.far.get(p.queued.object(0))
+		p.far.silence()
+		p.becomeIdle()
+		p.there.locked(func(n *Node) {
+			l, _ := onlyLink(n)
+			for offered := range l.offered {
+				n.spillback.onRecall(l.session, offered)
+			}
+		})
+		p.far.done(p.runningThere, "long")
+		p.d.result(p.long, 0)
+		p.far.done(p.far.executes(p.queued), "awaited")
+		if got := p.far.answer(p.queued.object(0)); got != "awaited" {
+			t.Errorf("the reader has %q", got)
 		}
-		o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
-	})), inside(p.queued.object(0)))
-	reading := p.far.executes(reader)
-	p.far.get(p.queued.object(0))
-	p.far.silence()
-	p.becomeIdle()
-	p.there.locked(func(n *Node) {
-		l, _ := onlyLink(n)
-		for offered := range l.offered {
-			n.spillback.onRecall(l.session, offered)
-		}
+		p.d.result(p.queued, 0)
+		p.finish(reading, reader)
 	})
-	p.far.done(p.runningThere, "long")
-	p.d.result(p.long, 0)
-	p.far.done(p.far.executes(p.queued), "awaited")
-	if got := p.far.answer(p.queued.object(0)); got != "awaited" {
-		t.Errorf("the reader has %q", got)
-	}
-	p.d.result(p.queued, 0)
-	p.finish(reading, reader)
 }
 
 func TestATaskThatHasRunIsNotRecalled(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false, options(func(o *mobulav1.Options) {
-		o.RetryExceptions, o.RetryDelayNs = true, new(int64)
-	}))
-	p.far.failed(p.runningThere) // Its retry is queued behind the other task.
-	running := p.far.executes(p.queued)
-	p.becomeIdle()
-	p.reportOverdue()
-	p.far.done(running, "queued")
-	p.d.result(p.queued, 0)
-	p.finish(p.far.executes(p.long), p.long)
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false, options(func(o *mobulav1.Options) {
+			o.RetryExceptions, o.RetryDelayNs = true, new(int64)
+		}))
+		p.far.failed(p.runningThere) // Its retry is queued behind the other task.
+		running := p.far.executes(p.queued)
+		p.becomeIdle()
+		p.reportOverdue()
+		p.far.done(running, "queued")
+		p.d.result(p.queued, 0)
+		p.finish(p.far.executes(p.long), p.long)
+	})
 }
 
 func TestATaskIsNotRecalledFromTheNodeThatStoresItsArguments(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false)
-	g := p.far.room(4 << 20)
-	large := must(&mobulav1.Value{
-		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
-		Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
-	})
-	p.far.send(&mobulav1.Done{Handle: p.runningThere.GetHandle(), RunNs: 1000, Results: [][]byte{large}})
-	running := p.far.executes(p.queued)
-	p.d.result(p.long, 0)
-	p.flush(p.here)
-	p.flush(p.there)
-	p.here.locked(func(n *Node) { // The last report depends on how long the test has taken so far.
-		l, _ := onlyLink(n)
-		for _, capacity := range l.capacity {
-			capacity.total = 2
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false)
+		g := p.far.room(4 << 20)
+		large := must(&mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+			Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
+		})
+		p.far.send(&mobulav1.Done{Handle: p.runningThere.GetHandle(), RunNs: 1000, Results: [][]byte{large}})
+		running := p.far.executes(p.queued)
+		p.d.result(p.long, 0)
+		p.flush(p.here)
+		p.flush(p.there)
+		p.here.locked(func(n *Node) { // The last report depends on how long the test has taken so far.
+			l, _ := onlyLink(n)
+			for _, capacity := range l.capacity {
+				capacity.total = 2
+			}
+		})
+		reader := p.d.submit(p.function, refs(p.long.object(0)))
+		p.d.silence()
+		p.flush(p.here)
+		p.becomeIdle()
+		if p.reportOverdue(); !p.isThere(reader) {
+			t.Fatal("the task was recalled")
 		}
+		p.far.done(running, "queued")
+		p.d.result(p.queued, 0)
+		p.far.shown(g)
+		p.far.done(p.far.executes(reader), "read")
+		p.d.result(reader, 0)
+		p.d.goodbye()
+		p.here.quiescent()
+		p.there.quiescent()
 	})
-	reader := p.d.submit(p.function, refs(p.long.object(0)))
-	p.d.silence()
-	p.flush(p.here)
-	p.becomeIdle()
-	if p.reportOverdue(); !p.isThere(reader) {
-		t.Fatal("the task was recalled")
-	}
-	p.far.done(running, "queued")
-	p.d.result(p.queued, 0)
-	p.far.shown(g)
-	p.far.done(p.far.executes(reader), "read")
-	p.d.result(reader, 0)
-	p.d.goodbye()
-	p.here.quiescent()
-	p.there.quiescent()
 }
 
 func TestATaskThatIsCancelledDuringItsRecallDoesNotRun(t *testing.T) {
@@ -249,52 +260,56 @@ func TestATaskThatIsCancelledDuringItsRecallDoesNotRun(t *testing.T) {
 
 func TestATaskWithoutRetriesFailsIfItsPeerIsLostDuringItsRecall(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false, atMostOnce)
-	p.becomeIdle()
-	p.there.locked(func(n *Node) {
-		l, forwarded := onlyLink(n)
-		l.session.conn.Fail(wire.ErrClosed)
-		n.spillback.onRecall(l.session, forwarded)
-	})
-	for sequence, got := range p.d.results(p.long, p.queued) {
-		if got != mobulav1.ErrorKind_ERROR_KIND_NODE_LOST.String() {
-			t.Errorf("submission %d has the result %q", sequence, got)
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false, atMostOnce)
+		p.becomeIdle()
+		p.there.locked(func(n *Node) {
+			l, forwarded := onlyLink(n)
+			l.session.conn.Fail(wire.ErrClosed)
+			n.spillback.onRecall(l.session, forwarded)
+		})
+		for sequence, got := range p.d.results(p.long, p.queued) {
+			if got != mobulav1.ErrorKind_ERROR_KIND_NODE_LOST.String() {
+				t.Errorf("submission %d has the result %q", sequence, got)
+			}
 		}
-	}
-	p.near.silence()
-	p.d.goodbye()
-	p.here.quiescent()
-	p.there.quiescent()
+		p.near.silence()
+		p.d.goodbye()
+		p.here.quiescent()
+		p.there.quiescent()
+	})
 }
 
 func TestAWaiterOnThePeerGetsTheResultOfADeclinedTask(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false)
-	reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
-		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
-			NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+	synctest.Test(t, func(t *testing.T) {
+		p := openOverloaded(t, false)
+		reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
+			affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{
+				NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]},
+			}
+			o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
+		})), inside(p.queued.object(0)))
+		reading := p.far.executes(reader)
+		p.far.get(p.queued.object(0))
+		p.far.silence()
+		p.becomeIdle()
+		p.there.locked(func(n *Node) {
+			l, _ := onlyLink(n)
+			for offered := range l.offered {
+				n.spillback.declineQueued(offered.class)
+			}
+			if n.history.find(p.queued.id) != nil {
+				t.Error("the peer lists the declined task as finished")
+			}
+		})
+		p.near.done(p.near.executes(p.queued), "here")
+		if got := p.far.answer(p.queued.object(0)); got != "here" {
+			t.Errorf("the reader has %q", got)
 		}
-		o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
-	})), inside(p.queued.object(0)))
-	reading := p.far.executes(reader)
-	p.far.get(p.queued.object(0))
-	p.far.silence()
-	p.becomeIdle()
-	p.there.locked(func(n *Node) {
-		l, _ := onlyLink(n)
-		for offered := range l.offered {
-			n.spillback.declineQueued(offered.class)
-		}
-		if n.history.find(p.queued.id) != nil {
-			t.Error("the peer lists the declined task as finished")
-		}
+		p.d.result(p.queued, 0)
+		p.far.done(p.runningThere, "long")
+		p.d.result(p.long, 0)
+		p.finish(reading, reader)
 	})
-	p.near.done(p.near.executes(p.queued), "here")
-	if got := p.far.answer(p.queued.object(0)); got != "here" {
-		t.Errorf("the reader has %q", got)
-	}
-	p.d.result(p.queued, 0)
-	p.far.done(p.runningThere, "long")
-	p.d.result(p.long, 0)
-	p.finish(reading, reader)
 }

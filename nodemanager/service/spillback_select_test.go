@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -110,50 +111,58 @@ func openThreePeers(t *testing.T, capacity uint32) *crowd {
 
 func TestOneSearchFindsAsManyNodesAsTheTasksFill(t *testing.T) {
 	t.Parallel()
-	const nodes = 3 * selectNodesMax
-	openCrowd(t, nodes).wantTasks(make([]int, nodes)...)
+	synctest.Test(t, func(t *testing.T) {
+		const nodes = 3 * selectNodesMax
+		openCrowd(t, nodes).wantTasks(make([]int, nodes)...)
+	})
 }
 
 func TestAJobWithManyPeersAsksEachOfThemLessOften(t *testing.T) {
 	t.Parallel()
-	for nodes, want := range map[int]time.Duration{2: 40 * time.Millisecond, 90: 90 * time.Millisecond} {
-		c := openCrowd(t, nodes)
-		c.accept()
-		c.withJob(func(n *Node, j *job, tmpl *template) {
-			c.report(n, j, tmpl, 1, 1)
-			l := j.links[slices.IndexFunc(j.links, func(l *link) bool { return l.session != nil })]
-			if got := time.Duration(l.capacity[tmpl].next - n.loop.now()); got != want {
-				t.Errorf("a full peer among %d is asked again after %v, want %v", nodes, got, want)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		for nodes, want := range map[int]time.Duration{2: 40 * time.Millisecond, 90: 90 * time.Millisecond} {
+			c := openCrowd(t, nodes)
+			c.accept()
+			c.withJob(func(n *Node, j *job, tmpl *template) {
+				c.report(n, j, tmpl, 1, 1)
+				l := j.links[slices.IndexFunc(j.links, func(l *link) bool { return l.session != nil })]
+				if got := time.Duration(l.capacity[tmpl].next - n.loop.now()); got != want {
+					t.Errorf("a full peer among %d is asked again after %v, want %v", nodes, got, want)
+				}
+			})
+		}
+	})
 }
 
 func TestTasksOfAMillisecondGoToAllPeersInEqualShares(t *testing.T) {
 	t.Parallel()
-	c := openThreePeers(t, 88)
-	c.submit(99)
-	c.wantTasks(34, 34, 34)
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreePeers(t, 88)
+		c.submit(99)
+		c.wantTasks(34, 34, 34)
+	})
 }
 
 func TestTasksOfAMicrosecondGoToOnePeerUntilItReturnsThem(t *testing.T) {
 	t.Parallel()
-	c := openThreePeers(t, 80_008)
-	c.submit(100)
-	c.wantTasks(101, 1, 1)
-	recalled := errorvalue.Encode(&mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Execution: notExecuted,
-	})
-	c.withJob(func(n *Node, j *job, tmpl *template) {
-		for sequence := uint64(101); sequence > 1; sequence-- {
-			if err := n.spillback.onResult(j.links[0].session,
-				&mobulav1.Result{Sequence: sequence, Value: recalled}); err != nil {
-				t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreePeers(t, 80_008)
+		c.submit(100)
+		c.wantTasks(101, 1, 1)
+		recalled := errorvalue.Encode(&mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Execution: notExecuted,
+		})
+		c.withJob(func(n *Node, j *job, tmpl *template) {
+			for sequence := uint64(101); sequence > 1; sequence-- {
+				if err := n.spillback.onResult(j.links[0].session,
+					&mobulav1.Result{Sequence: sequence, Value: recalled}); err != nil {
+					t.Error(err)
+				}
 			}
-		}
-		n.spillback.forwardExcess(tmpl.class)
+			n.spillback.forwardExcess(tmpl.class)
+		})
+		c.wantTasks(1, 51, 51)
+		c.submit(100)
+		c.wantTasks(1, 151, 51)
 	})
-	c.wantTasks(1, 51, 51)
-	c.submit(100)
-	c.wantTasks(1, 151, 51)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 
@@ -48,19 +49,7 @@ func (p port) Dial(ctx context.Context, node id.Node, _, protocol string) (net.C
 		p.hold <- struct{}{}
 		<-p.hold
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	defer l.Close() //nolint:errcheck // one connection is all
-	near, err := new(net.Dialer).DialContext(ctx, "tcp", l.Addr().String())
-	if err != nil {
-		return nil, err
-	}
-	far, err := l.Accept()
-	if err != nil {
-		return nil, err
-	}
+	near, far := socketpair(p.t)
 	if protocol == ProtocolSession && p.gates != nil {
 		near, far = p.gates[p.node].connect(near), p.gates[node].connect(far)
 	}
@@ -124,66 +113,70 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 
 func TestAQueuedTaskSpillsBackToAPeer(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t)
-	d := here.driver()
-	f := d.template(aFunction)
-	first := d.submit(f)
-	near := here.worker()
-	running := near.executes(first)
-	second := d.submit(f, refs(d.put(value("its argument"))))
-	far := there.worker()
-	e := far.executes(second)
-	if got := text(e.GetResolved()[0].GetValue()); got != "its argument" ||
-		string(e.GetArgs()) != string(value("args")) {
-		t.Errorf("executed with %v, argument %q", e, got)
-	}
-	far.done(e, "from the peer")
-	if got := d.result(second, 0); got != "from the peer" {
-		t.Errorf("result is %q", got)
-	}
-	near.done(running, "from here")
-	if got := d.result(first, 0); got != "from here" {
-		t.Errorf("result is %q", got)
-	}
-	d.goodbye()
-	here.quiescent()
-	there.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t)
+		d := here.driver()
+		f := d.template(aFunction)
+		first := d.submit(f)
+		near := here.worker()
+		running := near.executes(first)
+		second := d.submit(f, refs(d.put(value("its argument"))))
+		far := there.worker()
+		e := far.executes(second)
+		if got := text(e.GetResolved()[0].GetValue()); got != "its argument" ||
+			string(e.GetArgs()) != string(value("args")) {
+			t.Errorf("executed with %v, argument %q", e, got)
+		}
+		far.done(e, "from the peer")
+		if got := d.result(second, 0); got != "from the peer" {
+			t.Errorf("result is %q", got)
+		}
+		near.done(running, "from here")
+		if got := d.result(first, 0); got != "from here" {
+			t.Errorf("result is %q", got)
+		}
+		d.goodbye()
+		here.quiescent()
+		there.quiescent()
+	})
 }
 
 func TestCapacityForOneTemplateIsNotUsedForAnother(t *testing.T) {
 	t.Parallel()
-	here, there := openBoth(t)
-	network, ok := here.n.cfg.Network.(port)
-	if !ok {
-		t.Fatalf("the network is a %T", here.n.cfg.Network)
-	}
-	network.hold = make(chan struct{})
-	d := here.driver()
-	far, nowhere := d.template(aFunction, only("far")), d.template(aFunction, only("nowhere"))
-	first := d.submit(far)
-	<-network.hold // the peer was selected for the task
-	d.cancel(first, false)
-	d.failure(first, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
-	waits := d.submit(nowhere)
-	d.warning()
-	var l *link
-	here.locked(func(n *Node) {
-		for _, j := range n.jobs.byID {
-			l = j.links[0]
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openBoth(t)
+		network, ok := here.n.cfg.Network.(port)
+		if !ok {
+			t.Fatalf("the network is a %T", here.n.cfg.Network)
 		}
+		network.hold = make(chan struct{})
+		d := here.driver()
+		far, nowhere := d.template(aFunction, only("far")), d.template(aFunction, only("nowhere"))
+		first := d.submit(far)
+		<-network.hold // the peer was selected for the task
+		d.cancel(first, false)
+		d.failure(first, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
+		waits := d.submit(nowhere)
+		d.warning()
+		var l *link
+		here.locked(func(n *Node) {
+			for _, j := range n.jobs.byID {
+				l = j.links[0]
+			}
+		})
+		network.hold <- struct{}{}
+		d.wait(l.opened, "the other node is not reached")
+		here.locked(func(*Node) {
+			if len(l.forwarded) > 0 {
+				t.Error("a task waits at a node that cannot run it")
+			}
+		})
+		d.cancel(waits, false)
+		d.failure(waits, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
+		d.goodbye()
+		here.quiescent()
+		there.quiescent()
 	})
-	network.hold <- struct{}{}
-	d.wait(l.opened, "the other node is not reached")
-	here.locked(func(*Node) {
-		if len(l.forwarded) > 0 {
-			t.Error("a task waits at a node that cannot run it")
-		}
-	})
-	d.cancel(waits, false)
-	d.failure(waits, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
-	d.goodbye()
-	here.quiescent()
-	there.quiescent()
 }
 
 func TestATaskOnALostNodeIsRetried(t *testing.T) {
@@ -261,173 +254,189 @@ func (p *pair) end() {
 
 func TestRefsTravelBetweenNodesInsideValues(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	x := p.d.put(value("of the driver"))
-	c := p.d.submit(p.function, inside(x))
-	far := p.there.worker()
-	e := far.executes(c)
-	far.get(x)
-	if got := far.answer(x); got != "of the driver" {
-		t.Errorf("the other node has %q", got)
-	}
-	y := far.put(value("of the task"))
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("both", x, y)}})
-	if got := p.d.result(c, 0); got != "both" {
-		t.Errorf("result is %q", got)
-	}
-	far.release(y)
-	far.silence()
-	p.d.get(y)
-	if got := p.d.answer(y); got != "of the task" {
-		t.Errorf("the driver has %q", got)
-	}
-	p.d.release(x, c.object(0))
-	p.d.silence()
-	wait.UntilMet(t, func() string {
-		if p.there.objects() > 0 {
-			return "the other node keeps what nobody holds"
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		x := p.d.put(value("of the driver"))
+		c := p.d.submit(p.function, inside(x))
+		far := p.there.worker()
+		e := far.executes(c)
+		far.get(x)
+		if got := far.answer(x); got != "of the driver" {
+			t.Errorf("the other node has %q", got)
 		}
-		return ""
+		y := far.put(value("of the task"))
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("both", x, y)}})
+		if got := p.d.result(c, 0); got != "both" {
+			t.Errorf("result is %q", got)
+		}
+		far.release(y)
+		far.silence()
+		p.d.get(y)
+		if got := p.d.answer(y); got != "of the task" {
+			t.Errorf("the driver has %q", got)
+		}
+		p.d.release(x, c.object(0))
+		p.d.silence()
+		wait.UntilMet(t, func() string {
+			if p.there.objects() > 0 {
+				return "the other node keeps what nobody holds"
+			}
+			return ""
+		})
+		p.end()
 	})
-	p.end()
 }
 
 func TestAForwardedTaskIsCancelled(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	far := p.there.worker()
-	e := far.executes(c)
-	p.here.unfinishedAgrees()
-	p.d.cancel(c, false)
-	if got := expect[*mobulav1.CancelTask](far); got.GetHandle() != e.GetHandle() {
-		t.Errorf("%v", got)
-	}
-	far.failed(e)
-	p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
-	p.end()
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		far := p.there.worker()
+		e := far.executes(c)
+		p.here.unfinishedAgrees()
+		p.d.cancel(c, false)
+		if got := expect[*mobulav1.CancelTask](far); got.GetHandle() != e.GetHandle() {
+			t.Errorf("%v", got)
+		}
+		far.failed(e)
+		p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
+		p.end()
+	})
 }
 
 func TestTheErrorOfAForwardedTaskNamesItsNode(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	far := p.there.worker()
-	far.failed(far.executes(c))
-	if e := p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetNode() != (id.Node{2}).String() ||
-		e.GetFunction() == "" {
-		t.Errorf("%v", e)
-	}
-	p.end()
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		far := p.there.worker()
+		far.failed(far.executes(c))
+		if e := p.d.failure(c, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetNode() != (id.Node{2}).String() ||
+			e.GetFunction() == "" {
+			t.Errorf("%v", e)
+		}
+		p.end()
+	})
 }
 
 func TestARemoteResultIsPulledOnlyWhenItIsNeeded(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	far := p.there.worker()
-	e := far.executes(c)
-	g := far.room(1 << 20)
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 64)}})
-	if got := p.d.result(c, 0); got != "ready" {
-		t.Errorf("the driver is told %q", got)
-	}
-	next := p.d.submit(p.function, refs(c.object(0))) // is forwarded to the node that stores its argument
-	far.shown(g)
-	e = far.executes(next)
-	far.done(e, "read there")
-	if got := p.d.result(next, 0); got != "read there" {
-		t.Errorf("result is %q", got)
-	}
-	p.d.get(c.object(0))
-	expect[*mobulav1.Segment](p.d)
-	if b := p.d.place(0); b.GetSize() != 4096 {
-		t.Errorf("%v", b)
-	}
-	expect[*mobulav1.Freed](far) // the value was pulled
-	p.d.release(c.object(0))
-	p.end()
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		far := p.there.worker()
+		e := far.executes(c)
+		g := far.room(1 << 20)
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 64)}})
+		if got := p.d.result(c, 0); got != "ready" {
+			t.Errorf("the driver is told %q", got)
+		}
+		next := p.d.submit(p.function, refs(c.object(0))) // is forwarded to the node that stores its argument
+		far.shown(g)
+		e = far.executes(next)
+		far.done(e, "read there")
+		if got := p.d.result(next, 0); got != "read there" {
+			t.Errorf("result is %q", got)
+		}
+		p.d.get(c.object(0))
+		expect[*mobulav1.Segment](p.d)
+		if b := p.d.place(0); b.GetSize() != 4096 {
+			t.Errorf("%v", b)
+		}
+		expect[*mobulav1.Freed](far) // the value was pulled
+		p.d.release(c.object(0))
+		p.end()
+	})
 }
 
 func TestATaskIsForwardedToTheNodeThatStoresItsArguments(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	next := p.d.submit(p.function, refs(c.object(0)))
-	far := p.there.worker()
-	e := far.executes(c)
-	p.near.done(p.running, "there is room here now")
-	p.d.result(p.busy, 0)
-	g := far.room(4 << 20)
-	large := must(&mobulav1.Value{
-		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
-		Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		next := p.d.submit(p.function, refs(c.object(0)))
+		far := p.there.worker()
+		e := far.executes(c)
+		p.near.done(p.running, "there is room here now")
+		p.d.result(p.busy, 0)
+		g := far.room(4 << 20)
+		large := must(&mobulav1.Value{
+			Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK,
+			Block:  &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes},
+		})
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{large}})
+		if got := p.d.result(c, 0); got != "ready" {
+			t.Errorf("the driver is told %q", got)
+		}
+		far.shown(g)
+		far.done(far.executes(next), "its argument came while it waited")
+		p.d.result(next, 0)
+		last := p.d.submit(p.function, refs(c.object(0)))
+		far.done(far.executes(last), "its argument was there")
+		p.d.result(last, 0)
+		p.d.release(c.object(0))
+		expect[*mobulav1.Freed](far)
+		p.busy = p.d.submit(p.function)
+		p.running = p.near.executes(p.busy)
+		p.end()
 	})
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{large}})
-	if got := p.d.result(c, 0); got != "ready" {
-		t.Errorf("the driver is told %q", got)
-	}
-	far.shown(g)
-	far.done(far.executes(next), "its argument came while it waited")
-	p.d.result(next, 0)
-	last := p.d.submit(p.function, refs(c.object(0)))
-	far.done(far.executes(last), "its argument was there")
-	p.d.result(last, 0)
-	p.d.release(c.object(0))
-	expect[*mobulav1.Freed](far)
-	p.busy = p.d.submit(p.function)
-	p.running = p.near.executes(p.busy)
-	p.end()
 }
 
 func TestActorsAreCalledFromOtherNodes(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	free := options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })
-	actor := p.d.submit(p.d.template(anActor, free))
-	host := p.here.worker()
-	host.done(host.executes(actor), "made")
-	p.d.result(actor, 0)
-	c := p.d.submit(p.function, inside(actor.object(0)))
-	far := p.there.worker()
-	e := far.executes(c)
-	m := far.template(aMethod)
-	first, second := far.submit(m, on(actor)), far.submit(m, on(actor))
-	called := host.executes(first)
-	host.done(called, "1")
-	host.done(host.executes(second), "2")
-	if a, b := far.result(first, 0), far.result(second, 0); a != "1" || b != "2" {
-		t.Errorf("results are %q and %q", a, b)
-	}
-	far.release(first.object(0), second.object(0))
-	far.done(e, "called")
-	p.d.result(c, 0)
-	p.end()
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		free := options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })
+		actor := p.d.submit(p.d.template(anActor, free))
+		host := p.here.worker()
+		host.done(host.executes(actor), "made")
+		p.d.result(actor, 0)
+		c := p.d.submit(p.function, inside(actor.object(0)))
+		far := p.there.worker()
+		e := far.executes(c)
+		m := far.template(aMethod)
+		first, second := far.submit(m, on(actor)), far.submit(m, on(actor))
+		called := host.executes(first)
+		host.done(called, "1")
+		host.done(host.executes(second), "2")
+		if a, b := far.result(first, 0), far.result(second, 0); a != "1" || b != "2" {
+			t.Errorf("results are %q and %q", a, b)
+		}
+		far.release(first.object(0), second.object(0))
+		far.done(e, "called")
+		p.d.result(c, 0)
+		p.end()
+	})
 }
 
 func TestTheDriverCallsAnActorThatAPeerOwns(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	far := p.there.worker()
-	e := far.executes(c)
-	actor := far.submit(far.template(anActor, options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })))
-	host := p.there.worker()
-	host.done(host.executes(actor), "made")
-	far.result(actor, 0)
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("its handle", actor.object(0))}})
-	p.d.result(c, 0)
-	far.release(actor.object(0))
-	called := p.d.submit(p.d.template(aMethod), on(actor))
-	host.done(host.executes(called), "called")
-	if got := p.d.result(called, 0); got != "called" {
-		t.Errorf("result is %q", got)
-	}
-	p.d.release(c.object(0), called.object(0))
-	if got := expect[*mobulav1.ActorGone](host); string(got.GetActorId()) != string(actor.TaskId) {
-		t.Errorf("%v", got)
-	}
-	p.end()
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		far := p.there.worker()
+		e := far.executes(c)
+		actor := far.submit(far.template(anActor, options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })))
+		host := p.there.worker()
+		host.done(host.executes(actor), "made")
+		far.result(actor, 0)
+		far.send(&mobulav1.Done{
+			Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("its handle", actor.object(0))},
+		})
+		p.d.result(c, 0)
+		far.release(actor.object(0))
+		called := p.d.submit(p.d.template(aMethod), on(actor))
+		host.done(host.executes(called), "called")
+		if got := p.d.result(called, 0); got != "called" {
+			t.Errorf("result is %q", got)
+		}
+		p.d.release(c.object(0), called.object(0))
+		if got := expect[*mobulav1.ActorGone](host); string(got.GetActorId()) != string(actor.TaskId) {
+			t.Errorf("%v", got)
+		}
+		p.end()
+	})
 }
 
 // farActor requests a resource that only the second node has.
@@ -439,24 +448,27 @@ func onlyThere(_, there *Config) { there.Resources.Custom = map[string]int64{"fa
 
 func TestAnActorIsCreatedOnTheNodeThatHasItsResources(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	d := here.driver()
-	actor := d.submit(d.template(anActor, options(farActor), options(func(o *mobulav1.Options) { o.Name = "name" })))
-	m := d.template(aMethod)
-	first := d.submit(m, on(actor))
-	far := there.worker()
-	far.done(far.executes(actor), "made")
-	far.done(far.executes(first), "called")
-	if a, b := d.result(actor, 0), d.result(first, 0); a != "made" || b != "called" {
-		t.Errorf("results are %q and %q", a, b)
-	}
-	d.release(actor.object(0), first.object(0))
-	if got := expect[*mobulav1.ActorGone](far); string(got.GetActorId()) != string(actor.TaskId) {
-		t.Errorf("%v", got)
-	}
-	d.goodbye()
-	here.quiescent()
-	there.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		d := here.driver()
+		actor := d.submit(d.template(anActor, options(farActor),
+			options(func(o *mobulav1.Options) { o.Name = "name" })))
+		m := d.template(aMethod)
+		first := d.submit(m, on(actor))
+		far := there.worker()
+		far.done(far.executes(actor), "made")
+		far.done(far.executes(first), "called")
+		if a, b := d.result(actor, 0), d.result(first, 0); a != "made" || b != "called" {
+			t.Errorf("results are %q and %q", a, b)
+		}
+		d.release(actor.object(0), first.object(0))
+		if got := expect[*mobulav1.ActorGone](far); string(got.GetActorId()) != string(actor.TaskId) {
+			t.Errorf("%v", got)
+		}
+		d.goodbye()
+		here.quiescent()
+		there.quiescent()
+	})
 }
 
 func TestAnActorOnALostNodeIsRestarted(t *testing.T) {
@@ -497,14 +509,14 @@ func TestAnActorOnALostNodeIsRestarted(t *testing.T) {
 }
 
 // cut closes the links of a node, as if its peers were lost.
-func (w *world) cut() {
-	w.locked(func(n *Node) {
-		for _, s := range n.loop.sessions {
-			if s.link != nil {
-				s.conn.Fail(wire.ErrClosed)
-			}
+func (w *world) cut() { w.locked(cutLinks) }
+
+func cutLinks(n *Node) {
+	for _, s := range n.loop.sessions {
+		if s.link != nil {
+			s.conn.Fail(wire.ErrClosed)
 		}
-	})
+	}
 }
 
 // loseJobs closes the links of a node, and stops the other nodes until this node has ended its jobs. It ends them
@@ -594,77 +606,83 @@ func TestLostResultsAreReconstructed(t *testing.T) {
 
 func TestANodeClosesWhileItsLinksAreBusy(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	c := p.d.submit(p.function)
-	far := p.there.worker()
-	e := far.executes(c)
-	g := far.room(1 << 20)
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 0)}})
-	p.d.result(c, 0)
-	p.d.get(c.object(0))
-	p.d.submit(p.function)
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		c := p.d.submit(p.function)
+		far := p.there.worker()
+		e := far.executes(c)
+		g := far.room(1 << 20)
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 0)}})
+		p.d.result(c, 0)
+		p.d.get(c.object(0))
+		p.d.submit(p.function)
+	})
 }
 
 func TestAPeerWithoutCapacityIsNotAskedAgainAtOnce(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t)
-	d := here.driver()
-	f := d.template(aFunction)
-	calls := []call{d.submit(f), d.submit(f), d.submit(f)}
-	near, far := here.worker(), there.worker()
-	running, forwarded := near.executes(calls[0]), far.executes(calls[1])
-	here.locked(func(n *Node) {
-		for _, j := range n.jobs.byID {
-			for tmpl, p := range j.links[0].capacity {
-				p.asked = true
-				if err := n.spillback.onCapacityReport(j.links[0].session,
-					&mobulav1.Vacancy{Template: j.links[0].numbers[tmpl], Tasks: p.taken}); err != nil {
-					t.Error(err)
-				}
-				if p.asked {
-					t.Error("it is asked again")
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t)
+		d := here.driver()
+		f := d.template(aFunction)
+		calls := []call{d.submit(f), d.submit(f), d.submit(f)}
+		near, far := here.worker(), there.worker()
+		running, forwarded := near.executes(calls[0]), far.executes(calls[1])
+		here.locked(func(n *Node) {
+			for _, j := range n.jobs.byID {
+				for tmpl, p := range j.links[0].capacity {
+					p.asked = true
+					if err := n.spillback.onCapacityReport(j.links[0].session,
+						&mobulav1.Vacancy{Template: j.links[0].numbers[tmpl], Tasks: p.taken}); err != nil {
+						t.Error(err)
+					}
+					if p.asked {
+						t.Error("it is asked again")
+					}
 				}
 			}
+		})
+		near.done(running, "1")
+		if got := d.result(calls[0], 0); got != "1" {
+			t.Errorf("result is %q", got)
 		}
+		near.done(near.executes(calls[2]), "3")
+		if got := d.result(calls[2], 0); got != "3" {
+			t.Errorf("result is %q", got)
+		}
+		far.done(forwarded, "2")
+		if got := d.result(calls[1], 0); got != "2" {
+			t.Errorf("result is %q", got)
+		}
+		d.goodbye()
+		here.quiescent()
+		there.quiescent()
 	})
-	near.done(running, "1")
-	if got := d.result(calls[0], 0); got != "1" {
-		t.Errorf("result is %q", got)
-	}
-	near.done(near.executes(calls[2]), "3")
-	if got := d.result(calls[2], 0); got != "3" {
-		t.Errorf("result is %q", got)
-	}
-	far.done(forwarded, "2")
-	if got := d.result(calls[1], 0); got != "2" {
-		t.Errorf("result is %q", got)
-	}
-	d.goodbye()
-	here.quiescent()
-	there.quiescent()
 }
 
 func TestConsecutiveTasksShareACachedCopy(t *testing.T) {
 	t.Parallel()
-	p := openPair(t)
-	g := p.d.room(1 << 20)
-	o := p.d.put(stored(g, 64))
-	var far *peer
-	for range 3 {
-		c := p.d.submit(p.function, refs(o))
-		if far == nil {
-			far = p.there.worker()
-			expect[*mobulav1.Segment](far)
+	synctest.Test(t, func(t *testing.T) {
+		p := openPair(t)
+		g := p.d.room(1 << 20)
+		o := p.d.put(stored(g, 64))
+		var far *peer
+		for range 3 {
+			c := p.d.submit(p.function, refs(o))
+			if far == nil {
+				far = p.there.worker()
+				expect[*mobulav1.Segment](far)
+			}
+			far.done(far.executes(c), "read")
+			p.d.result(c, 0)
 		}
-		far.done(far.executes(c), "read")
-		p.d.result(c, 0)
-	}
-	p.there.n.loop.mu.Lock()
-	defer p.there.n.loop.mu.Unlock()
-	if st := p.there.n.store.Stats(); st.Sealed != 1 || st.Objects != 0 {
-		t.Errorf("the value came %d times, and %d objects are left", st.Sealed, st.Objects)
-	}
-	if !p.there.n.remote.evictCache() || p.there.n.remote.evictCache() {
-		t.Error("the cached copy is not evicted when memory is short")
-	}
+		p.there.n.loop.mu.Lock()
+		defer p.there.n.loop.mu.Unlock()
+		if st := p.there.n.store.Stats(); st.Sealed != 1 || st.Objects != 0 {
+			t.Errorf("the value came %d times, and %d objects are left", st.Sealed, st.Objects)
+		}
+		if !p.there.n.remote.evictCache() || p.there.n.remote.evictCache() {
+			t.Error("the cached copy is not evicted when memory is short")
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,40 +14,42 @@ import (
 
 func TestStatusDocumentsReplaceEachOtherAndDoNotPileUp(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	state := stateapi.New(stateapi.Config{})
-	w.n.AttachState(state)
-	d := w.driver()
-	publish := func(library, key, text string) string {
-		t.Helper()
-		request, err := proto.Marshal(&mobulav1.LibraryStatus{Library: library, Key: key, Json: text})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		state := stateapi.New(stateapi.Config{})
+		w.n.AttachState(state)
+		d := w.driver()
+		publish := func(library, key, text string) string {
+			t.Helper()
+			request, err := proto.Marshal(&mobulav1.LibraryStatus{Library: library, Key: key, Json: text})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return d.ask(&mobulav1.Query{
+				Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: publishStatus, Request: request}},
+			}).GetError().GetMessage()
 		}
-		return d.ask(&mobulav1.Query{
-			Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: publishStatus, Request: request}},
-		}).GetError().GetMessage()
-	}
-	publish("serve", "", `{"n":1}`)
-	publish("serve", "", `{"n":2}`)
-	for i := range 100 {
-		publish("data", fmt.Sprint(i), "{}")
-	}
-	for want, refusal := range map[string]string{
-		"library must be":   publish("other", "", "{}"),
-		"not a JSON object": publish("tune", "", "{"),
-		"at most":           publish("tune", "", "{}"+strings.Repeat(" ", statusBytesMax)),
-	} {
-		if !strings.Contains(refusal, want) {
-			t.Errorf("the refusal is %q, want %q", refusal, want)
+		publish("serve", "", `{"n":1}`)
+		publish("serve", "", `{"n":2}`)
+		for i := range 100 {
+			publish("data", fmt.Sprint(i), "{}")
 		}
-	}
-	r, err := state.Inspect().ListLibraries(t.Context(), new(mobulav1.ListLibrariesRequest))
-	all := r.GetStatuses()
-	if err != nil || len(all) != 1+stateapi.StatusesPerLibrary || len(w.n.statusBoard.statuses()) != len(all) {
-		t.Fatalf("the documents are %v, %v", all, err)
-	}
-	if all[0].GetKey() != "99" || !all[0].GetLive() || all[len(all)-1].GetJson() != `{"n":2}` {
-		t.Errorf("the documents are %v", all)
-	}
+		for want, refusal := range map[string]string{
+			"library must be":   publish("other", "", "{}"),
+			"not a JSON object": publish("tune", "", "{"),
+			"at most":           publish("tune", "", "{}"+strings.Repeat(" ", statusBytesMax)),
+		} {
+			if !strings.Contains(refusal, want) {
+				t.Errorf("the refusal is %q, want %q", refusal, want)
+			}
+		}
+		r, err := state.Inspect().ListLibraries(t.Context(), new(mobulav1.ListLibrariesRequest))
+		all := r.GetStatuses()
+		if err != nil || len(all) != 1+stateapi.StatusesPerLibrary || len(w.n.statusBoard.statuses()) != len(all) {
+			t.Fatalf("the documents are %v, %v", all, err)
+		}
+		if all[0].GetKey() != "99" || !all[0].GetLive() || all[len(all)-1].GetJson() != `{"n":2}` {
+			t.Errorf("the documents are %v", all)
+		}
+	})
 }

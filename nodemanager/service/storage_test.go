@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -79,28 +80,30 @@ func (p *peer) shown(g *mobulav1.Grant) {
 
 func TestAStoredResultIsReadInPlace(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	c := d.submit(d.template(aFunction))
-	wk := w.worker()
-	e := wk.executes(c)
-	g := wk.room(1 << 20)
-	wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 64)}})
-	d.shown(g)
-	if b := d.place(c.GetSequence()); b.GetSegment() != g.GetSegment() || b.GetOffset() != 64 {
-		t.Errorf("%v", b)
-	}
-	d.get(c.object(0)) // the segment is not shown twice
-	d.place(0)
-	d.release(c.object(0))
-	d.has(0)
-	if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 || f.GetBlocks()[0].GetOffset() != 64 {
-		t.Errorf("%v", f)
-	}
-	wk.send(&mobulav1.SegmentGone{Segment: g.GetSegment()})
-	expect[*mobulav1.SegmentGone](d)
-	d.goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		c := d.submit(d.template(aFunction))
+		wk := w.worker()
+		e := wk.executes(c)
+		g := wk.room(1 << 20)
+		wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 64)}})
+		d.shown(g)
+		if b := d.place(c.GetSequence()); b.GetSegment() != g.GetSegment() || b.GetOffset() != 64 {
+			t.Errorf("%v", b)
+		}
+		d.get(c.object(0)) // the segment is not shown twice
+		d.place(0)
+		d.release(c.object(0))
+		d.has(0)
+		if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 || f.GetBlocks()[0].GetOffset() != 64 {
+			t.Errorf("%v", f)
+		}
+		wk.send(&mobulav1.SegmentGone{Segment: g.GetSegment()})
+		expect[*mobulav1.SegmentGone](d)
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 // A client that drops a ref before the result exists never unpins the result.
@@ -142,27 +145,29 @@ func TestAStoredResultIsFreedWhoeverDroppedItFirst(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			d := w.driver()
-			warm := d.submit(d.template(aFunction))
-			wk := w.worker()
-			wk.done(wk.executes(warm), "warm")
-			d.result(warm, 0)
-			d.release(warm.object(0))
-			g := wk.room(1 << 20)
-			play(d, wk, func(c call, offsets ...uint64) {
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				d := w.driver()
+				warm := d.submit(d.template(aFunction))
+				wk := w.worker()
+				wk.done(wk.executes(warm), "warm")
+				d.result(warm, 0)
+				d.release(warm.object(0))
+				g := wk.room(1 << 20)
+				play(d, wk, func(c call, offsets ...uint64) {
+					d.silence()
+					results := make([][]byte, len(offsets))
+					for i, at := range offsets {
+						results[i] = stored(g, at)
+					}
+					wk.send(&mobulav1.Done{Handle: wk.executes(c).GetHandle(), RunNs: 1, Results: results})
+				})
 				d.silence()
-				results := make([][]byte, len(offsets))
-				for i, at := range offsets {
-					results[i] = stored(g, at)
-				}
-				wk.send(&mobulav1.Done{Handle: wk.executes(c).GetHandle(), RunNs: 1, Results: results})
-			})
-			d.silence()
-			w.locked(func(n *Node) {
-				if st := n.store.Stats(); st.Objects != 0 || st.PinnedBytes != 0 || n.dir.Len() != 0 {
-					t.Errorf("%d objects are left, and in the store %+v", n.dir.Len(), st)
-				}
+				w.locked(func(n *Node) {
+					if st := n.store.Stats(); st.Objects != 0 || st.PinnedBytes != 0 || n.dir.Len() != 0 {
+						t.Errorf("%d objects are left, and in the store %+v", n.dir.Len(), st)
+					}
+				})
 			})
 		})
 	}
@@ -170,110 +175,121 @@ func TestAStoredResultIsFreedWhoeverDroppedItFirst(t *testing.T) {
 
 func TestAStoredArgumentIsPinnedUntilTheTaskIsDone(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	g := d.room(1 << 20)
-	o := d.put(stored(g, 0))
-	c := d.submit(d.template(aFunction), refs(o))
-	d.release(o)
-	wk := w.worker()
-	wk.shown(g)
-	e := wk.executes(c)
-	d.silence()
-	w.locked(func(n *Node) {
-		if n.store.Stats().PinnedBytes != 4096 {
-			t.Errorf("%+v", n.store.Stats())
-		}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		g := d.room(1 << 20)
+		o := d.put(stored(g, 0))
+		c := d.submit(d.template(aFunction), refs(o))
+		d.release(o)
+		wk := w.worker()
+		wk.shown(g)
+		e := wk.executes(c)
+		d.silence()
+		w.locked(func(n *Node) {
+			if n.store.Stats().PinnedBytes != 4096 {
+				t.Errorf("%+v", n.store.Stats())
+			}
+		})
+		wk.done(e, "done")
+		d.result(c, 0)
+		expect[*mobulav1.Freed](d)
+		d.goodbye()
+		w.quiescent()
 	})
-	wk.done(e, "done")
-	d.result(c, 0)
-	expect[*mobulav1.Freed](d)
-	d.goodbye()
-	w.quiescent()
 }
 
 func TestTheFirstCopyOfAResultCounts(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	g := d.room(1 << 20)
-	o := d.put(stored(g, 0))
-	d.send(&mobulav1.Put{ObjectId: o[:], Value: stored(g, 8192)})
-	if f := expect[*mobulav1.Freed](d); len(f.GetBlocks()) != 1 || f.GetBlocks()[0].GetOffset() != 8192 {
-		t.Errorf("the second copy's place is not given back: %v", f)
-	}
-	d.get(o)
-	d.shown(g)
-	if b := d.place(0); b.GetOffset() != 0 {
-		t.Errorf("%v", b)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		g := d.room(1 << 20)
+		o := d.put(stored(g, 0))
+		d.send(&mobulav1.Put{ObjectId: o[:], Value: stored(g, 8192)})
+		if f := expect[*mobulav1.Freed](d); len(f.GetBlocks()) != 1 || f.GetBlocks()[0].GetOffset() != 8192 {
+			t.Errorf("the second copy's place is not given back: %v", f)
+		}
+		d.get(o)
+		d.shown(g)
+		if b := d.place(0); b.GetOffset() != 0 {
+			t.Errorf("%v", b)
+		}
+	})
 }
 
 func TestARequestThatNeverFitsIsRefused(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	d.send(&mobulav1.CallSite{Id: 1, Location: "main.go:7"}, &mobulav1.GrantRequest{Id: 1, Bytes: 1 << 40, CallSite: 1})
-	if g := expect[*mobulav1.Grant](d); g.GetId() != 1 ||
-		g.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL ||
-		g.GetError().GetCallSite() != "main.go:7" {
-		t.Errorf("%v", g)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		d.send(&mobulav1.CallSite{Id: 1, Location: "main.go:7"},
+			&mobulav1.GrantRequest{Id: 1, Bytes: 1 << 40, CallSite: 1})
+		if g := expect[*mobulav1.Grant](d); g.GetId() != 1 ||
+			g.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_STORE_FULL ||
+			g.GetError().GetCallSite() != "main.go:7" {
+			t.Errorf("%v", g)
+		}
+	})
 }
 
 func TestRoomForTheNodesOwnerAfterItsEndIsNotSent(t *testing.T) {
 	t.Parallel()
-	w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
-	w.locked(func(n *Node) { n.cfg.OwnerGone = func() {} })
-	other, owner := w.driver(), w.connect(w.n.ServeOwner)
-	h := hello()
-	h.OwnsNode = true
-	owner.send(h)
-	expect[*mobulav1.Welcome](owner)
-	g := other.room(40 << 20)
-	other.silence()
-	owner.send(&mobulav1.GrantRequest{Id: 1, Bytes: 40 << 20})
-	expect[*mobulav1.Collect](other)
-	expect[*mobulav1.Freed](other)
-	owner.hungUp()
-	other.send(&mobulav1.SegmentGone{Segment: g.GetSegment()})
-	other.silence()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
+		w.locked(func(n *Node) { n.cfg.OwnerGone = func() {} })
+		other, owner := w.driver(), w.connect(w.n.ServeOwner)
+		h := hello()
+		h.OwnsNode = true
+		owner.send(h)
+		expect[*mobulav1.Welcome](owner)
+		g := other.room(40 << 20)
+		other.silence()
+		owner.send(&mobulav1.GrantRequest{Id: 1, Bytes: 40 << 20})
+		expect[*mobulav1.Collect](other)
+		expect[*mobulav1.Freed](other)
+		owner.hungUp()
+		other.send(&mobulav1.SegmentGone{Segment: g.GetSegment()})
+		other.silence()
+	})
 }
 
 // A request for room waits only while running tasks may free some.
 func TestOnlyWhatRunsMayMakeRoom(t *testing.T) {
 	t.Parallel()
-	w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
-	d := w.driver()
-	may := func(want bool, when string) {
-		t.Helper()
-		w.locked(func(n *Node) {
-			if got := n.dispatcher.mayMakeRoom(); got != want {
-				t.Errorf("%s: room may be made %v", when, got)
-			}
-		})
-	}
-	may(false, "nothing runs")
-	c := d.submit(d.template(aFunction))
-	wk := w.worker()
-	e := wk.executes(c)
-	may(true, "a task runs")
-	wk.send(&mobulav1.Blocked{Handle: e.GetHandle()})
-	wk.silence()
-	may(false, "it waits in a get")
-	wk.send(&mobulav1.Unblocked{Handle: e.GetHandle()})
-	wk.room(40 << 20)
-	wk.send(&mobulav1.GrantRequest{Id: 7, Bytes: 40 << 20})
-	expect[*mobulav1.Collect](wk)
-	expect[*mobulav1.Freed](wk)
-	wk.silence()
-	may(false, "it waits for room itself")
-	wk.send(&mobulav1.GrantRequest{Id: 7, Withdraw: true})
-	wk.silence()
-	may(true, "it goes on")
-	wk.done(e, "done")
-	d.result(c, 0)
-	may(false, "it is done")
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
+		d := w.driver()
+		may := func(want bool, when string) {
+			t.Helper()
+			w.locked(func(n *Node) {
+				if got := n.dispatcher.mayMakeRoom(); got != want {
+					t.Errorf("%s: room may be made %v", when, got)
+				}
+			})
+		}
+		may(false, "nothing runs")
+		c := d.submit(d.template(aFunction))
+		wk := w.worker()
+		e := wk.executes(c)
+		may(true, "a task runs")
+		wk.send(&mobulav1.Blocked{Handle: e.GetHandle()})
+		wk.silence()
+		may(false, "it waits in a get")
+		wk.send(&mobulav1.Unblocked{Handle: e.GetHandle()})
+		wk.room(40 << 20)
+		wk.send(&mobulav1.GrantRequest{Id: 7, Bytes: 40 << 20})
+		expect[*mobulav1.Collect](wk)
+		expect[*mobulav1.Freed](wk)
+		wk.silence()
+		may(false, "it waits for room itself")
+		wk.send(&mobulav1.GrantRequest{Id: 7, Withdraw: true})
+		wk.silence()
+		may(true, "it goes on")
+		wk.done(e, "done")
+		d.result(c, 0)
+		may(false, "it is done")
+	})
 }
 
 func TestInvalidSharedMemoryFramesCloseTheSession(t *testing.T) {
@@ -293,21 +309,25 @@ func TestInvalidSharedMemoryFramesCloseTheSession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			d := w.driver()
-			lie(d)
-			d.cutOff()
-			w.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				d := w.driver()
+				lie(d)
+				d.cutOff()
+				w.quiescent()
+			})
 		})
 	}
 }
 
 func TestAnUnpinThatComesTooLateIsNone(t *testing.T) {
 	t.Parallel()
-	d := open(t).driver()
-	o := d.put(value("inline"))
-	d.send(&mobulav1.Unpin{ObjectIds: bytes.Repeat(o[:], 3)})
-	d.silence()
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t).driver()
+		o := d.put(value("inline"))
+		d.send(&mobulav1.Unpin{ObjectIds: bytes.Repeat(o[:], 3)})
+		d.silence()
+	})
 }
 
 func TestArgumentsOfAnAbandonedTaskStayUntilItReturns(t *testing.T) {
@@ -324,68 +344,72 @@ func TestArgumentsOfAnAbandonedTaskStayUntilItReturns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, impatient, func(c *Config) { c.Resources.CPUs = 2 * unit })
-			d := w.driver()
-			g := d.room(1 << 20)
-			arg := d.put(stored(g, 0))
-			f := d.template(aFunction)
-			c, sibling := d.submit(f, refs(arg)), d.submit(f)
-			wk := w.worker()
-			wk.shown(g)
-			e := wk.executes(c)
-			wk.executes(sibling) // keeps the process
-			d.release(arg)
-			d.cancel(c, false)
-			expect[*mobulav1.CancelTask](wk)
-			d.failure(c, cancelled)
-			d.silence() // nothing is freed
-			end(wk, e, arg)
-			if m := expect[*mobulav1.Freed](d); len(m.GetBlocks()) != 1 {
-				t.Errorf("%v", m)
-			}
-			d.goodbye()
-			w.quiescent()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t, impatient, func(c *Config) { c.Resources.CPUs = 2 * unit })
+				d := w.driver()
+				g := d.room(1 << 20)
+				arg := d.put(stored(g, 0))
+				f := d.template(aFunction)
+				c, sibling := d.submit(f, refs(arg)), d.submit(f)
+				wk := w.worker()
+				wk.shown(g)
+				e := wk.executes(c)
+				wk.executes(sibling) // keeps the process
+				d.release(arg)
+				d.cancel(c, false)
+				expect[*mobulav1.CancelTask](wk)
+				d.failure(c, cancelled)
+				d.silence() // nothing is freed
+				end(wk, e, arg)
+				if m := expect[*mobulav1.Freed](d); len(m.GetBlocks()) != 1 {
+					t.Errorf("%v", m)
+				}
+				d.goodbye()
+				w.quiescent()
+			})
 		})
 	}
 }
 
 func TestAClientThatCannotMakeSegmentsWritesThoseOfTheNode(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d := w.driver()
-	c := d.submit(d.template(aFunction))
-	wk := w.worker()
-	e := wk.executes(c)
-	wk.last.query++
-	wk.send(&mobulav1.GrantRequest{Id: wk.last.query, Bytes: 4000, ByNode: true})
-	g := expect[*mobulav1.Grant](wk)
-	if g.GetError() != nil || g.GetBytes() != 4096 || g.GetNodeFd() == 0 {
-		t.Fatalf("got %v, want a segment for the object alone", g)
-	}
-	path := fmt.Sprintf("/proc/self/fd/%d", g.GetNodeFd())
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Skip("descriptors cannot be opened here: ", err)
-	}
-	defer f.Close() //nolint:errcheck // the test is over
-	if _, err := f.WriteAt([]byte("written as a file"), 0); err != nil {
-		t.Fatal(err)
-	}
-	wk.send(&mobulav1.Done{Handle: e.GetHandle(), Results: [][]byte{stored(g, 0)}, RunNs: 1})
-	d.shown(g)
-	if b := d.place(c.GetSequence()); b.GetSegment() != g.GetSegment() {
-		t.Errorf("the value lies at %v", b)
-	}
-	if _, err := f.WriteAt([]byte("changed"), 0); err == nil {
-		t.Error("what others read can be changed")
-	}
-	d.release(c.object(0))
-	wait.UntilMet(t, func() (left string) {
-		w.locked(func(n *Node) {
-			if s := n.store.Stats(); s.UsedBytes != 0 {
-				left = fmt.Sprintf("%d bytes of the store", s.UsedBytes)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d := w.driver()
+		c := d.submit(d.template(aFunction))
+		wk := w.worker()
+		e := wk.executes(c)
+		wk.last.query++
+		wk.send(&mobulav1.GrantRequest{Id: wk.last.query, Bytes: 4000, ByNode: true})
+		g := expect[*mobulav1.Grant](wk)
+		if g.GetError() != nil || g.GetBytes() != 4096 || g.GetNodeFd() == 0 {
+			t.Fatalf("got %v, want a segment for the object alone", g)
+		}
+		path := fmt.Sprintf("/proc/self/fd/%d", g.GetNodeFd())
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			t.Skip("descriptors cannot be opened here: ", err)
+		}
+		defer f.Close() //nolint:errcheck // the test is over
+		if _, err := f.WriteAt([]byte("written as a file"), 0); err != nil {
+			t.Fatal(err)
+		}
+		wk.send(&mobulav1.Done{Handle: e.GetHandle(), Results: [][]byte{stored(g, 0)}, RunNs: 1})
+		d.shown(g)
+		if b := d.place(c.GetSequence()); b.GetSegment() != g.GetSegment() {
+			t.Errorf("the value lies at %v", b)
+		}
+		if _, err := f.WriteAt([]byte("changed"), 0); err == nil {
+			t.Error("what others read can be changed")
+		}
+		d.release(c.object(0))
+		wait.UntilMet(t, func() (left string) {
+			w.locked(func(n *Node) {
+				if s := n.store.Stats(); s.UsedBytes != 0 {
+					left = fmt.Sprintf("%d bytes of the store", s.UsedBytes)
+				}
+			})
+			return left
 		})
-		return left
 	})
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -22,158 +23,173 @@ func (p *peer) yield(e *mobulav1.Execute, index uint32, text string) {
 
 func TestItemsArriveWhileTheirTaskRuns(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	for i, item := range []string{"a", "b"} {
-		wk.yield(e, uint32(i+1), item)
-		if got := d.result(c, uint32(i+1)); got != item {
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		for i, item := range []string{"a", "b"} {
+			wk.yield(e, uint32(i+1), item)
+			if got := d.result(c, uint32(i+1)); got != item {
+				t.Error(got)
+			}
+		}
+		wk.done(e, "2")
+		if got := d.result(c, 0); got != "2" {
 			t.Error(got)
 		}
-	}
-	wk.done(e, "2")
-	if got := d.result(c, 0); got != "2" {
-		t.Error(got)
-	}
-	d.release(c.object(1))
-	d.get(c.object(1))
-	if got := d.answer(c.object(1)); got != "ERROR_KIND_OBJECT_LOST" {
-		t.Error(got)
-	}
-	d.get(c.object(2))
-	if got := d.answer(c.object(2)); got != "b" {
-		t.Error(got)
-	}
-	d.release(c.object(0), c.object(2))
-	d.has(0)
+		d.release(c.object(1))
+		d.get(c.object(1))
+		if got := d.answer(c.object(1)); got != "ERROR_KIND_OBJECT_LOST" {
+			t.Error(got)
+		}
+		d.get(c.object(2))
+		if got := d.answer(c.object(2)); got != "b" {
+			t.Error(got)
+		}
+		d.release(c.object(0), c.object(2))
+		d.has(0)
+	})
 }
 
 func TestAnItemMayBeAnArgument(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.Resources.CPUs = 2 * unit })
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	wk.yield(e, 1, "item")
-	d.result(c, 1)
-	f := d.submit(d.template(aFunction, inPython), refs(c.object(1)))
-	other := w.pythonWorker()
-	x := other.executes(f)
-	if got := text(x.GetResolved()[0].GetValue()); got != "item" {
-		t.Error(got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.Resources.CPUs = 2 * unit })
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		wk.yield(e, 1, "item")
+		d.result(c, 1)
+		f := d.submit(d.template(aFunction, inPython), refs(c.object(1)))
+		other := w.pythonWorker()
+		x := other.executes(f)
+		if got := text(x.GetResolved()[0].GetValue()); got != "item" {
+			t.Error(got)
+		}
+	})
 }
 
 func TestAStreamFailsWhenItsWorkerCrashes(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	none := int32(0)
-	c := d.submit(d.template(aFunction, streaming, options(func(o *mobulav1.Options) { o.MaxRetries = &none })))
-	e := wk.executes(c)
-	wk.yield(e, 1, "a")
-	d.result(c, 1)
-	wk.crash()
-	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED)
-	d.get(c.object(1))
-	if got := d.answer(c.object(1)); got != "a" {
-		t.Error(got)
-	}
-	d.goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		none := int32(0)
+		c := d.submit(d.template(aFunction, streaming, options(func(o *mobulav1.Options) { o.MaxRetries = &none })))
+		e := wk.executes(c)
+		wk.yield(e, 1, "a")
+		d.result(c, 1)
+		wk.crash()
+		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED)
+		d.get(c.object(1))
+		if got := d.answer(c.object(1)); got != "a" {
+			t.Error(got)
+		}
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestARetriedStreamKeepsItsItems(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	wk.yield(e, 1, "a")
-	wk.yield(e, 2, "b")
-	d.result(c, 1)
-	d.result(c, 2)
-	d.release(c.object(1)) // it has been read
-	wk.crash()
-	wk = w.pythonWorker()
-	e = wk.executes(c)
-	if e.GetAttempt() != 2 {
-		t.Errorf("attempt %d", e.GetAttempt())
-	}
-	for i, item := range []string{"other a", "other b", "c"} {
-		wk.yield(e, uint32(i+1), item)
-	}
-	if got := d.result(c, 3); got != "c" {
-		t.Error(got)
-	}
-	d.get(c.object(2))
-	if got := d.answer(c.object(2)); got != "b" {
-		t.Error(got)
-	}
-	wk.done(e, "3")
-	d.result(c, 0)
-	d.release(c.object(0), c.object(2), c.object(3))
-	d.has(0)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		wk.yield(e, 1, "a")
+		wk.yield(e, 2, "b")
+		d.result(c, 1)
+		d.result(c, 2)
+		d.release(c.object(1)) // it has been read
+		wk.crash()
+		wk = w.pythonWorker()
+		e = wk.executes(c)
+		if e.GetAttempt() != 2 {
+			t.Errorf("attempt %d", e.GetAttempt())
+		}
+		for i, item := range []string{"other a", "other b", "c"} {
+			wk.yield(e, uint32(i+1), item)
+		}
+		if got := d.result(c, 3); got != "c" {
+			t.Error(got)
+		}
+		d.get(c.object(2))
+		if got := d.answer(c.object(2)); got != "b" {
+			t.Error(got)
+		}
+		wk.done(e, "3")
+		d.result(c, 0)
+		d.release(c.object(0), c.object(2), c.object(3))
+		d.has(0)
+	})
 }
 
 func TestACancelledStreamFails(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	wk.yield(e, 1, "a")
-	d.result(c, 1)
-	o := c.object(1)
-	d.send(&mobulav1.Cancel{ObjectId: o[:]}) // any ref of the stream will do
-	expect[*mobulav1.CancelTask](wk)
-	wk.failed(e)
-	d.failure(c, cancelled)
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		wk.yield(e, 1, "a")
+		d.result(c, 1)
+		o := c.object(1)
+		d.send(&mobulav1.Cancel{ObjectId: o[:]}) // any ref of the stream will do
+		expect[*mobulav1.CancelTask](wk)
+		wk.failed(e)
+		d.failure(c, cancelled)
+	})
 }
 
 func TestTheProducerIsToldWhatWasRead(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })))
-	e := wk.executes(c)
-	wk.yield(e, 1, "a")
-	d.result(c, 1)
-	o := c.object(0)
-	d.send(&mobulav1.Consumed{ObjectId: o[:], Items: 1})
-	if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != 1 {
-		t.Error(m)
-	}
-	wk.crash() // the next attempt is told at once
-	wk = w.pythonWorker()
-	e = wk.executes(c)
-	if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != 1 {
-		t.Error(m)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming,
+			options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })))
+		e := wk.executes(c)
+		wk.yield(e, 1, "a")
+		d.result(c, 1)
+		o := c.object(0)
+		d.send(&mobulav1.Consumed{ObjectId: o[:], Items: 1})
+		if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != 1 {
+			t.Error(m)
+		}
+		wk.crash() // the next attempt is told at once
+		wk = w.pythonWorker()
+		e = wk.executes(c)
+		if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != 1 {
+			t.Error(m)
+		}
+	})
 }
 
 func TestItemsWithoutAReaderAreDropped(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	parent := d.submit(d.template(aFunction, inPython))
-	p := wk.executes(parent)
-	child := wk.submit(wk.template(aFunction, streaming))
-	wk.send(&mobulav1.Blocked{Handle: p.GetHandle()})
-	other := w.pythonWorker()
-	e := other.executes(child)
-	wk.hungUp() // the submitter exits
-	if m := expect[*mobulav1.Consumed](other); m.GetItems() != lifecycle.ReadStopped {
-		t.Error(m)
-	}
-	other.yield(e, 1, "for nobody")
-	other.done(e, "1")
-	other.silence()
-	w.locked(func(n *Node) {
-		if n.dir.Lookup(child.object(1)) != nil {
-			t.Error("an item is left")
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		parent := d.submit(d.template(aFunction, inPython))
+		p := wk.executes(parent)
+		child := wk.submit(wk.template(aFunction, streaming))
+		wk.send(&mobulav1.Blocked{Handle: p.GetHandle()})
+		other := w.pythonWorker()
+		e := other.executes(child)
+		wk.hungUp() // the submitter exits
+		if m := expect[*mobulav1.Consumed](other); m.GetItems() != lifecycle.ReadStopped {
+			t.Error(m)
 		}
+		other.yield(e, 1, "for nobody")
+		other.done(e, "1")
+		other.silence()
+		w.locked(func(n *Node) {
+			if n.dir.Lookup(child.object(1)) != nil {
+				t.Error("an item is left")
+			}
+		})
 	})
 }
 
@@ -194,16 +210,18 @@ func TestAnInvalidItemClosesTheSession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t)
-			d, wk := w.pythonDriver()
-			free := int64(0)
-			s := d.submit(d.template(anActor, inPython, options(func(o *mobulav1.Options) { o.NumCpus = &free })))
-			wk.done(wk.executes(s), "actor")
-			d.result(s, 0)
-			a := d.submit(d.template(aMethod, streaming), on(s))
-			b := d.submit(d.template(aMethod, inPython), on(s))
-			send(wk, wk.executes(a), wk.executes(b))
-			wk.cutOff()
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t)
+				d, wk := w.pythonDriver()
+				free := int64(0)
+				s := d.submit(d.template(anActor, inPython, options(func(o *mobulav1.Options) { o.NumCpus = &free })))
+				wk.done(wk.executes(s), "actor")
+				d.result(s, 0)
+				a := d.submit(d.template(aMethod, streaming), on(s))
+				b := d.submit(d.template(aMethod, inPython), on(s))
+				send(wk, wk.executes(a), wk.executes(b))
+				wk.cutOff()
+			})
 		})
 	}
 }
@@ -232,92 +250,100 @@ func (p *peer) flood(d *peer, c call, e *mobulav1.Execute, index uint32) uint32 
 
 func TestItemsWaitForRoomUntilTheyAreDropped(t *testing.T) {
 	t.Parallel()
-	w := open(t, narrow)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	next := wk.flood(d, c, e, 1)
-	other := d.submit(d.template(aFunction, inPython)) // submissions have separate credit
-	d.silence()
-	for i := uint32(1); i < next; i++ {
-		d.release(c.object(i))
-	}
-	d.silence()
-	wk.silence()
-	if got := wk.credit.GetItemBytes(); got <= wk.welcome.GetItemCreditBytes() {
-		t.Errorf("credit for items is %d", got)
-	}
-	wk.done(e, "end")
-	d.result(c, 0)
-	wk.done(wk.executes(other), "other")
-	d.result(other, 0)
-	d.goodbye()
-	w.quiescent()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, narrow)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		next := wk.flood(d, c, e, 1)
+		other := d.submit(d.template(aFunction, inPython)) // submissions have separate credit
+		d.silence()
+		for i := uint32(1); i < next; i++ {
+			d.release(c.object(i))
+		}
+		d.silence()
+		wk.silence()
+		if got := wk.credit.GetItemBytes(); got <= wk.welcome.GetItemCreditBytes() {
+			t.Errorf("credit for items is %d", got)
+		}
+		wk.done(e, "end")
+		d.result(c, 0)
+		wk.done(wk.executes(other), "other")
+		d.result(other, 0)
+		d.goodbye()
+		w.quiescent()
+	})
 }
 
 func TestTheItemThatItsReaderWaitsForNeedsNoCredit(t *testing.T) {
 	t.Parallel()
-	w := open(t, narrow)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	e := wk.executes(c)
-	next := wk.flood(d, c, e, 1)
-	stream := c.object(0)
-	d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 7})
-	d.silence()
-	wk.silence() // the reader has not reached the last item
-	d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: uint64(next) - 1})
-	if m := expect[*mobulav1.Consumed](wk); m.GetItems() != uint64(next)-1 || m.GetHandle() != e.GetHandle() {
-		t.Errorf("%v", m)
-	}
-	wk.yield(e, next, "wanted")
-	if got := d.result(c, next); got != "wanted" {
-		t.Error(got)
-	}
-	wk.yield(e, next+1, "not yet")
-	wk.cutOff()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, narrow)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		e := wk.executes(c)
+		next := wk.flood(d, c, e, 1)
+		stream := c.object(0)
+		d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 7})
+		d.silence()
+		wk.silence() // the reader has not reached the last item
+		d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: uint64(next) - 1})
+		if m := expect[*mobulav1.Consumed](wk); m.GetItems() != uint64(next)-1 || m.GetHandle() != e.GetHandle() {
+			t.Errorf("%v", m)
+		}
+		wk.yield(e, next, "wanted")
+		if got := d.result(c, next); got != "wanted" {
+			t.Error(got)
+		}
+		wk.yield(e, next+1, "not yet")
+		wk.cutOff()
+	})
 }
 
 func TestAFinishedStreamUnblocksTheOtherStreamsOfItsWorker(t *testing.T) {
 	t.Parallel()
-	w, d, wk, other, made := crossing(t)
-	m, theirs := d.template(aMethod, streaming), other.template(aMethod, streaming)
-	w.locked(func(n *Node) { n.loop.sessions[1].job.MaxBytes = 128 << 10 })
-	a := d.submit(m, on(made))
-	ea := wk.executes(a)
-	b := other.submit(theirs, on(made))
-	eb := wk.executes(b)
-	wk.flood(d, a, ea, 1)
-	wk.yield(eb, 1, "theirs") // the first item needs no credit
-	other.result(b, 1)
-	wk.done(ea, "end")
-	d.result(a, 0)
-	wk.silence()
-	if wk.credit.GetItemBytes() == 0 {
-		t.Error("a stream of another job waits for room that it does not need")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w, d, wk, other, made := crossing(t)
+		m, theirs := d.template(aMethod, streaming), other.template(aMethod, streaming)
+		w.locked(func(n *Node) { n.loop.sessions[1].job.MaxBytes = 128 << 10 })
+		a := d.submit(m, on(made))
+		ea := wk.executes(a)
+		b := other.submit(theirs, on(made))
+		eb := wk.executes(b)
+		wk.flood(d, a, ea, 1)
+		wk.yield(eb, 1, "theirs") // the first item needs no credit
+		other.result(b, 1)
+		wk.done(ea, "end")
+		d.result(a, 0)
+		wk.silence()
+		if wk.credit.GetItemBytes() == 0 {
+			t.Error("a stream of another job waits for room that it does not need")
+		}
+	})
 }
 
 func TestTheItemsOfAnAbandonedTaskAreFreed(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.Resources.CPUs = 2 * unit })
-	d, wk := w.pythonDriver()
-	actor := d.submit(d.template(anActor, inPython, options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })))
-	wk.done(wk.executes(actor), "actor")
-	d.result(actor, 0)
-	d.submit(d.template(aMethod, streaming), on(actor), func(m *mobulav1.Submit) { m.TimeoutNs = 1 })
-	e := wk.execute()
-	expect[*mobulav1.CancelTask](wk)
-	w.locked(func(n *Node) { n.tasks.abandon(n.running.get(e.GetHandle())) })
-	g := wk.room(1 << 20)
-	wk.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: 1, Value: stored(g, 0)})
-	if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 {
-		t.Errorf("%v", f)
-	}
-	wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 8192)}})
-	if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 {
-		t.Errorf("%v", f)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t, func(c *Config) { c.Resources.CPUs = 2 * unit })
+		d, wk := w.pythonDriver()
+		actor := d.submit(d.template(anActor, inPython, options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })))
+		wk.done(wk.executes(actor), "actor")
+		d.result(actor, 0)
+		d.submit(d.template(aMethod, streaming), on(actor), func(m *mobulav1.Submit) { m.TimeoutNs = 1 })
+		e := wk.execute()
+		expect[*mobulav1.CancelTask](wk)
+		w.locked(func(n *Node) { n.tasks.abandon(n.running.get(e.GetHandle())) })
+		g := wk.room(1 << 20)
+		wk.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: 1, Value: stored(g, 0)})
+		if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 {
+			t.Errorf("%v", f)
+		}
+		wk.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 8192)}})
+		if f := expect[*mobulav1.Freed](wk); len(f.GetBlocks()) != 1 {
+			t.Errorf("%v", f)
+		}
+	})
 }
 
 func TestAReaderThatWaitsForTheEndLiftsCreditButNotBackpressure(t *testing.T) {
@@ -325,56 +351,60 @@ func TestAReaderThatWaitsForTheEndLiftsCreditButNotBackpressure(t *testing.T) {
 	for name, most := range map[string]int32{"credit": 0, "backpressure": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, narrow)
-			d, wk := w.pythonDriver()
-			c := d.submit(d.template(aFunction, streaming,
-				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
-			e := wk.executes(c)
-			next := wk.flood(d, c, e, 1)
-			stream := c.object(0)
-			d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1 << 32})
-			d.silence()
-			if most > 0 {
-				wk.silence()
-				return
-			}
-			if m := expect[*mobulav1.Consumed](wk); m.GetItems() != 1<<32 {
-				t.Errorf("%v", m)
-			}
-			for i := range uint32(3) {
-				wk.yield(e, next+i, "more")
-				d.result(c, next+i)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t, narrow)
+				d, wk := w.pythonDriver()
+				c := d.submit(d.template(aFunction, streaming,
+					options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
+				e := wk.executes(c)
+				next := wk.flood(d, c, e, 1)
+				stream := c.object(0)
+				d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1 << 32})
+				d.silence()
+				if most > 0 {
+					wk.silence()
+					return
+				}
+				if m := expect[*mobulav1.Consumed](wk); m.GetItems() != 1<<32 {
+					t.Errorf("%v", m)
+				}
+				for i := range uint32(3) {
+					wk.yield(e, next+i, "more")
+					d.result(c, next+i)
+				}
+			})
 		})
 	}
 }
 
 func TestAStreamContinuesAfterItsReaderExits(t *testing.T) {
 	t.Parallel()
-	w, _, wk, other, made := crossing(t)
-	w.locked(func(n *Node) { n.loop.sessions[3].job.MaxBytes = 128 << 10 })
-	c := other.submit(other.template(aMethod, streaming), on(made))
-	e := wk.executes(c)
-	next := wk.flood(other, c, e, 1)
-	var all []id.Object
-	for i := uint32(1); i < next; i++ {
-		all = append(all, c.object(i))
-	}
-	given := other.submit(other.template(aMethod), on(made), inside(all...))
-	g := wk.executes(given)
-	wk.hold(all...) // so that they stay
-	wk.done(g, "kept")
-	other.result(given, 0)
-	other.goodbye()
-	other.hungUp()
-	w.locked(func(n *Node) { // the blocked worker sends nothing
-		if f := n.workers.byID[wk.process.spec.Worker]; f.Granted() <= wk.welcome.GetItemCreditBytes() {
-			t.Error("a stream that nobody reads waits for room")
+	synctest.Test(t, func(t *testing.T) {
+		w, _, wk, other, made := crossing(t)
+		w.locked(func(n *Node) { n.loop.sessions[3].job.MaxBytes = 128 << 10 })
+		c := other.submit(other.template(aMethod, streaming), on(made))
+		e := wk.executes(c)
+		next := wk.flood(other, c, e, 1)
+		var all []id.Object
+		for i := uint32(1); i < next; i++ {
+			all = append(all, c.object(i))
 		}
+		given := other.submit(other.template(aMethod), on(made), inside(all...))
+		g := wk.executes(given)
+		wk.hold(all...) // so that they stay
+		wk.done(g, "kept")
+		other.result(given, 0)
+		other.goodbye()
+		other.hungUp()
+		w.locked(func(n *Node) { // the blocked worker sends nothing
+			if f := n.workers.byID[wk.process.spec.Worker]; f.Granted() <= wk.welcome.GetItemCreditBytes() {
+				t.Error("a stream that nobody reads waits for room")
+			}
+		})
+		expectAbandoned(t, wk)
+		wk.yield(e, next, "for nobody")
+		wk.silence()
 	})
-	expectAbandoned(t, wk)
-	wk.yield(e, next, "for nobody")
-	wk.silence()
 }
 
 func TestAnAbandonedStreamContinuesAndItsItemsAreDropped(t *testing.T) {
@@ -382,54 +412,61 @@ func TestAnAbandonedStreamContinuesAndItsItemsAreDropped(t *testing.T) {
 	for name, most := range map[string]int32{"credit": 0, "backpressure": 1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, narrow)
-			d, wk := w.pythonDriver()
-			c := d.submit(d.template(aFunction, streaming,
-				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
-			e := wk.executes(c)
-			next := wk.flood(d, c, e, 1)
-			stream := c.object(0)
-			d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: lifecycle.ReadAbandoned + 7})
-			if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() ||
-				m.GetItems() != lifecycle.ReadAbandoned {
-				t.Errorf("%v", m)
-			}
-			for i := range uint32(3) {
-				wk.yield(e, next+i, "for nobody")
-			}
-			wk.done(e, "end")
-			if got := d.result(c, 0); got != "end" { // and nothing before it
-				t.Error(got)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t, narrow)
+				d, wk := w.pythonDriver()
+				c := d.submit(d.template(aFunction, streaming,
+					options(func(o *mobulav1.Options) { o.GeneratorBackpressure = most })))
+				e := wk.executes(c)
+				next := wk.flood(d, c, e, 1)
+				stream := c.object(0)
+				d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: lifecycle.ReadAbandoned + 7})
+				if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() ||
+					m.GetItems() != lifecycle.ReadAbandoned {
+					t.Errorf("%v", m)
+				}
+				for i := range uint32(3) {
+					wk.yield(e, next+i, "for nobody")
+				}
+				wk.done(e, "end")
+				if got := d.result(c, 0); got != "end" { // and nothing before it
+					t.Error(got)
+				}
+			})
 		})
 	}
 }
 
 func TestBackpressureEndsWithTheReader(t *testing.T) {
 	t.Parallel()
-	_, _, wk, other, made := crossing(t)
-	c := other.submit(other.template(aMethod, streaming,
-		options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(made))
-	e := wk.executes(c)
-	wk.yield(e, 1, "a")
-	other.result(c, 1)
-	other.goodbye()
-	if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() || m.GetItems() != lifecycle.ReadAbandoned {
-		t.Errorf("%v", m)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		_, _, wk, other, made := crossing(t)
+		c := other.submit(other.template(aMethod, streaming,
+			options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(made))
+		e := wk.executes(c)
+		wk.yield(e, 1, "a")
+		other.result(c, 1)
+		other.goodbye()
+		if m := expect[*mobulav1.Consumed](wk); m.GetHandle() != e.GetHandle() ||
+			m.GetItems() != lifecycle.ReadAbandoned {
+			t.Errorf("%v", m)
+		}
+	})
 }
 
 func TestAStreamMayBeReadWhileItsWorkerExits(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	d, wk := w.pythonDriver()
-	c := d.submit(d.template(aFunction, streaming))
-	wk.yield(wk.executes(c), 1, "a")
-	d.result(c, 1)
-	wk.hungUp()
-	stream := c.object(0)
-	d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1})
-	d.silence()
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		d, wk := w.pythonDriver()
+		c := d.submit(d.template(aFunction, streaming))
+		wk.yield(wk.executes(c), 1, "a")
+		d.result(c, 1)
+		wk.hungUp()
+		stream := c.object(0)
+		d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1})
+		d.silence()
+	})
 }
 
 // The reader of a stream with backpressure may be ahead of a retry, which starts again at item 1 on a node that has
@@ -507,31 +544,33 @@ func TestTheStreamOfADetachedActorStopsWhenItsReadersNodeIsLost(t *testing.T) {
 	} {
 		t.Run(awaited, func(t *testing.T) {
 			t.Parallel()
-			here, there := openTwo(t, onlyThere)
-			d, _ := here.pythonDriver()
-			actor := d.submit(d.template(anActor, detachedActor, options(farActor)))
-			c := d.submit(d.template(aMethod, streaming,
-				options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(actor))
-			stream := c.object(0)
-			awaitEnd := func(when string) {
-				if when == awaited {
-					d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1 << 32})
-					d.silence()
+			synctest.Test(t, func(t *testing.T) {
+				here, there := openTwo(t, onlyThere)
+				d, _ := here.pythonDriver()
+				actor := d.submit(d.template(anActor, detachedActor, options(farActor)))
+				c := d.submit(d.template(aMethod, streaming,
+					options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(actor))
+				stream := c.object(0)
+				awaitEnd := func(when string) {
+					if when == awaited {
+						d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1 << 32})
+						d.silence()
+					}
 				}
-			}
-			awaitEnd("queued")
-			host := there.pythonWorker()
-			host.done(host.executes(actor), "made")
-			d.result(actor, 0)
-			host.yield(host.executes(c), 1, "first")
-			d.result(c, 1)
-			awaitEnd("running")
-			d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1})
-			expect[*mobulav1.Consumed](host)
-			there.cut()
-			if m := expect[*mobulav1.Consumed](host); m.GetItems() != want {
-				t.Errorf("the producer is told %v, want %d", m, want)
-			}
+				awaitEnd("queued")
+				host := there.pythonWorker()
+				host.done(host.executes(actor), "made")
+				d.result(actor, 0)
+				host.yield(host.executes(c), 1, "first")
+				d.result(c, 1)
+				awaitEnd("running")
+				d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1})
+				expect[*mobulav1.Consumed](host)
+				there.cut()
+				if m := expect[*mobulav1.Consumed](host); m.GetItems() != want {
+					t.Errorf("the producer is told %v, want %d", m, want)
+				}
+			})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -64,22 +65,24 @@ func TestAPeerGetsOnlyTheRetriesThatAreLeft(t *testing.T) {
 
 func TestRetriesAndReconstructionsShareTheirLimit(t *testing.T) {
 	t.Parallel()
-	here, there := openTwo(t, onlyThere)
-	d := here.driver()
-	c := d.submit(d.template(aFunction, only("far"), maxRetries(1)))
-	far := there.worker()
-	far.executesAttempt(c, 1)
-	far.crash()
-	far = there.worker()
-	e := far.executesAttempt(c, 2)
-	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
-	d.result(c, 0)
-	there.lose()
-	here.alone()
-	d.get(c.object(0))
-	if e := errorvalue.Decode(
-		expect[*mobulav1.Result](d).GetValue(),
-	); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
-		t.Errorf("the driver gets %v", e)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		here, there := openTwo(t, onlyThere)
+		d := here.driver()
+		c := d.submit(d.template(aFunction, only("far"), maxRetries(1)))
+		far := there.worker()
+		far.executesAttempt(c, 1)
+		far.crash()
+		far = there.worker()
+		e := far.executesAttempt(c, 2)
+		far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
+		d.result(c, 0)
+		there.lose()
+		here.alone()
+		d.get(c.object(0))
+		if e := errorvalue.Decode(
+			expect[*mobulav1.Result](d).GetValue(),
+		); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {
+			t.Errorf("the driver gets %v", e)
+		}
+	})
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -84,21 +85,23 @@ func TestTeardownCostDoesNotGrowWithUnrelatedObjects(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, fourCPUs)
-			rich := w.driver()
-			for range 100 {
-				rich.put(value("besides"))
-			}
-			pending := rich.submit(rich.template(aFunction,
-				options(func(o *mobulav1.Options) { o.Resources = map[string]int64{"nowhere": unit} })))
-			rich.warning()
-			rich.put(value("what could begin a cycle", pending.object(0)))
-			rich.silence()
-			before := w.looked()
-			end(w)
-			if n := w.looked() - before; n > 0 {
-				t.Errorf("the node looked at %d objects", n)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				w := open(t, fourCPUs)
+				rich := w.driver()
+				for range 100 {
+					rich.put(value("besides"))
+				}
+				pending := rich.submit(rich.template(aFunction,
+					options(func(o *mobulav1.Options) { o.Resources = map[string]int64{"nowhere": unit} })))
+				rich.warning()
+				rich.put(value("what could begin a cycle", pending.object(0)))
+				rich.silence()
+				before := w.looked()
+				end(w)
+				if n := w.looked() - before; n > 0 {
+					t.Errorf("the node looked at %d objects", n)
+				}
+			})
 		})
 	}
 }
@@ -129,25 +132,27 @@ func (w *world) unfinishedAgrees() {
 // The control plane would otherwise record that the job has failed together with its node.
 func TestAClosingNodeFirstRecordsTheEndOfAJob(t *testing.T) {
 	t.Parallel()
-	w := open(t)
-	release := w.control.hold()
-	w.driver().goodbye()
-	w.quiescent()
-	closed := make(chan error)
-	go func() { closed <- w.n.Close() }()
-	select {
-	case err := <-closed:
-		t.Fatalf("the node has closed without an answer: %v", err)
-	case <-time.After(endFlushTimeout / 20):
-	}
-	release()
-	if err := <-closed; err != nil {
-		t.Fatal(err)
-	}
-	succeeded := func(c *mobulav1.Command) bool {
-		return c.GetFinishJob().GetStatus() == mobulav1.JobStatus_JOB_STATUS_SUCCEEDED
-	}
-	if len(w.control.sent(succeeded)) != 1 {
-		t.Error("the job's end was not recorded")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := open(t)
+		release := w.control.hold()
+		w.driver().goodbye()
+		w.quiescent()
+		closed := make(chan error)
+		go func() { closed <- w.n.Close() }()
+		select {
+		case err := <-closed:
+			t.Fatalf("the node has closed without an answer: %v", err)
+		case <-time.After(endFlushTimeout / 20):
+		}
+		release()
+		if err := <-closed; err != nil {
+			t.Fatal(err)
+		}
+		succeeded := func(c *mobulav1.Command) bool {
+			return c.GetFinishJob().GetStatus() == mobulav1.JobStatus_JOB_STATUS_SUCCEEDED
+		}
+		if len(w.control.sent(succeeded)) != 1 {
+			t.Error("the job's end was not recorded")
+		}
+	})
 }
