@@ -29,18 +29,20 @@ type Record struct {
 	id      id.Object
 	encoded []byte
 	needs   []*Record
-	depth   int  // the length of the longest chain of dependencies
-	refs    int  // one for each dependent record, and the creator's
-	held    bool // the creator's reference has not been released
-	written bool // the record has been given to the Store
+	depth   int    // the length of the longest chain of dependencies
+	refs    int    // one for each dependent record, and the creator's
+	held    bool   // the creator's reference has not been released
+	written bool   // the record has been given to the Store
+	change  uint64 // the number of the Store's change that has put the record last
 }
 
 // Store is where records are written. Its methods queue the change and do not block.
 type Store interface {
 	// Available reports whether the store accepts another record now.
 	Available() bool
-	// Put stores the encoded record of an object.
-	Put(oid id.Object, encoded []byte)
+	// Put stores the encoded record of an object, and returns the number of that change. Changes are committed in the
+	// order of their numbers.
+	Put(oid id.Object, encoded []byte) (change uint64)
 	// Delete deletes a record that Put has stored.
 	Delete(oid id.Object, encoded []byte)
 }
@@ -75,18 +77,17 @@ func (rs *Records) Add(oid id.Object, m *mobulav1.Will, needs []*Record, fits fu
 	return r
 }
 
-// Write puts a record and its dependencies into the store, dependencies first, and reports whether the record is new
-// there. It skips revoked records, and writes nothing while the store is unavailable.
-func (rs *Records) Write(s Store, r *Record) bool {
+// Write puts a record and its dependencies into the store, dependencies first. It skips records that are written or
+// revoked, and writes nothing while the store is unavailable.
+func (rs *Records) Write(s Store, r *Record) {
 	if r.written || rs.byID[r.id] != r || !s.Available() {
-		return false
+		return
 	}
 	r.written = true
 	for _, need := range r.needs {
 		rs.Write(s, need)
 	}
-	s.Put(r.id, r.encoded)
-	return true
+	r.change = s.Put(r.id, r.encoded)
 }
 
 // SetSpec replaces the spec in the record of a task's result, if there is such a record. The records that depend on it
@@ -104,7 +105,7 @@ func (rs *Records) SetSpec(s Store, oid id.Object, spec []byte) {
 	r.encoded = Encode(m)
 	if rs.bytes += len(r.encoded) - len(old); r.written {
 		s.Delete(oid, old) // The store never overwrites a record.
-		s.Put(oid, r.encoded)
+		r.change = s.Put(oid, r.encoded)
 	}
 }
 
@@ -149,6 +150,15 @@ func (rs *Records) remove(s Store, r *Record) {
 
 // Written reports whether a record, which may be nil, has been given to the store.
 func (r *Record) Written() bool { return r != nil && r.written }
+
+// Change returns the number of the change that puts a record into the store. It returns 0 if the record is nil or has
+// not been written.
+func (r *Record) Change() uint64 {
+	if r == nil {
+		return 0
+	}
+	return r.change
+}
 
 // Replaceable reports whether a record can be revoked without harm, because no other record depends on it.
 func (r *Record) Replaceable() bool { return r.held && r.refs == 1 }

@@ -13,6 +13,7 @@ func anyCost(int) bool { return true }
 
 // fakeStore fails the test if a record is stored twice, or deleted without having been stored.
 type fakeStore struct {
+	changes     uint64
 	t           *testing.T
 	unavailable bool
 	stored      map[id.Object]bool
@@ -20,11 +21,13 @@ type fakeStore struct {
 
 func (s *fakeStore) Available() bool { return !s.unavailable }
 
-func (s *fakeStore) Put(oid id.Object, _ []byte) {
+func (s *fakeStore) Put(oid id.Object, _ []byte) uint64 {
 	if s.stored[oid] || s.unavailable {
 		s.t.Fatalf("record %v is stored twice, or while the store is unavailable", oid)
 	}
 	s.stored[oid] = true
+	s.changes++
+	return s.changes
 }
 
 func (s *fakeStore) Delete(oid id.Object, _ []byte) {
@@ -83,8 +86,9 @@ func TestRecordsAreCountedAndDeletedWithTheirLastReference(t *testing.T) {
 func checkWrite(t *testing.T, rs *Records, store *fakeStore, r *Record) {
 	t.Helper()
 	want := !store.stored[r.id] && !store.unavailable
-	if got := rs.Write(store, r); got != want {
-		t.Fatalf("Write returns %v", got)
+	before := r.Change()
+	if rs.Write(store, r); want != (r.Change() > before) || want && r.Change() != store.changes {
+		t.Fatalf("the change of the record went from %d to %d, and the last is %d", before, r.Change(), store.changes)
 	}
 	for _, need := range r.needs {
 		if want && store.stored[need.id] != (rs.Get(need.id) != nil) {

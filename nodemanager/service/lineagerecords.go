@@ -41,17 +41,17 @@ type lineageRecords struct {
 	barrier  *commitBarrier
 }
 
-// persist writes the records of the refs in a result that goes towards the driver's node. If any record is new, later
-// frames on l wait until the control plane has committed it.
+// persist writes the records of the refs in a result that goes towards the driver's node. If any of them is not
+// committed yet, later frames on l wait for that. The record may have been written before, for another peer or result.
 func (lr *lineageRecords) persist(l *link, refs []*ownership.Object) {
 	if j := l.job; j.driverLink == nil || l != j.driverLink && l.node != j.driverNode.node {
 		return
 	}
-	written := false
+	var latest uint64
 	for _, o := range refs {
-		written = lr.write(o) || written
+		latest = max(latest, lr.write(o).Change())
 	}
-	if written {
+	if latest > lr.recorder.Committed() {
 		lr.barrier.hold(l.session)
 	}
 }
@@ -70,20 +70,22 @@ func (lr *lineageRecords) onHeld(m *mobulav1.Hold) error {
 	return nil
 }
 
-// write writes the record of an object that this node owns, or of an actor that it runs. It reports whether the record
-// is new.
-func (lr *lineageRecords) write(o *ownership.Object) bool {
+// write writes the record of an object that this node owns, or of an actor that it runs. It returns the record, or nil
+// if the object gets none.
+func (lr *lineageRecords) write(o *ownership.Object) *ownertransfer.Record {
 	j, t := jobOf(o), taskOfObject(o)
 	if j == nil || j.Ended() || !ownedHere(j, o) && !isHandleOfLocal(o) || !j.mayOutliveNode(t) && !isPutOfWorker(o) {
-		return false
+		return nil
 	}
 	r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
-	if r == nil && t != nil {
+	if r != nil {
+		j.lineage.records.Write(recordStore{lr, j}, r)
+	} else if t != nil {
 		if need := t.pendingNeed(); need != nil {
 			j.lineage.postpone(o, need)
 		}
 	}
-	return r != nil && j.lineage.records.Write(recordStore{lr, j}, r)
+	return r
 }
 
 // pendingNeed returns an object whose value a record of the task's spec must wait for, or nil. That is a pending result

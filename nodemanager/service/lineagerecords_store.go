@@ -19,8 +19,9 @@ type recordStore struct {
 func (s recordStore) Available() bool { return s.records.storeAvailable() }
 
 // Put implements ownertransfer.Store.
-func (s recordStore) Put(oid id.Object, encoded []byte) {
+func (s recordStore) Put(oid id.Object, encoded []byte) uint64 {
 	s.records.queuePut(s.job, s.records.nodeRef(), oid, encoded)
+	return s.records.recorder.Queued()
 }
 
 // Delete implements ownertransfer.Store.

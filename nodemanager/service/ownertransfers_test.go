@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -56,131 +57,177 @@ var noCPU = options(func(o *mobulav1.Options) { o.NumCpus = new(int64) })
 
 func TestATaskAndItsArgumentOutliveTheirOwner(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	long := strings.Repeat("several pieces ", 1000)
-	child := b.far.submit(b.far.template(aFunction, noCPU), refs(b.far.put(value(long))))
-	b.returnRefs(child.object(0))
-	b.there.lose()
-	b.d.get(child.object(0))
-	near := b.here.worker()
-	e := near.executes(child)
-	if got := text(e.GetResolved()[0].GetValue()); got != long {
-		t.Errorf("its argument has %d bytes of %d", len(got), len(long))
-	}
-	near.done(e, "by the new owner")
-	if got := b.d.answer(child.object(0)); got != "by the new owner" {
-		t.Errorf("the result is %q", got)
-	}
-	b.end()
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		long := strings.Repeat("several pieces ", 1000)
+		child := b.far.submit(b.far.template(aFunction, noCPU), refs(b.far.put(value(long))))
+		b.returnRefs(child.object(0))
+		b.there.lose()
+		b.d.get(child.object(0))
+		near := b.here.worker()
+		e := near.executes(child)
+		if got := text(e.GetResolved()[0].GetValue()); got != long {
+			t.Errorf("its argument has %d bytes of %d", len(got), len(long))
+		}
+		near.done(e, "by the new owner")
+		if got := b.d.answer(child.object(0)); got != "by the new owner" {
+			t.Errorf("the result is %q", got)
+		}
+		b.end()
+	})
 }
 
 func TestOnlyShortValuesOutliveTheirOwner(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	short, long := b.far.put(value("short")), b.far.put(value(strings.Repeat("x", lineageValueMax)))
-	b.returnRefs(short, long)
-	b.there.lose()
-	for oid, want := range map[id.Object]string{short: "short", long: "ERROR_KIND_OBJECT_LOST"} {
-		b.d.get(oid)
-		if got := b.d.answer(oid); got != want {
-			t.Errorf("got %.40q, want %q", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		short, long := b.far.put(value("short")), b.far.put(value(strings.Repeat("x", lineageValueMax)))
+		b.returnRefs(short, long)
+		b.there.lose()
+		for oid, want := range map[id.Object]string{short: "short", long: "ERROR_KIND_OBJECT_LOST"} {
+			b.d.get(oid)
+			if got := b.d.answer(oid); got != want {
+				t.Errorf("got %.40q, want %q", got, want)
+			}
 		}
-	}
-	b.end()
+		b.end()
+	})
 }
 
 func TestALineageRecordIsStoredBeforeItsRefIsSentAndDeletedWithItsObject(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	put := b.far.put(value("kept"))
-	b.returnRefs(put)
-	if got := b.storedPieces(); got != 1 {
-		t.Errorf("%d pieces are stored when the ref arrives", got)
-	}
-	b.far.release(put)
-	b.d.release(b.parent.object(0))
-	wait.UntilMet(t, func() (why string) {
-		b.there.locked(func(n *Node) {
-			for _, j := range n.jobs.byID {
-				if left := b.storedPieces(); left+j.lineage.Bytes()+j.lineage.records.Len() != 0 {
-					why = fmt.Sprintf("%d stored pieces, %d records and %d bytes are left", left,
-						j.lineage.records.Len(), j.lineage.Bytes())
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		put := b.far.put(value("kept"))
+		b.returnRefs(put)
+		if got := b.storedPieces(); got != 1 {
+			t.Errorf("%d pieces are stored when the ref arrives", got)
+		}
+		b.far.release(put)
+		b.d.release(b.parent.object(0))
+		wait.UntilMet(t, func() (why string) {
+			b.there.locked(func(n *Node) {
+				for _, j := range n.jobs.byID {
+					if left := b.storedPieces(); left+j.lineage.Bytes()+j.lineage.records.Len() != 0 {
+						why = fmt.Sprintf("%d stored pieces, %d records and %d bytes are left", left,
+							j.lineage.records.Len(), j.lineage.Bytes())
+					}
 				}
-			}
+			})
+			return why
 		})
-		return why
+		b.end()
 	})
-	b.end()
+}
+
+func TestARefWaitsForARecordThatWasWrittenEarlierAndIsNotCommitted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		parent, e := c.start("middle")
+		put := c.worker("middle").put(value("kept"))
+		commit := c.nodes["middle"].control.holdCommands()
+		c.lendToThird(put) // The hold of the third node makes the owner write the record.
+		c.worker("middle").send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", put)}})
+		c.d.silence()
+
+		commit()
+		c.d.result(parent, 0)
+		c.nodes["middle"].lose()
+		c.d.expectValue(put, "kept")
+		c.end()
+	})
+}
+
+func TestARefDoesNotWaitForOtherRecordsIfItsOwnIsCommitted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		parent, e := c.start("middle")
+		early, late := c.worker("middle").put(value("early")), c.worker("middle").put(value("late"))
+		c.lendToThird(early)
+		commit := c.nodes["middle"].control.holdCommands()
+		c.lendToThird(late)
+		c.returnRef("middle", parent, e, early)
+		commit()
+		c.end()
+	})
 }
 
 func TestRefsAreSentEvenIfTheControlPlaneDoesNotAnswer(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	b.there.locked(func(n *Node) { n.limits.barrier = time.Millisecond })
-	answer := b.there.control.hold()
-	put := b.far.put(value("kept"))
-	b.returnRefs(put)
-	b.d.get(put)
-	if got := b.d.answer(put); got != "kept" {
-		t.Errorf("the value is %q", got)
-	}
-	answer()
-	b.end()
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		b.there.locked(func(n *Node) { n.limits.barrier = time.Millisecond })
+		answer := b.there.control.hold()
+		put := b.far.put(value("kept"))
+		b.returnRefs(put)
+		b.d.get(put)
+		if got := b.d.answer(put); got != "kept" {
+			t.Errorf("the value is %q", got)
+		}
+		answer()
+		b.end()
+	})
 }
 
 func TestCallsWaitForTheNewOwnerOfTheirActor(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	actor := b.far.submit(b.far.template(anActor, noCPU, restarts(1)))
-	host := b.there.worker()
-	host.done(host.executes(actor), "made")
-	b.far.result(actor, 0)
-	b.returnRefs(actor.object(0))
-	once, always := b.d.template(aMethod),
-		b.d.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) }))
-	fails, repeats := b.d.submit(once, on(actor)), b.d.submit(always, on(actor))
-	host.executes(fails)
-	host.executes(repeats)
-	answer := b.here.control.hold()
-	loseActor(actor.id, b.there)
-	b.there.lose()
-	b.here.alone()
-	meanwhile := b.d.submit(once, on(actor))
-	b.d.silence()
-	answer()
-	if e := b.d.failure(
-		fails,
-		mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
-	); e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
-		t.Errorf("the call that was in flight: %v", e)
-	}
-	near := b.here.worker()
-	near.done(near.executes(actor), "restarted")
-	for _, c := range []call{repeats, meanwhile} {
-		near.done(near.executes(c), "called")
-		if got := b.d.result(c, 0); got != "called" {
-			t.Errorf("the result is %q", got)
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		actor := b.far.submit(b.far.template(anActor, noCPU, restarts(1)))
+		host := b.there.worker()
+		host.done(host.executes(actor), "made")
+		b.far.result(actor, 0)
+		b.returnRefs(actor.object(0))
+		once, always := b.d.template(aMethod),
+			b.d.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) }))
+		fails, repeats := b.d.submit(once, on(actor)), b.d.submit(always, on(actor))
+		host.executes(fails)
+		host.executes(repeats)
+		answer := b.here.control.hold()
+		loseActor(actor.id, b.there)
+		b.there.lose()
+		b.here.alone()
+		meanwhile := b.d.submit(once, on(actor))
+		b.d.silence()
+		answer()
+		if e := b.d.failure(
+			fails,
+			mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
+		); e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
+			t.Errorf("the call that was in flight: %v", e)
 		}
-	}
-	b.end()
+		near := b.here.worker()
+		near.done(near.executes(actor), "restarted")
+		for _, c := range []call{repeats, meanwhile} {
+			near.done(near.executes(c), "called")
+			if got := b.d.result(c, 0); got != "called" {
+				t.Errorf("the result is %q", got)
+			}
+		}
+		b.end()
+	})
 }
 
 func TestACancelledTaskIsNotTakenOver(t *testing.T) {
 	t.Parallel()
-	b := openBorrowing(t)
-	child := b.far.submit(b.far.template(aFunction, noCPU))
-	b.returnRefs(child.object(0))
-	answer := b.here.control.hold()
-	b.there.lose()
-	b.here.alone()
-	b.d.cancel(child, false)
-	b.d.get(child.object(0))
-	b.d.silence()
-	answer()
-	if got := b.d.answer(child.object(0)); got != "ERROR_KIND_OBJECT_LOST" {
-		t.Errorf("the result is %q", got)
-	}
-	b.end()
+	synctest.Test(t, func(t *testing.T) {
+		b := openBorrowing(t)
+		child := b.far.submit(b.far.template(aFunction, noCPU))
+		b.returnRefs(child.object(0))
+		answer := b.here.control.hold()
+		b.there.lose()
+		b.here.alone()
+		b.d.cancel(child, false)
+		b.d.get(child.object(0))
+		b.d.silence()
+		answer()
+		if got := b.d.answer(child.object(0)); got != "ERROR_KIND_OBJECT_LOST" {
+			t.Errorf("the result is %q", got)
+		}
+		b.end()
+	})
 }
 
 // checkTransfers verifies the invariants of ownership transfer. The harness calls it at the end of every event.
@@ -293,21 +340,25 @@ func (c *threeNodes) lose(t *testing.T, nodes []string, objects ...id.Object) {
 // second one.
 func TestATaskOutlivesItsOwnerAndTheOwnerOfItsArgument(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	atMiddle, atThird := c.returnChild("middle", c.gate.object(0)), c.returnChild("third", c.gate.object(0))
-	c.lose(t, []string{"middle", "third"}, atMiddle, atThird, c.returnChild("middle", atThird),
-		c.returnChild("third", atMiddle))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		atMiddle, atThird := c.returnChild("middle", c.gate.object(0)), c.returnChild("third", c.gate.object(0))
+		c.lose(t, []string{"middle", "third"}, atMiddle, atThird, c.returnChild("middle", atThird),
+			c.returnChild("third", atMiddle))
+	})
 }
 
 func TestATaskOutlivesAnOwnerThatTheJobHasReachedThroughAnotherNode(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	outer := c.d.submit(c.d.template(aFunction, only("middle")))
-	middle := c.worker("middle")
-	middle.executes(outer)
-	inner := middle.submit(middle.template(aFunction, only("third")))
-	third := c.worker("third")
-	third.done(third.executes(inner), "the job has arrived")
-	middle.result(inner, 0)
-	c.lose(t, []string{"third"}, c.returnChild("third", c.gate.object(0)))
+	synctest.Test(t, func(t *testing.T) {
+		c := openThreeNodes(t)
+		outer := c.d.submit(c.d.template(aFunction, only("middle")))
+		middle := c.worker("middle")
+		middle.executes(outer)
+		inner := middle.submit(middle.template(aFunction, only("third")))
+		third := c.worker("third")
+		third.done(third.executes(inner), "the job has arrived")
+		middle.result(inner, 0)
+		c.lose(t, []string{"third"}, c.returnChild("third", c.gate.object(0)))
+	})
 }
