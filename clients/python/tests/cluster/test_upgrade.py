@@ -5,6 +5,7 @@ import functools
 import os
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 from support.eventually import SECONDS, eventually
@@ -23,6 +24,17 @@ STEPS = 'cannot share a cluster. To upgrade it, run "mobula backup FILE", stop a
 @pytest.fixture
 def earlier():
     return os.environ.get("MOBULA_EARLIER_BINARY") or pytest.skip("needs a second build: make upgrade-test")
+
+
+@pytest.fixture
+def same_protocol(earlier):
+    """Whether nodes of both programs can share a cluster. The earlier program's name ends with its commit."""
+
+    def declared(*commit):
+        command = ["git", "grep", "-h", "^const protocolVersion = ", *commit, "--", ":/*/cluster/*.go"]
+        return subprocess.check_output(command, cwd=Path(__file__).parent, text=True)
+
+    return declared(earlier.rpartition("-")[2]) == declared()
 
 
 @functools.cache
@@ -118,7 +130,7 @@ def find(lookup, name):
     return lookup(name)
 
 
-def test_a_stopped_cluster_starts_again_whole_and_versions_never_mix(binary, earlier):
+def test_a_stopped_cluster_starts_again_whole_and_protocols_never_mix(binary, earlier, same_protocol):
     with nodes(binary) as group:
         machines = Machines(group)
         machines.add("first", "up", "--shards=2")
@@ -134,16 +146,24 @@ def test_a_stopped_cluster_starts_again_whole_and_versions_never_mix(binary, ear
             create_counter()
             mobula.get(placement_group([{"member": 0.5}], name="group", lifetime="detached").ready(), timeout=SECONDS)
 
-        machines.is_refused(binary, "late")
-        machines.stop("third")
-        machines.is_refused(binary, "third")
-        machines.start(earlier, "third")  # The refusal has harmed neither the cluster nor the directory.
+        if same_protocol:
+            machines.start(binary, "late")
+            with connected(machines.nodes["late"]):
+                assert node_of_task(resources={"first": 1}) == ids["first"]
+            machines.stop("late", "third")
+            machines.start(binary, "third")
+        else:
+            machines.is_refused(binary, "late")
+            machines.stop("third")
+            machines.is_refused(binary, "third")
+            machines.start(earlier, "third")  # The refusal has harmed neither the cluster nor the directory.
         machines.await_voters(3)
 
         machines.stop("member", "third", "second", "first")
         machines.start(binary, "first", "second")
-        machines.is_refused(earlier, "third")
-        machines.is_refused(earlier, "member")
+        if not same_protocol:
+            machines.is_refused(earlier, "third")
+            machines.is_refused(earlier, "member")
         machines.start(binary, "third", "member")
         machines.await_voters(3)
         with connected(machines.nodes["first"]):
@@ -156,7 +176,7 @@ def test_a_stopped_cluster_starts_again_whole_and_versions_never_mix(binary, ear
             assert node_of_task(resources={"member": 0.5}, num_cpus=0, scheduling_strategy=in_group) == ids["member"]
 
 
-def test_a_member_that_keeps_running_stops_when_its_server_is_upgraded(binary, earlier):
+def test_an_upgraded_server_accepts_an_earlier_member_only_with_the_same_protocol(binary, earlier, same_protocol):
     with nodes(binary) as group:
         machines = Machines(group)
         machines.add("first", "up")
@@ -164,12 +184,19 @@ def test_a_member_that_keeps_running_stops_when_its_server_is_upgraded(binary, e
         machines.add("member", *machines.nodes["first"].join_arguments())
         machines.start(earlier, "member")
         member = machines.nodes["member"]
-        member.process.send_signal(signal.SIGSTOP)  # It must not notice that its server has stopped.
-        machines.nodes["first"].kill()
-        machines.start(binary, "first")
-        member.process.send_signal(signal.SIGCONT)
-        assert member.process.wait(SECONDS) != 0
-        assert STEPS in member.log()
+        if same_protocol:
+            machines.stop("member", "first")
+            machines.start(binary, "first")
+            machines.start(earlier, "member")
+            with connected(machines.nodes["first"]):
+                assert node_of_task(resources={"member": 1}) == member.id
+        else:
+            member.process.send_signal(signal.SIGSTOP)  # It must not notice that its server has stopped.
+            machines.nodes["first"].kill()
+            machines.start(binary, "first")
+            member.process.send_signal(signal.SIGCONT)
+            assert member.process.wait(SECONDS) != 0
+            assert STEPS in member.log()
 
 
 def test_a_standalone_node_starts_again_with_its_records(binary, earlier):
