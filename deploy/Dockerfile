@@ -2,11 +2,13 @@
 #
 #   docker build --file deploy/Dockerfile --tag mobula:dev .
 #
-# `make image` builds an equivalent image without Docker. Both read the lists in deploy/image.
+# `make image` builds an equivalent image without Docker. Both install deploy/image/packages.txt, and the dependency
+# group "image" of clients/python/pyproject.toml.
 
 FROM golang:1.26-bookworm AS wheels
 RUN apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
-RUN python3 -m venv /builder
+# Debian's pip is too old for dependency groups.
+RUN python3 -m venv /builder && /builder/bin/pip install 'pip>=25.1'
 COPY . /source
 RUN /builder/bin/pip wheel --no-deps --wheel-dir /wheels /source/clients/python /source/clients/python-ray
 
@@ -26,9 +28,10 @@ WORKDIR /home/mobula
 ENV HOME=/home/mobula LANG=C.UTF-8 PATH=/opt/mobula/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin:/usr/local/nvidia/bin
 # GKE mounts the GPU driver at /usr/local/nvidia. NVIDIA_VISIBLE_DEVICES is not set, because "all" would give every GPU to a pod that asks for none.
 ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib:/usr/local/nvidia/lib64 NVIDIA_DRIVER_CAPABILITIES=compute,utility
-RUN --mount=source=deploy/image,target=/lists \
+RUN --mount=source=clients/python,target=/project \
     --mount=from=wheels,source=/builder,target=/builder \
     --mount=from=wheels,source=/wheels,target=/wheels \
     /usr/bin/python3 -m venv --without-pip /opt/mobula \
-    && /builder/bin/pip --python /opt/mobula/bin/python install --no-cache-dir --no-deps --requirement /lists/requirements.txt /wheels/*.whl
+    && /builder/bin/pip --python /opt/mobula/bin/python install --no-cache-dir --no-deps \
+       --group /project/pyproject.toml:image /wheels/*.whl
 CMD ["bash"]

@@ -7,11 +7,10 @@
 # `smoke` installs only the packages of the smoke test. `make conda-test` and `make conda-suite-VERSION` call this script.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-pins=clients/python/requirements-dev.txt
 
 case ${1:-} in
-smoke) packages=(-c "$pins" cloudpickle hatchling hypothesis numpy protobuf pytest pytest-asyncio pytest-timeout pytest-xdist) ;;
-suite) packages=(-r "$pins" -r clients/python/requirements-lint.txt) ;;
+smoke) packages=(-c - cloudpickle hatchling hypothesis numpy protobuf pytest pytest-asyncio pytest-timeout pytest-xdist) ;;
+suite) packages=(--no-deps -r -) ;;
 *)
   echo "usage: $0 smoke|suite VERSION [NAME=VALUE...] ARGUMENT..." >&2
   exit 2
@@ -30,10 +29,7 @@ if [[ ! -x $prefix/bin/pip ]]; then
   rm -rf "$prefix"
   micromamba create --quiet --yes --no-pyc --prefix "$prefix" --channel conda-forge "python=$version" pip
 fi
-if [[ $version == 3.15 ]]; then
-  packages+=(--override clients/python/constraints-3.15.txt)
-fi
-uv pip install --quiet --python "$prefix/bin/python" "${packages[@]}"
+tools/python-pins.sh test lint | uv pip install --quiet --python "$prefix/bin/python" "${packages[@]}"
 tools/install-python-copy.sh --python "$prefix/bin/python"
 
 echo "==> $("$prefix/bin/python" --version) from conda-forge"

@@ -2,8 +2,8 @@
 
 The result is an archive for `docker load` and `ctr images import`.
 
-The first layer has Debian's packages and the Python packages of the two lists in this directory. It is cached. The
-second layer has Mobula.
+The first layer has the Debian packages of packages.txt, and the dependency group "image" of the Python client. It is
+cached. The second layer has Mobula.
 
 Debian's packages come from this machine's apt sources, so the machine must run Debian 12. They are unpacked, and their
 installation scripts do not run. The image therefore has no package manager, and write_system_files does what the
@@ -22,6 +22,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
 from collections.abc import Collection
 from pathlib import Path
 
@@ -58,7 +59,8 @@ def main() -> None:
 
 def cached_base(cache: Path) -> Path:
     """Returns a directory with the first layer as layer.tar, and unpacked in root."""
-    inputs = b"".join((HERE / name).read_bytes() for name in ("build.py", "packages.txt", "requirements.txt"))
+    pins = tomllib.loads((CHECKOUT / "clients/python/pyproject.toml").read_text())["dependency-groups"]["image"]
+    inputs = b"".join((HERE / name).read_bytes() for name in ("build.py", "packages.txt")) + " ".join(pins).encode()
     base = cache / hashlib.sha256(inputs).hexdigest()[:16]
     if (base / "layer.tar").exists():
         return base
@@ -66,7 +68,7 @@ def cached_base(cache: Path) -> Path:
     root = base / "root"
     unpack_debian(root)
     write_system_files(root)
-    install(root, root, ["--requirement", str(HERE / "requirements.txt")])
+    install(root, root, pins)
     compile_python(root, root, "usr/lib/python3.11")
     write_layer(base / "unfinished.tar", root)
     (base / "unfinished.tar").rename(base / "layer.tar")

@@ -17,9 +17,9 @@ results-test: .venv/dependencies ## Test the benchmark runner, and that the resu
 	@cd tests/bench && ../../.venv/bin/python $(PYTEST) -p no:asyncio runner
 
 # Without bytecode, the first system to import a package would pay for compiling it.
-.venv-bench/dependencies: tests/bench/requirements.txt clients/python/pyproject.toml | .bin/uv.built
-	$(call python-environment,--compile-bytecode -r $< -r clients/python/pyproject.toml \
-	  $$(grep -E '^(editables|hatchling)==' clients/python/requirements-dev.txt))
+.venv-bench/dependencies: tests/bench/requirements.txt clients/python/pyproject.toml $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,$(call test-pins,editables|hatchling), \
+	  --compile-bytecode -r $< -r clients/python/pyproject.toml)
 
 .venv-bench/built: .venv-bench/dependencies | python
 	$(python-package)

@@ -75,10 +75,11 @@ DEBIAN_postgres := postgresql
 	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
 	@touch $@
 
-# install-once runs the command $(2) unless the target already contains the installation's key. The key is a checksum of the target's
-# prerequisites and of the output of the command $(1). So a pin that changes affects only the installations that use it.
+# install-once runs the command $(2) unless the target already contains the installation's key. The key is a checksum of
+# the output of the command $(1), and of the target's prerequisites except uv.lock. So a pin that changes affects only
+# the installations that use it.
 define install-once
-@key=$$({ $(1); cat $^; } | cksum); \
+@key=$$({ $(1) && cat /dev/null $(filter-out $(PYTHON_LOCK),$^); } | cksum); \
 if [[ ! -e $@ || $$(<$@) != "$$key" ]]; then echo "==> install $(@D) (once)"; rm -f $@; $(2); fi; \
 echo "$$key" >$@
 endef
@@ -86,39 +87,55 @@ endef
 %/node_modules/.built: %/package.json %/package-lock.json
 	$(call install-once,node --version,npm --prefix $* ci --ignore-scripts --no-audit --no-fund --loglevel=error)
 
-# python-environment creates the environment in the target's directory. $(1) are the arguments of `pip install`.
+PYTHON_LOCK := clients/python/uv.lock
+
+.PHONY: python-lock
+python-lock: .bin/uv.built ## Update uv.lock after a change of the dependencies in clients/python/pyproject.toml.
+	@uv lock --project clients/python --default-index https://pypi.org/simple
+
+# python-environment creates the environment in the target's directory. The command $(1) prints requirements, and $(2)
+# are further arguments of `pip install`.
 define python-environment
-$(call install-once,$(PYTHON) -c 'import sys; print(sys.executable + sys.version)'; echo $(1), \
-  $(PYTHON) -m venv --clear --without-pip $(@D); uv pip install --quiet --python $(@D)/bin/python $(1))
+$(call install-once,$(PYTHON) -c 'import sys; print(sys.executable + sys.version)'; echo $(2); $(1), \
+  $(PYTHON) -m venv --clear --without-pip $(@D); $(1) | uv pip install --quiet --python $(@D)/bin/python -r - $(2))
 endef
+# locked-environment installs exactly the dependency groups $(1).
+locked-environment = $(call python-environment,tools/python-pins.sh $(1),--no-deps)
 
-.venv/dependencies: clients/python/requirements-dev.txt clients/python/requirements-lint.txt | .bin/uv.built
-	$(call python-environment,-r clients/python/requirements-dev.txt -r clients/python/requirements-lint.txt)
+.venv/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,test lint)
 
-.venv-libraries/dependencies: clients/python/requirements-dev.txt $(sort $(wildcard clients/python/*-libraries.txt)) | .bin/uv.built
-	$(call python-environment,-r clients/python/requirements-libraries.txt)
-
-.venv-storage/dependencies: clients/python/requirements-dev.txt clients/python/requirements-storage.txt | .bin/uv.built
-	$(call python-environment,-r clients/python/requirements-storage.txt)
+.venv-libraries/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,libraries)
 
 .venv-debian/dependencies: private PYTHON := /usr/bin/python3
-.venv-debian/dependencies: clients/python/requirements-dev.txt clients/python/requirements-lint.txt | .bin/uv.built
-	$(call python-environment,-r clients/python/requirements-dev.txt -r clients/python/requirements-lint.txt)
+.venv-debian/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,test lint)
+
+.venv-docs/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,docs)
+
+.venv-release/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,release)
+
+# The next environments need versions that conflict with uv.lock, so each takes only some pins from there.
+# test-pins prints the pins of the group test whose names match the regular expression $(1).
+test-pins = tools/python-pins.sh test | grep -E '^($(1))=='
+
+# aiobotocore needs python-dateutil 2.
+.venv-storage/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,tools/python-pins.sh test | grep -v '^python-dateutil==', \
+	  aiobotocore==3.11.0 botocore==1.44.23 fsspec==2026.9.0 s3fs==2026.9.0)
 
 # torch 2.2 needs NumPy 1.
 .PRECIOUS: .venv-torch-%/dependencies
-.venv-torch-%/dependencies: clients/python/requirements-dev.txt | .bin/uv.built
-	$(call python-environment,torch==$* numpy==1.26.4 $$(grep -E '^(cloudpickle|editables|hatchling|protobuf|psutil|pytest.*)==' $<))
+.venv-torch-%/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,$(call test-pins,cloudpickle|editables|hatchling|protobuf|psutil|pytest.*), \
+	  torch==$* numpy==1.26.4)
 
-.venv-docs/dependencies: tools/docs/requirements.txt | .bin/uv.built
-	$(call python-environment,--no-deps -r $<)
-
-.venv-release/dependencies: tools/release/requirements.txt | .bin/uv.built
-	$(call python-environment,-r $<)
-
-.venv-ray-tests/dependencies: clients/python/requirements-dev.txt | .bin/uv.built
-	$(call python-environment,'ray[default]==$(RAY_VERSION)' 'ray[serve]' \
-	  $$(grep -E '^(hypothesis|joblib|numpy|pandas|pip|psutil|pyarrow|pytest.*)==' $<))
+.venv-ray-tests/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,$(call test-pins,hypothesis|joblib|numpy|pandas|pip|psutil|pyarrow|pytest.*), \
+	  'ray[default]==$(RAY_VERSION)' 'ray[serve]')
 
 # python-package installs the package as editable, with bin/mobula and, if there is a C compiler, with its extension.
 define python-package

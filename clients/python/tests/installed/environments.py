@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import importlib.metadata
 import os
-import re
 import shutil
 import subprocess
 import sys
 import tomllib
 from pathlib import Path
+
+from support.environments import locked
 
 PROJECT = Path(__file__).resolve().parents[2]
 ROOT = PROJECT.parents[1]
@@ -30,10 +31,7 @@ def pins() -> str:
     """Returns the versions that the libraries' tests use, as constraints, so that a new release of a package cannot
     fail CI.
     """
-    files = ("requirements-dev.txt", "requirements-libraries.txt", "constraints-libraries.txt")
-    return "\n".join(
-        pin for name in files for pin in re.findall(r"^[\w.-]+==[^#\\\n]+", (PROJECT / name).read_text(), re.MULTILINE)
-    )
+    return "\n".join(locked("libraries"))
 
 
 def run(*command: str | Path, cwd: Path, **variables: str) -> str:

@@ -4,9 +4,22 @@ import fcntl
 import subprocess
 import sys
 import sysconfig
+import tomllib
 from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
+
+
+def locked(group: str) -> list[str]:
+    """Returns the requirements that uv.lock has for a dependency group, including the indirect ones."""
+    return subprocess.check_output([PROJECT.parents[1] / "tools/python-pins.sh", group], text=True).splitlines()
+
+
+def _constraints() -> str:
+    """Returns the pins of the libraries' tests, except for their frameworks, of which Ray requires other versions."""
+    group = tomllib.loads((PROJECT / "pyproject.toml").read_text())["dependency-groups"]["libraries"]
+    frameworks = {pin for pin in group if isinstance(pin, str) and not pin.startswith("uvicorn==")}
+    return "\n".join(line for line in locked("libraries") if line.split()[0] not in frameworks)
 
 
 def python_with_packages(name: str, *packages: str, older: tuple[str, ...] = ()) -> Path:
@@ -23,9 +36,8 @@ def python_with_packages(name: str, *packages: str, older: tuple[str, ...] = ())
             subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
             (site,) = venv.glob("lib/*/site-packages")
             (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
-            pins = [f"--constraint={PROJECT / file}" for file in ("requirements-dev.txt", "constraints-libraries.txt")]
             install = ["uv", "pip", "install", "--quiet", "--python", python]
-            subprocess.run([*install, *pins, *packages], check=True)
+            subprocess.run([*install, "--constraint=-", *packages], input=_constraints(), text=True, check=True)
             if older:
                 subprocess.run([*install, *older], check=True)
             installed.write_text(" ".join(packages + older))

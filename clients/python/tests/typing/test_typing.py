@@ -79,7 +79,7 @@ def run(module: str, *args: str) -> str:
     it.
     """
     if importlib.util.find_spec(module) is None:
-        pytest.skip(f"{module} is not installed: it is one of requirements-lint.txt")
+        pytest.skip(f"{module} is not installed: it is in the dependency group lint")
     done = subprocess.run(
         [sys.executable, "-m", module, *args], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
     )
