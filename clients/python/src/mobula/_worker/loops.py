@@ -21,7 +21,7 @@ from mobula._calls.call import is_coroutine
 from mobula._gen import session_pb2
 from mobula._session.process import Task, current, process
 from mobula._session.shared_types import SessionLost
-from mobula._worker import lanes, run, stdio
+from mobula._worker import lanes, run, shared_locks, stdio
 
 if TYPE_CHECKING:
     from mobula._worker.run import Entry
@@ -312,14 +312,10 @@ def _new_loop(*, grouped: bool) -> asyncio.AbstractEventLoop:
     return _waking(asyncio.SelectorEventLoop) if grouped else asyncio.new_event_loop()
 
 
-class _Grouped:
-    """Marks the event loop of a concurrency group."""
-
-
 def _waking(base: Any) -> asyncio.AbstractEventLoop:
     """Returns a loop that wakes up if another group completes one of its futures, as ``asyncio.Event.set`` does."""
 
-    class GroupLoop(base, _Grouped):  # type: ignore[misc]
+    class GroupLoop(shared_locks.SharingLoop, base):  # type: ignore[misc]
         def call_soon(self, callback: Any, *args: Any, context: Any = None) -> Any:
             caller: Any = asyncio._get_running_loop()
             if caller is self:
@@ -327,7 +323,7 @@ def _waking(base: Any) -> asyncio.AbstractEventLoop:
             schedule = functools.partial(self.call_soon_threadsafe, callback, *args, context=context)
             # As within one loop, the waiter continues only once the caller yields. `Event.set` is still going through
             # its waiters.
-            return caller.call_soon(schedule) if issubclass(type(caller), _Grouped) else schedule()
+            return caller.call_soon(schedule) if issubclass(type(caller), shared_locks.SharingLoop) else schedule()
 
     return GroupLoop()
 
@@ -346,6 +342,8 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> None:
             await _Reader(worker, calls).serve()
 
     grouped = bool(worker.work.templates[creation.template].options.concurrency_groups)
+    if grouped:
+        shared_locks.install()
     loop = _new_loop(grouped=grouped)
     asyncio.set_event_loop(loop)
     worker.is_async = True
