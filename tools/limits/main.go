@@ -41,7 +41,8 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(args[0], "docs/reference/limits.md"), page, 0o644) //nolint:gosec // It is public.
+	path := filepath.Join(args[0], "docs", "reference", "limits.md")
+	return os.WriteFile(path, page, 0o644) //nolint:gosec // The page is public.
 }
 
 // render fills a template with the marked constants of a repository. The template must use each of them.
