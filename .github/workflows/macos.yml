@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version-file: go.mod # This action also caches Go's modules and compiled packages.
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13" # The runner of the stages uses os.waitid, which earlier versions lack on macOS.

@@ -19,8 +19,9 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        shell: bash
-        run: .ci/run --list slow online | jq -Rnr '"stages=\([inputs | split(" ")[0]])"' >>"$GITHUB_OUTPUT"
+        run: |
+          stages=$(python3 tools/workflows/jobs.py --each slow online)
+          echo "stages=$stages" >>"$GITHUB_OUTPUT"
 
   stage:
     needs: list

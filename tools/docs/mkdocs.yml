@@ -261,4 +261,5 @@ nav:
       - Design decisions: []
       - contributing.md
       - internals/testing.md
+      - internals/workflows.md
       - Checklists: []

@@ -19,7 +19,7 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
-  tools/api tools/coverage tools/docs tools/release tools/stages services/dashboard/web/test/programs
+  tools/api tools/coverage tools/docs tools/release tools/stages tools/workflows services/dashboard/web/test/programs
 
 .PHONY: format
 format: .bin/lint.built .venv/dependencies clients/typescript/node_modules/.built $(WEB)/node_modules/.built ## Format the Go, Python and TypeScript code at 120 columns.
@@ -38,6 +38,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd tools/release && ../../.venv/bin/mypy --strict .
 	@cd tools/stages && ../../.venv/bin/mypy --strict run.py stress.py
 	@cd tools/coverage && ../../.venv/bin/mypy --strict report.py
+	@cd tools/workflows && ../../.venv/bin/mypy --strict jobs.py
 	@cd tests/bench && ../../.venv/bin/mypy --strict runner
 	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.mypy_cache/image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
@@ -69,9 +70,10 @@ chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart
 	@.venv/bin/python $(PYTEST) -p no:asyncio -p no:cacheprovider tests/chart
 
 .PHONY: workflow-lint
-workflow-lint: .bin/actionlint.built ## Check the workflows in .github.
-	@echo "==> actionlint"
+workflow-lint: .bin/actionlint.built .venv/dependencies ## Check the workflows in .github, and that their jobs cover all stages.
+	@echo "==> actionlint, pytest: the workflows"
 	@.bin/actionlint
+	@cd tools/workflows && ../../.venv/bin/python $(PYTEST) -p no:asyncio
 
 .PHONY: vulnerability-check
 vulnerability-check: .bin/uv.built ## Look up the dependencies in the databases of Go, PyPI and npm. VULNERABILITY_DB=URL names a mirror of Go's.

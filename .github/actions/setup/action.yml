@@ -7,7 +7,7 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -qq --yes bzip2 python-is-python3 python3-dev python3-pip python3-venv
+        apt-get install -qq --yes bzip2 python-is-python3 python3-dev python3-pip python3-venv zstd
     - uses: actions/setup-node@v6
       with:
         node-version: 24
