@@ -74,7 +74,7 @@ func BenchmarkSmallStruct(b *testing.B) {
 
 func BenchmarkMegabyteOfFloats(b *testing.B) {
 	for _, view := range []bool{false, true} {
-		b.Run(fmt.Sprintf("view=%v", view), func(b *testing.B) { benchmark(b, long(1<<17), Options{View: view}) })
+		b.Run(fmt.Sprintf("view=%v", view), func(b *testing.B) { benchmark(b, thirds(1<<17), Options{View: view}) })
 	}
 }
 

@@ -126,8 +126,8 @@ func comparer[I any](equal func(x, y I) bool) cmp.Option {
 
 func equalFloats(x, y float64) bool { return math.Float64bits(x) == math.Float64bits(y) }
 
-// long returns n floats.
-func long(n int) []float64 {
+// thirds returns n floats.
+func thirds(n int) []float64 {
 	s := make([]float64, n)
 	for i := range s {
 		s[i] = float64(i) / 3
@@ -191,7 +191,7 @@ func TestListsComeBackWithNilAndEmptyApart(t *testing.T) {
 	same(t, (*int)(nil))
 	same(t, [][]byte{nil, {}, {1}})
 	for _, n := range []int{1, 15, 16, 127, 128, 1000, 70000} {
-		same(t, long(n))
+		same(t, thirds(n))
 		same(t, make([]bool, n))
 		same(t, make([]int8, n))
 		same(t, make([]complex128, n))
@@ -204,7 +204,7 @@ func TestListsComeBackWithNilAndEmptyApart(t *testing.T) {
 	same(t, []time.Duration{1, 2})
 	same(t, [3]float32{1, 2, 3})
 	same(t, [2]string{"a", "b"})
-	same(t, [][]float64{long(3), nil, long(500)})
+	same(t, [][]float64{thirds(3), nil, thirds(500)})
 }
 
 func TestMapsAndStructsComeBack(t *testing.T) {
@@ -277,10 +277,31 @@ func TestAnyHoldsPlainValues(t *testing.T) {
 	t.Parallel()
 	same[any](t, nil)
 	same[any](t, []any{
-		nil, true, int64(5), int64(-5), uint64(math.MaxUint64), 1.5, "s", []byte{1}, []any{},
-		map[string]any{"a": []any{}}, time.Unix(3, 0).UTC(), time.Second, complex(1,
-			2), errors.New("bad"), wrapperspb.Int32(4), Ref{ID: id.Object{9}}, []int64{1, 2}, long(2000), []bool{true},
-		strings.Repeat("long", 2000), make([]byte, 5000), Tensor{Uint8, []int{2}, []byte{1, 2}},
+		nil,
+		true,
+		int64(5),
+		int64(-5),
+		uint64(math.MaxUint64),
+		1.5,
+		"s",
+		[]byte{1},
+		[]any{},
+		map[string]any{"a": []any{}},
+		time.Unix(3, 0).UTC(),
+		time.Second,
+		complex(
+			1,
+			2,
+		),
+		errors.New("bad"),
+		wrapperspb.Int32(4),
+		Ref{ID: id.Object{9}},
+		[]int64{1, 2},
+		thirds(2000),
+		[]bool{true},
+		strings.Repeat("long", 2000),
+		make([]byte, 5000),
+		Tensor{Uint8, []int{2}, []byte{1, 2}},
 		map[any]any{int64(1): int64(2), "x": nil},
 	})
 	got, err := decode[any](encode[any](t, node{Name: "n", Children: []*node{}}), Options{})
@@ -309,7 +330,7 @@ func TestVersionsOfAStructUnderstandEachOther(t *testing.T) {
 		C string
 		D map[string][]int
 	}
-	got, err := decode[old](encode(t, extended{1, long(5000), "c", map[string][]int{"x": {1}}}), Options{})
+	got, err := decode[old](encode(t, extended{1, thirds(5000), "c", map[string][]int{"x": {1}}}), Options{})
 	if err != nil || got != (old{1, "c"}) {
 		t.Errorf("old reads new: %+v, %v", got, err)
 	}
@@ -333,7 +354,7 @@ func TestNumbersConvertWhenNothingIsLost(t *testing.T) {
 	if f, err := decode[float32](encode(t, 0.1), Options{}); err != nil || f != 0.1 {
 		t.Errorf("0.1 as float32: %v, %v", f, err)
 	}
-	if f, err := decode[[]float32](encode(t, long(1000)), Options{}); err != nil || f[7] != float32(7.0/3) {
+	if f, err := decode[[]float32](encode(t, thirds(1000)), Options{}); err != nil || f[7] != float32(7.0/3) {
 		t.Errorf("[]float64 as []float32: %v", err)
 	}
 	if i, err := decode[[]int](encode(t, []any{1, 2}), Options{}); err != nil || !cmp.Equal(i, []int{1, 2}) {
@@ -517,7 +538,7 @@ func TestArgumentsAreOneValue(t *testing.T) {
 	for range 2 { // the second time with what Reset kept
 		e.Reset()
 		e.BeginArray(3)
-		if err := errors.Join(Encode(&e, 7), Encode(&e, long(1000))); err != nil {
+		if err := errors.Join(Encode(&e, 7), Encode(&e, thirds(1000))); err != nil {
 			t.Fatal(err)
 		}
 		e.Nil()
@@ -532,7 +553,7 @@ func TestArgumentsAreOneValue(t *testing.T) {
 			t.Fatal(a, err)
 		}
 		var b []float64
-		if err := DecodeInto(&d, &b); err != nil || !cmp.Equal(b, long(1000)) {
+		if err := DecodeInto(&d, &b); err != nil || !cmp.Equal(b, thirds(1000)) {
 			t.Fatal(err)
 		}
 		if err := errors.Join(d.Skip(), d.Done()); err != nil {
@@ -544,7 +565,7 @@ func TestArgumentsAreOneValue(t *testing.T) {
 func TestViewAliasesAndCopyDoesNot(t *testing.T) {
 	t.Parallel()
 	for _, view := range []bool{false, true} {
-		numbers, text := long(1000), []byte(strings.Repeat("b", 5000))
+		numbers, text := thirds(1000), []byte(strings.Repeat("b", 5000))
 		enc := encode(t, struct {
 			N []float64
 			B []byte

@@ -154,7 +154,7 @@ func FuzzDecoder(f *testing.F) {
 
 		Raw: []byte{1},
 
-		Nums: long(3),
+		Nums: thirds(3),
 
 		Flag: []bool{true},
 
@@ -182,7 +182,7 @@ func FuzzDecoder(f *testing.F) {
 		Ref: Ref{ID: object(1), Kind: RefActor, Class: "C"},
 	}
 	for _, enc := range []Encoded{
-		encode(f, v), encode(f, long(1000)), encode(f, map[string]any{"Any": make([]byte, 5000)}), encode(f, []int{1}),
+		encode(f, v), encode(f, thirds(1000)), encode(f, map[string]any{"Any": make([]byte, 5000)}), encode(f, []int{1}),
 		encode(f, []any{1, "x"}),
 	} {
 		f.Add(enc.Meta)

@@ -72,7 +72,7 @@ func TestWhatIsReadBelongsToTheReader(t *testing.T) {
 		owned(t, text)
 		owned(t, []byte(text))
 		owned(t, blob(text))
-		owned(t, long(n))
+		owned(t, thirds(n))
 		owned(t, make([]bool, n))
 		owned(t, make([]time.Duration, min(n, 1000)))
 		owned(t, []string{text, text})
@@ -85,7 +85,7 @@ func TestWhatIsReadBelongsToTheReader(t *testing.T) {
 		owned(t, new(big.Int).SetBytes([]byte(text)))
 		owned(t, wrapperspb.Bytes([]byte(text)))
 		owned(t, []any{
-			text, []byte(text), long(n), map[string]any{text: long(n)},
+			text, []byte(text), thirds(n), map[string]any{text: thirds(n)},
 			Tensor{DType: Uint8, Shape: []int{n}, Data: []byte(text)},
 		})
 	}
