@@ -79,7 +79,7 @@ func play(child *Child) {
 		Exit(errors.New("refused"))
 	case "quit":
 	case "hang":
-		select {}
+		time.Sleep(time.Hour) // Without cgo, the runtime reports an empty select as a deadlock.
 	case "gone":
 		if err := child.Ready(); err != nil {
 			Exit(err)

@@ -60,15 +60,18 @@ type view struct {
 	OOMScore         string
 }
 
+// hang waits until the process is killed. Without cgo, the runtime reports an empty select as a deadlock.
+func hang() { time.Sleep(time.Hour) }
+
 func work(child *takeover.Child) {
 	mode := child.Settings["mode"]
 	switch mode {
 	case "hang":
 		fmt.Println("about to hang")
-		select {}
+		hang()
 	case "close":
 		check(child.Conn().Close())
-		select {}
+		hang()
 	case "view":
 		check(child.Ready())
 		// The pool sets the OOM score after the fork, so wait until the test has seen Start return.
@@ -94,9 +97,9 @@ func work(child *takeover.Child) {
 	case "stubborn":
 		signal.Ignore(syscall.SIGTERM)
 		say(child, "ignoring")
-		select {}
+		hang()
 	case "sleep":
-		select {}
+		hang()
 	case "flood":
 		flood(child)
 	case "family":

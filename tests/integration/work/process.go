@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 )
@@ -32,7 +33,7 @@ func start(how string) string {
 	case StartPanics:
 		panic("while the worker starts")
 	case StartBlocks:
-		select {}
+		time.Sleep(time.Hour) // Without cgo, the runtime reports an empty select as a deadlock.
 	}
 	return how
 }
