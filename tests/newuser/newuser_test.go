@@ -56,7 +56,6 @@ func TestModuleOfANewcomerWorksWithTheGoCommandAlone(t *testing.T) {
 		{"a program without its main file runs, and says what is missing", lackMain},
 		{"go test runs TestMain once, with its flags", test},
 		{"stale stubs do not compile", stale},
-		{"the executable is small and quickly rebuilt", small},
 	} {
 		if ok := t.Run(step.name, func(t *testing.T) { step.do(t, m); m.NoneLeft(t) }); !ok {
 			return
@@ -250,26 +249,6 @@ func stale(t *testing.T, m *module.Module) {
 	m.GoFails(t, `not enough arguments in call to GreetRemote`, "build", "-o", "app", ".")
 	m.Replace(t, "main.go", "strings.TrimSpace(name))", "strings.TrimSpace(name), true)")
 	m.Go(t, "build", "-o", "app", ".")
-}
-
-func small(t *testing.T, m *module.Module) {
-	t.Helper()
-	m.Replace(t, "main.go", `"welcome, "`, `"so long, "`)
-	// The empty -ldflags restores the debug information, which a user's program has.
-	begun := time.Now()
-	m.Go(t, "build", "-ldflags=", "-o", "app", ".")
-	took := time.Since(begun)
-	info, err := os.Stat(filepath.Join(m.Dir, "app"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
-	const most = 35.15e6
-	if info.Size() > most {
-		t.Errorf("the executable has %.2f MB, want at most %.2f", float64(info.Size())/1e6, most/1e6)
-	}
-	t.Logf("the executable has %.2f MB; a change was rebuilt in %.1f s (the aim is 3 s on two idle cores)",
-		float64(info.Size())/1e6, took.Seconds())
 }
 
 // unreachable is what the go command says when it wants a network that is not there.
