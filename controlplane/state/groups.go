@@ -73,6 +73,9 @@ func (s *State) updateGroup(c *mobulav1.GroupRecord) *mobulav1.CommandResult {
 	}
 	g := copyGroup(old)
 	g.Update, g.Reason, g.Orphaned, g.Hosts = c.GetUpdate(), c.GetReason(), old.GetOrphaned() || c.GetOrphaned(), nil
+	if s.version == 0 || s.version >= 7 {
+		g.CreatedByActor = old.GetCreatedByActor() && c.GetCreatedByActor()
+	}
 	for _, h := range c.GetHosts() {
 		if _, over := s.liveNode(h.GetNode()); over == nil {
 			g.Hosts = append(g.Hosts, h)

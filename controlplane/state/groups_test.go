@@ -79,7 +79,11 @@ func TestAGroupGetsAnotherManagerAndKeepsItsReadyBundles(t *testing.T) {
 	r := newGroupRig(t)
 	r.ok(createGroup(50, 1, func(g *mobulav1.GroupRecord) { g.CreatedByActor = true }))
 	r.ok(createGroup(51, 1))
-	r.ok(updateGroup(50, 1, 1, groupHost(1, true), groupHost(2, true), groupHost(3, false)))
+	r.ok(createGroup(52, 1, func(g *mobulav1.GroupRecord) { g.CreatedByActor = true }))
+	update := updateGroup(50, 1, 1, groupHost(1, true), groupHost(2, true), groupHost(3, false))
+	update.GetUpdateGroup().CreatedByActor = true
+	r.ok(update)
+	r.ok(updateGroup(52, 1, 1)) // Its actor has exited.
 	r.reopen()
 	r.ok(nodeDead(1, 1))
 	g := r.group(50)
@@ -87,8 +91,8 @@ func TestAGroupGetsAnotherManagerAndKeepsItsReadyBundles(t *testing.T) {
 		!proto.Equal(g.GetHosts()[0], groupHost(2, true)) {
 		t.Errorf("the record is %v", g)
 	}
-	if !g.GetOrphaned() || r.group(51).GetOrphaned() {
-		t.Error("exactly the group of the actor must be an orphan")
+	if !g.GetOrphaned() || r.group(51).GetOrphaned() || r.group(52).GetOrphaned() {
+		t.Error("exactly the group of the live actor must be an orphan")
 	}
 	r.want(mobulav1.ResultCode_RESULT_CODE_STALE, updateGroup(50, 1, 2))
 	r.ok(register(2, 2))

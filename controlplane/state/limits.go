@@ -63,7 +63,8 @@ const (
 //     dead actor. It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
 //   - Version 6 adds ActorRecord.unclaimed, so the loss of an owner that was still looking for a host uses no restart.
 //     A waiting actor keeps its name while it is offered to a node.
-const EntryVersion = 6
+//   - Version 7 lets an update of a group clear created_by_actor, once that actor has exited in an orderly way.
+const EntryVersion = 7
 
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16

@@ -53,13 +53,13 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.actors.restart(actorOf(e.Actor))
 	case lifecycle.ActorCrashed:
 		n.orphans.onActorLost(actorOf(e.Actor), e.Error)
-		n.orphanedGroups.onActorEnded(actorOf(e.Actor))
+		n.orphanedGroups.onActorEnded(actorOf(e.Actor), e.Error)
 		n.remoteActors.reportRestart(actorOf(e.Actor), e.Error)
 	case lifecycle.ForgetActor:
 		n.actors.dropFromWorker(actorOf(e.Actor), e)
 	case lifecycle.ActorDied:
 		n.orphans.onActorLost(actorOf(e.Actor), e.Error)
-		n.orphanedGroups.onActorEnded(actorOf(e.Actor))
+		n.orphanedGroups.onActorEnded(actorOf(e.Actor), e.Error)
 		n.actors.onDead(actorOf(e.Actor), e.Error)
 		n.remoteActors.queueDeathNotice(actorOf(e.Actor), e.Error)
 		n.activity.onActorDied(actorOf(e.Actor))

@@ -162,6 +162,7 @@ func (gp *groupPlanner) publish(p *placementGroup) {
 	}
 	update := &mobulav1.GroupRecord{
 		GroupId: p.id[:], Manager: gp.nodeRef(), Update: s.sent.GetUpdate(), Reason: s.reason, Orphaned: s.orphaned,
+		CreatedByActor: p.createdByActor,
 	}
 	update.Hosts = slices.DeleteFunc(s.hosts(), func(h *mobulav1.GroupHost) bool { return h == s.asked[gp.id] })
 	if proto.Equal(update, s.sent) {

@@ -102,12 +102,29 @@ func (og *orphanedGroups) onProcessLost(s *session) {
 	}
 }
 
-// onActorEnded orphans the groups of an incarnation that has ended in any way.
-func (og *orphanedGroups) onActorEnded(a *actor) {
+// onActorEnded orphans the groups of an incarnation that has ended, unless the actor has left them to its job.
+func (og *orphanedGroups) onActorEnded(a *actor, cause *mobulav1.ErrorValue) {
 	for _, g := range a.creation.takeGroups() {
-		og.watch(g.group)
+		if !leavesGroupsToJob(a, cause) {
+			og.watch(g.group)
+		} else if g.group.untieFromActor(); g.group.plan != nil {
+			og.peering.publishGroup(og.planner, g.group)
+		}
 	}
 }
+
+// leavesGroupsToJob reports whether an actor has exited in an orderly way, so that its groups stay until its job ends.
+// The groups of a detached actor do not stay, because its job may never end. Nor do those of an orphan, which has only
+// gone out of scope because its own creator has died.
+func leavesGroupsToJob(a *actor, cause *mobulav1.ErrorValue) bool {
+	reason := cause.GetReason()
+	orderly := reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED ||
+		reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OUT_OF_SCOPE && a.creation.mark() == nil
+	return orderly && a.State() == lifecycle.Dead && !a.detached()
+}
+
+// untieFromActor notes that the loss of this node no longer makes a group an orphan.
+func (p *placementGroup) untieFromActor() { p.createdByActor = false }
 
 // watch removes a group that this node manages, once it is empty.
 func (og *orphanedGroups) watch(p *placementGroup) {

@@ -65,6 +65,7 @@ type peeringMethods struct {
 	routeInGroup    func(*groupDirectory, *template, *scheduler.Spec, *placementGroup, int) *mobulav1.ErrorValue
 	removeGroup     func(*groupDirectory, [16]byte)
 	orphanGroup     func(*groupPlanner, *placementGroup)
+	publishGroup    func(*groupPlanner, *placementGroup)
 	groupInUse      func(*orphanedGroups, *placementGroup) bool
 	answerGroup     func(*groupPlanner, *mobulav1.GroupAnswer)
 	queryGroups     func(*groupDirectory, *session, *mobulav1.Query, *mobulav1.Reply) bool
@@ -125,6 +126,7 @@ func allPeeringMethods() peeringMethods {
 		routeInGroup:    (*groupDirectory).chooseNodes,
 		removeGroup:     (*groupDirectory).recordRemoval,
 		orphanGroup:     (*groupPlanner).noteOrphaned,
+		publishGroup:    (*groupPlanner).publish,
 		groupInUse:      (*orphanedGroups).usedElsewhere,
 		answerGroup:     (*groupPlanner).onAnswer,
 		queryGroups:     (*groupDirectory).handleQuery,

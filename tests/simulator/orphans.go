@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
@@ -10,7 +11,7 @@ import (
 // processes and of nodes.
 
 // hasLostCreator reports whether the actor or the running task that has created some work was killed or has crashed. A
-// placement group also loses an actor that has exited in an orderly way.
+// placement group also loses an actor that has ended in another way, unless that actor has left it to the job.
 func (h *history) hasLostCreator(x *work) bool {
 	r := x.parent
 	if r.work == nil || x.op.Detached || x.op.Kind == scenario.Put {
@@ -23,9 +24,22 @@ func (h *history) hasLostCreator(x *work) bool {
 	died := p.end == crashed || p.killed || p.end == byNode
 	if in := r.incarnation; in != nil {
 		return died && (in.ended == 0 || in.ended == p.exited) ||
-			in.ended != 0 && (x.op.Kind == scenario.Group || in.actor.kills > 0 || in.actor.abandoned != "")
+			in.ended != 0 && (in.actor.kills > 0 || in.actor.abandoned != "" ||
+				x.op.Kind == scenario.Group && !h.leavesGroupsToJob(in, p.node))
 	}
 	return died && r.finished == 0 || r.work.abandoned != ""
+}
+
+// leavesGroupsToJob reports whether an incarnation on a node has exited in an orderly way, and whether the node has had
+// time to record that before it went down.
+func (h *history) leavesGroupsToJob(in *incarnation, n *node) bool {
+	a := in.actor
+	if in.killed || a.failed || a.op.Detached || h.hasLostCreator(a) ||
+		a.group != nil && h.reasonToStop(a.group) != "" {
+		return false
+	}
+	down := cmp.Or(n.lost, n.declaredDead, n.exited)
+	return down == 0 || !n.draining && down > in.ended+commitTime && !h.disturbed(n, in.ended-commitTime, down)
 }
 
 // isUnfinished reports whether a task or a call has still to return, or an actor may still run.

@@ -187,12 +187,12 @@ var orphanCases = map[string]orphanCase{
 		},
 		want: []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
 	},
-	"the group of an actor that has exited is removed": {
+	"the group of an actor that has exited stays": {
 		script: ops{
 			isolated(9, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 9, Returns: vars{2}}, get(5, 4),
 			{ID: 10, Kind: scenario.Drop, Target: 9}, pause(6, 10*time.Second), inGroup(7, 2), get(8, 7),
 		},
-		want: []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
+		want: []string{"job1@n1 gets v7"}, never: []string{"job1@n1 gets an error"},
 	},
 	"an orphaned group stays while a task runs in it": {
 		script: ops{
@@ -244,6 +244,30 @@ func TestOrphans(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTheGroupOfAnActorThatHasExitedOutlivesThatActorsNode(t *testing.T) {
+	t.Parallel()
+	c := orphanCase{want: []string{"job1@n1 gets v7"}, never: []string{"job1@n1 gets an error"}}
+	script := ops{
+		isolated(9, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 9, Returns: vars{2}}, get(5, 4),
+		{ID: 10, Kind: scenario.Drop, Target: 9}, pause(11, 5*time.Second),
+		{ID: 1, Kind: scenario.Task, On: 2}, pause(6, 2*time.Minute), inGroup(7, 2), get(8, 7),
+		{ID: 99, Kind: scenario.Settle},
+	}
+	r := newRunner(t)
+	for seed := range uint64(5) {
+		outcome, trace := r.run(&scenario.Scenario{
+			Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{{Node: 1, Script: script}},
+			Faults: []scenario.Fault{{
+				Kind: scenario.KillNode, Trigger: 1, Run: 1, Delay: time.Second, Duration: scenario.Forever,
+				Node: scenario.Here, Peer: 1,
+			}},
+		}, Events)
+		if problem := c.check(outcome, trace); problem != "" {
+			t.Fatalf("seed %d: %s\n%s", seed+1, problem, trace)
+		}
 	}
 }
 

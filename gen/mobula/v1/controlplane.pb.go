@@ -2414,7 +2414,8 @@ type GroupRecord struct {
 	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The node on which it was created. It is absent if that is not known.
 	Creator *NodeRef `protobuf:"bytes,9,opt,name=creator,proto3" json:"creator,omitempty"`
-	// Whether an actor has created it. The group then becomes an orphan when the creator's node dies.
+	// Whether an actor has created it, and has not exited in an orderly way since. The group then becomes an orphan
+	// when the creator's node dies.
 	CreatedByActor bool `protobuf:"varint,10,opt,name=created_by_actor,json=createdByActor,proto3" json:"created_by_actor,omitempty"`
 	// The node that finds nodes for its bundles. It changes only when that node dies, and is absent while no node can take over.
 	Manager *NodeRef `protobuf:"bytes,11,opt,name=manager,proto3" json:"manager,omitempty"`
@@ -3339,8 +3340,8 @@ type Command_CreateGroup struct {
 }
 
 type Command_UpdateGroup struct {
-	// Replaces the update, hosts, reason and orphaned of a group. Hosts that are not alive are left out. The command is refused unless it names
-	// the group's manager.
+	// Replaces the update, hosts, reason and orphaned of a group. It can also clear created_by_actor. Hosts that are
+	// not alive are left out. The command is refused unless it names the group's manager.
 	UpdateGroup *GroupRecord `protobuf:"bytes,24,opt,name=update_group,json=updateGroup,proto3,oneof"`
 }
 

@@ -123,3 +123,26 @@ def test_the_groups_of_a_killed_detached_actor_are_removed_once_they_are_empty(m
     del guest
     eventually(lambda: state(used) == "REMOVED", "the removal of the other group")
     assert state(detached) == "CREATED"
+
+
+@pytest.mark.parametrize("ending", ["out of scope", "exit_actor"])
+def test_the_group_of_an_actor_that_has_exited_in_an_orderly_way_stays(member: Any, ending: str) -> None:
+    planner = member.options(resources=FAR).remote(bundles=[NEAR])
+    killed = member.options(resources=FAR).remote(bundles=[OTHER])
+    group, orphaned = mobula.get([planner.give.remote(), killed.give.remote()])
+    mobula.get([group.ready(), orphaned.ready()])
+    process = Path(f"{PROC}/{mobula.get(planner.keep.remote(None))}")
+    if ending == "exit_actor":
+        planner.run.remote(mobula.actor.exit_actor)
+    else:
+        del planner
+    eventually(lambda: not process.exists(), "the exit of the planner")
+
+    # The node checks its orphaned groups in order, so it would remove the planner's group first.
+    mobula.kill(killed)
+    eventually(lambda: placement_group_table(orphaned)["state"] == "REMOVED", "the removal of the orphaned group")
+    task = mobula.remote(lambda: "ok").options(
+        num_cpus=0, resources=NEAR, scheduling_strategy=PlacementGroupSchedulingStrategy(group)
+    )
+    assert mobula.get(task.remote()) == "ok"
+    mobula.util.remove_placement_group(group)

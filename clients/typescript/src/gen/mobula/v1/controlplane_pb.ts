@@ -1099,7 +1099,8 @@ export type GroupRecord = Message<"mobula.v1.GroupRecord"> & {
   creator?: NodeRef | undefined;
 
   /**
-   * Whether an actor has created it. The group then becomes an orphan when the creator's node dies.
+   * Whether an actor has created it, and has not exited in an orderly way since. The group then becomes an orphan
+   * when the creator's node dies.
    *
    * @generated from field: bool created_by_actor = 10;
    */
@@ -1543,8 +1544,8 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "createGroup";
   } | {
     /**
-     * Replaces the update, hosts, reason and orphaned of a group. Hosts that are not alive are left out. The command is refused unless it names
-     * the group's manager.
+     * Replaces the update, hosts, reason and orphaned of a group. It can also clear created_by_actor. Hosts that are
+     * not alive are left out. The command is refused unless it names the group's manager.
      *
      * @generated from field: mobula.v1.GroupRecord update_group = 24;
      */
