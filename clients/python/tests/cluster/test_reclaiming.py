@@ -133,7 +133,7 @@ def test_the_group_of_an_actor_that_has_exited_in_an_orderly_way_stays(member: A
     mobula.get([group.ready(), orphaned.ready()])
     process = Path(f"{PROC}/{mobula.get(planner.keep.remote(None))}")
     if ending == "exit_actor":
-        planner.run.remote(mobula.actor.exit_actor)
+        planner.run.remote(mobula.exit_actor)
     else:
         del planner
     eventually(lambda: not process.exists(), "the exit of the planner")
