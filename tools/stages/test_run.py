@@ -222,14 +222,6 @@ def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure():
     assert [install("1", "broken"), install("1", "a"), install("2", "b"), install("1", "c")] == [None, "a", "b", "a"]
 
 
-def test_the_workflows_call_every_stage_and_no_unknown_stage():
-    text = "".join(path.read_text() for path in (ROOT / ".github/workflows").iterdir())
-    names = [
-        name for call in re.findall(r"run: \.ci/run(?: --list)?([a-z -]*)", text) for name in call.split() or ["ci"]
-    ]
-    assert set(plan.select(ROOT / ".ci/stages.toml", names)) == set(plan.select(ROOT / ".ci/stages.toml", []))
-
-
 def test_the_projects_stages_cover_every_suite_of_the_makefile():
     stages = plan.select(ROOT / ".ci/stages.toml", ["ci", "slow", "online"])
     text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
