@@ -1,4 +1,5 @@
 import { pathToFileURL } from "node:url";
+import { inspect } from "node:util";
 
 import { create, toBinary } from "@bufbuild/protobuf";
 
@@ -21,27 +22,22 @@ import type { Execute } from "./messages.js";
 
 const TEXT_CHARACTERS = 16 << 10; // of a text or a stack: at most 64 KiB
 const LINKS = 32;
+const UNREADABLE = "something was thrown that cannot be read";
 const HERE = `${PACKAGE_DIRECTORY}/worker/`;
 const HERE_AS_URL = pathToFileURL(HERE).href;
 
 /** Encodes what a task has thrown. `ran` says whether code of the user had begun. */
-export function encodeFailure(
-  thrown: unknown,
-  name: string,
-  { taskId, attempt }: Execute,
-  ran: boolean,
-  hint = "",
-): Uint8Array {
-  const refusal = thrown instanceof MobulaError && !(thrown instanceof TaskError) && !ran;
+export function encodeFailure(thrown: unknown, name: string, execute: Execute, ran: boolean, hint = ""): Uint8Array {
+  const refusal = !ran && isError(thrown) && thrown instanceof MobulaError && !(thrown instanceof TaskError);
   const error = create(ErrorValueSchema, {
     kind: refusal ? ErrorKind[thrown.code as keyof typeof ErrorKind] : ErrorKind.TASK_FAILED,
     message: clip(refusal ? thrown.message : describe(thrown)),
     execution: ran ? Execution.FAILED : Execution.NOT_EXECUTED,
     function: name,
-    taskId,
-    attempt,
+    taskId: execute.taskId,
+    attempt: execute.attempt,
     pid: process.pid,
-    stack: clip(thrown instanceof Error && !refusal ? stackOf(thrown) : ""),
+    stack: clip(isError(thrown) && !refusal ? (attempt(() => stackOf(thrown)) ?? "") : ""),
     hint: refusal ? thrown.hint : hint,
     chain: refusal ? (thrown.code === "WORKER_START" ? links(thrown.cause) : []) : links(thrown),
   });
@@ -65,7 +61,7 @@ function stackOf({ stack }: Error): string {
 export function errorNames(thrown: unknown): string[] {
   const found: string[] = [];
   for (
-    let type = thrown instanceof Error ? Object.getPrototypeOf(thrown) : null;
+    let type = isError(thrown) ? Object.getPrototypeOf(thrown) : null;
     type && type !== Object.prototype;
     type = Object.getPrototypeOf(type)
   ) {
@@ -81,15 +77,16 @@ function links(thrown: unknown): ErrorLink[] {
   const add = (one: unknown, outer: readonly unknown[]): number => {
     if (chain.length >= LINKS || outer.includes(one)) return 0;
     const link = create(ErrorLinkSchema, {
-      message: clip(one instanceof Error ? one.message : describe(one)),
-      typeName: typeName(one),
+      message: clip(isError(one) ? (attempt(() => textOf(one.message)) ?? UNREADABLE) : describe(one)),
+      typeName: attempt(() => typeName(one)) ?? "",
     });
     chain.push(link);
-    const isAggregate = one instanceof AggregateError && Array.isArray(one.errors);
-    if (isAggregate) for (const inner of one.errors) link.causes += add(inner, [...outer, one]);
+    const inners = attempt(() => (one instanceof AggregateError ? [...one.errors] : undefined));
+    for (const inner of inners ?? []) link.causes += add(inner, [...outer, one]);
     const errors = link.causes;
-    if (one instanceof Error && ownCause(one) !== undefined) link.causes += add(one.cause, [...outer, one]);
-    addClassAndFields(link, one, isAggregate && link.causes > errors ? { errors } : {});
+    const cause = isError(one) ? attempt(() => ownCause(one)) : undefined;
+    if (cause !== undefined) link.causes += add(cause, [...outer, one]);
+    attempt(() => addClassAndFields(link, one, inners && link.causes > errors ? { errors } : {}));
     return 1;
   };
   add(thrown, []);
@@ -115,19 +112,40 @@ function addClassAndFields(link: ErrorLink, thrown: unknown, more: object): void
 
 function typeName(thrown: unknown): string {
   if (!(thrown instanceof Error)) return thrown === null ? "null" : typeof thrown;
-  if (thrown instanceof RemoteError) return thrown.name;
-  return thrown.name === "Error" ? thrown.constructor.name : thrown.name;
+  if (thrown instanceof RemoteError) return textOf(thrown.name);
+  return textOf(thrown.name === "Error" ? thrown.constructor.name : thrown.name);
 }
 
 /** Puts what was thrown into words. It may be anything, even something that throws when it is read. */
 export function describe(thrown: unknown): string {
   try {
     return thrown instanceof Error
-      ? `${typeName(thrown)}: ${thrown.message}`
+      ? `${typeName(thrown)}: ${textOf(thrown.message)}`
       : `${typeof thrown} was thrown: ${String(thrown)}`;
   } catch {
-    return "something was thrown that cannot be read";
+    return UNREADABLE;
   }
+}
+
+/**
+ * Reads a part of what was thrown, and returns undefined if a getter or a proxy throws. An exception that escaped here
+ * would crash the worker, and an actor would lose its state.
+ */
+function attempt<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+function isError(thrown: unknown): thrown is Error {
+  return attempt(() => thrown instanceof Error) ?? false;
+}
+
+/** Returns the name or the message of an error as text. A program can assign any value to them. */
+function textOf(value: unknown): string {
+  return typeof value === "string" ? value : inspect(value);
 }
 
 function clip(text: string): string {
