@@ -39,11 +39,10 @@ class Collector(io.RawIOBase):
         return True
 
     def write(self, data: Any) -> int:
-        if self.stream is None:
-            if written := self._collect(data):
-                return written
-            self._start_stream()
-        self.stream.write(bytes(data))  # The caller reuses its buffer, and an upload may keep what it is given.
+        if self.stream is None and (written := self._collect(data)):
+            return written
+        stream = self._start_stream() if self.stream is None else self.stream
+        stream.write(bytes(data))  # The caller reuses its buffer, and an upload may keep what it is given.
         return len(data)
 
     def _collect(self, data: Any) -> int:
@@ -56,10 +55,11 @@ class Collector(io.RawIOBase):
         except OSError:  # A quota is reached, or another program has filled the disk.
             return 0
 
-    def _start_stream(self) -> None:
+    def _start_stream(self) -> Any:
         self.stream = self._closer.enter_context(self._open_stream())
         if self.file is not None:
             self.file.seek(0)
             shutil.copyfileobj(self.file, self.stream, _CHUNK_BYTES)
             self.file.close()
             self.file = None
+        return self.stream
