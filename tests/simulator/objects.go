@@ -5,7 +5,10 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
@@ -20,6 +23,30 @@ func (w *world) objectRecords(fail failure) {
 			fail(needlessRecord, x, "%v has a record", x)
 		} else if !recorded && h.needsRecord(x) {
 			fail(recordIsMissing, x, "%v has no record, although another node than %v keeps it", x, x.owner())
+		}
+	}
+}
+
+// checkReturnedRefs checks the part of invariant 11 that holds at all times. data are the frames that a node writes to
+// a peer. It leaves out runs with several jobs, in which a frame does not show whose driver it is for.
+func (w *world) checkReturnedRefs(n, peer *node, data []byte) {
+	h, now := w.history, w.clock.Now()
+	for frame := range network.Frames(data) {
+		result, value := new(mobulav1.Result), new(mobulav1.Value)
+		if kindOf(frame) != mobulav1.FrameKind_FRAME_KIND_RESULT ||
+			result.UnmarshalVT(frame[wire.HeaderSize:]) != nil ||
+			value.UnmarshalVT(result.GetValue()) != nil {
+			continue
+		}
+		for ref := range slices.Chunk(value.GetRefs(), id.ObjectSize) {
+			x := h.byID[id.Object(ref).Task()]
+			if x == nil || x.op.Kind != scenario.Put || x.op.Stored || x.owner() != n || peer != x.job.driver.node ||
+				len(h.jobs) > 1 || x.job.exited != 0 || h.disturbed(n, x.at-2*commitTime, now) {
+				continue
+			}
+			if !hasLineageRecord(w.servers.Stale(), x) {
+				h.report(refBeforeRecord, x, "%v sends the ref of %v to %v", n, x, peer)
+			}
 		}
 	}
 }

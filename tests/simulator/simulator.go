@@ -103,6 +103,7 @@ func newWorld(s *scenario.Scenario, detail Detail, trace io.Writer) *world {
 	w.history = newHistory(w.clock, detail, trace)
 	w.wiring = newWiring(w.clock, w.history)
 	w.servers = newServers(w.clock, w.history, w.wiring)
+	w.wiring.onFrames = w.checkReturnedRefs
 	w.faults = newInjector(w)
 	for i := range s.Nodes {
 		w.machines = append(w.machines, &machine{world: w, number: scenario.Node(i + 1)})

@@ -41,6 +41,7 @@ const (
 	orphanRuns       Symptom = "10: an orphan runs although nobody can reach it"
 	liveWorkStops    Symptom = "10: a task is stopped although it is held or is no orphan"
 	recordIsMissing  Symptom = "11: a kept object has no record"
+	refBeforeRecord  Symptom = "11: a ref is returned to the driver's node before its record is committed"
 	needlessRecord   Symptom = "11: an object that no other node can know has a record"
 	twoConnections   Symptom = "12: a node uses two connections to one peer"
 )

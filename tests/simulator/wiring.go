@@ -32,6 +32,8 @@ type wiring struct {
 	cuts    []*cut
 
 	connections []*connection
+	// onFrames is called with the frames that a node writes to a peer.
+	onFrames func(n, peer *node, data []byte)
 }
 
 // cut blocks one direction. A nil machine stands for the servers.
@@ -171,6 +173,7 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 				c.onWrite(h, i, data)
 				wr.checkOneConnection(c, i, wire.Frame(data))
 				h.checkWrite(c.nodes[i], c.nodes[1-i], data)
+				wr.onFrames(c.nodes[i], c.nodes[1-i], data)
 			}
 			end.OnReceive = func(data []byte) {
 				h.trace.frames(Messages, c.nodes[1-i].name, peer, data)
