@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 BYTES_MAX = 512 << 20  # limits.md: workingDirectory
 """What a snapshot may have, in bytes; MOBULA_RUNTIME_ENV_MAX_BYTES overrides it."""
 
+_REMOVED = ".removed-"
+"""The prefix of an entry of a store that is being deleted."""
+
 ARCHIVES = (".zip", ".tar.gz", ".tgz", ".tar.xz")
 """Endings of archives that can be unpacked."""
 
@@ -296,7 +299,9 @@ def sweep(store: str, keep: int) -> None:
     found = []
     with contextlib.suppress(OSError):
         for entry in os.scandir(store):
-            if entry.is_dir(follow_symlinks=False) and not entry.name.startswith("."):
+            if entry.name.startswith(_REMOVED):  # An earlier sweep was interrupted.
+                shutil.rmtree(entry.path, ignore_errors=True)
+            elif entry.is_dir(follow_symlinks=False) and not entry.name.startswith("."):
                 found.append((entry.stat().st_mtime, entry.path))
     total = 0
     for i, (_, path) in enumerate(sorted(found, reverse=True)):
@@ -315,8 +320,12 @@ def _bytes_below(path: str) -> int:
 
 
 def _remove(path: str) -> None:
-    with contextlib.suppress(OSError), locked(path, wait=False):
-        shutil.rmtree(path, ignore_errors=True)
+    """Removes an entry unless it is in use. It is renamed first, because a part of it would be taken for the whole."""
+    removed = os.path.join(os.path.dirname(path), _REMOVED + os.urandom(8).hex())
+    with contextlib.suppress(OSError):
+        with locked(path, wait=False):
+            os.rename(path, removed)
+        shutil.rmtree(removed, ignore_errors=True)
 
 
 @contextlib.contextmanager
