@@ -52,11 +52,12 @@ coverage-measure-python: python typescript .venv-libraries/built coverage-node |
 	@$(call measured,python,MOBULA_COVERAGE_DATA="$(COVERAGE_DATA)" COVERAGE_PROCESS_START="$(COVERAGE_PY_CONFIG)" \
 	  $(MAKE_MEASURED) python-test libraries-test)
 
-# The first command runs no code, but adds the modules that no test has imported.
+# Combining warns about the incomplete files of killed processes. The second command runs no code, but adds the modules
+# that no test has imported.
 .PHONY: coverage-convert-python
 coverage-convert-python:
-	@$(COVERAGE_PY) run --rcfile "$(COVERAGE_PY_CONFIG)" --source clients/python/src/mobula /dev/null
 	@$(COVERAGE_PY) combine --quiet --append --rcfile "$(COVERAGE_PY_CONFIG)"
+	@$(COVERAGE_PY) run --append --data-file "$(COVERAGE_DATA)/python/coverage" --source clients/python/src/mobula /dev/null
 	@$(COVERAGE_PY) lcov --quiet --rcfile "$(COVERAGE_PY_CONFIG)" -o "$(COVERAGE)/python.lcov"
 
 .PHONY: coverage-measure-typescript
