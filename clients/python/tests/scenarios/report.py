@@ -91,7 +91,7 @@ def scenarios() -> list[Scenario]:
                     Scenario(
                         key[1].upper(),
                         f"{path.relative_to(ROOT)}::{node.name}",
-                        *(ast.get_docstring(node) or "").split("\n\n"),
+                        *(" ".join(text.split()) for text in (ast.get_docstring(node) or "").split("\n\n")),
                     )
                 )
     return sorted(found)

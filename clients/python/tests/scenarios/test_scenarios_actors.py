@@ -34,9 +34,8 @@ def test_a02_wrong_calls_stay_with_the_caller(one: Site) -> None:
 
 
 def test_a06_calls_outlive_the_node(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A detached actor's node dies while 100 calls are pending.
-
-    The actor restarts on another node, and no call fails.
+    """A detached actor's node dies while 100 calls are pending. The actor restarts on another node, and no call
+    fails.
     """
     counter = Counter.options(name="counter", lifetime="detached", **FAR, **RESTARTABLE).remote()
     held = counter.call.remote(lambda: (runs.add(), gate.wait()))
@@ -65,9 +64,8 @@ def test_a08_a_caller_restarts(one: Site) -> None:
 
 
 def test_a09_many_actors_restart(two: Site) -> None:
-    """18 actors lose their node five times.
-
-    Each result is the previous result plus one, or the first result of a new incarnation.
+    """18 actors lose their node five times. Each result is the previous result plus one, or the first result of a new
+    incarnation.
     """
     calls = [(Counter.options(**FAR, **RESTARTABLE).remote(), []) for _ in range(18)]
     for _ in range(5):

@@ -212,9 +212,8 @@ def test_m09_no_thrashing(one: Site) -> None:
 
 
 def test_m12_a_full_disk_is_an_error(site: Site) -> None:
-    """If the store and the disk are full, puts, results and arguments fail.
-
-    The actor survives, and they work again when there is room.
+    """If the store and the disk are full, puts, results and arguments fail. The actor survives, and they work again
+    when there is room.
     """
     site.start("--spill-bytes=1MiB").init()
     counter = Counter.remote()
