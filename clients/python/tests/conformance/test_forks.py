@@ -63,7 +63,7 @@ def test_pools_of_processes_work_in_tasks(start):
 @pytest.mark.parametrize(
     "leave",
     [
-        os._exit,
+        pytest.param(lambda status: os._exit(status), id="_exit"),
         pytest.param(
             sys.exit, marks=pytest.mark.mobula_only("what a Ray worker forks crashes when it runs exit handlers")
         ),

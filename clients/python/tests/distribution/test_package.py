@@ -13,6 +13,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from support.measuring import needs_a_bare_interpreter
 
 import mobula
 from mobula import _version
@@ -85,6 +86,7 @@ def test_import_is_quick() -> None:
     assert min(costs) < IMPORT_S
 
 
+@needs_a_bare_interpreter
 def test_import_brings_in_no_heavy_module() -> None:
     heavy = [
         "asyncio",

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.eventually import eventually
+from support.measuring import needs_a_bare_interpreter
 from support.proc import PROC
 
 _SRC = str(Path(__file__).resolve().parents[2] / "src")
@@ -201,6 +202,7 @@ def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> Non
     assert "last words" in out and out.endswith("status 0\n"), out
 
 
+@needs_a_bare_interpreter
 def test_import_is_light(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         "import sys, mobula; print([m for m in ('numpy', 'asyncio', 'inspect', 'logging', 'json') if m in sys.modules])"

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
+from support.measuring import needs_a_bare_interpreter
 from support.terminal import Place, place
 
 pytestmark = pytest.mark.skipif(
@@ -217,6 +218,7 @@ def test_a_thread_that_waits_when_the_main_thread_has_ended_gets_its_value(here:
     assert here.run("program.py") == "main ends\nthread None\n"
 
 
+@needs_a_bare_interpreter
 def test_a_finaliser_that_runs_too_late_is_told_so(here: Place) -> None:
     here.write(
         "program.py",

@@ -119,7 +119,7 @@ def test_impossible_pools_are_refused() -> None:
 def test_a_process_that_dies_fails_its_call_and_the_pool_goes_on() -> None:
     with Pool(1) as pool:
         with pytest.raises(mobula.exceptions.RayError):
-            pool.apply(os._exit, (1,))
+            pool.apply(lambda: os._exit(1))
         assert pool.apply(square, (3,)) == 9
 
 
