@@ -34,8 +34,9 @@ func (d *Disk) checkDir(dir string, id identity, snaps raft.SnapshotStore) (from
 	}
 	last, err = d.checkLog(dir, from.index)
 	// Only a leader's snapshot replaces a whole log.
-	if err == nil && last == 0 && from.index > 0 && id.Format == formatAlone {
-		err = corrupt(filepath.Join(dir, logFile), "it is empty, but there is a snapshot of entry %d", from.index)
+	if err == nil && last < from.index && id.Format == formatAlone {
+		err = corrupt(filepath.Join(dir, logFile), "it ends at entry %d, before the snapshot of entry %d", last,
+			from.index)
 	}
 	return from, last, err
 }

@@ -225,9 +225,16 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (Log, error) {
 }
 
 // fill creates a new log and writes shard.json, which marks the directory as in use. A log without shard.json is left
-// over from an interrupted first start, provided that it holds only the first configuration.
+// over from an interrupted first start, provided that it holds only the first configuration, and that there is no
+// snapshot.
 func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (Log, error) {
 	dir := s.cfg.Dir
+	switch newest, err := newestSnapshot(filepath.Join(dir, snapshotDir)); {
+	case err != nil:
+		return nil, err
+	case newest != "":
+		return nil, corrupt(filepath.Join(dir, identityFile), "it is missing, but there is a snapshot")
+	}
 	if logged {
 		entries, err := s.cfg.Disk.checkLog(dir, 0)
 		if err != nil {
