@@ -88,6 +88,9 @@ func (f *File) open() error {
 	next := f.base + f.size // 0 unless this follows another
 	f.file, f.size, f.base = file, s.size, s.base
 	f.entry = f.dir.add(f.name, s.size)
+	if s.size == 0 && next == 0 {
+		next = f.endOfOldFile()
+	}
 	if s.size > 0 || next == 0 {
 		return nil
 	}
@@ -100,6 +103,16 @@ func (f *File) open() error {
 		return err
 	}
 	return nil
+}
+
+// endOfOldFile returns where the log continues if a previous epoch has left only the old file, and otherwise 0.
+func (f *File) endOfOldFile() int64 {
+	old, err := f.dir.segment(f.name + oldSuffix)
+	if err != nil {
+		return 0
+	}
+	defer old.file.Close() //nolint:errcheck // It was only read.
+	return old.end()
 }
 
 // rotate makes the file the old one.
@@ -119,11 +132,14 @@ func (f *File) rotate() error {
 
 // Close ends the log.
 func (f *File) Close() error {
-	if f.file == nil {
+	if f.entry == nil {
 		return nil
 	}
-	err := f.file.Close()
-	f.file = nil
+	var err error
+	if f.file != nil { // After a failed rotation, the log is live although no file is open.
+		err = f.file.Close()
+	}
+	f.file, f.entry = nil, nil
 	f.dir.ended(f.name)
 	if err != nil {
 		return fmt.Errorf("close log: %w", err)
