@@ -120,7 +120,7 @@ func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 	var views state.Views
 	for number := 0; number < max(1, file.Shards) || number < views[0].Shards(); number++ {
 		offline := &shard.OfflineState{View: state.Empty(uint32(number)).View()}
-		if number < max(1, file.Shards) {
+		if hasShard(dir, file, number) {
 			var err error
 			if offline, err = shard.Inspect(disk, shardDir(dir, number), uint32(number)); err != nil {
 				return nil, nil, err
@@ -148,6 +148,15 @@ func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 	s := state.Merge(views, time.Now().UnixNano())
 	r.Contents = contentsOf(s.View())
 	return r, s, nil
+}
+
+// hasShard reports whether a directory must have a shard. If server.json is missing, every shard's directory counts.
+func hasShard(dir string, file serverFile, number int) bool {
+	if file.Format != 0 {
+		return number < max(1, file.Shards)
+	}
+	_, err := os.Stat(shardDir(dir, number))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // prepareNewCluster writes the replacement for a directory next to it. The replacement is the only server of a new
