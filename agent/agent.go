@@ -393,58 +393,35 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	}
 	spillDir, spillBytes := a.spilling()
 	cfg := service.Config{
-		NodeID: a.dir.node,
-
-		Epoch: a.dir.epoch,
-
-		Hostname: hostname,
-
-		PID: os.Getpid(),
-
-		Build: a.cfg.Build,
-
-		Address: a.Address(),
-		Secret:  a.dir.token,
-
-		CPUs: runtime.GOMAXPROCS(0),
-
-		Resources: capacity.request,
-
-		StoreBytes: capacity.storeBytes,
-		Labels:     capacity.labels,
-
-		Memory: capacity.memory,
-
-		Logs: a.logs,
-
-		SpillDir: spillDir,
-
-		SpillBytes: spillBytes,
-		Logger:     a.log,
-
-		Tracer: a.tracer,
-
-		OwnerGone: a.cfg.OwnerGone,
-
-		FinalOutput: finalOutput,
-
-		ControlPlane: a.records,
-
+		NodeID:           a.dir.node,
+		Epoch:            a.dir.epoch,
+		Hostname:         hostname,
+		PID:              os.Getpid(),
+		Build:            a.cfg.Build,
+		Address:          a.Address(),
+		Secret:           a.dir.token,
+		CPUs:             runtime.GOMAXPROCS(0),
+		Resources:        capacity.request,
+		StoreBytes:       capacity.storeBytes,
+		Labels:           capacity.labels,
+		Memory:           capacity.memory,
+		Logs:             a.logs,
+		SpillDir:         spillDir,
+		SpillBytes:       spillBytes,
+		Logger:           a.log,
+		Tracer:           a.tracer,
+		OwnerGone:        a.cfg.OwnerGone,
+		FinalOutput:      finalOutput,
+		ControlPlane:     a.records,
 		OwnProcess:       true,
 		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv,
-
-		Shutdown: a.cfg.Shutdown,
-
-		Persistent: a.cfg.Durable,
-
-		PreviousEpoch: a.previousEpoch,
-		GPUVariable:   capacity.gpuVariable,
-
-		GPUMonitor: capacity.gpuMonitor,
-
-		JobBytes: a.cfg.Limits.JobBytes,
-
-		JobTasks: a.cfg.Limits.JobTasks,
+		Shutdown:         a.cfg.Shutdown,
+		Persistent:       a.cfg.Durable,
+		PreviousEpoch:    a.previousEpoch,
+		GPUVariable:      capacity.gpuVariable,
+		GPUMonitor:       capacity.gpuMonitor,
+		JobBytes:         a.cfg.Limits.JobBytes,
+		JobTasks:         a.cfg.Limits.JobTasks,
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	cfg.CollectHandles = true

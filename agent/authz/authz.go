@@ -32,36 +32,23 @@ const (
 // services that it serves. A test compares them with the schemas.
 var declared = map[string]map[string]Role{
 	"/mobula.v1.NodeService/": {
-		"Shutdown": User,
-
-		"Drain": Node | User | SecretHolder,
-
-		"Explain": Node | User,
-
-		"GetStatus": Node | User,
-
-		"GetClock":  Node | User,
-		"ListTasks": Node | User,
-
-		"SummarizeTasks": Node | User,
-
-		"ListActors": Node | User,
-
-		"ListObjects": Node | User,
-
-		"ListNodes": Node | User | SecretHolder,
-		"ListJobs":  Node | User,
-
-		"ListWorkers": Node | User,
-
-		"ListRuntimeEnvs": Node | User,
-
+		"Shutdown":            User,
+		"Drain":               Node | User | SecretHolder,
+		"Explain":             Node | User,
+		"GetStatus":           Node | User,
+		"GetClock":            Node | User,
+		"ListTasks":           Node | User,
+		"SummarizeTasks":      Node | User,
+		"ListActors":          Node | User,
+		"ListObjects":         Node | User,
+		"ListNodes":           Node | User | SecretHolder,
+		"ListJobs":            Node | User,
+		"ListWorkers":         Node | User,
+		"ListRuntimeEnvs":     Node | User,
 		"ListPlacementGroups": Node | User,
 		"ListEvents":          Node | User,
-
-		"ListLogs": Node | User,
-
-		"ReadLog": Node | User,
+		"ListLogs":            Node | User,
+		"ReadLog":             Node | User,
 	},
 	"/mobula.v1.ActivityService/": {
 		"GetProgress":   Node | User,

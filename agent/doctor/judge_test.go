@@ -13,27 +13,19 @@ import (
 func healthy() *Facts {
 	disk := Directory{Path: "/var/lib/mobula", Free: spillReserve + 1}
 	return &Facts{
-		OS: "linux",
-
-		Kernel: "5.13.0-1-generic",
-
-		CPUs: 8,
-
-		MemoryLimit: 10 << 30,
-
+		OS:            "linux",
+		Kernel:        "5.13.0-1-generic",
+		CPUs:          8,
+		MemoryLimit:   10 << 30,
 		FullestMemory: machine.Memory{Used: 94, Total: 100},
 		Limits:        Limits{OpenFiles: 4096, Threads: 1024, AddressSpace: Unlimited, FileSize: 3 << 30},
 		Dir:           disk,
-
-		TempDir: disk,
-
-		Spill: disk,
-		Ports: []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}},
-
-		Addresses: []string{"192.0.2.1"},
-
-		Clock:  Clock{Synchronized: true},
-		Python: Python{Command: "python3", Path: "/usr/bin/python3", Major: 3, Minor: 11, Package: "0.1.0"},
+		TempDir:       disk,
+		Spill:         disk,
+		Ports:         []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}},
+		Addresses:     []string{"192.0.2.1"},
+		Clock:         Clock{Synchronized: true},
+		Python:        Python{Command: "python3", Path: "/usr/bin/python3", Major: 3, Minor: 11, Package: "0.1.0"},
 	}
 }
 

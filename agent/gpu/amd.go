@@ -61,24 +61,15 @@ func fromKFD(root fs.FS, mayOpen func(file string) bool) []Device {
 // amdTypes maps PCI device ids to the accelerator types that programs for Ray request.
 var amdTypes = map[uint64]string{
 	0x66a1: "AMD-Instinct-MI50",
-
 	0x738c: "AMD-Instinct-MI100",
-
 	0x740f: "AMD-Instinct-MI210",
-
 	0x7408: "AMD-Instinct-MI250X",
 	0x740c: "AMD-Instinct-MI250X-MI250",
-
 	0x74a0: "AMD-Instinct-MI300A",
-
 	0x74a1: "AMD-Instinct-MI300X-OAM",
-
 	0x74a9: "AMD-Instinct-MI300X-HF",
 	0x74a2: "AMD-Instinct-MI308X-OAM",
-
 	0x74a5: "AMD-Instinct-MI325X-OAM",
-
 	0x75a0: "AMD-Instinct-MI350X-OAM",
-
 	0x75a3: "AMD-Instinct-MI355X-OAM",
 }

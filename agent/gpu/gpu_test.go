@@ -105,22 +105,15 @@ func TestVisibleDevicesAreThoseThatTheVariableLeaves(t *testing.T) {
 func TestTypesAreNamedAsProgramsAskForThem(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
-		"Tesla V100-SXM2-16GB": "V100",
-
+		"Tesla V100-SXM2-16GB":  "V100",
 		"NVIDIA A100-SXM4-40GB": "A100",
-
-		"NVIDIA H200": "H200",
-
+		"NVIDIA H200":           "H200",
 		"NVIDIA H100 80GB HBM3": "H100",
-
-		"Tesla T4": "T4",
+		"Tesla T4":              "T4",
 		"NVIDIA RTX PRO 6000 Blackwell Server Edition": "RTX-PRO-6000",
-
-		"NVIDIA GeForce RTX 5090": "GeForce-RTX-5090",
-
-		"": "",
-
-		"NVIDIA L40S": "L40S",
+		"NVIDIA GeForce RTX 5090":                      "GeForce-RTX-5090",
+		"":                                             "",
+		"NVIDIA L40S":                                  "L40S",
 	} {
 		if got := Type(name); got != want {
 			t.Errorf("%q is of type %q, want %q", name, got, want)

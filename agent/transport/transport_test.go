@@ -217,20 +217,14 @@ func TestAnonymousPeersMayOnlyJoin(t *testing.T) {
 func TestPlacesToListen(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]ListenAddress{
-		"10.0.0.1": {Host: "10.0.0.1"},
-
-		"10.0.0.1:7000": {Host: "10.0.0.1", First: 7000, Last: 7000},
-
+		"10.0.0.1":          {Host: "10.0.0.1"},
+		"10.0.0.1:7000":     {Host: "10.0.0.1", First: 7000, Last: 7000},
 		"0.0.0.0:7000-7010": {Host: "0.0.0.0", First: 7000, Last: 7010},
 		":6380":             {Host: "", First: 6380, Last: 6380},
-
-		"::1": {Host: "::1"},
-
-		"[::1]": {Host: "::1"},
-
-		"[::1]:7000": {Host: "::1", First: 7000, Last: 7000},
-
-		"node.example": {Host: "node.example"},
+		"::1":               {Host: "::1"},
+		"[::1]":             {Host: "::1"},
+		"[::1]:7000":        {Host: "::1", First: 7000, Last: 7000},
+		"node.example":      {Host: "node.example"},
 	} {
 		if got, err := ParseListenAddress(text); err != nil || got != want {
 			t.Errorf("%q: %+v, %v", text, got, err)

@@ -16,36 +16,24 @@ import (
 func TestHelpTeaches(t *testing.T) {
 	t.Parallel()
 	for name, args := range map[string][]string{
-		"help": {"--help"},
-
-		"help-up": {"up", "--help"},
-
-		"help-list": {"list", "--help"},
-
-		"help-list-tasks": {"list", "tasks", "--help"},
-		"help-logs":       {"logs", "--help"},
-
-		"help-dashboard": {"dashboard", "--help"},
-
-		"help-report": {"report", "--help"},
-		"help-memory": {"memory", "--help"},
-
-		"help-doctor": {"doctor", "--help"},
-
-		"help-stack": {"stack", "--help"},
-		"help-stop":  {"stop", "--help"},
-
-		"help-cancel": {"cancel", "--help"},
-
-		"help-kill":    {"kill", "--help"},
-		"help-summary": {"summary", "--help"},
-
-		"version":   {"version"},
-		"help-task": {"task", "--help"},
-
+		"help":             {"--help"},
+		"help-up":          {"up", "--help"},
+		"help-list":        {"list", "--help"},
+		"help-list-tasks":  {"list", "tasks", "--help"},
+		"help-logs":        {"logs", "--help"},
+		"help-dashboard":   {"dashboard", "--help"},
+		"help-report":      {"report", "--help"},
+		"help-memory":      {"memory", "--help"},
+		"help-doctor":      {"doctor", "--help"},
+		"help-stack":       {"stack", "--help"},
+		"help-stop":        {"stop", "--help"},
+		"help-cancel":      {"cancel", "--help"},
+		"help-kill":        {"kill", "--help"},
+		"help-summary":     {"summary", "--help"},
+		"version":          {"version"},
+		"help-task":        {"task", "--help"},
 		"help-task-stream": {"task-stream", "--help"},
-
-		"help-usage": {"usage", "--help"},
+		"help-usage":       {"usage", "--help"},
 	} {
 		golden(t, name, must(t, args...))
 	}

@@ -88,32 +88,21 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 func TestMistakesInInspectingAreSaid(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"stack 12": "want an id",
-
-		"stack --folded": "needs --duration",
-
-		"stack --duration 2m": "want from 1ms to 1m",
-
-		"memory --limit 0": "from 1 to",
-		"stop":             "give the id of one job",
-
-		"kill xyz": "want an id",
-
-		"logs --grep x node.log": "takes no argument",
-
-		"logs --job x":           "want the id of a job",
-		"stack --pprof cpu -o x": "needs --duration",
-
-		"stack --pprof heap": "needs --output",
-
+		"stack 12":                 "want an id",
+		"stack --folded":           "needs --duration",
+		"stack --duration 2m":      "want from 1ms to 1m",
+		"memory --limit 0":         "from 1 to",
+		"stop":                     "give the id of one job",
+		"kill xyz":                 "want an id",
+		"logs --grep x node.log":   "takes no argument",
+		"logs --job x":             "want the id of a job",
+		"stack --pprof cpu -o x":   "needs --duration",
+		"stack --pprof heap":       "needs --output",
 		"stack --pprof block -o x": "want cpu or heap",
 		"task":                     "give the id of one task",
-
-		"task-stream --last=-1s": "negative",
-
-		"summary 12 --all": "cannot be combined",
-
-		"list tasks --actor 12": "want an id",
+		"task-stream --last=-1s":   "negative",
+		"summary 12 --all":         "cannot be combined",
+		"list tasks --actor 12":    "want an id",
 	} {
 		if r := execute(t, strings.Fields(args)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: exit status %d, %q, want %q", args, r.code, r.stderr, want)

@@ -179,34 +179,21 @@ func given(cmd *cobra.Command, names ...string) bool {
 // config converts the flags to a configuration, with defaults for those that were not given.
 func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 	cfg := agent.Config{
-		Dir: o.dir,
-
-		Durable: true,
-
-		Discoverable: true,
-
-		CPUs: o.cpus,
-
-		Labels: o.labels,
-
-		Memory: int64(o.memory),
-
-		StoreBytes: uint64(o.store),
-
-		SpillDir: o.spillDir,
-
-		Build:     buildVersion(),
-		Resources: make(map[string]float64),
-
-		Listen: o.listen,
-
-		Advertise: o.advertise,
-
-		Join: o.join,
-
+		Dir:              o.dir,
+		Durable:          true,
+		Discoverable:     true,
+		CPUs:             o.cpus,
+		Labels:           o.labels,
+		Memory:           int64(o.memory),
+		StoreBytes:       uint64(o.store),
+		SpillDir:         o.spillDir,
+		Build:            buildVersion(),
+		Resources:        make(map[string]float64),
+		Listen:           o.listen,
+		Advertise:        o.advertise,
+		Join:             o.join,
 		MinimalWorkerEnv: o.bareEnv,
-
-		Limits: o.limits,
+		Limits:           o.limits,
 	}
 	for _, text := range o.resources {
 		name, quantity, _ := strings.Cut(text, "=")

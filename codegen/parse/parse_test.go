@@ -93,26 +93,17 @@ func TestReductionChangesNothing(t *testing.T) {
 func TestPlatformsAreDerivedFromFileNames(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
-		"a.go": "",
-
-		"linux.go": "",
-
-		"a_linux.go": "linux",
-
-		"a_linux_test.go": "linux",
-
+		"a.go":             "",
+		"linux.go":         "",
+		"a_linux.go":       "linux",
+		"a_linux_test.go":  "linux",
 		"a_linux_arm64.go": "linux && arm64",
 		"a_arm64.go":       "arm64",
-
-		"linux_arm64.go": "arm64",
-
-		"a_b_c.go": "",
-
-		"a_linux_b.go": "",
-
-		"a_unix.go": "",
-
-		"a_test.go": "",
+		"linux_arm64.go":   "arm64",
+		"a_b_c.go":         "",
+		"a_linux_b.go":     "",
+		"a_unix.go":        "",
+		"a_test.go":        "",
 	} {
 		if got := strings.Join(platforms(name), " && "); got != want {
 			t.Errorf("platforms(%s) = %q, want %q", name, got, want)
@@ -158,22 +149,15 @@ func TestPositionsOfTheGoCommandAreRead(t *testing.T) {
 func TestHeaderIsALineBeforeThePackageClause(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]bool{
-		"": false,
-
-		Header: true,
-
-		Header + "\n": true,
-
-		Header + "\r\npackage p": true,
-
+		"":                               false,
+		Header:                           true,
+		Header + "\n":                    true,
+		Header + "\r\npackage p":         true,
 		"// Licence\n\n" + Header + "\n": true,
 		"package p\n" + Header + "\n":    false,
-
-		" " + Header: false,
-
-		Header + " really": false,
-
-		"/*\n" + Header + "\n*/": false,
+		" " + Header:                     false,
+		Header + " really":               false,
+		"/*\n" + Header + "\n*/":         false,
 	} {
 		if got := HasHeader([]byte(content)); got != want {
 			t.Errorf("HasHeader(%q) = %t, want %t", content, got, want)

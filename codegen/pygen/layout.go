@@ -157,112 +157,64 @@ func quote(text string) string {
 
 // keywords are the words that cannot be names.
 var keywords = map[string]bool{
-	"False": true,
-
-	"None": true,
-
-	"True": true,
-
-	"and": true,
-
-	"as": true,
-
-	"assert": true,
-
-	"async": true,
-
-	"await": true,
-
-	"break": true,
-
+	"False":    true,
+	"None":     true,
+	"True":     true,
+	"and":      true,
+	"as":       true,
+	"assert":   true,
+	"async":    true,
+	"await":    true,
+	"break":    true,
 	"class":    true,
 	"continue": true,
-
-	"def": true,
-
-	"del": true,
-
-	"elif": true,
-
-	"else": true,
-
-	"except": true,
-
-	"finally": true,
-
-	"for": true,
-
-	"from": true,
-
-	"global": true,
-	"if":     true,
-
-	"import": true,
-
-	"in": true,
-
-	"is": true,
-
-	"lambda": true,
-
+	"def":      true,
+	"del":      true,
+	"elif":     true,
+	"else":     true,
+	"except":   true,
+	"finally":  true,
+	"for":      true,
+	"from":     true,
+	"global":   true,
+	"if":       true,
+	"import":   true,
+	"in":       true,
+	"is":       true,
+	"lambda":   true,
 	"nonlocal": true,
-
-	"not": true,
-
-	"or": true,
-
-	"pass": true,
-
-	"raise":  true,
-	"return": true,
-
-	"try": true,
-
-	"while": true,
-
-	"with": true,
-
-	"yield": true,
+	"not":      true,
+	"or":       true,
+	"pass":     true,
+	"raise":    true,
+	"return":   true,
+	"try":      true,
+	"while":    true,
+	"with":     true,
+	"yield":    true,
 }
 
 // builtins are the names that generated annotations and declarations use, so they must not be shadowed.
 var builtins = map[string]bool{
-	"bool": true,
-
-	"bytes": true,
-
+	"bool":        true,
+	"bytes":       true,
 	"classmethod": true,
-
-	"complex": true,
-
-	"datetime": true,
-
-	"dict": true,
-
-	"field": true,
-
-	"float": true,
-
-	"int": true,
-
-	"list": true,
-	"np":   true,
-
-	"object": true,
-
-	"str": true,
-
-	"stubs": true,
-
-	"timedelta": true,
-
-	"tuple": true,
-
-	"dataclass": true,
-
+	"complex":     true,
+	"datetime":    true,
+	"dict":        true,
+	"field":       true,
+	"float":       true,
+	"int":         true,
+	"list":        true,
+	"np":          true,
+	"object":      true,
+	"str":         true,
+	"stubs":       true,
+	"timedelta":   true,
+	"tuple":       true,
+	"dataclass":   true,
 	"annotations": true,
-
-	"mobula": true,
+	"mobula":      true,
 }
 
 // word appends an underscore to a name that is a keyword.

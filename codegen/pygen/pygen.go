@@ -50,22 +50,15 @@ type file struct {
 
 func newFile(s *schemav1.Schema) *file {
 	f := &file{
-		schema: s,
-
-		scope: schema.Scope{Language: "Python"},
-
-		names: map[string]string{},
-
-		types:   map[string]*schemav1.Definition{},
-		imports: map[string]map[string]bool{},
-
-		checked: map[string]map[string]bool{},
-
-		numbers: map[string]string{},
-
+		schema:    s,
+		scope:     schema.Scope{Language: "Python"},
+		names:     map[string]string{},
+		types:     map[string]*schemav1.Definition{},
+		imports:   map[string]map[string]bool{},
+		checked:   map[string]map[string]bool{},
+		numbers:   map[string]string{},
 		expanding: map[string]bool{},
-
-		source: "_source",
+		source:    "_source",
 	}
 	for _, name := range reserved {
 		_ = f.scope.Take(name, name, "")

@@ -6,73 +6,41 @@ import (
 
 // initialisms are the words that Go names write in capitals.
 var initialisms = map[string]bool{
-	"acl": true,
-
-	"api": true,
-
+	"acl":   true,
+	"api":   true,
 	"ascii": true,
-
-	"cpu": true,
-
-	"css": true,
-
-	"dns": true,
-
-	"eof": true,
-
-	"gpu": true,
-
-	"guid": true,
-
-	"html": true,
-
-	"http": true,
-
+	"cpu":   true,
+	"css":   true,
+	"dns":   true,
+	"eof":   true,
+	"gpu":   true,
+	"guid":  true,
+	"html":  true,
+	"http":  true,
 	"https": true,
 	"id":    true,
-
-	"ip": true,
-
-	"json": true,
-
-	"ml": true,
-
-	"os": true,
-
-	"ram": true,
-
-	"rpc": true,
-
-	"sla": true,
-
-	"smtp": true,
-
-	"sql": true,
-
-	"ssh": true,
-
-	"tcp": true,
-
-	"tls": true,
-	"ttl": true,
-
-	"udp": true,
-
-	"ui": true,
-
-	"uid": true,
-
-	"uri": true,
-
-	"url": true,
-
-	"utf8": true,
-
-	"uuid": true,
-
-	"vm": true,
-
-	"xml": true,
+	"ip":    true,
+	"json":  true,
+	"ml":    true,
+	"os":    true,
+	"ram":   true,
+	"rpc":   true,
+	"sla":   true,
+	"smtp":  true,
+	"sql":   true,
+	"ssh":   true,
+	"tcp":   true,
+	"tls":   true,
+	"ttl":   true,
+	"udp":   true,
+	"ui":    true,
+	"uid":   true,
+	"uri":   true,
+	"url":   true,
+	"utf8":  true,
+	"uuid":  true,
+	"vm":    true,
+	"xml":   true,
 }
 
 // GoName converts an identifier to an exported Go name, such as MaxRetries or OwnerID.

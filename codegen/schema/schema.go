@@ -128,27 +128,19 @@ func (c *converter) held(t *model.Type) *schemav1.Type {
 
 // numbers are the numeric kinds.
 var numbers = map[model.Kind]*schemav1.Type{
-	model.Int: number(schemav1.Type_KIND_INT, 64),
-
-	model.Int8: number(schemav1.Type_KIND_INT, 8),
-
-	model.Int16: number(schemav1.Type_KIND_INT, 16),
-	model.Int32: number(schemav1.Type_KIND_INT, 32),
-
-	model.Int64: number(schemav1.Type_KIND_INT, 64),
-	model.Uint:  number(schemav1.Type_KIND_UINT, 64),
-
-	model.Uint8: number(schemav1.Type_KIND_UINT, 8),
-
-	model.Uint16: number(schemav1.Type_KIND_UINT, 16),
-	model.Uint32: number(schemav1.Type_KIND_UINT, 32),
-
-	model.Uint64:  number(schemav1.Type_KIND_UINT, 64),
-	model.Float32: number(schemav1.Type_KIND_FLOAT, 32),
-
-	model.Float64:   number(schemav1.Type_KIND_FLOAT, 64),
-	model.Complex64: number(schemav1.Type_KIND_COMPLEX, 64),
-
+	model.Int:        number(schemav1.Type_KIND_INT, 64),
+	model.Int8:       number(schemav1.Type_KIND_INT, 8),
+	model.Int16:      number(schemav1.Type_KIND_INT, 16),
+	model.Int32:      number(schemav1.Type_KIND_INT, 32),
+	model.Int64:      number(schemav1.Type_KIND_INT, 64),
+	model.Uint:       number(schemav1.Type_KIND_UINT, 64),
+	model.Uint8:      number(schemav1.Type_KIND_UINT, 8),
+	model.Uint16:     number(schemav1.Type_KIND_UINT, 16),
+	model.Uint32:     number(schemav1.Type_KIND_UINT, 32),
+	model.Uint64:     number(schemav1.Type_KIND_UINT, 64),
+	model.Float32:    number(schemav1.Type_KIND_FLOAT, 32),
+	model.Float64:    number(schemav1.Type_KIND_FLOAT, 64),
+	model.Complex64:  number(schemav1.Type_KIND_COMPLEX, 64),
 	model.Complex128: number(schemav1.Type_KIND_COMPLEX, 128),
 	model.Bool:       number(schemav1.Type_KIND_BOOL, 0),
 }

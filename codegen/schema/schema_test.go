@@ -123,28 +123,19 @@ func FuzzRead(f *testing.F) {
 func TestIdentifiersAreSplitIntoWords(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string][3]string{
-		"Square": {"square", "square", "Square"},
-
-		"OwnerID": {"owner_id", "ownerId", "OwnerID"},
-
-		"HTTPServer": {"http_server", "httpServer", "HTTPServer"},
-		"IDs":        {"ids", "ids", "IDs"},
-
-		"GetIDsOf": {"get_ids_of", "getIdsOf", "GetIDsOf"},
-
-		"Float64s":    {"float64s", "float64s", "Float64s"},
-		"max_retries": {"max_retries", "maxRetries", "MaxRetries"},
-
-		"x": {"x", "x", "X"},
-
+		"Square":       {"square", "square", "Square"},
+		"OwnerID":      {"owner_id", "ownerId", "OwnerID"},
+		"HTTPServer":   {"http_server", "httpServer", "HTTPServer"},
+		"IDs":          {"ids", "ids", "IDs"},
+		"GetIDsOf":     {"get_ids_of", "getIdsOf", "GetIDsOf"},
+		"Float64s":     {"float64s", "float64s", "Float64s"},
+		"max_retries":  {"max_retries", "maxRetries", "MaxRetries"},
+		"x":            {"x", "x", "X"},
 		"Größe":        {"größe", "größe", "Größe"},
 		"content-type": {"content_type", "contentType", "ContentType"},
-
-		"X1Y": {"x1_y", "x1Y", "X1Y"},
-
-		"": {"", "", ""},
-
-		"__init__": {"init", "init", "Init"},
+		"X1Y":          {"x1_y", "x1Y", "X1Y"},
+		"":             {"", "", ""},
+		"__init__":     {"init", "init", "Init"},
 	} {
 		if got := [3]string{Snake(name), Camel(name), Pascal(name)}; got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)

@@ -67,58 +67,34 @@ func (f *file) use(name string) string {
 
 // reserved are the names that types need, and those that the module imports or declares.
 var reserved = map[string]bool{
-	"Actor": true,
-
-	"AnyFunction": true,
-
-	"BigInt64Array": true,
-
-	"BigUint64Array": true,
-
-	"Complex": true,
-
-	"Date": true,
-
-	"Duration": true,
-
-	"Error":        true,
-	"Float32Array": true,
-
-	"Float64Array": true,
-
-	"Int16Array": true,
-
-	"Int32Array": true,
-
-	"Int8Array": true,
-
-	"Map": true,
-
+	"Actor":           true,
+	"AnyFunction":     true,
+	"BigInt64Array":   true,
+	"BigUint64Array":  true,
+	"Complex":         true,
+	"Date":            true,
+	"Duration":        true,
+	"Error":           true,
+	"Float32Array":    true,
+	"Float64Array":    true,
+	"Int16Array":      true,
+	"Int32Array":      true,
+	"Int8Array":       true,
+	"Map":             true,
 	"ProtobufMessage": true,
-
-	"Readonly":    true,
-	"ReadonlyMap": true,
-
-	"Record": true,
-
-	"Ref": true,
-
-	"RemoteError": true,
-
-	"Tensor": true,
-
-	"Uint16Array": true,
-
-	"Uint32Array": true,
-
-	"Uint8Array": true,
-	"URL":        true,
-
-	"source": true,
-
-	"stubs": true,
-
-	"undefined": true,
+	"Readonly":        true,
+	"ReadonlyMap":     true,
+	"Record":          true,
+	"Ref":             true,
+	"RemoteError":     true,
+	"Tensor":          true,
+	"Uint16Array":     true,
+	"Uint32Array":     true,
+	"Uint8Array":      true,
+	"URL":             true,
+	"source":          true,
+	"stubs":           true,
+	"undefined":       true,
 }
 
 // words are the reserved words of TypeScript.

@@ -100,20 +100,14 @@ func decodeRequest(from string, r *peerv1.Request) (any, error) {
 		}
 		configuration, err := decodeMembers(r.GetEntries()[0].GetMembers())
 		return &raft.InstallSnapshotRequest{
-			RPCHeader: header(from),
-
-			SnapshotVersion: raft.SnapshotVersionMax,
-
-			Term: r.GetTerm(),
-
-			LastLogIndex: r.GetIndex(),
-
-			LastLogTerm:   r.GetLogTerm(),
-			Configuration: configuration,
-
+			RPCHeader:          header(from),
+			SnapshotVersion:    raft.SnapshotVersionMax,
+			Term:               r.GetTerm(),
+			LastLogIndex:       r.GetIndex(),
+			LastLogTerm:        r.GetLogTerm(),
+			Configuration:      configuration,
 			ConfigurationIndex: r.GetEntries()[0].GetIndex(),
-
-			Size: int64(r.GetBodyBytes()),
+			Size:               int64(r.GetBodyBytes()),
 		}, err
 	default:
 		return nil, fmt.Errorf("unknown method %d: does that server run a newer mobula?", r.GetMethod())

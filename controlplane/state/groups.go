@@ -219,35 +219,22 @@ func copyGroup(g *mobulav1.GroupRecord) *mobulav1.GroupRecord {
 		return new(mobulav1.GroupRecord)
 	}
 	return &mobulav1.GroupRecord{
-		GroupId: g.GroupId,
-
-		JobId: g.JobId,
-
-		Namespace: g.Namespace,
-
-		Name: g.Name,
-
-		Detached: g.Detached,
-
+		GroupId:        g.GroupId,
+		JobId:          g.JobId,
+		Namespace:      g.Namespace,
+		Name:           g.Name,
+		Detached:       g.Detached,
 		OutlivesDriver: g.OutlivesDriver,
 		Request:        g.Request,
-
-		Priority: g.Priority,
-
-		Creator: g.Creator,
-
+		Priority:       g.Priority,
+		Creator:        g.Creator,
 		CreatedByActor: g.CreatedByActor,
-
-		Manager: g.Manager,
-
-		Update: g.Update,
-		Hosts:  g.Hosts,
-
-		Reason: g.Reason,
-
-		Orphaned: g.Orphaned,
-
-		Removed: g.Removed,
+		Manager:        g.Manager,
+		Update:         g.Update,
+		Hosts:          g.Hosts,
+		Reason:         g.Reason,
+		Orphaned:       g.Orphaned,
+		Removed:        g.Removed,
 	}
 }
 

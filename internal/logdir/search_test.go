@@ -40,15 +40,11 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 			rt.Fatal(err)
 		}
 		q := Search{
-			Log: anyLog,
-
-			Job: rapid.SampledFrom([]string{"", "j0"}).Draw(rt, "job"),
-
-			Task: rapid.SampledFrom([]string{"", "t1"}).Draw(rt, "task"),
-			Text: rapid.SampledFrom([]string{"", "É1"}).Draw(rt, "text"),
-
+			Log:   anyLog,
+			Job:   rapid.SampledFrom([]string{"", "j0"}).Draw(rt, "job"),
+			Task:  rapid.SampledFrom([]string{"", "t1"}).Draw(rt, "task"),
+			Text:  rapid.SampledFrom([]string{"", "É1"}).Draw(rt, "text"),
 			Lines: rapid.IntRange(1, 5).Draw(rt, "lines"),
-
 			Bytes: rapid.SampledFrom([]int{8, 1 << 20}).Draw(rt, "bytes"),
 		}
 		var files []*File

@@ -11,29 +11,18 @@ func TestNearestFindsWhatWasMeant(t *testing.T) {
 	t.Parallel()
 	names := []string{"cpu", "gpu", "label", "max_restarts", "max_retries", "memory", "retry_errors", "NewTill"}
 	for word, want := range map[string]string{
-		"max_retry": "max_retries",
-
-		"Max-Retries": "max_retries",
-
-		"cpus": "cpu",
-
-		"memroy": "memory",
-
-		"mem": "",
-
-		"lables":     "label",
-		"maxretries": "max_retries",
-
-		"retry_exceptions": "",
-
-		"newtil": "NewTill",
-
-		"x": "",
-
-		"": "",
-
-		"colour": "",
-
+		"max_retry":                 "max_retries",
+		"Max-Retries":               "max_retries",
+		"cpus":                      "cpu",
+		"memroy":                    "memory",
+		"mem":                       "",
+		"lables":                    "label",
+		"maxretries":                "max_retries",
+		"retry_exceptions":          "",
+		"newtil":                    "NewTill",
+		"x":                         "",
+		"":                          "",
+		"colour":                    "",
 		strings.Repeat("cpu", 1000): "",
 	} {
 		if got := Nearest(word, names); got != want {

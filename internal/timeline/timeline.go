@@ -46,17 +46,12 @@ func BarOf(t *mobulav1.TaskInfo, node *mobulav1.NodeInfo, nodeName string) Bar {
 		Duration: float64(t.GetEndedUnixNs()-t.GetBegunUnixNs()) / 1000,
 		Colour:   "generic_work",
 		Args: map[string]any{
-			"name": cmp.Or(t.GetName(), name),
-
-			"task_id": hex.EncodeToString(t.GetTaskId()),
-
-			"job_id":   hex.EncodeToString(t.GetJobId()),
-			"actor_id": hex.EncodeToString(t.GetActorId()),
-
-			"attempt": t.GetAttempt(),
-
-			"state": state,
-
+			"name":       cmp.Or(t.GetName(), name),
+			"task_id":    hex.EncodeToString(t.GetTaskId()),
+			"job_id":     hex.EncodeToString(t.GetJobId()),
+			"actor_id":   hex.EncodeToString(t.GetActorId()),
+			"attempt":    t.GetAttempt(),
+			"state":      state,
 			"worker_pid": t.GetPid(),
 		},
 	}

@@ -132,20 +132,14 @@ func (j *Job) FailureEvents(node id.Node, visit func(*mobulav1.EventInfo)) {
 			continue
 		}
 		e := &mobulav1.EventInfo{
-			UnixNs: g.GetFirstUnixNs(),
-
-			Source: mobulav1.EventSource_EVENT_SOURCE_TASK,
-
+			UnixNs:   g.GetFirstUnixNs(),
+			Source:   mobulav1.EventSource_EVENT_SOURCE_TASK,
 			Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
 			Id:       bytes.Clone(g.GetError().GetTaskId()),
-
-			JobId: bytes.Clone(j.id[:]),
-
-			Pid: g.GetError().GetPid(),
-
-			NodeId: bytes.Clone(node[:]),
-
-			Message: describe(g),
+			JobId:    bytes.Clone(j.id[:]),
+			Pid:      g.GetError().GetPid(),
+			NodeId:   bytes.Clone(node[:]),
+			Message:  describe(g),
 		}
 		if len(g.GetNodeId()) > 0 {
 			e.NodeId = bytes.Clone(g.GetNodeId())
@@ -188,28 +182,19 @@ func ShortenError(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 
 func shortenOne(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	short := &mobulav1.ErrorValue{
-		Kind: e.GetKind(),
-
-		Reason: e.GetReason(),
-
+		Kind:      e.GetKind(),
+		Reason:    e.GetReason(),
 		Execution: e.GetExecution(),
-
-		Attempt: e.GetAttempt(),
-
-		Pid:     e.GetPid(),
-		Message: Shorten(e.GetMessage(), messageMax),
-
-		Stack: Shorten(e.GetStack(), stackMax),
-
-		Hint:     Shorten(e.GetHint(), linkMax),
-		Function: Shorten(e.GetFunction(), linkMax),
-
-		Node: Shorten(e.GetNode(), linkMax),
-
-		CallSite: Shorten(e.GetCallSite(), 2*linkMax),
-		TaskId:   validID(e.GetTaskId()),
-
-		ActorId: validID(e.GetActorId()),
+		Attempt:   e.GetAttempt(),
+		Pid:       e.GetPid(),
+		Message:   Shorten(e.GetMessage(), messageMax),
+		Stack:     Shorten(e.GetStack(), stackMax),
+		Hint:      Shorten(e.GetHint(), linkMax),
+		Function:  Shorten(e.GetFunction(), linkMax),
+		Node:      Shorten(e.GetNode(), linkMax),
+		CallSite:  Shorten(e.GetCallSite(), 2*linkMax),
+		TaskId:    validID(e.GetTaskId()),
+		ActorId:   validID(e.GetActorId()),
 	}
 	for _, link := range e.GetChain()[:min(len(e.GetChain()), chainMax)] {
 		short.Chain = append(short.Chain, &mobulav1.ErrorLink{

@@ -65,22 +65,15 @@ func MergePictures(shares []*mobulav1.GetTaskStreamResponse, pixels uint32) *mob
 		for _, s := range l.GetSpans() {
 			task, _ := id.FromBytes[id.Task](s.GetTaskId()) // An invalid id becomes the zero id, which no node knows.
 			rows[i] = append(rows[i], Span{
-				begun: s.GetBegunUnixNs(),
-
-				ended: s.GetBegunUnixNs() + s.GetLengthNs(),
-
-				busy: s.GetBusyNs(),
-
-				count: s.GetCount(),
-
+				begun:    s.GetBegunUnixNs(),
+				ended:    s.GetBegunUnixNs() + s.GetLengthNs(),
+				busy:     s.GetBusyNs(),
+				count:    s.GetCount(),
 				failed:   s.GetFailed(),
 				function: s.GetFunction(),
-
-				task: task,
-
-				ran: s.GetBusyNs() / int64(max(1, s.GetCount())),
-
-				running: s.GetRunning(),
+				task:     task,
+				ran:      s.GetBusyNs() / int64(max(1, s.GetCount())),
+				running:  s.GetRunning(),
 			})
 		}
 	}

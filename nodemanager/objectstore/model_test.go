@@ -86,20 +86,14 @@ func newModel(t *rapid.T) *model {
 		t.Fatal(err)
 	}
 	return &model{
-		store: s,
-
-		now: time.Unix(1e9, 0),
-
-		clients: map[Session]*modelClient{},
-
+		store:    s,
+		now:      time.Unix(1e9, 0),
+		clients:  map[Session]*modelClient{},
 		segments: map[uint32]*modelSegmentState{},
 		objects:  map[id.Object]*modelObject{},
-
-		served: map[id.Job]map[id.Job]int{},
-
-		freeing: map[segment.Block]Session{},
-		gone:    map[Session][]uint32{},
-
+		served:   map[id.Job]map[id.Job]int{},
+		freeing:  map[segment.Block]Session{},
+		gone:     map[Session][]uint32{},
 		punching: map[segment.Block]bool{},
 	}
 }

@@ -32,16 +32,12 @@ func newMachine(t *rapid.T) *machine {
 		t.Fatal(err)
 	}
 	s, err := New(Config{
-		MaxWorkers: rapid.IntRange(2, 8).Draw(t, "maxWorkers"),
-
-		MaxStarting:   rapid.IntRange(1, 3).Draw(t, "maxStarting"),
-		IdleTimeoutNs: int64(50 * time.Millisecond),
-
-		StartBackoffNs: int64(time.Millisecond),
-
+		MaxWorkers:           rapid.IntRange(2, 8).Draw(t, "maxWorkers"),
+		MaxStarting:          rapid.IntRange(1, 3).Draw(t, "maxStarting"),
+		IdleTimeoutNs:        int64(50 * time.Millisecond),
+		StartBackoffNs:       int64(time.Millisecond),
 		MaxZeroResourceLanes: 3,
-
-		ReserveAfterNs: int64(20 * time.Millisecond),
+		ReserveAfterNs:       int64(20 * time.Millisecond),
 	}, ledger)
 	if err != nil {
 		t.Fatal(err)

@@ -242,15 +242,11 @@ func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *m
 func notCreated(aid id.Actor, handle *ownership.Object) *mobulav1.ErrorValue {
 	cause := errorvalue.Decode(handle.Value().Encoded)
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
-
-		Message: "the actor was not created: " + cause.GetMessage(),
-
-		Cause:  cause,
-		Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED,
-
-		ActorId: aid[:],
-
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
+		Message:   "the actor was not created: " + cause.GetMessage(),
+		Cause:     cause,
+		Reason:    mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED,
+		ActorId:   aid[:],
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }

@@ -201,36 +201,23 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	resolved := e.Resolved[:0]
 	dp.running.slot(t.Run).pinArgs()
 	*e = mobulav1.Execute{
-		Handle: t.Run,
-
-		Lane: lane,
-
-		Template: t.tmpl.number,
-
-		TaskId: t.idBytes(),
-
-		Attempt: t.Attempt(),
-
-		Args:      m.GetArgs(),
-		TimeoutNs: m.GetTimeoutNs(),
-
+		Handle:      t.Run,
+		Lane:        lane,
+		Template:    t.tmpl.number,
+		TaskId:      t.idBytes(),
+		Attempt:     t.Attempt(),
+		Args:        m.GetArgs(),
+		TimeoutNs:   m.GetTimeoutNs(),
 		Traceparent: m.GetTraceparent(),
-
-		Tracestate: m.GetTracestate(),
-
-		Baggage: m.GetBaggage(),
-
+		Tracestate:  m.GetTracestate(),
+		Baggage:     m.GetBaggage(),
 		Keywords:    m.GetKeywords(),
 		MayRunAgain: t.tmpl.retries != 0,
-
-		QueuedNs: max(1, dp.loop.now()-t.Ready),
-
-		Gpus: gpus,
-
+		QueuedNs:    max(1, dp.loop.now()-t.Ready),
+		Gpus:        gpus,
 		Resources:   t.tmpl.assigned,
 		NeedsPermit: w.NeedsPermit(),
-
-		Name: m.GetName(),
+		Name:        m.GetName(),
 	}
 	if t.actor() != nil {
 		e.ActorId, e.Incarnation = t.actor().id[:], t.Actor().Incarnation()

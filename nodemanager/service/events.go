@@ -56,16 +56,12 @@ func (ev *eventLog) addRestart(previous *mobulav1.NodeRecord) {
 		how = "was declared dead (" + cause.GetMessage() + ")"
 	}
 	ev.add(&mobulav1.EventInfo{
-		Source: mobulav1.EventSource_EVENT_SOURCE_NODE,
-
-		Kind: mobulav1.EventKind_EVENT_KIND_NODE_RESTARTED,
-
+		Source:   mobulav1.EventSource_EVENT_SOURCE_NODE,
+		Kind:     mobulav1.EventKind_EVENT_KIND_NODE_RESTARTED,
 		Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
 		Id:       ev.id[:],
-
-		Pid: previous.GetPid(),
-
-		Message: "node started again after it " + how + "; the work and the objects that it had are lost",
+		Pid:      previous.GetPid(),
+		Message:  "node started again after it " + how + "; the work and the objects that it had are lost",
 	})
 }
 

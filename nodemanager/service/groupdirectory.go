@@ -271,23 +271,15 @@ func (gd *groupDirectory) record(
 	gd.used = true
 	gd.jobs.recordRemoteStart(p.job)
 	m := &mobulav1.GroupRecord{
-		GroupId: p.id[:],
-
-		JobId: p.job.id[:],
-
-		Namespace: p.job.namespace,
-
-		Name: q.GetName(),
-
-		Detached: p.detached,
-
+		GroupId:        p.id[:],
+		JobId:          p.job.id[:],
+		Namespace:      p.job.namespace,
+		Name:           q.GetName(),
+		Detached:       p.detached,
 		OutlivesDriver: p.outlivesDriver,
 		Request:        mustEncode(q),
-
-		Priority: p.job.budget.priority,
-
-		Creator: gd.nodeRef(),
-
+		Priority:       p.job.budget.priority,
+		Creator:        gd.nodeRef(),
 		CreatedByActor: p.createdByActor,
 	}
 	gd.recorder.Record(&mobulav1.Command{

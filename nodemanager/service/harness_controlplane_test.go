@@ -43,16 +43,11 @@ type control struct {
 func newControl() *control {
 	return &control{
 		effects: make(chan *mobulav1.Effect, 16),
-
-		deaths: make(chan id.Node, 1),
-
-		names:  make(map[string]*mobulav1.ActorRecord),
-		actors: make(map[string]*mobulav1.ActorRecord),
-
-		keys: make(map[string]*mobulav1.KeyRecord),
-
-		ended: make(map[string]bool),
-
+		deaths:  make(chan id.Node, 1),
+		names:   make(map[string]*mobulav1.ActorRecord),
+		actors:  make(map[string]*mobulav1.ActorRecord),
+		keys:    make(map[string]*mobulav1.KeyRecord),
+		ended:   make(map[string]bool),
 		lineage: new(sync.Map),
 		groups:  newGroupTable(),
 	}

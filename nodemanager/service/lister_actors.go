@@ -73,28 +73,18 @@ func (ls *lister) actorNode(a *actor) *mobulav1.NodeRef {
 
 func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 	record := &mobulav1.ActorRecord{
-		ActorId: bytes.Clone(a.id[:]),
-
-		JobId: bytes.Clone(a.job.id[:]),
-
-		Status: a.status(),
-
-		Class: a.tmpl.frame.GetClass(),
-		Name:  a.name,
-
-		Namespace: a.namespace,
-
-		MaxRestarts: a.tmpl.options.GetMaxRestarts(),
-
-		Restarts: a.Incarnation() - 1,
-
-		Spared:      a.UncountedRestarts(),
-		Incarnation: a.Incarnation(),
-
-		Node: ls.actorNode(a),
-
-		CreatedUnixNs: ls.wall(a.creation.submitted),
-
+		ActorId:        bytes.Clone(a.id[:]),
+		JobId:          bytes.Clone(a.job.id[:]),
+		Status:         a.status(),
+		Class:          a.tmpl.frame.GetClass(),
+		Name:           a.name,
+		Namespace:      a.namespace,
+		MaxRestarts:    a.tmpl.options.GetMaxRestarts(),
+		Restarts:       a.Incarnation() - 1,
+		Spared:         a.UncountedRestarts(),
+		Incarnation:    a.Incarnation(),
+		Node:           ls.actorNode(a),
+		CreatedUnixNs:  ls.wall(a.creation.submitted),
 		Detached:       a.detached(),
 		OutlivesDriver: a.OutlivesDriver() && !a.detached(),
 	}
@@ -127,18 +117,13 @@ func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 // actorEvent returns the event for an actor's death.
 func (ls *lister) actorEvent(a *actor) *mobulav1.EventInfo {
 	e := &mobulav1.EventInfo{
-		UnixNs: ls.wall(a.DiedAt()),
-
-		Source: mobulav1.EventSource_EVENT_SOURCE_ACTOR,
-
-		Id: bytes.Clone(a.id[:]),
-
-		JobId:   bytes.Clone(a.job.id[:]),
-		Message: stateapi.Shorten(a.Death().GetMessage()),
-
+		UnixNs:   ls.wall(a.DiedAt()),
+		Source:   mobulav1.EventSource_EVENT_SOURCE_ACTOR,
+		Id:       bytes.Clone(a.id[:]),
+		JobId:    bytes.Clone(a.job.id[:]),
+		Message:  stateapi.Shorten(a.Death().GetMessage()),
 		Severity: stateapi.Severity(a.Death().GetCause() == nil),
-
-		NodeId: ls.actorNode(a).GetNodeId(),
+		NodeId:   ls.actorNode(a).GetNodeId(),
 	}
 	if a.lastWorker != nil {
 		e.Pid = a.lastWorker.pid()

@@ -45,20 +45,14 @@ func (ls *lister) allWorkers() iter.Seq[workerExit] {
 func (ls *lister) workerRow(e workerExit) *mobulav1.WorkerInfo {
 	w := e.worker
 	row := &mobulav1.WorkerInfo{
-		WorkerId: bytes.Clone(w.id[:]),
-
-		JobId: bytes.Clone(w.job.id[:]),
-
-		Pid: w.pid(),
-
-		State: e.state(),
-
-		Language:  w.job.language,
-		Isolation: mobulav1.Isolation_ISOLATION_SHARED,
-
+		WorkerId:      bytes.Clone(w.id[:]),
+		JobId:         bytes.Clone(w.job.id[:]),
+		Pid:           w.pid(),
+		State:         e.state(),
+		Language:      w.job.language,
+		Isolation:     mobulav1.Isolation_ISOLATION_SHARED,
 		StartedUnixNs: w.started.UnixNano(),
-
-		NodeId: bytes.Clone(ls.id[:]),
+		NodeId:        bytes.Clone(ls.id[:]),
 	}
 	if w.isolated {
 		row.Isolation = mobulav1.Isolation_ISOLATION_PROCESS
@@ -83,21 +77,14 @@ func (ls *lister) workerEvent(e workerExit) *mobulav1.EventInfo {
 		kind = mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY
 	}
 	return &mobulav1.EventInfo{
-		UnixNs: e.reason.Ended.UnixNano(),
-
-		Source: mobulav1.EventSource_EVENT_SOURCE_WORKER,
-
+		UnixNs:   e.reason.Ended.UnixNano(),
+		Source:   mobulav1.EventSource_EVENT_SOURCE_WORKER,
 		Severity: stateapi.Severity(intended),
-
-		Id:    bytes.Clone(w.id[:]),
-		JobId: bytes.Clone(w.job.id[:]),
-
-		Pid: w.pid(),
-
-		Message: stateapi.Shorten("worker exited: " + e.reason.String()),
-
-		NodeId: bytes.Clone(ls.id[:]),
-
-		Kind: kind,
+		Id:       bytes.Clone(w.id[:]),
+		JobId:    bytes.Clone(w.job.id[:]),
+		Pid:      w.pid(),
+		Message:  stateapi.Shorten("worker exited: " + e.reason.String()),
+		NodeId:   bytes.Clone(ls.id[:]),
+		Kind:     kind,
 	}
 }

@@ -170,30 +170,20 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 // AttachState makes s serve this node's state. The node's sessions can then call the state API too.
 func (n *Node) AttachState(s *stateapi.Server) {
 	s.Attach(&stateapi.Node{
-		ID: n.id,
-
-		Address: cmp.Or(n.cfg.NetworkAddress, n.cfg.Address),
-
-		Loop: nodeLock{n.loop},
-
-		Source: n.lister,
-
-		Peers:    n.fanout,
-		Recorder: n.recorder,
-
+		ID:           n.id,
+		Address:      cmp.Or(n.cfg.NetworkAddress, n.cfg.Address),
+		Loop:         nodeLock{n.loop},
+		Source:       n.lister,
+		Peers:        n.fanout,
+		Recorder:     n.recorder,
 		ControlPlane: n.cfg.ControlPlane,
-
-		Logs: n.cfg.Logs,
-
-		Explain: n.explainer.explain,
-
-		Drain:   n.drainer.drain,
-		Inspect: n.inspector,
-
-		Stop: n.stopper.stop,
-
-		Statuses: n.statusBoard.statuses,
-		Activity: n.reporter,
+		Logs:         n.cfg.Logs,
+		Explain:      n.explainer.explain,
+		Drain:        n.drainer.drain,
+		Inspect:      n.inspector,
+		Stop:         n.stopper.stop,
+		Statuses:     n.statusBoard.statuses,
+		Activity:     n.reporter,
 	})
 	n.lister.setServer(s)
 }

@@ -148,34 +148,21 @@ func (pl *peerLinks) whyUnavailable(node id.Node) string { return pl.unavailable
 func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 	h := &mobulav1.Hello{
 		ProtocolVersion: wire.ProtocolVersion,
-
-		Build: pl.cfg.Build,
-
-		Role: mobulav1.Role_ROLE_NODE,
-
-		Pid: int32(pl.cfg.PID),
-
-		Language: j.language,
-		Program:  j.program,
-
-		Namespace: j.namespace,
-
-		WorkerArgs: j.workers.args,
-
-		WorkingDir: j.workers.driverDir,
-
-		WorkerEnv: j.workers.env,
-		WantsLogs: j.driver != nil && j.driver.wantsLogs,
-
-		ReadsFiles: true,
-
-		Unpins: true,
-
+		Build:           pl.cfg.Build,
+		Role:            mobulav1.Role_ROLE_NODE,
+		Pid:             int32(pl.cfg.PID),
+		Language:        j.language,
+		Program:         j.program,
+		Namespace:       j.namespace,
+		WorkerArgs:      j.workers.args,
+		WorkingDir:      j.workers.driverDir,
+		WorkerEnv:       j.workers.env,
+		WantsLogs:       j.driver != nil && j.driver.wantsLogs,
+		ReadsFiles:      true,
+		Unpins:          true,
 		LanguageVersion: j.workers.host.version,
 		JobId:           j.id[:],
-
-		Address: pl.cfg.NetworkAddress,
-
+		Address:         pl.cfg.NetworkAddress,
 		SendsExecutable: j.code.executable != nil || j.code.path != "" || j.code.absent != nil,
 		Priority:        j.budget.priority,
 	}

@@ -71,12 +71,10 @@ func (qs *queryServer) answerLater(s *session, q *mobulav1.Query, r *mobulav1.Re
 		})
 	case all.bytes+x.size > queriesBytes:
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL,
-
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL,
 			Message:   fmt.Sprintf("%d queries of this process wait for an answer", len(all.waiting)+all.underWay),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-
-			Hint: "wait for some answers before you send more queries",
+			Hint:      "wait for some answers before you send more queries",
 		}
 		qs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
 	default:
@@ -131,12 +129,10 @@ func (qs *queryServer) keyValue(ctx context.Context, s *session, q *mobulav1.Key
 	namespace := cmp.Or(q.GetNamespace(), s.job.namespace) // A library names its reserved namespace explicitly.
 	if keyspace.IsInternal(namespace) || q.GetNamespace() == "" && keyspace.IsReserved(namespace) {
 		r.Error = &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
-
+			Kind:      mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
 			Message:   fmt.Sprintf("the keys of namespace %q are reserved for Mobula", namespace),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-
-			Hint: fmt.Sprintf("use a namespace that does not begin with %q", keyspace.Prefix),
+			Hint:      fmt.Sprintf("use a namespace that does not begin with %q", keyspace.Prefix),
 		}
 		return nil
 	}

@@ -273,59 +273,37 @@ func (ss *sessionServer) welcome(s *session) {
 	_, _ = rand.Read(root[:]) // Read never returns an error.
 	s.flow.grant(s.frameWindow())
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
-		NodeId: ss.id[:],
-
-		SessionId: uint64(s.id),
-
-		JobId: s.job.id[:],
-
-		IdRoot: root[:],
-
-		Build: ss.cfg.Build,
-
-		Namespace: s.job.namespace,
-		Address:   ss.cfg.Address,
-
-		NodePid:     int32(os.Getpid()),
-		CreditBytes: creditWindow,
-
-		CreditCount: s.flow.grantedCount,
-
+		NodeId:          ss.id[:],
+		SessionId:       uint64(s.id),
+		JobId:           s.job.id[:],
+		IdRoot:          root[:],
+		Build:           ss.cfg.Build,
+		Namespace:       s.job.namespace,
+		Address:         ss.cfg.Address,
+		NodePid:         int32(os.Getpid()),
+		CreditBytes:     creditWindow,
+		CreditCount:     s.flow.grantedCount,
 		ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress:  ss.cfg.NetworkAddress,
-
-		ClusterId: ss.cfg.ClusterID,
-
+		ClusterId:       ss.cfg.ClusterID,
 		BundleSelectors: true,
-
-		SubmitNames: true,
-
-		Priorities: true,
-
-		Adopts:        true,
-		CollectsItems: true,
-		Portable:      !platform.Linux,
-
-		TimeOptions: true,
-
-		RetryBackoff: true,
+		SubmitNames:     true,
+		Priorities:      true,
+		Adopts:          true,
+		CollectsItems:   true,
+		Portable:        !platform.Linux,
+		TimeOptions:     true,
+		RetryBackoff:    true,
 		Limits: &mobulav1.Limits{
-			FrameBytes: wire.MaxPayload,
-
-			InlineBytes: inlineBytesMax,
-
-			NameBytes: uint32(ss.limits.name),
-
-			Args:    uint32(ss.limits.args),
-			Returns: ss.limits.returns,
-
+			FrameBytes:   wire.MaxPayload,
+			InlineBytes:  inlineBytesMax,
+			NameBytes:    uint32(ss.limits.name),
+			Args:         uint32(ss.limits.args),
+			Returns:      ss.limits.returns,
 			RefsPerValue: 40_000,
-
-			JobBytes: ss.cfg.JobBytes,
-
-			JobTasks: uint64(ss.cfg.JobTasks),
-
-			StoreBytes: ss.cfg.StoreBytes,
+			JobBytes:     ss.cfg.JobBytes,
+			JobTasks:     uint64(ss.cfg.JobTasks),
+			StoreBytes:   ss.cfg.StoreBytes,
 		},
 	})
 }

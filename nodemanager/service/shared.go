@@ -104,50 +104,30 @@ func newLimits(cfg Config) limits {
 		answer = localQueryTimeout
 	}
 	l := limits{
-		name: nameBytesMax,
-
-		labels: labelsMax,
-
-		templates: 65_535,
-
+		name:        nameBytesMax,
+		labels:      labelsMax,
+		templates:   65_535,
 		maxCallSite: 4096,
-
-		callSites: 65_535,
-
-		args: callArgsMax,
-
-		returns: callReturnsMax,
-
-		backlog: backlogMax,
-		claim:   answer,
-
-		answer: answer,
-
-		refusal: refusalLifetime,
-
-		cancel: cancelGrace,
-
-		interrupt: interruptGrace,
-
-		lost:    lostGrace,
-		barrier: barrierTimeout,
-
-		transfer: transferTimeout + cfg.ExtraLease,
-
-		reserve: reserveTimeout,
-
-		spread: spreadWait,
-
-		waitCheck: waitCheckInterval,
-		settle:    2 * (lease.Shortest + cfg.ExtraLease),
-
-		hello: helloTimeout,
-
-		peer: stateapi.PeerTimeout,
-
-		collect: objectstore.DefaultCollectInterval,
-
-		stuck: objectstore.DefaultStuckMax,
+		callSites:   65_535,
+		args:        callArgsMax,
+		returns:     callReturnsMax,
+		backlog:     backlogMax,
+		claim:       answer,
+		answer:      answer,
+		refusal:     refusalLifetime,
+		cancel:      cancelGrace,
+		interrupt:   interruptGrace,
+		lost:        lostGrace,
+		barrier:     barrierTimeout,
+		transfer:    transferTimeout + cfg.ExtraLease,
+		reserve:     reserveTimeout,
+		spread:      spreadWait,
+		waitCheck:   waitCheckInterval,
+		settle:      2 * (lease.Shortest + cfg.ExtraLease),
+		hello:       helloTimeout,
+		peer:        stateapi.PeerTimeout,
+		collect:     objectstore.DefaultCollectInterval,
+		stuck:       objectstore.DefaultStuckMax,
 	}
 	if cfg.adjustLimits != nil {
 		cfg.adjustLimits(&l)
@@ -217,32 +197,20 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	}
 	cfg.StoreBytes = store.Stats().CapacityBytes
 	return &shared{
-		cfg: cfg,
-
-		id: cfg.NodeID,
-
-		log: cfg.Logger,
-
-		tracer: cfg.Tracer,
-
-		cpus: max(1, cfg.CPUs),
-
-		labels: nodeLabels(cfg),
-
-		ctx: ctx,
-
-		started: time.Now(),
-		nodes:   new(nodeKinds),
-		limits:  limits,
-
-		dir: ownership.New(newSeed()),
-
-		sched: sched,
-
-		resources: set,
-
-		store: store,
-
+		cfg:          cfg,
+		id:           cfg.NodeID,
+		log:          cfg.Logger,
+		tracer:       cfg.Tracer,
+		cpus:         max(1, cfg.CPUs),
+		labels:       nodeLabels(cfg),
+		ctx:          ctx,
+		started:      time.Now(),
+		nodes:        new(nodeKinds),
+		limits:       limits,
+		dir:          ownership.New(newSeed()),
+		sched:        sched,
+		resources:    set,
+		store:        store,
 		dialFailures: make(chan id.Node, suspectsMax),
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler:         sched,

@@ -117,12 +117,10 @@ func unreachedError(t *task, why error) *mobulav1.ErrorValue {
 		return a.Identity().Unreachable(why)
 	}
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
-
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 		Message:   fmt.Sprintf("%s cannot start, because %v", t.tmpl.name, why),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-
-		Hint: "check the network between these nodes, or raise max_retries to wait longer",
+		Hint:      "check the network between these nodes, or raise max_retries to wait longer",
 	}
 }
 

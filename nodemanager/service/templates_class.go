@@ -116,18 +116,14 @@ func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		s.Kind = lifecycle.Creation
 		s.Class = lifecycle.Class{
-			Restarts: o.GetMaxRestarts(),
-
+			Restarts:    o.GetMaxRestarts(),
 			CallRetries: o.GetMaxTaskRetries(),
-
-			OutOfOrder: o.GetAllowOutOfOrderExecution(),
-			Detached:   o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
-			Limited:    o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0,
-
-			PendingMax: o.GetMaxPendingCalls(),
-
-			Capacity: t.capacity(),
-			Grouped:  python && len(o.GetConcurrencyGroups()) > 0,
+			OutOfOrder:  o.GetAllowOutOfOrderExecution(),
+			Detached:    o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
+			Limited:     o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0,
+			PendingMax:  o.GetMaxPendingCalls(),
+			Capacity:    t.capacity(),
+			Grouped:     python && len(o.GetConcurrencyGroups()) > 0,
 		}
 	}
 	return s

@@ -81,21 +81,15 @@ func (us *usageSampler) sample(r usageReading, unixS int64) {
 	l, store, elapsed := us.sched.Ledger(), us.store.Stats(), time.Duration(r.at-before.at).Seconds()
 	reserved := func(c resource.Column) float64 { return float64(l.Total(c)-l.Free(c)) / unit }
 	us.series.Add(activity.Sample{
-		UnixS: unixS,
-
-		CPUsUsed: min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs),
-
-		CPUsReserved: reserved(resource.CPU),
-		GPUsReserved: reserved(resource.GPU),
-
-		MemoryBytes: float64(r.memory.Used),
-
-		StoreBytes:   float64(store.ObjectBytes),
-		SpilledBytes: float64(store.DiskBytes),
-
+		UnixS:          unixS,
+		CPUsUsed:       min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs),
+		CPUsReserved:   reserved(resource.CPU),
+		GPUsReserved:   reserved(resource.GPU),
+		MemoryBytes:    float64(r.memory.Used),
+		StoreBytes:     float64(store.ObjectBytes),
+		SpilledBytes:   float64(store.DiskBytes),
 		TasksPerSecond: float64(r.returned-before.returned) / elapsed,
 		GPUsUsed:       us.gpus.Busy,
-
 		GPUMemoryBytes: us.gpus.MemoryBytes,
 	})
 	us.reportSpilling(store.SpilledBytes)
@@ -117,16 +111,12 @@ func (us *usageSampler) reportSpilling(total uint64) {
 func (us *usageSampler) report(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage {
 	us.loop.lock()
 	u := &mobulav1.NodeUsage{
-		NodeId: bytes.Clone(us.id[:]),
-
-		Cpus: us.previous.cpu.CPUs,
-
-		Gpus:                float64(us.sched.Ledger().Total(resource.GPU)) / unit,
-		MemoryCapacityBytes: float64(us.previous.memory.Total),
-
-		StoreCapacityBytes: float64(us.cfg.StoreBytes),
-		CpusOffered:        new(float64(us.sched.Ledger().Total(resource.CPU)) / unit),
-
+		NodeId:                 bytes.Clone(us.id[:]),
+		Cpus:                   us.previous.cpu.CPUs,
+		Gpus:                   float64(us.sched.Ledger().Total(resource.GPU)) / unit,
+		MemoryCapacityBytes:    float64(us.previous.memory.Total),
+		StoreCapacityBytes:     float64(us.cfg.StoreBytes),
+		CpusOffered:            new(float64(us.sched.Ledger().Total(resource.CPU)) / unit),
 		GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,
 	}
 	us.series.Fill(u, r.GetByMinute(), r.GetAfterUnixNs())

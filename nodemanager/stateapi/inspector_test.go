@@ -85,14 +85,11 @@ func TestARequestToStopMustBeUnambiguous(t *testing.T) {
 	t.Parallel()
 	x := make([]byte, 16)
 	for want, r := range map[string]*mobulav1.StopRequest{
-		"exactly one": {JobId: x, TaskId: x, Requester: "a"},
-
+		"exactly one":             {JobId: x, TaskId: x, Requester: "a"},
 		"must name the requester": {JobId: x},
-
-		"want 16":        {ActorId: x[:3], Requester: "a"},
-		"only to a task": {ActorId: x, Force: true, Requester: "a"},
-
-		"only to an actor": {TaskId: x, AllowRestart: true, Requester: "a"},
+		"want 16":                 {ActorId: x[:3], Requester: "a"},
+		"only to a task":          {ActorId: x, Force: true, Requester: "a"},
+		"only to an actor":        {TaskId: x, AllowRestart: true, Requester: "a"},
 	} {
 		if err := checkStop(r); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", r, err, want)

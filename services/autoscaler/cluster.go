@@ -161,15 +161,11 @@ func nodeOf(info *mobulav1.NodeInfo) decision.Node {
 	record, store := info.GetRecord(), info.GetStore()
 	id := hex.EncodeToString(record.GetRef().GetNodeId())
 	n := decision.Node{
-		ID: id,
-
-		Total: make(decision.Resources),
-
-		Free: make(decision.Resources),
-
-		Labels: map[string]string{"mobula.dev/node-id": id, "ray.io/node-id": id},
-		Busy:   info.GetBusy() || store.GetObjectBytes()+store.GetDiskBytes() > movableBytes,
-
+		ID:       id,
+		Total:    make(decision.Resources),
+		Free:     make(decision.Resources),
+		Labels:   map[string]string{"mobula.dev/node-id": id, "ray.io/node-id": id},
+		Busy:     info.GetBusy() || store.GetObjectBytes()+store.GetDiskBytes() > movableBytes,
 		Attempts: info.GetAttempts(),
 		Draining: record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING,
 	}

@@ -134,16 +134,12 @@ func onLoopback(addresses string) bool {
 func (p *commandProvider) Launch(ctx context.Context, group string, count int) error {
 	return p.launch(ctx, group, count, cmp.Or(p.file.NodeDir, "/tmp"), func(e *entry, g *fileGroup, t ticket) error {
 		_, err := p.run(ctx, expand(g.Launch, map[string]string{
-			"name": e.Name,
-
-			"group": g.Name,
-
-			"cpus": formatNumber(math.Ceil(*g.CPUs)),
-
+			"name":       e.Name,
+			"group":      g.Name,
+			"cpus":       formatNumber(math.Ceil(*g.CPUs)),
 			"gpus":       strconv.Itoa(int(g.GPUs)),
 			"memory_mib": formatNumber(math.Ceil(float64(g.declared.Resources["memory"]) / (1 << 20))),
-
-			"join": shellLine(p.joinCommand(e, g, t)),
+			"join":       shellLine(p.joinCommand(e, g, t)),
 		}), tokenVariable+"="+t.token)
 		return err
 	})

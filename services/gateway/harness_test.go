@@ -108,21 +108,15 @@ func startCluster(t testing.TB, o options) *cluster {
 		return service, err
 	}
 	c.agent = must(agent.Open(t.Context(), agent.Config{
-		Dir: c.dir,
-
-		CPUs: 1,
-
-		GPUs: new(int),
-
-		StoreBytes: cmp.Or(o.storeBytes, 32<<20),
-
-		SpillBytes: new(uint64(32 << 20)),
-
+		Dir:             c.dir,
+		CPUs:            1,
+		GPUs:            new(int),
+		StoreBytes:      cmp.Or(o.storeBytes, 32<<20),
+		SpillBytes:      new(uint64(32 << 20)),
 		MemoryThreshold: 1,
 		Logger:          slog.New(slog.NewTextHandler(c, nil)),
 		Dashboard:       dashboardconfig.Settings{Serve: true},
-
-		OpenDashboard: o.api.Opener(dashboard.OpenBehind, []httproute.Open{open}),
+		OpenDashboard:   o.api.Opener(dashboard.OpenBehind, []httproute.Open{open}),
 	}))
 	t.Cleanup(func() { check(t, c.agent.Close()) })
 	c.access = must(httproute.ReadAccess(c.dir))

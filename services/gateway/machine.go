@@ -71,39 +71,25 @@ func (m *machine) open(ctx context.Context, remote *mobulav1.Hello) (*wire.Conn,
 // localHello lists the fields that it copies, so that a remote client can take no other role than that of a driver.
 func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobulav1.Hello, error) {
 	h := &mobulav1.Hello{
-		Role: mobulav1.Role_ROLE_DRIVER,
-
-		ReadsFiles: true,
-
-		WorkerEnv: make(map[string]string),
-
-		Priority:        remote.GetPriority(),
-		ProtocolVersion: remote.GetProtocolVersion(),
-
-		Build: remote.GetBuild(),
-
-		Language: remote.GetLanguage(),
-
-		LanguageVersion: remote.GetLanguageVersion(),
-		Program:         remote.GetProgram(),
-
-		Namespace: remote.GetNamespace(),
-
-		Functions: remote.GetFunctions(),
-
+		Role:              mobulav1.Role_ROLE_DRIVER,
+		ReadsFiles:        true,
+		WorkerEnv:         make(map[string]string),
+		Priority:          remote.GetPriority(),
+		ProtocolVersion:   remote.GetProtocolVersion(),
+		Build:             remote.GetBuild(),
+		Language:          remote.GetLanguage(),
+		LanguageVersion:   remote.GetLanguageVersion(),
+		Program:           remote.GetProgram(),
+		Namespace:         remote.GetNamespace(),
+		Functions:         remote.GetFunctions(),
 		HasExecutable:     remote.GetHasExecutable(),
 		ResultCreditBytes: remote.GetResultCreditBytes(),
-
-		WorkerArgs: remote.GetWorkerArgs(),
-
-		WantsLogs: remote.GetWantsLogs(),
-
-		Unpins:     remote.GetUnpins(),
-		Reconnects: remote.GetReconnects(),
-
-		MayMove: remote.GetMayMove(),
-
-		Previous: remote.GetPrevious(),
+		WorkerArgs:        remote.GetWorkerArgs(),
+		WantsLogs:         remote.GetWantsLogs(),
+		Unpins:            remote.GetUnpins(),
+		Reconnects:        remote.GetReconnects(),
+		MayMove:           remote.GetMayMove(),
+		Previous:          remote.GetPrevious(),
 	}
 	maps.Copy(h.WorkerEnv, remote.GetWorkerEnv())
 	token, err := os.ReadFile(filepath.Join(m.nodeDir, "token"))

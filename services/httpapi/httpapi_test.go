@@ -343,19 +343,13 @@ func TestBadRequestsForTokensAreRefused(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	for body, says := range map[string]string{
-		`{"role":`: "JSON",
-
-		`{} {}`: "JSON",
-
-		`{"colour":1}`: "unknown field",
-
-		`{"role":"root"}`: "role",
-
+		`{"role":`:                              "JSON",
+		`{} {}`:                                 "JSON",
+		`{"colour":1}`:                          "unknown field",
+		`{"role":"root"}`:                       "role",
 		`{"role":"write","lifetime_seconds":1}`: "read or submit",
 		`{"role":"read"}`:                       "lifetime",
-
-		`{"role":"read","lifetime_seconds":1e30}`: "lifetime",
-
+		`{"role":"read","lifetime_seconds":1e30}`:            "lifetime",
 		`{"role":"read","lifetime_seconds":1,"note":"a\nb"}`: "one line",
 	} {
 		n.want(400, says, "POST /api/tokens "+body, bearer(clusterSecret))

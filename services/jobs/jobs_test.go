@@ -105,19 +105,14 @@ func TestOnlySubmissionsWithALostOwnerFail(t *testing.T) {
 		})
 	must(t, err)
 	for id, owner := range map[string]submission.Owner{
-		"PENDING here": s.self,
-
+		"PENDING here":      s.self,
 		"PENDING elsewhere": ownerOf(live),
-
 		"PENDING in an epoch that is about to register": {Node: ownerOf(live).Node, Epoch: 3},
 		"FAILED here without a run":                     s.self,
-
-		"FAILED in an earlier epoch": {Node: "aa", Epoch: 1},
-
-		"FAILED on a dead node":               ownerOf(dead),
-		"FAILED on a node that has restarted": {Node: ownerOf(live).Node, Epoch: 1},
-
-		"FAILED on a forgotten node": {Node: "bb", Epoch: 1},
+		"FAILED in an earlier epoch":                    {Node: "aa", Epoch: 1},
+		"FAILED on a dead node":                         ownerOf(dead),
+		"FAILED on a node that has restarted":           {Node: ownerOf(live).Node, Epoch: 1},
+		"FAILED on a forgotten node":                    {Node: "bb", Epoch: 1},
 	} {
 		must(t, s.store.create(t.Context(), recordOf(id, owner)))
 	}

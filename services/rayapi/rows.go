@@ -101,33 +101,22 @@ func addressOf(n *mobulav1.NodeRecord) string {
 func actorRow(a *mobulav1.ActorInfo) Row {
 	r := a.GetRecord()
 	row := Row{
-		"actor_id": hex.EncodeToString(r.GetActorId()),
-
-		"class_name": lastNames(r.GetClass(), 1),
-
-		"state":  cmp.Or(actorStates[r.GetStatus()], "DEAD"),
-		"job_id": hex.EncodeToString(r.GetJobId()),
-
-		"name": r.GetName(),
-
-		"node_id": hexOrNull(r.GetNode().GetNodeId()),
-
-		"pid":           r.GetPid(),
-		"ray_namespace": r.GetNamespace(),
-
+		"actor_id":               hex.EncodeToString(r.GetActorId()),
+		"class_name":             lastNames(r.GetClass(), 1),
+		"state":                  cmp.Or(actorStates[r.GetStatus()], "DEAD"),
+		"job_id":                 hex.EncodeToString(r.GetJobId()),
+		"name":                   r.GetName(),
+		"node_id":                hexOrNull(r.GetNode().GetNodeId()),
+		"pid":                    r.GetPid(),
+		"ray_namespace":          r.GetNamespace(),
 		"serialized_runtime_env": cmp.Or(a.GetRuntimeEnv(), "{}"),
-
-		"required_resources": quantities(a.GetResources()),
-		"is_detached":        r.GetDetached(),
-
-		"placement_group_id": hexOrNull(a.GetPlacementGroupId()),
-
-		"num_restarts": r.GetRestarts(),
+		"required_resources":     quantities(a.GetResources()),
+		"is_detached":            r.GetDetached(),
+		"placement_group_id":     hexOrNull(a.GetPlacementGroupId()),
+		"num_restarts":           r.GetRestarts(),
 		"num_restarts_due_to_lineage_reconstruction": 0,
-
-		"num_restarts_due_to_node_preemption": r.GetSpared(),
-
-		"call_site": a.GetCallSite(),
+		"num_restarts_due_to_node_preemption":        r.GetSpared(),
+		"call_site":                                  a.GetCallSite(),
 	}
 	if message := r.GetCause().GetMessage(); message != "" {
 		row["death_cause"] = Row{"actor_died_error_context": Row{
@@ -167,43 +156,28 @@ func taskRow(t *mobulav1.TaskInfo) Row {
 		}
 	}
 	row := Row{
-		"task_id": hex.EncodeToString(t.GetTaskId()),
-
-		"attempt_number": max(1, t.GetAttempt()) - 1,
-
-		"name": cmp.Or(t.GetName(), name),
-
-		"state":  state,
-		"job_id": hex.EncodeToString(t.GetJobId()),
-
-		"actor_id": hexOrNull(t.GetActorId()),
-
-		"type": taskType,
-
+		"task_id":            hex.EncodeToString(t.GetTaskId()),
+		"attempt_number":     max(1, t.GetAttempt()) - 1,
+		"name":               cmp.Or(t.GetName(), name),
+		"state":              state,
+		"job_id":             hex.EncodeToString(t.GetJobId()),
+		"actor_id":           hexOrNull(t.GetActorId()),
+		"type":               taskType,
 		"func_or_class_name": name,
 		"parent_task_id":     hex.EncodeToString(t.GetParentTaskId()),
-
-		"node_id": hexOrNull(t.GetNodeId()),
-
-		"worker_id":  hexOrNull(t.GetWorkerId()),
-		"worker_pid": orNull(t.GetPid()),
-
-		"language": nameOf(t.GetLanguage(), "LANGUAGE_"),
-
+		"node_id":            hexOrNull(t.GetNodeId()),
+		"worker_id":          hexOrNull(t.GetWorkerId()),
+		"worker_pid":         orNull(t.GetPid()),
+		"language":           nameOf(t.GetLanguage(), "LANGUAGE_"),
 		"required_resources": quantities(t.GetResources()),
 		"runtime_env_info":   Row{"serialized_runtime_env": cmp.Or(t.GetRuntimeEnv(), "{}")},
-
 		"placement_group_id": hexOrNull(t.GetPlacementGroupId()),
 		"events":             events,
-
-		"creation_time_ms": milliseconds(t.GetSubmittedUnixNs()),
-
-		"start_time_ms": orNull(milliseconds(t.GetBegunUnixNs())),
-		"end_time_ms":   orNull(milliseconds(t.GetEndedUnixNs())),
-
-		"error_message": orNull(t.GetError()),
-
-		"call_site": t.GetCallSite(),
+		"creation_time_ms":   milliseconds(t.GetSubmittedUnixNs()),
+		"start_time_ms":      orNull(milliseconds(t.GetBegunUnixNs())),
+		"end_time_ms":        orNull(milliseconds(t.GetEndedUnixNs())),
+		"error_message":      orNull(t.GetError()),
+		"call_site":          t.GetCallSite(),
 	}
 	if t.GetState() == mobulav1.TaskState_TASK_STATE_FAILED {
 		row["error_type"] = cmp.Or(errorTypes[t.GetErrorKind()], nameOf(t.GetErrorKind(), "ERROR_KIND_"))
@@ -213,23 +187,16 @@ func taskRow(t *mobulav1.TaskInfo) Row {
 
 func objectRow(o *mobulav1.ObjectInfo, ip string) Row {
 	row := Row{
-		"object_id": hex.EncodeToString(o.GetObjectId()),
-
-		"object_size": int64(o.GetSizeBytes()),
-
+		"object_id":      hex.EncodeToString(o.GetObjectId()),
+		"object_size":    int64(o.GetSizeBytes()),
 		"task_status":    cmp.Or(objectStates[o.GetState()], "NIL"),
 		"attempt_number": 0,
-
 		"reference_type": "LOCAL_REFERENCE",
-
-		"call_site": o.GetCallSite(),
-
-		"type": "DRIVER",
-
-		"pid": int32(0),
-
-		"ip":      ip,
-		"node_id": hex.EncodeToString(o.GetNodeId()), // for the summary
+		"call_site":      o.GetCallSite(),
+		"type":           "DRIVER",
+		"pid":            int32(0),
+		"ip":             ip,
+		"node_id":        hex.EncodeToString(o.GetNodeId()), // for the summary
 	}
 	if o.GetState() == mobulav1.ObjectState_OBJECT_STATE_PENDING {
 		row["object_size"] = int64(-1)
@@ -264,22 +231,16 @@ func nodeRow(n *mobulav1.NodeInfo) Row {
 		state = "ALIVE"
 	}
 	return Row{
-		"node_id": hex.EncodeToString(r.GetRef().GetNodeId()),
-
-		"node_ip": addressOf(r),
-
-		"is_head_node": cmp.Or(labels[roleLabel], "head") == "head",
-		"state":        state,
-
-		"state_message": orNull(cmp.Or(r.GetCause().GetMessage(), r.GetDrainReason())),
-
+		"node_id":         hex.EncodeToString(r.GetRef().GetNodeId()),
+		"node_ip":         addressOf(r),
+		"is_head_node":    cmp.Or(labels[roleLabel], "head") == "head",
+		"state":           state,
+		"state_message":   orNull(cmp.Or(r.GetCause().GetMessage(), r.GetDrainReason())),
 		"node_name":       cmp.Or(labels[nameLabel], r.GetHostname()),
 		"resources_total": quantities(totals),
-
-		"labels":        labels,
-		"start_time_ms": milliseconds(r.GetRegisteredUnixNs()),
-
-		"end_time_ms": milliseconds(r.GetEndedUnixNs()),
+		"labels":          labels,
+		"start_time_ms":   milliseconds(r.GetRegisteredUnixNs()),
+		"end_time_ms":     milliseconds(r.GetEndedUnixNs()),
 	}
 }
 
@@ -318,17 +279,12 @@ func placementGroupRow(g *mobulav1.PlacementGroupRow) Row {
 	}
 	return Row{
 		"placement_group_id": hex.EncodeToString(info.GetPlacementGroupId()),
-
-		"name": info.GetName(),
-
-		"creator_job_id": hex.EncodeToString(g.GetJobId()),
-		"state":          nameOf(info.GetState(), "STATE_"),
-
-		"bundles": bundles,
-
-		"is_detached": g.GetDetached(),
-
-		"stats": Row{"scheduling_state": info.GetReason()},
+		"name":               info.GetName(),
+		"creator_job_id":     hex.EncodeToString(g.GetJobId()),
+		"state":              nameOf(info.GetState(), "STATE_"),
+		"bundles":            bundles,
+		"is_detached":        g.GetDetached(),
+		"stats":              Row{"scheduling_state": info.GetReason()},
 	}
 }
 
@@ -347,14 +303,11 @@ func runtimeEnvRow(e *mobulav1.RuntimeEnvInfo) Row {
 
 func eventRow(e *mobulav1.EventInfo) Row {
 	return Row{
-		"severity": nameOf(e.GetSeverity(), "EVENT_SEVERITY_"),
-
+		"severity":    nameOf(e.GetSeverity(), "EVENT_SEVERITY_"),
 		"time":        time.Unix(0, e.GetUnixNs()).Format("2006-01-02 15:04:05.000"),
 		"source_type": nameOf(e.GetSource(), "EVENT_SOURCE_"),
-
-		"message": e.GetMessage(),
-
-		"event_id": fmt.Sprintf("%016x%x", e.GetUnixNs(), e.GetId()),
+		"message":     e.GetMessage(),
+		"event_id":    fmt.Sprintf("%016x%x", e.GetUnixNs(), e.GetId()),
 		"custom_fields": Row{
 			"id":      hex.EncodeToString(e.GetId()),
 			"job_id":  hexOrNull(e.GetJobId()),

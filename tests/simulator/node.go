@@ -97,34 +97,23 @@ func startNode(m *machine) *node {
 	log := slog.New(logHandler{w.history.trace, n.name})
 	drained := func(string) { n.stop() }
 	cfg := service.Config{
-		NodeID: self,
-
-		Epoch: n.ref.GetEpoch(),
-
-		Hostname: "host",
-
-		Build: "simulated",
-
-		Logger: log,
-
-		Labels:  make(map[string]string),
-		Address: "unix:/dev/null/node.sock", // No file can be created in that directory.
-		Network: n,
-
+		NodeID:         self,
+		Epoch:          n.ref.GetEpoch(),
+		Hostname:       "host",
+		Build:          "simulated",
+		Logger:         log,
+		Labels:         make(map[string]string),
+		Address:        "unix:/dev/null/node.sock", // No file can be created in that directory.
+		Network:        n,
 		NetworkAddress: m.number.String(),
-
-		ControlPlane: mobulav1.NewControlPlaneServiceClient(n.control),
-
-		Shutdown: drained,
-		CPUs:     nodeCPUs,
-
+		ControlPlane:   mobulav1.NewControlPlaneServiceClient(n.control),
+		Shutdown:       drained,
+		CPUs:           nodeCPUs,
 		Resources: resource.Request{
 			CPUs: nodeCPUs * resource.Unit, Custom: map[string]int64{slots: slotsPerNode * resource.Unit},
 		},
-		StoreBytes: 64 << 20,
-
-		Memory: oom.Config{Threshold: 1, Source: idleMemory{}},
-
+		StoreBytes:     64 << 20,
+		Memory:         oom.Config{Threshold: 1, Source: idleMemory{}},
 		CollectHandles: true,
 	}
 	heartbeat.Configure(&cfg, scenario.Lease)

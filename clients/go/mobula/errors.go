@@ -269,30 +269,20 @@ func public(err error) error {
 func fromValue(r *core.Error) *Error {
 	v := r.Value
 	e := &Error{
-		Kind: kinds[v.GetKind()],
-
-		Message: v.GetMessage(),
-
-		Function: v.GetFunction(),
-
-		Attempt: int(v.GetAttempt()),
-
-		PID:      int(v.GetPid()),
-		CallSite: v.GetCallSite(),
-
-		Stack: v.GetStack(),
-
-		Hint: v.GetHint(),
-
+		Kind:      kinds[v.GetKind()],
+		Message:   v.GetMessage(),
+		Function:  v.GetFunction(),
+		Attempt:   int(v.GetAttempt()),
+		PID:       int(v.GetPid()),
+		CallSite:  v.GetCallSite(),
+		Stack:     v.GetStack(),
+		Hint:      v.GetHint(),
 		Execution: Execution(v.GetExecution()),
-
-		value:  v,
-		Reason: reasonOf(v.GetReason()),
-
-		TaskID: hex.EncodeToString(v.GetTaskId()),
-
-		ActorID:  hex.EncodeToString(v.GetActorId()),
-		ObjectID: hex.EncodeToString(v.GetObjectId()),
+		value:     v,
+		Reason:    reasonOf(v.GetReason()),
+		TaskID:    hex.EncodeToString(v.GetTaskId()),
+		ActorID:   hex.EncodeToString(v.GetActorId()),
+		ObjectID:  hex.EncodeToString(v.GetObjectId()),
 	}
 	e.cause = publicCause(r)
 	return e
@@ -324,22 +314,15 @@ func (e *Error) MobulaErrorValue() *mobulav1.ErrorValue {
 		return e.value
 	}
 	v := &mobulav1.ErrorValue{
-		Message: core.Clip(e.Message),
-
+		Message:   core.Clip(e.Message),
 		Execution: mobulav1.Execution(e.Execution),
-
-		Function: e.Function,
-
-		Attempt: uint32(max(0, e.Attempt)),
-		Pid:     int32(e.PID),
-
-		CallSite: e.CallSite,
-
-		Stack: core.Clip(e.Stack),
-
-		Hint: core.Clip(e.Hint),
-
-		Reason: mobulav1.ErrorReason(e.Reason),
+		Function:  e.Function,
+		Attempt:   uint32(max(0, e.Attempt)),
+		Pid:       int32(e.PID),
+		CallSite:  e.CallSite,
+		Stack:     core.Clip(e.Stack),
+		Hint:      core.Clip(e.Hint),
+		Reason:    mobulav1.ErrorReason(e.Reason),
 	}
 	for wire, kind := range kinds {
 		if kind == e.Kind {

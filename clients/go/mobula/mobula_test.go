@@ -147,19 +147,14 @@ func TestInvalidArgumentsAreRefused(t *testing.T) {
 	ctx := open(t, mobula.WithCPUs(1))
 	errs := make(map[string]error)
 	for name, option := range map[string]mobula.Option{
-		"node": mobula.OnNode("head"),
-
-		"group": mobula.InGroup(mobula.PlacementGroup{}),
-
-		"bundle": mobula.InBundle(mobula.PlacementGroup{}, -1),
-		"label":  mobula.LabelSelector("", "a"),
-
-		"limit": mobula.ConcurrencyGroup("io", 0),
-
+		"node":             mobula.OnNode("head"),
+		"group":            mobula.InGroup(mobula.PlacementGroup{}),
+		"bundle":           mobula.InBundle(mobula.PlacementGroup{}, -1),
+		"label":            mobula.LabelSelector("", "a"),
+		"limit":            mobula.ConcurrencyGroup("io", 0),
 		"group of a task":  mobula.InConcurrencyGroup("io"),
 		"unknown operator": mobula.LabelSelector("zone", "!In(a)"),
-
-		"unclosed list": mobula.LabelSelector("zone", "!in(a"),
+		"unclosed list":    mobula.LabelSelector("zone", "!in(a"),
 	} {
 		_, errs[name] = demo.SquareRemote(ctx, 1, option).Get(ctx)
 	}

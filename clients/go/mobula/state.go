@@ -177,23 +177,15 @@ func ListActors(ctx context.Context, f Filter) ([]ActorStatus, error) {
 		for _, a := range page.GetActors() {
 			r := a.GetRecord()
 			actors = append(actors, ActorStatus{
-				ID: hexID(r.GetActorId()),
-
-				JobID: hexID(r.GetJobId()),
-
-				NodeID: hexID(r.GetNode().GetNodeId()),
-
-				State: strings.TrimPrefix(r.GetStatus().String(), prefix),
-				Class: r.GetClass(),
-
-				Name: r.GetName(),
-
-				Namespace: r.GetNamespace(),
-
-				Labels: a.GetLabels(),
-
-				Restarts: int(r.GetRestarts()),
-
+				ID:         hexID(r.GetActorId()),
+				JobID:      hexID(r.GetJobId()),
+				NodeID:     hexID(r.GetNode().GetNodeId()),
+				State:      strings.TrimPrefix(r.GetStatus().String(), prefix),
+				Class:      r.GetClass(),
+				Name:       r.GetName(),
+				Namespace:  r.GetNamespace(),
+				Labels:     a.GetLabels(),
+				Restarts:   int(r.GetRestarts()),
 				DeathCause: r.GetCause().GetMessage(),
 			})
 		}
@@ -223,23 +215,16 @@ func ListTasks(ctx context.Context, f Filter) ([]TaskStatus, error) {
 	}, func(page *mobulav1.ListTasksResponse) int {
 		for _, t := range page.GetTasks() {
 			tasks = append(tasks, TaskStatus{
-				ID: hexID(t.GetTaskId()),
-
-				JobID: hexID(t.GetJobId()),
-
-				NodeID: hexID(t.GetNodeId()),
-
-				ActorID: hexID(t.GetActorId()),
-				State:   strings.TrimPrefix(t.GetState().String(), prefix),
-
+				ID:       hexID(t.GetTaskId()),
+				JobID:    hexID(t.GetJobId()),
+				NodeID:   hexID(t.GetNodeId()),
+				ActorID:  hexID(t.GetActorId()),
+				State:    strings.TrimPrefix(t.GetState().String(), prefix),
 				Function: t.GetFunction(),
-
-				Name: t.GetName(),
-
-				Labels:  t.GetLabels(),
-				Attempt: int(t.GetAttempt()),
-
-				Error: t.GetError(),
+				Name:     t.GetName(),
+				Labels:   t.GetLabels(),
+				Attempt:  int(t.GetAttempt()),
+				Error:    t.GetError(),
 			})
 		}
 		return len(tasks)

@@ -119,23 +119,16 @@ func runWorker(child *takeover.Child) error {
 	signal.Notify(terminate, syscall.SIGTERM)
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
-			Build: Version(),
-
-			Role: mobulav1.Role_ROLE_WORKER,
-
-			Secret: child.Secret[:],
-
+			Build:           Version(),
+			Role:            mobulav1.Role_ROLE_WORKER,
+			Secret:          child.Secret[:],
 			Language:        mobulav1.Language_LANGUAGE_GO,
 			LanguageVersion: runtime.Version(),
-
-			Program: os.Args[0],
-
-			Functions: core.Infos(),
-
-			WorkerId: child.Worker[:],
-
-			UsesPermits: true,
-			CleansUp:    true,
+			Program:         os.Args[0],
+			Functions:       core.Infos(),
+			WorkerId:        child.Worker[:],
+			UsesPermits:     true,
+			CleansUp:        true,
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {

@@ -145,13 +145,10 @@ func describe(root string, packages []*parse.Package, files []string) ([]describ
 		if had, taken := seen[name]; taken {
 			problems = append(problems, parse.Problem{
 				Path: parse.Relative(root, d.file),
-
 				Code: parse.NoCrossLanguageName,
-
 				What: fmt.Sprintf("%s and %s are both called %s", had, d.GetModule(), name),
 				Why:  "their generated code would have the same name",
-
-				Fix: "rename one of them, or generate them into two directories",
+				Fix:  "rename one of them, or generate them into two directories",
 			})
 		}
 		seen[name] = d.GetModule()

@@ -41,21 +41,15 @@ func TestRetriesAndTakeoversFollowTheModel(t *testing.T) {
 		for step := 0; step < 30 && !want.Final(); step++ {
 			name := rapid.SampledFrom(names).Draw(t, "event")
 			e := map[string]Event{
-				"place": Placed{Supervisor{Name: r.SupervisorName(step)}},
-
-				"start": Started{Node: "0b"},
-
+				"place":     Placed{Supervisor{Name: r.SupervisorName(step)}},
+				"start":     Started{Node: "0b"},
 				"take over": TakenOver{Placed: placed != ""},
 				"lose":      Aborted{Type: SupervisorDied},
-
-				"kill": Exited{Code: 137},
-
-				"fail": Exited{Code: 1},
-
-				"time out": Aborted{Permanent: true},
-				"succeed":  Exited{},
-
-				"stop": StopRequested{},
+				"kill":      Exited{Code: 137},
+				"fail":      Exited{Code: 1},
+				"time out":  Aborted{Permanent: true},
+				"succeed":   Exited{},
+				"stop":      StopRequested{},
 			}[name]
 			for _, old := range earlierTerms {
 				if _, changed := r.Apply(old.InTerm(e)); changed || r.Needs(old.SupervisorName(step)) {

@@ -56,29 +56,19 @@ type DriverInfo struct {
 // Details returns the record as clients see it.
 func (r Record) Details() Details {
 	d := Details{
-		Type: TypeSubmission,
-
+		Type:         TypeSubmission,
 		SubmissionID: unlessZero(r.ID()),
-
-		Driver: r.Driver,
-
-		Status: r.Status,
-
-		Entrypoint: r.Request.Entrypoint,
-
-		Message:   r.Message,
-		ErrorType: unlessZero(r.ErrorType),
-
-		StartMS: r.StartMS,
-
-		EndMS: unlessZero(r.EndMS),
-
-		Metadata: r.Request.Metadata,
-
-		RuntimeEnv: r.Request.RuntimeEnv,
-		Node:       unlessZero(r.Node),
-
-		ExitCode: r.ExitCode,
+		Driver:       r.Driver,
+		Status:       r.Status,
+		Entrypoint:   r.Request.Entrypoint,
+		Message:      r.Message,
+		ErrorType:    unlessZero(r.ErrorType),
+		StartMS:      r.StartMS,
+		EndMS:        unlessZero(r.EndMS),
+		Metadata:     r.Request.Metadata,
+		RuntimeEnv:   r.Request.RuntimeEnv,
+		Node:         unlessZero(r.Node),
+		ExitCode:     r.ExitCode,
 	}
 	if r.UID != "" {
 		d.Owner, d.Attempt = r.Owner.Node, r.Attempt()

@@ -22,28 +22,18 @@ func TestARecordOfFormat1StillOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Record{
-		Version: 1,
-
-		UID: "UID",
-
-		Owner: Owner{Node: "0a", Epoch: 3},
-
-		Status: Failed,
-
-		Message: "It has failed.",
-
-		ErrorType: CommandError,
-
+		Version:       1,
+		UID:           "UID",
+		Owner:         Owner{Node: "0a", Epoch: 3},
+		Status:        Failed,
+		Message:       "It has failed.",
+		ErrorType:     CommandError,
 		StopRequested: true,
 		StartMS:       1000,
-
-		EndMS: 2000,
-
-		Node: "0b",
-
-		Driver: &DriverInfo{ID: "0c", IP: "10.0.0.2", PID: "42"},
-
-		ExitCode: new(-9),
+		EndMS:         2000,
+		Node:          "0b",
+		Driver:        &DriverInfo{ID: "0c", IP: "10.0.0.2", PID: "42"},
+		ExitCode:      new(-9),
 		Request: Request{
 			Entrypoint:    "python train.py",
 			SubmissionID:  "nightly",

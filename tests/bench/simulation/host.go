@@ -122,32 +122,21 @@ func (h *host) start(first, count int, cpus int64) error {
 	for number := first; number < first+count; number++ {
 		n, self := new(node), nodeID(number)
 		n.Node, err = service.NewSimulated(service.Config{
-			NodeID: self,
-
-			Epoch: 1,
-
-			Hostname: "simulated",
-
-			Build: "simulated",
-
-			Secret: []byte(driverSecret),
-
-			CPUs:    int(cpus),
-			Address: "unix:" + filepath.Join(h.dir, strconv.Itoa(number), "node.sock"),
-
-			Network: network{self},
-
+			NodeID:            self,
+			Epoch:             1,
+			Hostname:          "simulated",
+			Build:             "simulated",
+			Secret:            []byte(driverSecret),
+			CPUs:              int(cpus),
+			Address:           "unix:" + filepath.Join(h.dir, strconv.Itoa(number), "node.sock"),
+			Network:           network{self},
 			NetworkAddress:    address,
 			HeartbeatInterval: heartbeatInterval,
-
-			Resources: resource.Request{CPUs: cpus * resource.Unit},
-
-			StoreBytes: 64 << 20,
-
-			ControlPlane: control,
-			Memory:       oom.Config{Threshold: 1},
-
-			Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+			Resources:         resource.Request{CPUs: cpus * resource.Unit},
+			StoreBytes:        64 << 20,
+			ControlPlane:      control,
+			Memory:            oom.Config{Threshold: 1},
+			Logger:            slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		}, service.Simulation{
 			OpenPool: func(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
 				return &pool{notify: notify, used: &n.used, running: &h.workers, workers: make(map[id.Worker]*worker)}

@@ -55,23 +55,16 @@ func (r *Raw) Hello(executable *os.File, change func(*mobulav1.Hello)) {
 		r.t.Fatal(err)
 	}
 	h := &mobulav1.Hello{
-		ProtocolVersion: wire.ProtocolVersion,
-
-		Build: "raw",
-
-		Role: mobulav1.Role_ROLE_DRIVER,
-
-		Secret: secret,
-
-		Pid:      int32(os.Getpid()),
-		Language: mobulav1.Language_LANGUAGE_GO,
-
-		Program: "raw",
-
+		ProtocolVersion:   wire.ProtocolVersion,
+		Build:             "raw",
+		Role:              mobulav1.Role_ROLE_DRIVER,
+		Secret:            secret,
+		Pid:               int32(os.Getpid()),
+		Language:          mobulav1.Language_LANGUAGE_GO,
+		Program:           "raw",
 		ResultCreditBytes: 1 << 20,
-
-		HasExecutable: executable != nil,
-		WorkerEnv:     map[string]string{envMark: os.Getenv(envMark)},
+		HasExecutable:     executable != nil,
+		WorkerEnv:         map[string]string{envMark: os.Getenv(envMark)},
 	}
 	if change != nil {
 		change(h)

@@ -17,17 +17,12 @@ func fill(t *testing.T, m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		field := m.Descriptor().Fields().Get(i)
 		scalar, known := map[protoreflect.Kind]any{
-			protoreflect.BoolKind: true,
-
+			protoreflect.BoolKind:   true,
 			protoreflect.StringKind: "a \"name\"\n</script> é,",
-
-			protoreflect.BytesKind: []byte{0xfb, 0xff, byte(i)},
-			protoreflect.Int32Kind: int32(-i - 1),
-
+			protoreflect.BytesKind:  []byte{0xfb, 0xff, byte(i)},
+			protoreflect.Int32Kind:  int32(-i - 1),
 			protoreflect.Uint32Kind: uint32(i + 1),
-
-			protoreflect.Int64Kind: int64(1<<62 + i),
-
+			protoreflect.Int64Kind:  int64(1<<62 + i),
 			protoreflect.Uint64Kind: uint64(i + 1),
 		}[field.Kind()]
 		switch {

@@ -140,46 +140,28 @@ func TestHostileLengthsAllocateLittle(t *testing.T) {
 
 func FuzzDecoder(f *testing.F) {
 	v := everything{
-		B: true,
-
-		I: -3,
-
-		U: 300,
-
-		F: 1.5,
-
-		C: 2,
-
-		S: "s",
-
-		Raw: []byte{1},
-
+		B:    true,
+		I:    -3,
+		U:    300,
+		F:    1.5,
+		C:    2,
+		S:    "s",
+		Raw:  []byte{1},
 		Nums: thirds(3),
-
 		Flag: []bool{true},
-
 		List: []string{"a"},
-
 		Map:  map[string][]int{"k": {1}},
 		Keys: map[any]any{int64(1): "x", "y": nil},
-
-		Ptr: &everything{Big: new(big.Int).Lsh(big.NewInt(1), 70)},
-
+		Ptr:  &everything{Big: new(big.Int).Lsh(big.NewInt(1), 70)},
 		Any:  []any{map[string]any{"z": 1.5}},
 		Time: time.Unix(5, 6),
-
-		Dur: 7,
-
+		Dur:  7,
 		Addr: netip.MustParseAddr("::1"),
-
-		Err: errors.New("e"),
-
-		Pb: durationpb.New(time.Second),
-
+		Err:  errors.New("e"),
+		Pb:   durationpb.New(time.Second),
 		Deep: deep{{}, nil},
 		Ten:  Tensor{Float16, []int{2}, make([]byte, 4)},
-
-		Ref: Ref{ID: object(1), Kind: RefActor, Class: "C"},
+		Ref:  Ref{ID: object(1), Kind: RefActor, Class: "C"},
 	}
 	for _, enc := range []Encoded{
 		encode(f, v), encode(f, thirds(1000)), encode(f, map[string]any{"Any": make([]byte, 5000)}), encode(f, []int{1}),

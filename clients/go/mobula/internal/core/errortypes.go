@@ -44,38 +44,26 @@ func standardErrors() *errorRegistry {
 		sentinels: make(map[error]string),
 	}
 	for name, err := range map[string]error{
-		"context.Canceled": context.Canceled,
-
+		"context.Canceled":         context.Canceled,
 		"context.DeadlineExceeded": context.DeadlineExceeded,
 		"errors.ErrUnsupported":    errors.ErrUnsupported,
 		"io.EOF":                   io.EOF,
-
-		"io.ErrUnexpectedEOF": io.ErrUnexpectedEOF,
-
-		"io.ErrClosedPipe": io.ErrClosedPipe,
-		"io.ErrShortWrite": io.ErrShortWrite,
-
-		"io.ErrShortBuffer": io.ErrShortBuffer,
-
-		"io.ErrNoProgress": io.ErrNoProgress,
-		"fs.ErrNotExist":   fs.ErrNotExist,
-
-		"fs.ErrExist": fs.ErrExist,
-
-		"fs.ErrPermission": fs.ErrPermission,
-
-		"fs.ErrInvalid": fs.ErrInvalid,
-		"fs.ErrClosed":  fs.ErrClosed,
-
-		"os.ErrDeadlineExceeded": os.ErrDeadlineExceeded,
-
-		"os.ErrProcessDone": os.ErrProcessDone,
-		"net.ErrClosed":     net.ErrClosed,
-
-		"strconv.ErrRange": strconv.ErrRange,
-
-		"strconv.ErrSyntax": strconv.ErrSyntax,
-		"csv.ErrFieldCount": csv.ErrFieldCount, // csv.ParseError compares its cause with ==
+		"io.ErrUnexpectedEOF":      io.ErrUnexpectedEOF,
+		"io.ErrClosedPipe":         io.ErrClosedPipe,
+		"io.ErrShortWrite":         io.ErrShortWrite,
+		"io.ErrShortBuffer":        io.ErrShortBuffer,
+		"io.ErrNoProgress":         io.ErrNoProgress,
+		"fs.ErrNotExist":           fs.ErrNotExist,
+		"fs.ErrExist":              fs.ErrExist,
+		"fs.ErrPermission":         fs.ErrPermission,
+		"fs.ErrInvalid":            fs.ErrInvalid,
+		"fs.ErrClosed":             fs.ErrClosed,
+		"os.ErrDeadlineExceeded":   os.ErrDeadlineExceeded,
+		"os.ErrProcessDone":        os.ErrProcessDone,
+		"net.ErrClosed":            net.ErrClosed,
+		"strconv.ErrRange":         strconv.ErrRange,
+		"strconv.ErrSyntax":        strconv.ErrSyntax,
+		"csv.ErrFieldCount":        csv.ErrFieldCount, // csv.ParseError compares its cause with ==
 	} {
 		r.byName[name] = registeredError{sentinel: err, standard: true}
 		r.sentinels[err] = name
