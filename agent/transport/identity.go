@@ -84,9 +84,8 @@ func (i *Identity) client(name, protocol string) *tls.Config {
 			return &i.current.Load().tls, nil
 		},
 		VerifyConnection: func(s tls.ConnectionState) error {
-			// A nil *VersionError would be an error that is not nil.
 			if e := i.versionError(s.PeerCertificates[0]); e != nil {
-				return e
+				return e // A nil *VersionError would be an error that is not nil.
 			}
 			return nil
 		},

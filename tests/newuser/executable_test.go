@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -55,7 +54,7 @@ func TestAProgramLinksTheListedPackages(t *testing.T) {
 
 func TestEachReleaseRecordsTheSizeOfAProgramAndExplainsItsGrowth(t *testing.T) {
 	t.Parallel()
-	changelog := func(release string) string { return readText(t, filepath.Join("../../changelog", release+".md")) }
+	changelog := func(release string) string { return readText(t, "../../changelog/"+release+".md") }
 	if err := checkSizes(readText(t, sizesFile), version.Release, changelog); err != nil {
 		t.Errorf("%s: %v", sizesFile, err)
 	}

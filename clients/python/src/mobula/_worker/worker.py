@@ -292,9 +292,8 @@ class Worker:
                 self.threads.allow(entry.threads)
             process.capture = entry.capture
             function = entry.function if kind == FUNCTION else self._construct(execute, task, entry)
-        args, kwargs = run.arguments(
-            self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function
-        )  # type: ignore[misc]
+        callee = entry.function.__init__ if kind == ACTOR else function  # type: ignore[misc]
+        args, kwargs = run.arguments(self.session, execute, entry, callee)
         if entry.limited and execute.report_start:
             self.work.report_start(task.handle)
         self._interruptible = task.handle
