@@ -70,8 +70,15 @@ def _replace_locally(target: Location, gather: Gather) -> None:
 
 
 def _replace_remotely(target: Location, gather: Gather) -> None:
+    hidden = target.parent / (_GATHERING + target.name)
+    mark = target.parent / (_COMPLETE + target.name)
+    if hidden.is_dir():  # An earlier replacement has failed, and the program has continued without `recover`.
+        if mark.is_file():
+            _finish_replacing(target)
+        else:
+            hidden.delete()
     taken = target.is_dir()
-    place = target.parent / (_GATHERING + target.name) if taken else target
+    place = hidden if taken else target
     try:
         gather(place)
     except BaseException:
@@ -79,7 +86,7 @@ def _replace_remotely(target: Location, gather: Gather) -> None:
             place.delete()
         raise
     if taken:
-        (target.parent / (_COMPLETE + target.name)).write(b"")
+        mark.write(b"")
         _finish_replacing(target)
 
 
