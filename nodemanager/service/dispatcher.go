@@ -198,9 +198,9 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 		w.process.Served()
 	}
 	e := &dp.scratchExecute
-	resolved := e.Resolved[:0]
 	dp.running.slot(t.Run).pinArgs()
 	*e = mobulav1.Execute{
+		Resolved:    e.Resolved[:0],
 		Handle:      t.Run,
 		Lane:        lane,
 		Template:    t.tmpl.number,
@@ -223,6 +223,28 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 		e.ActorId, e.Incarnation = t.actor().id[:], t.Actor().Incarnation()
 	}
 	markShared(t.tmpl.job, w.job, t.refs)
+	dp.resolveArgs(t, w, m, e)
+	if e.TimeoutNs > 0 {
+		e.TimeoutNs = max(1, e.TimeoutNs-(dp.loop.now()-t.submitted))
+	}
+	limited := t.tmpl.options.GetTimeLimitNs() > 0
+	e.ReportStart = limited && w.reportsStarts
+	dp.tracing.onExecute(t, e)
+	if err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_EXECUTE, e); err != nil {
+		dp.executeFailed(t, err)
+		return
+	}
+	t.Sent()
+	if limited && !w.reportsStarts {
+		dp.timeLimits.start(t)
+	}
+	dp.loop.markDirty(s)
+	dp.streams.onSent(t)
+}
+
+// resolveArgs adds the ref arguments of a task's spec m to its frame e, with the values that fit into the frame.
+func (dp *dispatcher) resolveArgs(t *task, w *worker, m *mobulav1.Submit, e *mobulav1.Execute) {
+	s := w.session
 	// For inline values; their ids are in the Submit already.
 	room := wire.MaxPayload - len(t.raw) - executeOverhead - 8*len(m.RefArgs)
 	// A busy actor gets many calls before it reads any.
@@ -247,25 +269,8 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 			e.Checkpoint = arg
 			continue
 		}
-		resolved = append(resolved, arg)
+		e.Resolved = append(e.Resolved, arg)
 	}
-	e.Resolved = resolved
-	if e.TimeoutNs > 0 {
-		e.TimeoutNs = max(1, e.TimeoutNs-(dp.loop.now()-t.submitted))
-	}
-	limited := t.tmpl.options.GetTimeLimitNs() > 0
-	e.ReportStart = limited && w.reportsStarts
-	dp.tracing.onExecute(t, e)
-	if err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_EXECUTE, e); err != nil {
-		dp.executeFailed(t, err)
-		return
-	}
-	t.Sent()
-	if limited && !w.reportsStarts {
-		dp.timeLimits.start(t)
-	}
-	dp.loop.markDirty(s)
-	dp.streams.onSent(t)
 }
 
 // executeFailed handles an Execute frame that could not be sent. Unless the connection has failed, the arguments are
