@@ -155,7 +155,7 @@ func (pg *placementGroups) add(s *session, q *mobulav1.CreatePlacementGroup) (*p
 	if p.endsWith(s.job) {
 		p.sched = s.job.sched
 	}
-	p.createdByActor = pg.tasks.noteGroup(s.worker, p)
+	p.setCreatedByActor(pg.tasks.noteGroup(s.worker, p))
 	pg.byID[p.id] = p
 	return p, nil
 }

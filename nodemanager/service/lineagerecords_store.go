@@ -21,7 +21,7 @@ func (s recordStore) Available() bool { return s.records.storeAvailable() }
 // Put implements ownertransfer.Store.
 func (s recordStore) Put(oid id.Object, encoded []byte) uint64 {
 	s.records.queuePut(s.job, s.records.nodeRef(), oid, encoded)
-	return s.records.recorder.Queued()
+	return s.records.lastChange()
 }
 
 // Delete implements ownertransfer.Store.
@@ -30,6 +30,9 @@ func (s recordStore) Delete(oid id.Object, encoded []byte) {
 }
 
 func (lr *lineageRecords) storeAvailable() bool { return lr.recorder.Available() }
+
+// lastChange returns the number of the command that has the last queued entry.
+func (lr *lineageRecords) lastChange() uint64 { return lr.recorder.Queued() }
 
 // key names the records of this node.
 func (lr *lineageRecords) key() ownertransfer.Key { return ownertransfer.Key{Owner: lr.id} }

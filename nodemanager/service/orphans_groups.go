@@ -107,7 +107,7 @@ func (og *orphanedGroups) onActorEnded(a *actor, cause *mobulav1.ErrorValue) {
 	for _, g := range a.creation.takeGroups() {
 		if !leavesGroupsToJob(a, cause) {
 			og.watch(g.group)
-		} else if g.group.untieFromActor(); g.group.plan != nil {
+		} else if g.group.setCreatedByActor(false); g.group.plan != nil {
 			og.peering.publishGroup(og.planner, g.group)
 		}
 	}
@@ -123,8 +123,8 @@ func leavesGroupsToJob(a *actor, cause *mobulav1.ErrorValue) bool {
 	return orderly && a.State() == lifecycle.Dead && !a.detached()
 }
 
-// untieFromActor notes that the loss of this node no longer makes a group an orphan.
-func (p *placementGroup) untieFromActor() { p.createdByActor = false }
+// setCreatedByActor notes whether a live actor has created a group, so that the loss of this node makes it an orphan.
+func (p *placementGroup) setCreatedByActor(by bool) { p.createdByActor = by }
 
 // watch removes a group that this node manages, once it is empty.
 func (og *orphanedGroups) watch(p *placementGroup) {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -286,6 +287,9 @@ func (o *owner) resume() {
 
 func TestNothingOutlivesTheNodeWhateverKillsIt(t *testing.T) {
 	t.Parallel()
+	if signal.Ignored(syscall.SIGINT) { // A shell does that for a background job, and the owner would inherit it.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGINT)
+	}
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT} {
 		t.Run(sig.String(), func(t *testing.T) {
 			t.Parallel()
