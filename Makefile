@@ -52,6 +52,7 @@ Test:
   make stress           repeat the tests of TEST=PATH under load
   make coverage         report which lines the quick tests do not run
 Develop:
+  make format           format the Go, Python and TypeScript code
   make lint             check the Go code and the schemas
   make generate         generate code from the schemas and the annotations
   make clean            remove everything that was built or installed

@@ -21,12 +21,19 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
   tools/api tools/coverage tools/docs tools/release tools/stages tools/workflows services/dashboard/web/test/programs
 
+# TypeScript and JavaScript outside the two packages, which have configurations of their own. Stubs are left out.
+SCRIPTS_OUTSIDE = $(shell find examples tests/languages tools/api nodemanager services/tunereport \
+  -name node_modules -prune -o -name dist -prune -o -name testdata -prune -o \( -name '*.ts' -o -name '*js' \) \
+  -exec grep -L 'Code generated' {} +)
+FORMAT_SCRIPTS = clients/typescript/node_modules/.bin/biome format --indent-style=space --line-width=120
+
 .PHONY: format
 format: .bin/lint.built .venv/dependencies clients/typescript/node_modules/.built $(WEB)/node_modules/.built ## Format the Go, Python and TypeScript code at 120 columns.
 	@.bin/golangci-lint fmt
 	@cd clients/python && ../../.venv/bin/ruff format --quiet .
 	@.venv/bin/ruff format --quiet --config clients/python/pyproject.toml $(PYTHON_OUTSIDE)
 	@for package in clients/typescript $(WEB); do (cd $$package && node_modules/.bin/biome format --write); done
+	@$(FORMAT_SCRIPTS) --write $(SCRIPTS_OUTSIDE)
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -48,6 +55,7 @@ python-lint: python ## Check the style and types of the Python client.
 typescript-lint: typescript ## Check the style of the TypeScript client, and the form of its package.
 	@echo "==> biome, publint, attw"
 	@npm --prefix clients/typescript run --silent lint -- --error-on-warnings
+	@$(FORMAT_SCRIPTS) $(SCRIPTS_OUTSIDE)
 	@npm --prefix clients/typescript run --silent check-package >/dev/null
 
 .PHONY: dashboard-lint
