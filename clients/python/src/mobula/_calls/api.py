@@ -209,8 +209,7 @@ def wait(
 ) -> tuple[list[Any], list[Any]]:
     """Waits until ``num_returns`` of the refs are ready, or for ``timeout`` seconds.
 
-    A stream is ready when its next item is ready, and once it has ended. After ``wait`` has reported the end and the
-    stream has raised StopIteration, the stream is ready only if the list is too short for ``num_returns`` without it.
+    A stream is ready when its next item is ready, and once it has ended.
     Returns two lists in the given order: at most ``num_returns`` ready refs, and all other refs.
     Raises TypeError if the argument is not a list of refs, and ValueError for duplicates or an invalid ``num_returns``.
     """
@@ -250,48 +249,27 @@ def wait(
         raise ValueError("num_returns cannot be greater than the number of ray_waitables provided to ray.wait.")
     sessions = set(map(_session_of, ray_waitables)) if s.adoptions is not None else ()
     if any(successor(each) is not each for each in sessions):
-        return _wait_with_streams(None, ray_waitables, num_returns, timeout)
-    if streams:
-        return _wait_with_streams(s, ray_waitables, num_returns, timeout)
-    chosen = s.waits.first(ids, num_returns, timeout)
-    if len(chosen) <= _FEW:
-        # only one pass over all refs, which dominates a loop that takes results one by one
-        others = ray_waitables.copy()
-        taken = [others.pop(at) for at in reversed(chosen)]
-        if len(others) <= _WAITED_MAX:
-            for at in reversed(chosen):
-                del ids[at]
-            s.waits.left = ids
-        return taken[::-1], others
-    ready = [False] * len(ids)
-    for at in chosen:
-        ready[at] = True
-    return _split(ray_waitables, ready, num_returns)
-
-
-def _split(waitables: list[Any], ready: list[bool], count: int) -> tuple[list[Any], list[Any]]:
-    """Returns the first ``count`` waitables that are ready, and all others."""
+        ready = _wait_across_sessions(ray_waitables, num_returns, timeout)
+    elif streams:
+        ready = _wait_streams(s, ray_waitables, num_returns, timeout)
+    else:
+        chosen = s.waits.first(ids, num_returns, timeout)
+        if len(chosen) <= _FEW:
+            # only one pass over all refs, which dominates a loop that takes results one by one
+            others = ray_waitables.copy()
+            taken = [others.pop(at) for at in reversed(chosen)]
+            if len(others) <= _WAITED_MAX:
+                for at in reversed(chosen):
+                    del ids[at]
+                s.waits.left = ids
+            return taken[::-1], others
+        ready = [False] * len(ids)
+        for at in chosen:
+            ready[at] = True
     done: list[Any] = []
     rest: list[Any] = []
-    for x, is_ready in zip(waitables, ready, strict=True):
-        (done if is_ready and len(done) < count else rest).append(x)
-    return done, rest
-
-
-def _wait_with_streams(
-    s: Session | None, waitables: list[Any], count: int, timeout: float | None
-) -> tuple[list[Any], list[Any]]:
-    """Waits for a list that may have streams. ``s`` is None if some waitables belong to an earlier session."""
-    # A loop may keep a stream in its list after it has seen the end. That stream would otherwise hide all later ones.
-    awaited = [x for x in waitables if not (isinstance(x, ObjectRefGenerator) and x._end_reported and x._exhausted)]
-    if len(awaited) < count:
-        awaited = waitables
-    found = _wait_across_sessions(awaited, count, timeout) if s is None else _wait_streams(s, awaited, count, timeout)
-    ready = {id(x) for x, is_ready in zip(awaited, found, strict=True) if is_ready}
-    done, rest = _split(waitables, [id(x) in ready for x in waitables], count)
-    for x in done:
-        if isinstance(x, ObjectRefGenerator) and x.is_finished():
-            x._end_reported = True
+    for x, is_ready in zip(ray_waitables, ready, strict=True):
+        (done if is_ready and len(done) < num_returns else rest).append(x)
     return done, rest
 
 

@@ -47,18 +47,7 @@ class ObjectRefGenerator(Generic[T_co]):
     called ``completed``.
     """
 
-    __slots__ = (
-        "__weakref__",
-        "_awaited",
-        "_end_reported",
-        "_ended",
-        "_exhausted",
-        "_looped",
-        "_made",
-        "_ref",
-        "_stream",
-        "_taken",
-    )
+    __slots__ = ("__weakref__", "_awaited", "_ended", "_looped", "_made", "_ref", "_stream", "_taken")
 
     def __init__(self, task_id: bytes, s: Session, method: bool = False) -> None:
         self._ref: ObjectRef[int] = ObjectRef(task_id + INDEX_0, s, method)
@@ -66,8 +55,6 @@ class ObjectRefGenerator(Generic[T_co]):
         self._taken = 0  # the number of items returned
         self._made: list[ObjectRef[Any]] = []  # the ref of the next item, if an interrupt came before it was returned
         self._ended = False  # the end of the stream, or its error, was returned
-        self._exhausted = False  # StopIteration or StopAsyncIteration was raised
-        self._end_reported = False  # `wait` has returned the stream after its last item
         self._looped = False  # a loop has begun; as in Ray, a stream that is only read with next() runs to its end
         self._awaited = False  # completed() was called
 
@@ -86,7 +73,6 @@ class ObjectRefGenerator(Generic[T_co]):
     def __next__(self) -> ObjectRef[T_co]:
         ref = self._next(None)
         if ref is None:
-            self._exhausted = True
             raise StopIteration
         return ref
 
@@ -139,7 +125,6 @@ class ObjectRefGenerator(Generic[T_co]):
             if self._ended:
                 break
             await self._arrival()
-        self._exhausted = True
         raise StopAsyncIteration
 
     def _arrival(self) -> Awaitable[None]:
@@ -216,7 +201,6 @@ class ObjectRefGenerator(Generic[T_co]):
         except TimeoutError:
             return ObjectRef.nil()
         if ref is None:
-            self._exhausted = True
             raise StopIteration
         return ref
 
