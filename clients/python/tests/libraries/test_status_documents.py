@@ -17,8 +17,8 @@ from support.eventually import eventually
 import mobula
 import mobula.data
 from mobula import serve, train, tune
+from mobula._library_api.status import publisher as status
 from mobula._library_api.status.curves import Curves
-from mobula._session import status
 from mobula._session.process import session
 from mobula.cluster_utils import Cluster
 from mobula.util.state import list_tasks

@@ -38,6 +38,8 @@ def test_a_snapshot_has_the_files_that_git_keeps(tmp_path: Path) -> None:
     assert cases
     differences = []
     for number, case in enumerate(cases):
+        if any(line.rstrip().endswith("/**/") for text in case["patterns"].values() for line in text.split("\n")):
+            continue  # Such a pattern follows Ray's rule, which the next test checks.
         sent = sent_files(tmp_path / str(number), case["patterns"], case["kept"] + case["ignored"])
         if any(map(may_differ_in_ray, case["patterns"].values())):
             sent = [name for name in sent if name in case["kept"]]  # The next test says which other files are sent.
@@ -53,6 +55,8 @@ def test_a_snapshot_has_the_files_that_git_keeps(tmp_path: Path) -> None:
         ("*.csv\n!data/", ["data/b.csv", "data/d/c.csv"], ["a.csv"]),
         ("*\n!*/\n!*.py", ["a.py", "d/b.py"], ["a.key", "d/b.key"]),
         ("data\n!data/keep", [], ["data/keep"]),
+        ("data/**/", ["a"], ["data/.env", "data/d/b"]),
+        ("data/**\n!data/**/", ["data/a", "data/d/b"], []),
         ("  secret\t", [], ["secret"]),
     ],
 )

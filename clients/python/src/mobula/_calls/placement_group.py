@@ -13,6 +13,7 @@ from mobula._calls.labels import check_selectors
 from mobula._calls.strategies import PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.ask import ask
+from mobula._session.process import process
 from mobula.exceptions import GetTimeoutError, RaySystemError
 
 VALID_PLACEMENT_GROUP_STRATEGIES = frozenset({"PACK", "SPREAD", "STRICT_PACK", "STRICT_SPREAD"})
@@ -132,7 +133,10 @@ def placement_group(
         bundles=encode_bundles(bundles, bundle_label_selector),
     )
     ask(create_placement_group=request, refused=lambda e: RaySystemError(e.message))
-    return PlacementGroup(PlacementGroupID(request.placement_group_id), [dict(bundle) for bundle in bundles])
+    group = PlacementGroup(PlacementGroupID(request.placement_group_id), [dict(bundle) for bundle in bundles])
+    if process.created_groups is not None and not request.detached:
+        process.created_groups.append(group)
+    return group
 
 
 def _wrong(e: value_pb2.ErrorValue) -> ValueError:

@@ -103,6 +103,8 @@ class IgnoreList:
         for line in map(_strip, lines):
             if not line or line.startswith("#"):
                 continue
+            if line.endswith("/**/"):  # As in Ray, such a pattern matches the files too.
+                line = line.removesuffix("/")
             try:
                 regex = _translate(line.removeprefix("!").removesuffix("/"))
             except ValueError:

@@ -27,6 +27,7 @@ class Process:
     __slots__ = (
         "allows_reinit",
         "capture",
+        "created_groups",
         "forked",
         "info",
         "kept",
@@ -45,6 +46,8 @@ class Process:
         self.session: Session | None = None
         self.worker: Worker | None = None  # set in a worker process
         self.capture: Capture | None = None  # the placement group that the running task's or actor's children inherit
+        # the placement groups that this process has created and not detached; None unless a library collects them
+        self.created_groups: list[Any] | None = None
         self.tracer: Tracer | None = None  # None while tracing is off
         self.open: Callable[[], None]  # opens the session when there is none; `_program.init` sets it
         self.on_open: list[Callable[[], None]] = []  # called whenever a driver has opened a session

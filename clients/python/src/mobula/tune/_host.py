@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from mobula._library_api.display_names import name_output
+from mobula._library_api.runtime import process
 from mobula.air import Checkpoint, _session
 from mobula.air._metrics import Metrics
 from mobula.air._replace import recover
@@ -19,6 +20,7 @@ from mobula.air._trial_label import trial_label
 from mobula.tune._assignment import Assignment, next_checkpoint, plain
 from mobula.tune._function import FunctionRun
 from mobula.tune._trainable import Trainable
+from mobula.util import remove_placement_group
 
 
 class _Tee:
@@ -62,6 +64,7 @@ class TrialHost:
         self._function: FunctionRun | None = None
         self._instance: Trainable | None = None
         os.environ["TUNE_ORIG_WORKING_DIR"] = os.getcwd()
+        process.created_groups = []
 
     def __repr__(self) -> str:
         return self._name
@@ -112,6 +115,9 @@ class TrialHost:
                 self._function = None
             if not reuse:
                 self._clean_up()
+                # The groups would stay after an orderly exit, and later trials need their resources.
+                for group in process.created_groups or ():
+                    remove_placement_group(group)
 
     def _clean_up(self) -> None:
         instance, self._instance = self._instance, None

@@ -314,3 +314,18 @@ def test_validate_save_restore_finds_a_checkpoint_that_does_not_load():
     assert validate_save_restore(Model, {"key": "weight"})
     with pytest.raises(KeyError, match="bias"):
         validate_save_restore(Model, {"key": "bias"})
+
+
+def test_the_placement_groups_that_a_trial_leaves_are_removed_with_its_process(tmp_path):
+    def trial(config):
+        mobula.util.placement_group([{"memory": 1024}], name=config["name"])
+
+    names = ["left by one trial", "left by another trial"]
+    tune.Tuner(
+        trial, param_space={"name": tune.grid_search(names)}, run_config=tune.RunConfig(storage_path=str(tmp_path))
+    ).fit()
+
+    def states():
+        return [group["state"] for group in mobula.util.placement_group_table().values() if group["name"] in names]
+
+    eventually(lambda: states() == ["REMOVED", "REMOVED"], "the removal of both groups")
