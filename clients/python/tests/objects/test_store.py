@@ -60,8 +60,7 @@ def test_threads_that_need_the_store_at_once_have_the_same(session):
         sys.setswitchinterval(interval)
 
 
-# --- layout
-# ----------------------------------------------------------------------------------------------------------------------
+# --- layout -----------------------------------------------------------------------------------------------------------
 
 values = st.builds(
     lambda meta, buffers, refs: packed(meta, *buffers, refs=tuple(refs)),
@@ -122,8 +121,7 @@ def test_garbage_is_no_stored_value(garbage):
         _store.read_stored(memoryview(garbage))
 
 
-# --- allocation
-# ----------------------------------------------------------------------------------------------------------------------
+# --- allocation -------------------------------------------------------------------------------------------------------
 
 
 @given(st.lists(st.integers(-20, 8), max_size=80))
@@ -159,8 +157,7 @@ def test_long_copies_are_whole():
     assert target == source
 
 
-# --- writing
-# ----------------------------------------------------------------------------------------------------------------------
+# --- writing ----------------------------------------------------------------------------------------------------------
 
 
 def big(n: int = 200_000, byte: bytes = b"x") -> object:
@@ -314,8 +311,7 @@ def test_results_and_items_of_streams_go_through_the_store(node, worker):
     assert value_pb2.Value.FromString(done.results[0]).block.segment == 1
 
 
-# --- reading
-# ----------------------------------------------------------------------------------------------------------------------
+# --- reading ----------------------------------------------------------------------------------------------------------
 
 
 class Segment:

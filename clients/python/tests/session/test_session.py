@@ -59,8 +59,7 @@ def error_of(stored):
     return value_pb2.ErrorValue.FromString(bytes(stored.meta))
 
 
-# --- handshake
-# ----------------------------------------------------------------------------------------------------------------------
+# --- handshake --------------------------------------------------------------------------------------------------------
 
 
 def test_hello_says_who_this_is_and_welcome_who_the_node_is(node, session):
@@ -95,8 +94,7 @@ def test_frames_that_come_together_with_welcome_are_handled(node):
     session.close()
 
 
-# --- submitting
-# ----------------------------------------------------------------------------------------------------------------------
+# --- submitting -------------------------------------------------------------------------------------------------------
 
 
 def test_a_submission_has_what_it_was_given(node, session):
@@ -186,8 +184,7 @@ def test_plain_submissions_wait_for_credit_too(node):
     session.close()
 
 
-# --- results
-# ----------------------------------------------------------------------------------------------------------------------
+# --- results ----------------------------------------------------------------------------------------------------------
 
 
 def test_get_returns_values_in_the_order_of_the_ids(node, session):
@@ -428,8 +425,7 @@ def test_the_node_may_push_more_when_half_of_the_window_was_read(node, session):
     assert pb.Credit.FromString(got[1]).bytes == (64 << 20) + 38 * len(value)  # the 38th is the first beyond half
 
 
-# --- credit
-# ----------------------------------------------------------------------------------------------------------------------
+# --- credit -----------------------------------------------------------------------------------------------------------
 
 
 def test_a_submission_waits_for_credit(node):
@@ -455,8 +451,7 @@ def test_credit_is_spent_by_exactly_what_the_node_counts(node, session):
     assert session._used_bytes == total
 
 
-# --- holds
-# ----------------------------------------------------------------------------------------------------------------------
+# --- holds ------------------------------------------------------------------------------------------------------------
 
 
 def releases(node, session):
@@ -539,8 +534,7 @@ def test_release_is_safe_in_a_finaliser_that_runs_with_the_lock_held(node, sessi
     assert releases(node, session) == oid
 
 
-# --- streams
-# ----------------------------------------------------------------------------------------------------------------------
+# --- streams ----------------------------------------------------------------------------------------------------------
 
 
 def test_items_of_a_stream_come_in_order_until_its_end(node, session):
@@ -617,8 +611,7 @@ def test_the_producer_is_told_how_far_a_stream_was_read(node, session):
     assert node.expect(_wire.CONSUMED, pb.Consumed) == pb.Consumed(object_id=task + INDEX_0, items=7)
 
 
-# --- control
-# ----------------------------------------------------------------------------------------------------------------------
+# --- control ----------------------------------------------------------------------------------------------------------
 
 
 def test_queries_are_answered_to_who_asked(node, session):
@@ -657,8 +650,7 @@ def test_notices_are_told_to_a_driver_that_does_nothing(node):
     session.close()
 
 
-# --- the end
-# ----------------------------------------------------------------------------------------------------------------------
+# --- the end ----------------------------------------------------------------------------------------------------------
 
 
 def test_everything_resolves_when_the_node_is_lost(node, session):
@@ -856,8 +848,7 @@ def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
     assert not session._pending
 
 
-# --- worker
-# ----------------------------------------------------------------------------------------------------------------------
+# --- worker -----------------------------------------------------------------------------------------------------------
 
 
 def test_a_worker_gets_tasks_in_order_and_gives_outcomes(node, worker):

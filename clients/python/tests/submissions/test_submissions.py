@@ -70,8 +70,7 @@ def zipped(files: dict[str, str]) -> bytes:
     return content.getvalue()
 
 
-# --- running
-# ------------------------------------------------------------------------------------------------------------------
+# --- running ----------------------------------------------------------------------------------------------------------
 
 
 def test_a_failed_command_has_its_exit_code_and_its_last_ten_lines(client: JobSubmissionClient) -> None:
@@ -318,8 +317,7 @@ def test_a_deleted_submission_frees_its_id_and_leaves_no_log_to_the_next(client:
     assert output_of(client, "echo second", submission_id="api") == "second\n"
 
 
-# --- logs
-# ---------------------------------------------------------------------------------------------------------------------
+# --- logs -------------------------------------------------------------------------------------------------------------
 
 
 @contextlib.contextmanager
@@ -389,8 +387,7 @@ def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end
     )
 
 
-# --- bad input
-# ----------------------------------------------------------------------------------------------------------------
+# --- bad input --------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -480,8 +477,7 @@ def test_a_reader_sees_no_values_of_variables_and_cannot_submit(client: JobSubmi
     assert [head.call(method, path, {"entrypoint": "true"}, token=reader)[0] for method, path in writes] == [403] * 4
 
 
-# --- commands
-# -----------------------------------------------------------------------------------------------------------------
+# --- commands ---------------------------------------------------------------------------------------------------------
 
 
 def test_submit_uploads_the_directory_passes_the_words_unchanged_and_exits_with_the_code(
@@ -560,8 +556,7 @@ def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
     expect(0, "Job 'stopped' was stopped", "submit", "--submission-id", "stopped", "--", "sh", "-c", stops_itself)
 
 
-# --- other languages and packages
-# ---------------------------------------------------------------------------------------------
+# --- other languages and packages -------------------------------------------------------------------------------------
 
 
 @pytest.mark.long(ci=True)
@@ -694,8 +689,7 @@ def test_a_detached_actor_keeps_the_working_directory_after_the_submission(
     assert output_of(client, f"python -c {shlex.quote(program)}") == "data\n"
 
 
-# --- lost nodes
-# ---------------------------------------------------------------------------------------------------------------
+# --- lost nodes -------------------------------------------------------------------------------------------------------
 
 
 def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) -> None:

@@ -25,8 +25,7 @@ from mobula._runtime_env import snapshot, venv
 from mobula.exceptions import ActorDiedError, RuntimeEnvSetupError, WorkerCrashedError
 from mobula.runtime_env import RuntimeEnv, RuntimeEnvConfig
 
-# --- checks
-# -------------------------------------------------------------------------------------------------------------------
+# --- checks -----------------------------------------------------------------------------------------------------------
 
 
 def noop() -> int:
@@ -147,8 +146,7 @@ def test_a_hook_goes_by_value_and_one_that_cannot_is_refused() -> None:
         _runtime_env.encode({"worker_process_setup_hook": lambda: big})
 
 
-# --- snapshots
-# ----------------------------------------------------------------------------------------------------------------
+# --- snapshots --------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -240,8 +238,7 @@ def test_sweeping_keeps_what_is_new_and_what_is_in_use(tmp_path: Path) -> None:
     assert sorted(p.name for p in tmp_path.iterdir() if p.is_dir()) == ["new", "used"]
 
 
-# --- packages
-# -----------------------------------------------------------------------------------------------------------------
+# --- packages ---------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="session")
@@ -268,8 +265,7 @@ def test_an_environment_is_named_after_all_it_is_made_of(tmp_path: Path) -> None
     assert len(names) == 9
 
 
-# --- with a node
-# --------------------------------------------------------------------------------------------------------------
+# --- with a node ------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")

@@ -145,8 +145,7 @@ def test_the_end_of_a_group_leader_is_the_end_of_its_group():
     eventually(lambda: not alive(int(done.stdout)), "the exit of the child")
 
 
-# --- starting
-# ----------------------------------------------------------------------------------------------------------------------
+# --- starting ---------------------------------------------------------------------------------------------------------
 
 
 def script(tmp_path, text):

@@ -110,8 +110,7 @@ def site_directory(python: str) -> str:
     )
 
 
-# --- what an environment is made of
-# -------------------------------------------------------------------------------------------
+# --- what an environment is made of -----------------------------------------------------------------------------------
 
 
 def _digest(tool: str, spec: Mapping[str, Any]) -> str:
@@ -161,8 +160,7 @@ def local_content(line: str, seen: frozenset[str] = frozenset()) -> str:
     return digest.hexdigest()
 
 
-# --- making it
-# ----------------------------------------------------------------------------------------------------------------
+# --- making it --------------------------------------------------------------------------------------------------------
 
 
 def _make(path: str) -> None:

@@ -115,8 +115,7 @@ class Connection(Objects):
         """Names the other end of the session in messages."""
         return f"the node manager (pid {self.node_pid})"
 
-    # --- writing
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- writing ------------------------------------------------------------------------------------------------------
     def post(self, kind: int, payload: bytes) -> None:
         """Queues a frame that no other state depends on, to be written soon. Does nothing if the session has ended."""
         data = frame(kind, payload)
@@ -220,8 +219,7 @@ class Connection(Objects):
         """
         return bool(self.work.news or self._fired or self._notices or self._fail_later)
 
-    # --- waiting
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- waiting ------------------------------------------------------------------------------------------------------
     def wait_for(self, waiter: Waiter, deadline: float | None, *, release_cpu: bool = True) -> bool:
         """Waits until the waiter is satisfied, as the leader if there is none.
 
@@ -320,8 +318,7 @@ class Connection(Objects):
         if self._callbacks:
             self._reader.ring()
 
-    # --- reading
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- reading ------------------------------------------------------------------------------------------------------
     def fileno(self) -> int:
         """Returns the socket's descriptor, for an event loop to watch."""
         return self._conn.sock.fileno()
@@ -489,8 +486,7 @@ class Connection(Objects):
             self._arm()
         self.work.call_control()
 
-    # --- the end
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- the end ------------------------------------------------------------------------------------------------------
     def _on_goodbye(self, payload: bytes) -> None:
         goodbye = session_pb2.Goodbye.FromString(payload)
         if goodbye.HasField("error"):

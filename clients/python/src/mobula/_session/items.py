@@ -34,8 +34,7 @@ class Items:
         self._cancelled: set[int] = set()  # handles of cancelled tasks that have not finished
         self._waiting: dict[bytes, None] = {}  # the keys under which producers wait for credit
 
-    # --- yielding
-    # ---------------------------------------------------------------------------------------------------------------
+    # --- yielding -----------------------------------------------------------------------------------------------------
     def may_yield(self, execute: session_pb2.Execute, index: int) -> bool:
         """Reports whether an item may be sent now: there is credit, or the reader has read all earlier items."""
         return self._used < self._credit or self._read.get(execute.handle, 0) >= index - 1 or self._connection.closed
@@ -106,8 +105,7 @@ class Items:
         """Reports whether the reader has asked the task to finish at its next item."""
         return self._read.get(execute.handle) == READER_LEFT
 
-    # --- backpressure
-    # -----------------------------------------------------------------------------------------------------------
+    # --- backpressure -------------------------------------------------------------------------------------------------
     def may_go_on(self, execute: session_pb2.Execute, items: int) -> bool:
         """Reports whether the reader of the task's stream has read this many items."""
         return self._read.get(execute.handle, 0) >= items or self._connection.closed
@@ -149,8 +147,7 @@ class Items:
         self._waiting[key] = None
         return key
 
-    # --- what the node says, with the lock held
-    # ---------------------------------------------------------------------------------
+    # --- what the node says, with the lock held -----------------------------------------------------------------------
     def on_consumed_frame(self, payload: bytes) -> None:
         """Handles a Consumed frame."""
         consumed = session_pb2.Consumed.FromString(payload)

@@ -73,8 +73,7 @@ class Objects(Core):
         self._unpinned = deque()
         self._closed_streams = deque()
 
-    # --- frames
-    # -----------------------------------------------------------------------------------------------------------------
+    # --- frames -------------------------------------------------------------------------------------------------------
     def append(self, data: bytes) -> None:
         """Appends a complete frame to the output. Needs the lock."""
         conn = self._conn
@@ -184,8 +183,7 @@ class Objects(Core):
                 self._append_get([oid], True)
                 self.urgent = True
 
-    # --- who waits
-    # --------------------------------------------------------------------------------------------------------------
+    # --- who waits ----------------------------------------------------------------------------------------------------
     def park(self, waiter: Waiter, key: bytes) -> None:
         """Registers a waiter for an object, or for the items of a stream if the key is a task id. Needs the lock."""
         self._parked.setdefault(key, []).append(waiter)
@@ -284,8 +282,7 @@ class Objects(Core):
                     self._unheld.discard(oid)
                     del self._values[oid]
 
-    # --- holds
-    # ------------------------------------------------------------------------------------------------------------------
+    # --- holds --------------------------------------------------------------------------------------------------------
     def holds(self, object_id: bytes) -> bool:
         """Reports whether this process holds an object whose value it knows. Needs the lock."""
         return object_id not in self._unheld
@@ -437,8 +434,7 @@ class Objects(Core):
             del self._extra[object_id]
         return not more and self._values.pop(object_id, self) is not self
 
-    # --- the end
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- the end ------------------------------------------------------------------------------------------------------
     @property
     def closed(self) -> bool:
         """Whether the session has ended, for any reason."""

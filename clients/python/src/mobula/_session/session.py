@@ -142,8 +142,7 @@ class Session(Connection):
         if self.role == session_pb2.ROLE_DRIVER and hello.wants_logs:
             self.watch()
 
-    # --- calls and puts
-    # ---------------------------------------------------------------------------------------------------------
+    # --- calls and puts -----------------------------------------------------------------------------------------------
     def submit(
         self,
         template: int,
@@ -308,8 +307,7 @@ class Session(Connection):
                 if waiter in self._starved:
                     self._starved.remove(waiter)
 
-    # --- getting
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- getting ------------------------------------------------------------------------------------------------------
     def get_one(self, object_id: bytes, timeout: float | None = None) -> Stored:
         """Returns the value of an object. See get."""
         value = self._values.get(object_id)
@@ -434,8 +432,7 @@ class Session(Connection):
         self._kick()
         self.watch()
 
-    # --- tasks and actors
-    # -------------------------------------------------------------------------------------------------------
+    # --- tasks and actors ---------------------------------------------------------------------------------------------
     def stream(self, task_id: bytes) -> Stream:
         """Returns the stream of a streaming call that this process submitted.
 
@@ -460,8 +457,7 @@ class Session(Connection):
             session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart, from_handle=True).SerializeToString(),
         )
 
-    # --- the end
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- the end ------------------------------------------------------------------------------------------------------
     def close(
         self,
         reason: str = "closed by the program",

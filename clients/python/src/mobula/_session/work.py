@@ -71,8 +71,7 @@ class Work:
                 frames.EXIT: lambda payload: self._on_control(session_pb2.Exit.FromString(payload)),
             }
 
-    # --- taking
-    # -----------------------------------------------------------------------------------------------------------------
+    # --- taking -------------------------------------------------------------------------------------------------------
     def next_execute(self, block: bool = True, timeout: float | None = None) -> Message | None:
         """Returns the next task or control message in order of arrival, or None if none arrives in time.
 
@@ -158,8 +157,7 @@ class Work:
             )
         self._connection.conn.flush()
 
-    # --- outcomes
-    # ---------------------------------------------------------------------------------------------------------------
+    # --- outcomes -----------------------------------------------------------------------------------------------------
     def done(
         self,
         execute: session_pb2.Execute,
@@ -238,8 +236,7 @@ class Work:
         with self._connection.lock:
             self.items.forget(handle)
 
-    # --- the CPU of a task that waits
-    # -------------------------------------------------------------------------------------------
+    # --- the CPU of a task that waits ---------------------------------------------------------------------------------
     def _waiting_task(self) -> session_pb2.Execute | None:
         """Returns the task that a wait of the calling thread blocks.
 
@@ -284,8 +281,7 @@ class Work:
                 )
         self._connection.flush_within(_DEFER_SECONDS)
 
-    # --- frames
-    # -----------------------------------------------------------------------------------------------------------------
+    # --- frames -------------------------------------------------------------------------------------------------------
     def _on_template(self, payload: bytes) -> None:
         template = task_pb2.Template.FromString(payload)
         if template.name:
@@ -336,8 +332,7 @@ class Work:
             waiter.end()
         self.news = True
 
-    # --- telling
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- telling ------------------------------------------------------------------------------------------------------
     def tell(self) -> None:
         """Notifies the worker of new messages. The reading thread calls it without the lock."""
         self.news = False

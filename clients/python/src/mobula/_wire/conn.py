@@ -88,8 +88,7 @@ class Conn(Pipe):
         self._poll = select.poll()
         self._poll.register(sock, select.POLLIN)
 
-    # --- reading
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- reading ------------------------------------------------------------------------------------------------------
     def limit_waits(self, seconds: float) -> None:
         """Makes a read without a timeout give up when nothing has arrived for so many seconds."""
         self.wait_ms = round(seconds * 1000)
@@ -166,8 +165,7 @@ class Conn(Pipe):
         self.at = end
         return kind, data[at + HEADER_SIZE : end]
 
-    # --- writing
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- writing ------------------------------------------------------------------------------------------------------
     def append_file(self, kind: int, payload: bytes, fd: int) -> None:
         """Appends a frame with a descriptor beside it, which is duplicated. Needs the lock."""
         data = frame(kind, payload)

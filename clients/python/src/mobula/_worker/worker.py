@@ -95,8 +95,7 @@ class Worker:
         if os.getpid() != self.pid or (self._interruptible and self.lanes is None and not self.is_async):
             raise KeyboardInterrupt
 
-    # --- the main thread
-    # ------------------------------------------------------------------------------------------------------
+    # --- the main thread ----------------------------------------------------------------------------------------------
 
     def run(self) -> int:
         """Runs tasks until the node sends Exit, and returns the exit status of the process."""
@@ -213,8 +212,7 @@ class Worker:
                     self.work.was_done(mark)
         return handle in marks
 
-    # --- one task
-    # -------------------------------------------------------------------------------------------------------------
+    # --- one task -----------------------------------------------------------------------------------------------------
 
     def entry(self, number: int) -> Entry:
         """Returns the entry of a template, and loads its code on first use."""
@@ -534,8 +532,7 @@ class Worker:
             self.actor = None
             gc.collect()
 
-    # --- what user code asks
-    # --------------------------------------------------------------------------------------------------
+    # --- what user code asks ------------------------------------------------------------------------------------------
 
     def sole_task(self) -> Task | None:
         """Returns the running task if there is exactly one, or None."""

@@ -63,8 +63,7 @@ class Store:
         self._readers_max = _READERS
         self._wanted = False  # the node has requested a garbage collection
 
-    # --- reading
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- reading ------------------------------------------------------------------------------------------------------
     def open(self, oid: bytes, handle: int | None, value: value_pb2.Value) -> Stored:
         """Returns views of a stored value: the result of a get, or an argument of the task with the given handle.
 
@@ -151,8 +150,7 @@ class Store:
             with self._session.lock:
                 self._session.append(data)
 
-    # --- writing
-    # ----------------------------------------------------------------------------------------------------------------
+    # --- writing ------------------------------------------------------------------------------------------------------
     def write(self, packed: PackedValue) -> bytes:
         """Writes a value to shared memory, and returns the encoded Value with its location.
 
@@ -328,8 +326,7 @@ class Store:
             )
             self._session.arm()
 
-    # --- frames
-    # -----------------------------------------------------------------------------------------------------------------
+    # --- frames -------------------------------------------------------------------------------------------------------
     def handle(self, kind: int, payload: bytes) -> None:
         """Handles a frame of the object store. Needs the lock."""
         if kind == frames.SEGMENT:
