@@ -27,6 +27,11 @@ cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [
 	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' -processes='$(PROCESSES)' -detail='$(DETAIL)' \
 	  -explain "$$EXPLAIN" -save "$$SAVE"
 
+.PHONY: cluster-simulation-fingerprints
+cluster-simulation-fingerprints: simulator-build ## Write a hash of each seed's run to bin/simulator/fingerprints.txt: [SEED=1] [SEEDS=1000].
+	@$(SIMULATOR) -test.run '^TestFingerprints$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' \
+	  -fingerprints bin/simulator/fingerprints.txt
+
 .PHONY: cluster-simulation-reverts
 cluster-simulation-reverts: simulator-build ## Check that the simulator fails without each of five safety checks.
 	@root=$$(go env GOROOT); if [[ $$root == "$$(go env GOMODCACHE)"/* ]]; then root="$(CURDIR)/bin/simulator/.goroot"; fi; \
